@@ -10,7 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// tenFeatures is numeric, hashed and bucketized columns, a cross and something learned.
+// tenFeatures returns a plan with numeric, hashed, bucketized, crossed and learned features, a batch of n rows, and a
+// state.
 func tenFeatures(t testing.TB, n int) (*Plan, arrow.RecordBatch, *State) {
 	schema := fields("a", arrow.PrimitiveTypes.Float64, "b", arrow.PrimitiveTypes.Float32, "c", arrow.PrimitiveTypes.Int64, "s", arrow.BinaryTypes.String,
 		"y", arrow.PrimitiveTypes.Int8)
@@ -39,7 +40,7 @@ func tenFeatures(t testing.TB, n int) (*Plan, arrow.RecordBatch, *State) {
 	return p, rows, st
 }
 
-// step is what a worker does with each batch.
+// step processes one batch as a worker does.
 func step(t testing.TB, p *Plan, w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, home, worker *State, buf []byte) []byte {
 	if p.Check(rows, true) != nil {
 		t.Fatal("bad rows")
@@ -81,7 +82,7 @@ func TestAllocations(t *testing.T) {
 		}
 		w, in := p.NewWorkspace(), new(engine.Inputs)
 		var buf []byte
-		// A garbage collection may empty the plan's pool of workspaces, hence not exactly 0.
+		// A garbage collection may empty the plan's workspace pool, so allow one allocation.
 		if got := testing.AllocsPerRun(200, func() { buf = step(t, p, w, in, rows, st, worker, buf) }); got > 1 {
 			t.Errorf("%d rows: %v allocations per batch", n, got)
 		}

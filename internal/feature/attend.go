@@ -12,7 +12,7 @@ import (
 
 // This file handles shared ids and attention, the two ways in which a feature refers to another feature.
 
-// strengthSuffix, after the name of an attending feature, names the field that holds the strength of its match.
+// strengthSuffix is appended to the name of a feature with attention, to name the field for the strength of its match.
 const strengthSuffix = " (match)"
 
 // Attends returns the index of the first feature with attention, or -1.
@@ -25,7 +25,7 @@ func Attends(s *tidemill.Spec) int {
 	return -1
 }
 
-// attend adds, after all other fields, the field of the strength for each feature with attention.
+// attend adds a match-strength field for each feature with attention. These fields come after all others.
 func (p *Plan) attend(s *tidemill.Spec, byName map[string]int) {
 	for i := range s.Features {
 		f := &s.Features[i]
@@ -59,14 +59,14 @@ func (c *checker) attention(path string, f *tidemill.FeatureSpec, roles map[stri
 	}
 }
 
-// idSpace is how a feature turns values into ids. Features share embeddings only if they agree on it.
+// idSpace describes how a feature turns values into ids. Features can share embeddings only if their id spaces agree.
 type idSpace struct {
 	feature string
-	values  string // "text", "numbers" and so on; "" if the schema is not known
+	values  string // kind of the values, such as "text" or "numbers"; "" if the schema is unknown
 	buckets uint64
 }
 
-// sharedIDs checks the features that name their ids, and those whose own name is such a name.
+// sharedIDs checks the features that set the ids key, and the features whose name another feature uses as its ids.
 func (c *checker) sharedIDs(roles map[string]role) {
 	shared := map[string]bool{}
 	for i := range c.s.Features {
@@ -103,7 +103,7 @@ func (c *checker) sharedIDs(roles map[string]role) {
 	}
 }
 
-// valuesOf names the kind of the values that a feature hashes, or returns "" if its column is not known.
+// valuesOf returns the kind of values that a feature hashes, or "" if its column is unknown.
 func (c *checker) valuesOf(f *tidemill.FeatureSpec) string {
 	if c.schema == nil {
 		return ""

@@ -13,10 +13,10 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// maxEdges bounds the edges of one feature: more would be hashing with extra steps.
+// maxEdges is the maximum number of bucket edges per feature. With more edges, hashing would do the same job.
 const maxEdges = 100_000
 
-// fixedEdges returns the edges that b spells out; nil when they are to be learned.
+// fixedEdges returns the edges that b specifies, or nil if they must be learned.
 func fixedEdges(b *tidemill.Bucketize) []float64 {
 	switch {
 	case len(b.Edges) > 0:
@@ -42,8 +42,8 @@ func fixedEdges(b *tidemill.Bucketize) []float64 {
 	return nil
 }
 
-// quantileEdges returns the q-1 inner edges of q buckets of about equal count, or weight where the sample has weights,
-// fewer where values repeat. It sorts sample.
+// quantileEdges returns the q-1 inner edges of q buckets with about equal counts, or equal weights if weights is not
+// empty. It returns fewer edges if values repeat. It sorts sample in place.
 func quantileEdges(sample, weights []float64, q int) []float64 {
 	at := func(i int) float64 { return sample[i*len(sample)/q] }
 	if len(weights) > 0 {
@@ -75,8 +75,8 @@ func quantileEdges(sample, weights []float64, q int) []float64 {
 	return edges
 }
 
-// weightedQuantiles returns what gives the value below which i of q parts of the sample's weight lie. It must be called
-// for increasing i.
+// weightedQuantiles returns a function that gives the value below which i/q of the sample's weight lies. That function
+// must be called with increasing i.
 func weightedQuantiles(sample, weights []float64, q int) func(i int) float64 {
 	order := make([]int, len(sample))
 	total := 0.0
@@ -99,7 +99,7 @@ func weightedQuantiles(sample, weights []float64, q int) func(i int) float64 {
 	}
 }
 
-// hashEdges is what learned edges add to a feature's seed.
+// hashEdges hashes learned edges, for mixing into the feature's seed.
 func hashEdges(edges []float64) uint64 {
 	b := make([]byte, 0, 8*len(edges))
 	for _, e := range edges {
@@ -117,7 +117,8 @@ func bucketIDs(dst []uint64, seed uint64, n int) []uint64 {
 	return dst
 }
 
-// bucketize writes ids[k] to dst for each x, where k edges are ≤ x. A NaN gets null.
+// bucketize writes ids[k] to dst for each value of x, where k is the number of edges ≤ the value. A NaN gets the id
+// null.
 func bucketize(dst []uint64, x, edges []float64, ids []uint64, null uint64) {
 	dst = dst[:len(x)]
 	for i, v := range x {
@@ -139,13 +140,14 @@ func bucketize(dst []uint64, x, edges []float64, ids []uint64, null uint64) {
 	}
 }
 
-// quantileState learns edges: first samples, then, frozen, edges with their bucket ids.
+// quantileState learns bucket edges. It collects samples until it freezes, and then holds the edges and their bucket
+// ids.
 type quantileState struct {
 	frozen  bool
 	samples []float64
-	weights []float64 // of samples; empty where the plan does not weigh
+	weights []float64 // weight of each sample; empty if the plan does not use row weights
 	edges   []float64
-	hash    uint64 // of edges
+	hash    uint64 // hash of the frozen edges
 	ids     []uint64
 }
 
@@ -156,11 +158,11 @@ func (s *State) freezeQuantiles(i int) {
 	q.samples, q.weights = nil, nil
 }
 
-// setEdges freezes the edges of quantiles i; s owns edges from here on.
+// setEdges freezes quantile feature i with the given edges. s takes ownership of the slice.
 func (s *State) setEdges(i int, edges []float64) {
 	q := &s.quantiles[i]
 	q.frozen, q.edges, q.hash = true, edges, hashEdges(edges)
-	// The hash is part of the seed: ids of other edges are other ids.
+	// The hash is part of the seed, so different edges give different ids.
 	seed := tidemill.Mix(s.plan.fields[s.plan.quantiles[i].field].seed ^ q.hash)
 	q.ids = bucketIDs(q.ids, seed, len(edges))
 }
@@ -171,7 +173,7 @@ type quantilePlan struct {
 	rows    int
 }
 
-// appendSamples appends the values of quantile feature i, at most as many as it learns from.
+// appendSamples appends the batch's values for quantile feature i, up to the feature's learn_rows.
 func (p *Plan) appendSamples(dst []byte, w *Workspace, rows arrow.RecordBatch, i, n int) ([]byte, error) {
 	if w.quantileFrozen[i] {
 		return putUint(dst, 0), nil

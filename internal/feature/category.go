@@ -6,19 +6,20 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
 )
 
-// category turns values into ids. Raw ids identify the value (or null); final ids are what
-// tables are keyed by: raw ids reduced to buckets, or those outside the vocabulary merged.
+// category turns values into ids. A raw id identifies a value or null. A final id is the key in a table: the raw id
+// after reduction to hash buckets, or after values outside the vocabulary have been merged.
 type category struct {
 	seed    uint64
-	buckets uint64 // 0: all 64 bits
-	vocab   *idSet // given vocabulary, or nil
+	buckets uint64 // number of hash buckets; 0 keeps all 64 bits
+	vocab   *idSet // vocabulary listed in the spec, or nil
 	learned int    // index of the learned vocabulary, or -1
 	null    uint64
 	other   uint64
 	unknown uint64
-	// composed: an accent is the same whether it is in its letter or behind it, as files of a Mac have it.
+	// composed enables Unicode normalization (NFC), so that an accented letter equals the letter followed by a
+	// combining accent, as macOS writes it.
 	composed bool
-	empty    uint64 // of a text without a character, which is then no value, as in files; 0: it is one
+	empty    uint64 // id of the empty text if that counts as a missing value, as in files; otherwise 0
 }
 
 func newCategory(seed uint64) category {
@@ -31,7 +32,7 @@ func newCategory(seed uint64) category {
 	}
 }
 
-// direct reports whether raw ids are final.
+// direct reports whether raw ids are used as final ids without change.
 func (c *category) direct() bool { return c.buckets == 0 && c.vocab == nil && c.learned < 0 }
 
 func hashSigned[T ~int8 | ~int16 | ~int32 | ~int64](dst []uint64, seed uint64, src []T) {
@@ -60,7 +61,7 @@ func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) erro
 	hi := lo + len(dst)
 	switch a := arr.(type) {
 	case *array.String:
-		// The commonest layout gets a loop of its own.
+		// The most common layout has its own loop.
 		if len(dst) == 0 {
 			return nil
 		}
@@ -125,8 +126,8 @@ func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) erro
 	return nil
 }
 
-// emptyIsMissing has an empty text be no value, as it is in a file: null in a stream, in a request and in a file then mean the
-// same. A vocabulary that lists it knows better.
+// emptyIsMissing makes the field treat an empty text as null, as files do. A missing value then means the same in a
+// stream, a request and a file. It does nothing if the vocabulary lists the empty text.
 func (f *field) emptyIsMissing() {
 	if f.role == roleBucket || f.role == roleCross || f.role == roleConstant || f.part != "" {
 		return
@@ -136,7 +137,7 @@ func (f *field) emptyIsMissing() {
 	}
 }
 
-// blank takes the ids of empty texts for those of missing values, where the job says so.
+// blank replaces the ids of empty texts with the null id, if the field treats them as missing.
 func (c *category) blank(ids []uint64) {
 	if c.empty == 0 {
 		return
@@ -148,8 +149,8 @@ func (c *category) blank(ids []uint64) {
 	}
 }
 
-// rawDictionary is raw for dictionary-encoded text. A dictionary no longer than the rows is
-// hashed once; a longer one (a few rows of a large table) only where it is used.
+// rawDictionary implements raw for dictionary-encoded text. If the dictionary has no more entries than there are rows,
+// it is hashed once. Otherwise, as for a few rows of a large table, only the used entries are hashed.
 func (c *category) rawDictionary(dst []uint64, w *Workspace, a *array.Dictionary, lo int) error {
 	d := a.Data().Dictionary()
 	t, err := textsOfData(d)
@@ -176,7 +177,7 @@ func (c *category) rawDictionary(dst []uint64, w *Workspace, a *array.Dictionary
 		k := a.GetValueIndex(lo + i)
 		switch {
 		case k >= t.n:
-			return mismatch(a, "a dictionary with indices inside it")
+			return mismatch(a, "a dictionary whose indices are in range")
 		case valid != nil && bitutil.BitIsNotSet(valid, t.off+k):
 			dst[i] = c.null
 		case table != nil:
@@ -217,7 +218,7 @@ func (c *category) final(ids []uint64, st *State) {
 	}
 }
 
-// bytesOf returns all value bytes that the offsets of a text array index.
+// bytesOf returns the whole data buffer of a text array, into which its offsets point.
 func (w *Workspace) bytesOf(arr arrow.Array) []byte {
 	if b := arr.Data().Buffers()[2]; b != nil {
 		return b.Bytes()

@@ -15,25 +15,26 @@ import (
 	"github.com/tidemill/tidemill/internal/classes"
 )
 
-// BadRow is a row that cannot be used, and why.
+// BadRow identifies a row that cannot be used, and gives the reason.
 type BadRow struct {
-	Row    int // index in the batch
+	Row    int // index of the row in its batch
 	Column string
 	Reason string
 	Cause  string // tidemill.BadValue, BadLabel, BadWeight or BadTime, or a cause for which tidemill.PassedOver is true
 }
 
-// Check returns the rows that cannot be used, in increasing order, each once with the first
-// reason found; nil when all are fine, without allocating. Numbers must be finite (and fit a
-// float32 unless clip or log1p bounds them) and text must be UTF-8. With training set the
-// label must be usable, the weight finite and ≥ 0, a time written as text readable, and the job's condition true. A
-// column that is missing or of a wrong type is not a row's fault: Sparse, Numeric and Labels
+// Check returns the rows that cannot be used, in increasing order, each with the first reason found. If all rows are
+// usable, it returns nil without allocating.
+//
+// Numbers must be finite, and must fit a float32 unless clip or log1p bounds them. Text must be UTF-8. If training is
+// set, the label must also be usable, the weight finite and ≥ 0, a time in text form parsable, and the job's condition
+// true. A missing column or a column of the wrong type is not a problem of single rows; Sparse, Numeric and Labels
 // report it.
 func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 	w := p.borrow()
 	defer p.pool.Put(w)
 	var bad []BadRow
-	if training { // of two reasons for one row the first is kept
+	if training { // these causes come first, because only a row's first reason is kept
 		bad = p.skipped(w.excluded(bad, rows), rows)
 	}
 	rows, err := w.bind(p, rows)
@@ -125,7 +126,7 @@ func checkText(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	if l, ok := listsOf(arr); ok {
 		t, err := textsOf(l.child)
 		if err != nil {
-			return bad // of dictionaries: their text is checked where it was made
+			return bad // the text in a list of dictionaries was checked when it was created
 		}
 		inner, innerOff := nulls(l.child)
 		for i := range arr.Len() {
@@ -193,7 +194,7 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 			} else if p.label.numeric() {
 				reason = fmt.Sprintf("label %s is not a finite 32-bit number", value(arr, i))
 			} else if p.label.open != nil {
-				if v, ok := p.label.newClass(arr, i, w.elems[i]); ok { // read has left the raw ids there
+				if v, ok := p.label.newClass(arr, i, w.elems[i]); ok { // label.read has left the raw ids in w.elems
 					reason = classes.Reason(p.label.open, v)
 				}
 			}
@@ -234,7 +235,7 @@ func (p *Plan) checkTime(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	}
 	eachText(arr, func(i int, text []byte) {
 		if _, err := tidemill.ParseTime(string(text)); err != nil {
-			bad = append(bad, BadRow{Row: i, Column: p.columns[p.time].Name, Reason: fmt.Sprintf("%s is no time", value(arr, i)), Cause: tidemill.BadTime})
+			bad = append(bad, BadRow{Row: i, Column: p.columns[p.time].Name, Reason: fmt.Sprintf("%s is not a valid time", value(arr, i)), Cause: tidemill.BadTime})
 		}
 	})
 	return bad
@@ -260,8 +261,8 @@ func eachText(arr arrow.Array, f func(i int, text []byte)) {
 	}
 }
 
-// Drop returns rows without the bad ones, which are in increasing order as Check gives them.
-// The caller releases the result, and still owns rows.
+// Drop returns rows without the bad rows, which must be in increasing order, as Check returns them. The caller releases
+// the result, and still owns rows.
 func Drop(rows arrow.RecordBatch, bad []BadRow) arrow.RecordBatch {
 	if len(bad) == 0 {
 		rows.Retain()
@@ -300,7 +301,7 @@ func Drop(rows arrow.RecordBatch, bad []BadRow) arrow.RecordBatch {
 			part.Release()
 		}
 		if err != nil {
-			// Slices of one array always concatenate, short of a type that Arrow cannot copy.
+			// Concatenating slices of one array fails only for a type that Arrow cannot copy.
 			panic("feature: " + err.Error())
 		}
 		cols[i] = col

@@ -38,7 +38,7 @@ func TestCheckAndDrop(t *testing.T) {
 	}{
 		{1, 1, "a", 1, "2024-01-01T00:00:00Z", "up", true},
 		{nan, 1, "a", 1, "2024-01-01T00:00:00Z", "up", true},
-		{nan, 1, "a", 1, "2024-01-01T00:00:00Z", "up", false}, // NaN beneath a null
+		{nan, 1, "a", 1, "2024-01-01T00:00:00Z", "up", false}, // a NaN in a null slot is ignored
 		{1e300, 1, "a", 1, "2024-01-01T00:00:00Z", "up", true},
 		{1, float32(inf), "a", 1, "2024-01-01T00:00:00Z", "up", true},
 		{1, 1, "\xff", 1, "2024-01-01T00:00:00Z", "up", true},
@@ -47,7 +47,7 @@ func TestCheckAndDrop(t *testing.T) {
 		{1, 1, "a", 0, "yesterday", "up", true},
 		{1, 1, "a", 0, "2024-01-01T00:00:00Z", "sideways", true},
 		{1, math.MaxFloat32, "a", 0, "2024-01-01T00:00:00Z", "down", true},
-		{nan, 1, "\xff", -1, "x", "x", true}, // one report for one row
+		{nan, 1, "\xff", -1, "x", "x", true}, // a row with several problems is reported once
 	} {
 		if r.xValid {
 			b.Field(0).(*array.Float64Builder).Append(r.x)
@@ -70,7 +70,7 @@ func TestCheckAndDrop(t *testing.T) {
 		reason string
 	}
 	want := []at{{1, "x", "not a finite number"}, {3, "x", "too large"}, {4, "z", "not a finite number"}, {5, "s", "not UTF-8"},
-		{6, "w", "weight -1"}, {7, "w", "weight +Inf"}, {8, "t", "is no time"}, {9, "y", `label "sideways" is neither in label.positive`}, {11, "x", "finite"}}
+		{6, "w", "weight -1"}, {7, "w", "weight +Inf"}, {8, "t", "is not a valid time"}, {9, "y", `label "sideways" is neither in label.positive`}, {11, "x", "finite"}}
 	if len(bad) != len(want) {
 		t.Fatalf("got %+v", bad)
 	}
@@ -149,7 +149,7 @@ func TestLabels(t *testing.T) {
 		spec tidemill.LabelSpec
 		dt   arrow.DataType
 		rows []string
-		want []float32 // NaN: a bad row
+		want []float32 // expected labels; NaN marks a bad row
 	}{
 		{"default", tidemill.LabelSpec{}, i8, []string{"1", "0", "2", "null"}, []float32{1, 0, nan, nan}},
 		{"default bool", tidemill.LabelSpec{}, arrow.FixedWidthTypes.Boolean, []string{"true", "false", "null"}, []float32{1, 0, nan}},
@@ -207,7 +207,7 @@ func TestLabels(t *testing.T) {
 	}
 }
 
-// A weight column added later is null in older rows, which count as before.
+// A weight column that was added later is null in older rows, which keep a weight of 1.
 func TestNullWeight(t *testing.T) {
 	schema := fields("x", arrow.PrimitiveTypes.Int8, "w", arrow.PrimitiveTypes.Int32, "y", arrow.PrimitiveTypes.Int8)
 	s := job(tidemill.FeatureSpec{Column: "x"})

@@ -11,47 +11,48 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// Clock reads the event times of a topic's rows: a column of the topic, or one that the job computes. It is safe for concurrent use.
+// Clock reads the event times of a topic's rows, from a column of the topic or from a computed column. It is safe for
+// concurrent use.
 type Clock struct {
-	fields []arrow.Field // of the topic that the times are made of
-	zone   *zone.Clock   // of times that name none
-	made   *expr.Columns // nil: the column is the topic's
-	column string
-	makers sync.Pool
+	fields   []arrow.Field // the topic's columns from which the times are derived
+	zone     *zone.Clock   // time zone for times that are written without a zone
+	computed *expr.Columns // computes the time column; nil if it is a column of the topic
+	column   string
+	makers   sync.Pool
 }
 
-// NewClock returns that of a job whose time column has no problem.
+// NewClock returns the Clock of a job. The job's time column must be valid.
 func NewClock(s *tidemill.Spec, schema *arrow.Schema) *Clock {
 	c := &Clock{column: s.Time.Column}
 	times := *s
 	times.Where = ""
 	times.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" || m.Name != s.Time.Column })
 	if made := expr.Sound(&times, schema); made != nil {
-		c.made = made
+		c.computed = made
 		c.makers.New = func() any { return made.NewMaker() }
 	}
 	names := []string{s.Time.Column}
-	if of, made := c.made.Reads(s.Time.Column); made {
+	if of, made := c.computed.Reads(s.Time.Column); made {
 		names = of
 	}
 	for _, name := range names {
 		c.fields = append(c.fields, schema.Field(findColumn(schema, name, 0)))
 	}
-	all := c.made.Schema(schema)
+	all := c.computed.Schema(schema)
 	if f := all.Field(findColumn(all, s.Time.Column, 0)); classOf(f.Type) == classText || zone.Local(f) {
 		c.zone, _ = zone.New(s.Time.Zone)
 	}
 	return c
 }
 
-// Column returns the name of the column.
+// Column returns the name of the event-time column.
 func (c *Clock) Column() string { return c.column }
 
-// Fields returns the topic's columns that the times are made of.
+// Fields returns the topic's columns from which the times are derived.
 func (c *Clock) Fields() []arrow.Field { return c.fields }
 
-// ClockOf returns the clock whose time a column of the topic holds: that of the job's zone, where its times were written without one; else nil,
-// since it holds moments.
+// ClockOf returns the job's time zone if the named column of the topic holds local times, written without a zone.
+// Otherwise it returns nil, because the column holds absolute times.
 func (p *Plan) ClockOf(column string) *zone.Clock {
 	if at := p.topic.FieldIndices(column); len(at) > 0 && zone.Local(p.topic.Field(at[0])) {
 		return p.clock
@@ -59,20 +60,20 @@ func (p *Plan) ClockOf(column string) *zone.Clock {
 	return nil
 }
 
-// TimeIsLocal reports whether the job's event times were written without a zone, as far as their column tells.
+// TimeIsLocal reports whether the job's event times may lack a time zone, judging by the type of their column.
 func (p *Plan) TimeIsLocal() bool {
 	return p.time >= 0 && (p.columns[p.time].class == classText || p.columns[p.time].local)
 }
 
-// Times returns the rows' times in Unix milliseconds, NoTime where there is none, in dst's memory where that suffices. It is empty where the rows
-// lack a column that they are made of.
+// Times returns each row's time in Unix milliseconds, or NoTime for a row without a time. It reuses dst if that is
+// large enough. The result is empty if rows lacks a column from which the times are derived.
 func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	for _, f := range c.fields {
 		if !rows.Schema().HasField(f.Name) {
 			return dst[:0]
 		}
 	}
-	if c.made == nil {
+	if c.computed == nil {
 		return timesOf(dst, rows.Column(rows.Schema().FieldIndices(c.column)[0]), c.zone)
 	}
 	m := c.makers.Get().(*expr.Maker)

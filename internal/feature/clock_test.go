@@ -13,10 +13,10 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// One moment in every way that a topic may have it, 2026-07-01 10:11:12.5 in Berlin, is the same event time for features and for windows.
+// Every representation of 2026-07-01 10:11:12.5 in Berlin gives the same event time, for features and for windows.
 func TestEventTimes(t *testing.T) {
 	at := time.Date(2026, 7, 1, 8, 11, 12, 500_000_000, time.UTC)
-	shown := at.Add(2 * time.Hour) // by clocks in Berlin
+	shown := at.Add(2 * time.Hour) // the local time in Berlin
 	utc, plain := &arrow.TimestampType{Unit: arrow.Microsecond, TimeZone: "UTC"}, &arrow.TimestampType{Unit: arrow.Microsecond}
 	for name, c := range map[string]struct {
 		field arrow.Field
@@ -83,7 +83,7 @@ func TestEventTimes(t *testing.T) {
 	}
 }
 
-// What cannot be a time is refused.
+// A column that cannot hold times is rejected as the time column.
 func TestNoTimes(t *testing.T) {
 	columns := []tidemill.MemorySpec{{Name: "broken", Expr: "NOBODY(label)"}}
 	schema := arrow.NewSchema([]arrow.Field{{Name: "label", Type: arrow.PrimitiveTypes.Int64}, {Name: "yes", Type: arrow.FixedWidthTypes.Boolean}, {Name: "short", Type: arrow.PrimitiveTypes.Float32}}, nil)
@@ -93,7 +93,7 @@ func TestNoTimes(t *testing.T) {
 	}{
 		{tidemill.TimeSpec{Column: "broken"}, "there is no function NOBODY"},
 		{tidemill.TimeSpec{Column: "yes"}, "is true or false and cannot be a time"},
-		{tidemill.TimeSpec{Column: "short"}, "in which Unix times are minutes apart"},
+		{tidemill.TimeSpec{Column: "short"}, "which is too imprecise for Unix times"},
 		{tidemill.TimeSpec{Column: "label", Zone: "Berlin"}, `there is no time zone "Berlin"`},
 	} {
 		_, err := Compile(&tidemill.Spec{Label: tidemill.LabelSpec{Column: "label"}, Time: c.time, Columns: columns, Features: []tidemill.FeatureSpec{{Name: "short", Column: "short"}}}, schema)

@@ -13,7 +13,7 @@ import (
 // The byte layout is described in docs/format/transform-state.md; change both together.
 const (
 	codecMagic = "TMtf"
-	// Versions: one for plans that start from their labels, and one for the others.
+	// Format versions. Plans that track label statistics use codecLabelled, and all others codecVersion.
 	codecVersion  = 1
 	codecLabelled = 2
 )
@@ -25,22 +25,22 @@ func (p *Plan) version() byte {
 	return codecVersion
 }
 
-// Forms of the bytes.
+// Forms of the encoded state.
 const (
-	formFull   = 0 // everything
-	formPublic = 1 // what Sparse and Numeric need
-	formMoving = 2 // formPublic without what the reader has frozen already
-	formDelta  = 3 // what one batch adds
+	formFull   = 0 // the complete state
+	formPublic = 1 // only the state that Sparse and Numeric need
+	formMoving = 2 // like formPublic, but without the frozen parts that the reader already has
+	formDelta  = 3 // one batch's contribution to the state
 )
 
 // Status of a learned transform.
 const (
 	statusLearning = 0
 	statusFrozen   = 1
-	statusKnown    = 2 // frozen, and the reader has it (formMoving)
+	statusKnown    = 2 // frozen and omitted, because the reader already has it (formMoving only)
 )
 
-// maxRows bounds counts of rows, so that they are exact as float64.
+// maxRows is the largest row count, chosen so that counts are exact in a float64.
 const maxRows = 1 << 53
 
 func corrupt(what string, args ...any) error {
@@ -80,7 +80,7 @@ func (p *Plan) readHeader(r *reader, want ...byte) byte {
 		r.err = corrupt("not a transform state")
 		return 0
 	case head[len(codecMagic)] != p.version():
-		r.err = corrupt("version %d, the spec's has version %d", head[len(codecMagic)], p.version())
+		r.err = corrupt("format version %d, but the spec needs version %d", head[len(codecMagic)], p.version())
 		return 0
 	case print != p.fingerprint:
 		r.err = corrupt("it belongs to another spec")
@@ -96,7 +96,7 @@ func (p *Plan) readHeader(r *reader, want ...byte) byte {
 // AppendBinary appends the whole state to dst, for snapshots. Equal states give equal bytes.
 func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 	if s.partial {
-		return dst, tidemill.Invalid("a transform state without samples cannot be stored", "store the state at its home")
+		return dst, tidemill.Invalid("a transform state without samples cannot be stored", "store the state of the home shard")
 	}
 	return s.append(dst, formFull), nil
 }
@@ -110,9 +110,9 @@ func (s *State) AppendPublic(dst []byte) ([]byte, error) {
 	return s.append(dst, formPublic), nil
 }
 
-// AppendPublicSince is AppendPublic for a reader whose state's Frozen is known: edges and
-// vocabularies that it has already are left out, which leaves 24 bytes per standardized
-// column. Anything but ReadState into that very state refuses the bytes.
+// AppendPublicSince is like AppendPublic, for a reader whose state's Frozen value is known. It omits the edges and
+// vocabularies that the reader already has, which leaves 24 bytes per standardized column. Only ReadState into that
+// reader's state accepts the result.
 func (s *State) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 	if known == 0 || known != s.Frozen() {
 		return s.AppendPublic(dst)
@@ -183,9 +183,9 @@ func (s *State) append(dst []byte, form byte) []byte {
 	return dst
 }
 
-// LoadState reads what AppendBinary or AppendPublic wrote. A state read from the public form
-// serves Sparse and Numeric; while something is still being learned it cannot Merge. Bytes of
-// another plan, or damaged ones, are refused with tidemill.ErrCorrupt.
+// LoadState decodes the output of AppendBinary or AppendPublic. A state in the public form is sufficient for Sparse and
+// Numeric, but cannot Merge while edges or vocabularies are still being learned. Damaged data, or data from another
+// plan, gives tidemill.ErrCorrupt.
 func (p *Plan) LoadState(data []byte) (*State, error) {
 	s := p.NewState()
 	if err := p.ReadState(s, data); err != nil {
@@ -194,9 +194,9 @@ func (p *Plan) LoadState(data []byte) (*State, error) {
 	return s, nil
 }
 
-// ReadState is LoadState into st, whose memory it reuses; it alone reads what
-// AppendPublicSince wrote. Where the plan learns nothing, empty data is a state. After an
-// error st is as new.
+// ReadState is like LoadState, but decodes into st and reuses its memory. Unlike LoadState, it also accepts the output
+// of AppendPublicSince. If the plan learns nothing, empty data is valid. After an error, st is reset to its initial
+// state.
 func (p *Plan) ReadState(st *State, data []byte) error {
 	if st.plan.fingerprint != p.fingerprint {
 		return tidemill.Invalid("a transform state of another plan", "make one with this plan's NewState")
@@ -254,7 +254,7 @@ func (s *State) readQuantile(r *reader, form byte, i int) error {
 			return r.err
 		}
 		if q.frozen && q.equal(raw) {
-			return nil // the usual case on a pull
+			return nil // the edges are unchanged, as is usual on a pull
 		}
 		edges := q.edges[:0]
 		for k := range n {
@@ -284,7 +284,7 @@ func (s *State) readQuantile(r *reader, form byte, i int) error {
 	return r.err
 }
 
-// equal reports whether q's edges are the ones in raw.
+// equal reports whether raw encodes the same edges as q holds.
 func (q *quantileState) equal(raw []byte) bool {
 	if len(raw) != 8*len(q.edges) {
 		return false
@@ -358,7 +358,7 @@ func (s *State) readVocab(r *reader, form byte, i int) error {
 	return r.err
 }
 
-// equal reports whether v's vocabulary is the one in raw.
+// equal reports whether raw encodes the same vocabulary as v holds.
 func (v *vocabState) equal(raw []byte) bool {
 	if len(raw) != 8*len(v.known) {
 		return false
@@ -371,18 +371,17 @@ func (v *vocabState) equal(raw []byte) bool {
 	return true
 }
 
-// sane reports whether m can come from rows that passed Check. Merging sane moments stays
-// finite.
+// sane reports whether rows that passed Check could have produced m. Merging sane moments always gives finite values.
 func (m *moments) sane() bool {
 	if m.n == 0 {
 		return m.weight == 0 && m.mean == 0 && m.m2 == 0
 	}
-	// No value exceeds a float32 in size, so no deviation exceeds twice that.
+	// Values are within the range of a float32, so a deviation is at most twice that limit.
 	const most = math.MaxFloat32 * 1.001
 	return m.n > 0 && m.n <= maxRows && m.weight > 0 && math.Abs(m.mean) <= most && m.m2 >= 0 && m.m2/m.weight <= 4*most*most
 }
 
-// reader decodes with bounds checks. After an error, which stays, it yields zeros.
+// reader decodes with bounds checks. Its first error is sticky, and later reads return zeros.
 type reader struct {
 	b   []byte
 	err error
@@ -424,7 +423,7 @@ func (r *reader) float() float64 {
 	return f
 }
 
-// uint reads a varint of at most most.
+// uint reads a varint that must not exceed most.
 func (r *reader) uint(most uint64) uint64 {
 	if r.err != nil {
 		return 0
@@ -438,8 +437,8 @@ func (r *reader) uint(most uint64) uint64 {
 	return v
 }
 
-// count reads how many items of at least size bytes follow: never more than most, nor than
-// there are bytes for.
+// count reads the number of items that follow, each of at least size bytes. It fails if the number exceeds most, or if
+// the remaining bytes cannot hold that many.
 func (r *reader) count(size, most int) int {
 	n := int(r.uint(uint64(max(most, 0))))
 	if n > len(r.b)/size {
@@ -458,7 +457,7 @@ func (r *reader) weight() float64 {
 	return w
 }
 
-// moments reads what putMoments wrote; weighed: of a plan that starts from its labels.
+// moments decodes the output of putMoments. weighed is set for a plan that tracks label statistics.
 func (r *reader) moments(weighed bool) moments {
 	var m moments
 	if weighed {
@@ -470,7 +469,7 @@ func (r *reader) moments(weighed bool) moments {
 	}
 	m.mean, m.m2 = math.Float64frombits(r.u64()), math.Float64frombits(r.u64())
 	if r.err == nil && !m.sane() {
-		r.err = corrupt("moments that no rows have")
+		r.err = corrupt("impossible moments")
 	}
 	if r.err != nil {
 		return moments{}
@@ -478,7 +477,7 @@ func (r *reader) moments(weighed bool) moments {
 	return m
 }
 
-// end reports the first error, or bytes left over.
+// end returns the first decoding error, or an error if bytes are left over.
 func (r *reader) end() error {
 	if r.err == nil && len(r.b) > 0 {
 		r.err = corrupt("%d bytes left over", len(r.b))

@@ -12,15 +12,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// class is what transforms distinguish about a column's type.
+// class groups the column types that transforms treat alike.
 type class uint8
 
 const (
-	classUnknown class = iota // no schema at hand
+	classUnknown class = iota // no schema is available
 	classInt
 	classFloat
 	classBool
-	classTime   // timestamp or date, as Unix milliseconds
+	classTime   // a timestamp or date, read as Unix milliseconds
 	classText   // text, bytes, or a dictionary of them
 	classList   // a list of integers or text
 	classVector // a list of floats
@@ -62,7 +62,7 @@ func classOf(t arrow.DataType) class {
 	return classOther
 }
 
-// isUTF8 reports whether values of t promise to be UTF-8.
+// isUTF8 reports whether values of type t must be valid UTF-8.
 func isUTF8(t arrow.DataType) bool {
 	switch t.ID() {
 	case arrow.STRING, arrow.LARGE_STRING, arrow.STRING_VIEW:
@@ -75,7 +75,7 @@ func isUTF8(t arrow.DataType) bool {
 	return false
 }
 
-// mismatch is the error for a batch whose column has a type of another class than planned.
+// mismatch returns the error for a batch column whose type has a different class than the plan expects.
 func mismatch(arr arrow.Array, want string) error {
 	return tidemill.Invalid("a column of type %s where %s is needed", "send the stream's own column types", arr.DataType(), want)
 }
@@ -88,7 +88,7 @@ func nulls(arr arrow.Array) ([]byte, int) {
 		return nil, 0
 	}
 	d := arr.Data()
-	n, off := d.NullN(), d.Offset() // n is negative where nobody has counted yet
+	n, off := d.NullN(), d.Offset() // n is negative if the nulls have not been counted yet
 	if n == 0 || n < 0 && bitutil.CountSetBits(bitmap, off, d.Len()) == d.Len() {
 		return nil, 0
 	}
@@ -272,13 +272,13 @@ type texts struct {
 	n, off int
 	o32    []int32
 	o64    []int64
-	width  int // of fixed-size values
+	width  int // bytes per value, for fixed-size values
 	data   []byte
 	str    *array.StringView
 	bin    *array.BinaryView
 }
 
-// textsOf returns a reader of the text column arr, which is no dictionary.
+// textsOf returns a reader for the text column arr, which must not be dictionary-encoded.
 func textsOf(arr arrow.Array) (texts, error) {
 	switch a := arr.(type) {
 	case *array.StringView:
@@ -318,7 +318,7 @@ func textsOfData(d arrow.ArrayData) (texts, error) {
 	return t, nil
 }
 
-// at returns value i in place; for a null row it is unspecified.
+// at returns value i without copying it. The result for a null row is unspecified.
 func (t *texts) at(i int) []byte {
 	i += t.off
 	switch {

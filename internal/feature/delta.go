@@ -7,11 +7,10 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// AppendDelta appends to dst what rows add to the learned state: moments of the standardized
-// columns, and values for the edges and vocabularies that are not frozen yet. It leaves out
-// values for those that the state last given to w by Sparse or Numeric had frozen; freezing
-// is for good, so nobody will need them. Where the plan learns nothing it appends nothing.
-// Rows must have passed Check.
+// AppendDelta appends to dst the contribution of rows to the learned state: the moments of standardized columns, and
+// values for edges and vocabularies that are not frozen yet. Freezing is permanent, so it omits values for anything
+// that was frozen in the state last passed with w to Sparse or Numeric. If the plan learns nothing, it appends nothing.
+// The rows must have passed Check.
 func (p *Plan) AppendDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]byte, error) {
 	if p.starts {
 		if err := p.Labels(&w.labelled, rows); err != nil {
@@ -21,8 +20,8 @@ func (p *Plan) AppendDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]
 	return p.AppendDeltaOf(dst, w, rows, &w.labelled)
 }
 
-// AppendDeltaOf is AppendDelta for rows whose Labels are in in. Rows are not looked at, and may be nil, unless the plan
-// Transforms.
+// AppendDeltaOf is like AppendDelta, but takes the labels from in, which Labels has filled. rows is unused and may be
+// nil unless p.Transforms is true.
 func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, in *engine.Inputs) ([]byte, error) {
 	if !p.Learns() {
 		return dst, nil
@@ -89,15 +88,15 @@ func (p *Plan) appendBatchMoments(dst []byte, w *Workspace, rows arrow.RecordBat
 	return p.putMoments(dst, &m), nil
 }
 
-// Merge adds a batch's delta to s. The caller merges deltas in partition order: the same
-// deltas in the same order give the same bits. It refuses, with tidemill.ErrCorrupt and
-// without changing s, bytes that are no delta of s's plan. An empty delta adds nothing.
+// Merge adds a batch's delta to s. The caller merges deltas in partition order, because the same deltas in the same
+// order give the same bits. If the data is not a delta of s's plan, Merge returns tidemill.ErrCorrupt and leaves s
+// unchanged. An empty delta adds nothing.
 func (s *State) Merge(delta []byte) error {
 	if len(delta) == 0 {
 		return nil
 	}
 	if s.partial {
-		return tidemill.Invalid("a transform state without samples cannot learn", "merge into the state at its home")
+		return tidemill.Invalid("a transform state without samples cannot learn", "merge into the state of the home shard")
 	}
 	if err := s.readDelta(delta, false); err != nil {
 		return err
@@ -122,7 +121,7 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 		if apply {
 			s.moments[i].merge(m)
 			if s.plan.starts {
-				s.moments[i].forget(remembered)
+				s.moments[i].forget(momentRows)
 			}
 		}
 	}
@@ -175,7 +174,7 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 	return r.end()
 }
 
-// perRow is how many values a row of vocabulary i has at most.
+// perRow returns the maximum number of values in one row for vocabulary i.
 func (p *Plan) perRow(i int) int {
 	if f := &p.fields[p.vocabs[i].field]; f.role == roleMulti {
 		return f.max

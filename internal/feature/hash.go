@@ -13,12 +13,12 @@ import (
 // golden is 2⁶⁴ divided by the golden ratio: multiples of it spread small integers.
 const golden = 0x9e3779b97f4a7c15
 
-// Tags keep values of one kind apart from equal bits of another.
+// Tags distinguish values of different kinds that have the same bits.
 const (
-	tagNull     = 0xd1b54a32d192ed03 // a null
-	tagOther    = 0x8cb92ba72f3d8dd7 // not in the vocabulary
-	tagUnknown  = 0xabc98388fb8fac03 // buckets or vocabulary not learned yet
-	tagFloat    = 0x139408dcbbf7a44d // a number that is no 64-bit integer
+	tagNull     = 0xd1b54a32d192ed03 // a null value
+	tagOther    = 0x8cb92ba72f3d8dd7 // a value that is not in the vocabulary
+	tagUnknown  = 0xabc98388fb8fac03 // a value whose buckets or vocabulary are not learned yet
+	tagFloat    = 0x139408dcbbf7a44d // a number that is not a 64-bit integer
 	tagUint     = 0x2545f4914f6cdd1d // an integer ≥ 2⁶³
 	tagCross    = 0xff51afd7ed558ccd
 	tagStrength = 0xc4ceb9fe1a85ec53 // the strength of an attended feature's match
@@ -27,13 +27,13 @@ const (
 // seedOf is the seed of the feature called name.
 func seedOf(name string) uint64 { return xxh3.HashString(name) }
 
-// hashNumber is the id of canonical number c under seed; for one seed distinct c never collide.
+// hashNumber returns the id of the canonical number c under seed. For one seed, distinct numbers never collide.
 func hashNumber(seed, c uint64) uint64 { return tidemill.Mix(seed + c*golden) }
 
 // hashText is the id of a text under seed.
 func hashText(seed uint64, b []byte) uint64 { return xxh3.HashSeed(b, seed) }
 
-// special is the id of what tag names under seed.
+// special returns the id of a special value, such as null, under seed. tag identifies the value.
 func special(seed, tag uint64) uint64 { return tidemill.Mix(tidemill.Mix(seed^tag) + tag) }
 
 // reduce maps h evenly to [0, n) and back to an id under seed.
@@ -60,7 +60,7 @@ func canonFloat(x float64) uint64 {
 			return uint64(i)
 		}
 	} else if x >= 1<<63 && x < 1<<64 {
-		return canonUint(uint64(x)) // such floats are whole
+		return canonUint(uint64(x)) // floats of this size are always integers
 	}
 	if x != x {
 		x = math.NaN()
@@ -83,17 +83,17 @@ func canonText(s string) (uint64, bool) {
 	return canonFloat(f), true
 }
 
-// idSet maps ids to small numbers by linear probing over a power-of-two array at most half
-// full. The zero value holds nothing; id 0 is kept apart since it marks a free slot.
+// idSet maps ids to small integers. It uses linear probing in a power-of-two array that is at most half full. The zero
+// value holds nothing. Id 0 marks a free slot, so it is stored separately.
 type idSet struct {
 	keys []uint64
 	vals []int32
 	mask uint64
 	n    int
-	zero int32 // value of id 0, or -1
+	zero int32 // value stored for id 0, or -1 if that id is absent
 }
 
-// newIDSet holds ids, each with its position as value; a later duplicate wins nothing.
+// newIDSet returns a set that maps each id to its position in ids. For duplicates, the first position wins.
 func newIDSet(ids []uint64) *idSet {
 	s := &idSet{zero: -1}
 	size := 8

@@ -22,18 +22,19 @@ type label struct {
 	atLeast *float64
 	offset  float64
 	category
-	values *idSet    // position in classes
-	class  []float32 // label of each position
-	rest   float32   // label of every other value; NaN: there is none
-	other  string    // what such a value is, for people
-	skip   bool      // rows without a label are passed over
-	// open is the label's spec if classes can be added to it, and typ the type of its column.
+	values *idSet    // maps the raw id of each listed value to its index in class
+	class  []float32 // numeric label of each listed value
+	rest   float32   // numeric label of all unlisted values; NaN if they are invalid
+	other  string    // description of an unlisted value, for error messages
+	skip   bool      // rows without a label are skipped
+	// open is the label's spec if classes can be added to it, and otherwise nil. typ is then the type of the label
+	// column.
 	open *tidemill.LabelSpec
 	typ  arrow.DataType
 }
 
-// canonLabel gives the canonical number of a label or vocabulary value as a column of
-// non-text class cl would hold it.
+// canonLabel returns the canonical number for a label or vocabulary value, as a column of the non-text class cl would
+// hold it.
 func canonLabel(v string, cl class) (uint64, bool) {
 	if cl == classBool {
 		b, err := strconv.ParseBool(v)
@@ -47,29 +48,29 @@ func canonLabel(v string, cl class) (uint64, bool) {
 	}
 	n, ok := canonText(v)
 	if ok && (cl == classInt || cl == classTime) {
-		// A fraction never occurs among whole numbers.
+		// A fraction can never occur in an integer column.
 		f, err := strconv.ParseFloat(v, 64)
 		ok = err == nil && f == math.Trunc(f)
 	}
 	return n, ok
 }
 
-// labelID is the raw id under seed that a value written in a spec has in a column of type t.
+// labelID returns the raw id under seed that the spec value v would have in a column of type t.
 func labelID(v string, seed uint64, t arrow.DataType) (uint64, bool) {
 	switch cl := classOf(t); cl {
 	case classText:
 		return hashText(seed, []byte(v)), true
 	case classFloat:
 		f, err := strconv.ParseFloat(v, 64)
-		return hashNumber(seed, canonFloat(held(f, t))), err == nil && finite(f)
+		return hashNumber(seed, canonFloat(asStored(f, t))), err == nil && finite(f)
 	default:
 		n, ok := canonLabel(v, cl)
 		return hashNumber(seed, n), ok
 	}
 }
 
-// held is f as a column of type t has it: 0.1 is another number in 32 bits than in 64.
-func held(f float64, t arrow.DataType) float64 {
+// asStored rounds f to the precision of a column of type t. For example, 0.1 differs between float32 and float64.
+func asStored(f float64, t arrow.DataType) float64 {
 	if t.ID() == arrow.FLOAT32 {
 		return float64(float32(f))
 	}
@@ -79,7 +80,7 @@ func held(f float64, t arrow.DataType) float64 {
 func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) label {
 	l := label{kind: s.Type, offset: s.Offset, category: newCategory(seedOf("label")), rest: float32(math.NaN()), skip: s.Missing == tidemill.MissingSkip}
 	if s.AtLeast != nil {
-		least := held(*s.AtLeast, t)
+		least := asStored(*s.AtLeast, t)
 		l.atLeast = &least
 	}
 	if l.kind == "" {
@@ -123,10 +124,10 @@ func compileLabel(s *tidemill.LabelSpec, t arrow.DataType) label {
 	return l
 }
 
-// numeric reports whether labels come from the column's numbers, not from its values as such.
+// numeric reports whether labels are computed from the column's numbers, as opposed to looked up in a list of values.
 func (l *label) numeric() bool { return l.kind == tidemill.Regression || l.atLeast != nil }
 
-// read writes the labels of arr to dst; NaN where a row has none.
+// read writes the labels in arr to dst. A row without a usable label gets NaN.
 func (l *label) read(dst []float32, w *Workspace, arr arrow.Array) error {
 	nan := float32(math.NaN())
 	if l.numeric() {
@@ -166,9 +167,9 @@ func (l *label) read(dst []float32, w *Workspace, arr arrow.Array) error {
 	return nil
 }
 
-// Labels fills in.Labels and in.Weights from rows; without a weight column Weights is empty. A
-// null weight counts as 1, so rows older than the column keep theirs. A row that Check would
-// refuse is an error. For an engine that needs them it also fills in.Times.
+// Labels fills in.Labels and in.Weights from rows. Without a weight column, in.Weights is empty. A null weight counts
+// as 1, so rows from before the column was added keep their weight. A row that Check would reject is an error. If the
+// engine needs event times, Labels also fills in.Times.
 func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	if in.Times = in.Times[:0]; p.timed {
 		in.Times = p.Times(in.Times, rows)
@@ -176,7 +177,7 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	w := p.borrow()
 	defer p.pool.Put(w)
 	n := int(rows.NumRows())
-	if err := p.made.Needs(rows.Schema()); err != nil {
+	if err := p.computed.Needs(rows.Schema()); err != nil {
 		return err
 	}
 	rows, err := w.maker.View(rows)
@@ -219,13 +220,15 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	return nil
 }
 
-// none reports whether row i of arr, which has no usable label, has none at all: null, a number that is none, or a word for it.
+// none reports whether the label in row i of arr is missing, as opposed to invalid. A missing label is null, NaN, or a
+// placeholder such as NA.
 func (l *label) none(arr arrow.Array, i int) bool {
 	bitmap, off := nulls(arr)
 	return !valid(bitmap, off, i) || tidemill.NoLabel(arr.ValueStr(i))
 }
 
-// newClass returns the value in row i of arr, which has a raw id and is of no class, if it could be added to the classes.
+// newClass returns the value in row i of arr, and whether it can be added as a class. The value has the raw id id, and
+// is not a known class.
 func (l *label) newClass(arr arrow.Array, i int, id uint64) (string, bool) {
 	v := textAt(arr, i)
 	listed, ok := labelID(v, l.seed, l.typ)
@@ -242,7 +245,7 @@ func textAt(arr arrow.Array, i int) string {
 	return arr.ValueStr(i)
 }
 
-// value writes row i of arr for an error text, shortened.
+// value formats row i of arr for an error message, shortening long values.
 func value(arr arrow.Array, i int) string {
 	if bitmap, off := nulls(arr); bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
 		return "null"

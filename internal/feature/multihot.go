@@ -28,7 +28,7 @@ type multi struct {
 	separator []byte
 	max       int
 	words     bool
-	repeats   bool // a value counts each time that it occurs in a row
+	repeats   bool // repeated values in a row are kept, not deduplicated
 }
 
 // lists reads the ranges of a list column.
@@ -98,8 +98,8 @@ func (l *lists) allEqual(n int) bool {
 	return false
 }
 
-// raw fills out with each row's raw ids, at most max of them, in order of first
-// occurrence, and distinct unless m.repeats. A null row has the null id alone, an empty one none.
+// raw fills out with each row's raw ids, at most m.max per row, in order of first occurrence. The ids of a row are
+// distinct unless m.repeats is set. A null row gets only the null id, and an empty row gets no ids.
 func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 	n := arr.Len()
 	out.ids, out.offs = out.ids[:0], append(out.offs[:0], 0)
@@ -111,7 +111,7 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 		lo, _ := l.at(0)
 		_, hi := l.at(n - 1)
 		rows := n
-		if bitmap == nil && l.allEqual(n) { // as when one user's history comes with many candidates
+		if bitmap == nil && l.allEqual(n) { // common when one user's history is sent with many candidates
 			_, hi = l.at(0)
 			rows = 1
 		}
@@ -153,7 +153,7 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 			if bitmap != nil && bitutil.BitIsNotSet(bitmap, off+i) {
 				out.ids = append(out.ids, m.null)
 			} else if k := d.GetValueIndex(i); k >= t.n {
-				return mismatch(arr, "a dictionary with indices inside it")
+				return mismatch(arr, "a dictionary whose indices are in range")
 			} else if valid != nil && bitutil.BitIsNotSet(valid, t.off+k) {
 				out.ids = append(out.ids, m.null)
 			} else {
@@ -184,7 +184,7 @@ func (m *multi) split(ids []uint64, text []byte) []uint64 {
 		text = composed(text)
 	}
 	if m.words {
-		return m.tell(ids, text)
+		return m.appendWords(ids, text)
 	}
 	start := len(ids)
 	for len(text) > 0 && len(ids)-start < m.max {
@@ -201,8 +201,9 @@ func (m *multi) split(ids []uint64, text []byte) []uint64 {
 	return ids
 }
 
-// tell appends the raw ids of the words of text: runs of letters, digits and _, in lower case.
-func (m *multi) tell(ids []uint64, text []byte) []uint64 {
+// appendWords appends the raw ids of the words in text. A word is a run of letters, digits and underscores, converted
+// to lower case.
+func (m *multi) appendWords(ids []uint64, text []byte) []uint64 {
 	start := len(ids)
 	var short [64]byte
 	word := short[:0]
@@ -241,7 +242,8 @@ func Split(m *tidemill.MultiHot, text string) (parts []string, separator string)
 	return slices.DeleteFunc(strings.Split(text, separator), func(part string) bool { return part == "" }), separator
 }
 
-// add appends id to the row that begins at start, unless it is a repeat that does not count. Rows are short, so a scan is cheapest.
+// add appends id to the row that begins at start, unless it is a repeat and m.repeats is false. Rows are short, so a
+// linear scan is cheapest.
 func (m *multi) add(ids []uint64, start int, id uint64) []uint64 {
 	if !m.repeats && slices.Contains(ids[start:], id) {
 		return ids
@@ -249,7 +251,8 @@ func (m *multi) add(ids []uint64, start int, id uint64) []uint64 {
 	return append(ids, id)
 }
 
-// final turns raw ids into final ones, again distinct within each row unless m.repeats.
+// final turns raw ids into final ids. Unless m.repeats is set, it removes the duplicates that this creates within a
+// row.
 func (m *multi) final(f *fieldIDs, st *State) {
 	if m.direct() {
 		return

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Words are the same whatever case they have and whatever stands between them.
+// Splitting text into words ignores case and the kind of separator.
 func TestWordsOfText(t *testing.T) {
 	schema := fields("w", arrow.BinaryTypes.String, "y", arrow.PrimitiveTypes.Int8)
 	p := compile(t, job(tidemill.FeatureSpec{Name: "w", Column: "w", MultiHot: &tidemill.MultiHot{Words: true, Max: 4}}), schema)
@@ -93,7 +93,7 @@ func TestMultiHotAndCross(t *testing.T) {
 		t.Error("a cross does not depend on the order of its parts")
 	}
 
-	// A row of too many combinations keeps the first ones.
+	// A row with too many combinations keeps the first maxCross of them.
 	long := make([]string, 40)
 	for i := range long {
 		long[i] = fmt.Sprintf("%d", i)

@@ -8,17 +8,17 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// number is the numeric pipeline: impute, the steps, standardize.
+// number is the pipeline of a numeric feature: impute, apply the steps, standardize.
 type number struct {
 	col     int
 	imputes bool
-	impute  float64 // of a null; what makes it 0 unless imputes
-	blanks  bool    // what is missing, or infinite, stays so: NaN
+	impute  float64 // value that replaces a null; unless imputes is set, a value that ends up as 0
+	blanks  bool    // missing and infinite values are passed on as NaN
 	steps   []func(x []float64)
-	bounded bool // the steps make every finite value small enough for a float32
+	bounded bool // the steps map every finite value into the range of a float32
 	moments int  // index of the running moments, or -1
 
-	element, length int // the position in a vector, and its length; 0 for a plain number
+	element, length int // index within a vector, and the vector's length; both 0 for a plain number
 }
 
 func newNumber(f *tidemill.FeatureSpec, col int) number {
@@ -27,14 +27,14 @@ func newNumber(f *tidemill.FeatureSpec, col int) number {
 		n.imputes, n.impute = true, *f.Impute
 	}
 	for _, s := range numberSteps() {
-		if s.says(f) != "" {
+		if s.describe(f) != "" {
 			n.steps, n.bounded = append(n.steps, s.make(f)), n.bounded || s.bounded
 		}
 	}
 	return n
 }
 
-// load writes the column's values to x, changed by all steps.
+// load writes the column's values to x and applies all steps to them.
 func (n *number) load(x []float64, w *Workspace, arr arrow.Array) error {
 	var err error
 	if n.length > 0 {
@@ -59,8 +59,8 @@ func (n *number) load(x []float64, w *Workspace, arr arrow.Array) error {
 	return nil
 }
 
-// standardize finishes the pipeline: x becomes (x-mean)/deviation, and 0 for a null that
-// nothing was imputed for.
+// standardize finishes the pipeline by replacing x with (x-mean)/deviation. A null becomes 0 unless a value was imputed
+// for it.
 func (n *number) standardize(x []float64, arr arrow.Array, st *State) {
 	if n.moments < 0 {
 		return
@@ -71,7 +71,7 @@ func (n *number) standardize(x []float64, arr arrow.Array, st *State) {
 	}
 	if st.plan.starts {
 		for i, v := range x {
-			x[i] = max(-farthest, min(farthest, v))
+			x[i] = max(-maxStandardized, min(maxStandardized, v))
 		}
 	}
 	if !n.imputes {

@@ -8,29 +8,32 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// numberStep turns the numbers of a feature into others by a rule that is not learned. A new one is a field of tidemill.FeatureSpec and an
-// entry in numberSteps.
+// numberStep is a fixed, unlearned transform of a feature's numbers. To add a step, add a field to tidemill.FeatureSpec
+// and an entry to numberSteps.
 type numberStep struct {
-	key string // in a spec
-	// says is what the feature says of it, for people and for comparing two specs; "" where it has no such step.
-	says func(f *tidemill.FeatureSpec) string
-	// check returns what is wrong with that, if anything, and what to do.
+	key string // the step's key in a spec
+	// describe returns the feature's setting for this step, for messages and for comparing specs. It returns "" if the
+	// feature does not use the step.
+	describe func(f *tidemill.FeatureSpec) string
+	// check returns the problem with the feature's setting, if any, and its remedy.
 	check func(f *tidemill.FeatureSpec) (what, remedy string)
-	// make returns what changes a column's values in place. NaN stands for what is missing, and stays.
+	// make returns a function that transforms a column's values in place. NaN marks a missing value and must be
+	// preserved.
 	make func(f *tidemill.FeatureSpec) func(x []float64)
-	// bounded: every finite value becomes small enough for a float32.
+	// bounded is set if the step maps every finite value into the range of a float32.
 	bounded bool
-	// first: it was there before learned state had a fingerprint of its steps, and stands elsewhere in that.
-	first bool
+	// legacy is set for steps that predate this list. The fingerprint of learned state includes them in a different
+	// position.
+	legacy bool
 }
 
-// numberSteps returns those that there are, in the order in which they are applied.
+// numberSteps returns all steps, in the order in which they are applied.
 func numberSteps() []numberStep { return []numberStep{subtract, clip, log1p} }
 
-// Changes reports whether a feature has a step, so that its column's numbers are not used as they are.
+// Changes reports whether a feature applies any numeric step to its column.
 func Changes(f *tidemill.FeatureSpec) bool {
 	for _, s := range numberSteps() {
-		if s.says(f) != "" {
+		if s.describe(f) != "" {
 			return true
 		}
 	}
@@ -45,8 +48,8 @@ func Shift(f *tidemill.FeatureSpec) (by float64, only bool) {
 }
 
 var subtract = numberStep{
-	key: "subtract", first: true,
-	says: func(f *tidemill.FeatureSpec) string {
+	key: "subtract", legacy: true,
+	describe: func(f *tidemill.FeatureSpec) string {
 		if f.Subtract == 0 {
 			return ""
 		}
@@ -69,8 +72,8 @@ var subtract = numberStep{
 }
 
 var clip = numberStep{
-	key: "clip", first: true, bounded: true,
-	says: func(f *tidemill.FeatureSpec) string {
+	key: "clip", legacy: true, bounded: true,
+	describe: func(f *tidemill.FeatureSpec) string {
 		if len(f.Clip) != 2 {
 			return ""
 		}
@@ -105,8 +108,8 @@ var clip = numberStep{
 
 // log1p is sign(x)·log(1+|x|).
 var log1p = numberStep{
-	key: "log1p", first: true, bounded: true,
-	says: func(f *tidemill.FeatureSpec) string {
+	key: "log1p", legacy: true, bounded: true,
+	describe: func(f *tidemill.FeatureSpec) string {
 		if !f.Log1p {
 			return ""
 		}
@@ -116,7 +119,7 @@ var log1p = numberStep{
 	make:  func(*tidemill.FeatureSpec) func([]float64) { return logarithm },
 }
 
-// logTable is math.Log1p of 0 to 4095: 32 KiB, which stay in a processor's nearest cache.
+// logTable holds math.Log1p of 0 to 4095. Its 32 KiB fit in the L1 cache.
 var logTable = sync.OnceValue(func() []float64 {
 	t := make([]float64, 4096)
 	for i := range t {
@@ -128,7 +131,7 @@ var logTable = sync.OnceValue(func() []float64 {
 func logarithm(x []float64) {
 	logs := logTable()
 	for i, v := range x {
-		// Counts are small, most of the time; their logarithms are known.
+		// Most values are small counts, whose logarithms are in the table.
 		if v >= 1 && v < float64(len(logs)) {
 			if k := int(v); float64(k) == v {
 				x[i] = logs[k]

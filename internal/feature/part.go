@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// parts writes the ids of a part of each time, as a clock shows it; a time that is none is a null. Of a column that holds no times dst has
-// nulls alone.
+// parts writes the id of one part of each time, such as its hour, in the time zone of clock. A missing time gets the
+// null id. If times is empty, because the column holds no times, all ids are null.
 func (c *category) parts(dst []uint64, times []int64, part string, clock *zone.Clock) {
 	const hour, day = 3600_000, 24 * 3600_000
 	for i := range dst {

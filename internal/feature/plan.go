@@ -21,57 +21,58 @@ import (
 // Column is an input column that a model needs when predicting.
 type Column struct {
 	Name string
-	Type arrow.DataType // as in the stream; a batch may use another type of the same class
+	Type arrow.DataType // type in the stream; a batch may use another type of the same class
 }
 
 // Plan is a spec's transforms compiled against a schema. It is immutable and safe for
 // concurrent use.
 type Plan struct {
-	topic   *arrow.Schema
-	made    *expr.Columns  // that the job computes of each row; nil: none
-	columns []planColumn   // of rows with those
-	used    map[string]int // index in columns, by name
-	dense   []number
-	fields  []field
+	topic    *arrow.Schema
+	computed *expr.Columns  // the job's computed columns; nil if it has none
+	columns  []planColumn   // columns that the plan reads, including computed columns
+	used     map[string]int // index into columns, keyed by column name
+	dense    []number
+	fields   []field
 
-	denseNames        []string // by dense
-	standardizedNames []string // by standardized
+	denseNames        []string // name of each entry in dense
+	standardizedNames []string // feature name of each entry in standardized
 
 	shape  engine.Shape
 	label  label
-	weight int         // index in columns, or -1
-	time   int         // index in columns, or -1
+	weight int         // index of the weight column in columns, or -1
+	time   int         // index of the event-time column in columns, or -1
 	timed  bool        // the engine needs the examples' event times
-	clock  *zone.Clock // of the job
+	clock  *zone.Clock // the job's time zone
 	from   time.Time   // stream.from_event_time, or zero
-	dedup  bool        // the job skips repeats
+	dedup  bool        // the job skips duplicate rows
 
-	// What is learned, in the order of the features that learn it.
-	standardized []number // number.moments is the index here
+	// The transforms that learn from rows, in feature order.
+	standardized []number // standardized numbers, indexed by number.moments
 	quantiles    []quantilePlan
 	vocabs       []vocabPlan
 	fingerprint  uint64
-	blanks       bool // missing and infinite numbers are inputs: NaN
-	starts       bool // from what the labels say, by tidemill.RulesStart
-	weighs       bool // rows by their weights in what is learned
+	blanks       bool // missing and infinite numbers are passed to the engine as NaN
+	starts       bool // the model is initialized from label statistics (tidemill.RulesStart)
+	weighs       bool // learned statistics use the row weights
 	moving       bool // some ids depend on running moments, which never freeze
 
-	pool sync.Pool // of *Workspace, for the calls that take none
+	pool sync.Pool // pool of *Workspace, for the methods that take no workspace
 }
 
 // planColumn is a column that some part of the plan reads.
 type planColumn struct {
 	Column
-	hint    int   // its index in the schema that the plan was compiled against
-	class   class // of its type
-	feature bool  // read when predicting
+	hint    int   // the column's index in the schema that the plan was compiled against
+	class   class // class of the column's type
+	feature bool  // a feature reads the column, so predictions need it
 	utf8    bool
 	text    bool
-	// A row whose value is larger than a float32 can hold is bad: some feature uses it as it is.
+	// bounded is set if a feature uses the value without bounding it. A value beyond the range of a float32 then makes
+	// the row bad.
 	bounded bool
-	clock   *zone.Clock // of its times without a zone; nil: UTC, or it has none
-	local   bool        // times were written without a zone
-	length  int         // the elements in each row of a vector; 0 for other columns
+	clock   *zone.Clock // time zone for the column's local times; nil means UTC, or no local times
+	local   bool        // the column's times were written without a zone
+	length  int         // number of elements per row for a vector; 0 for other columns
 }
 
 // field is one sparse field.
@@ -79,18 +80,18 @@ type field struct {
 	name string
 	role role
 	col  int    // index in Plan.columns; -1 for a cross or a constant
-	seed uint64 // for a constant, its id
+	seed uint64 // hash seed; for a constant field, the id itself
 
-	number // roleBucket
+	number // numeric pipeline, used for roleBucket
 	edges  []float64
 	ids    []uint64
 	learn  int // index of the learned quantiles, or -1
 
-	multi // roleCategory (its category) and roleMulti
+	multi // used for roleMulti; roleCategory uses only its category
 	part  string
-	clock *zone.Clock // that shows it
+	clock *zone.Clock // time zone in which part is extracted
 
-	parts []int // roleCross: indices in Plan.fields
+	parts []int // for roleCross, the indices of the crossed fields in Plan.fields
 }
 
 // Compile checks s against schema and returns its plan. The error lists every problem; each
@@ -102,9 +103,9 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	if problems := Problems(s, schema); len(problems) > 0 {
 		return nil, located(problems)
 	}
-	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, made: expr.Sound(s, schema)}
+	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.Sound(s, schema)}
 	p.clock, _ = zone.New(s.Time.Zone)
-	schema = p.made.Schema(schema)
+	schema = p.computed.Schema(schema)
 	p.label = compileLabel(&s.Label, schema.Field(findColumn(schema, s.Label.Column, 0)).Type)
 	p.label.col = p.use(schema, s.Label.Column)
 	if s.Weight != "" {
@@ -118,7 +119,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	}
 	byName := make(map[string]int)
 	for i := range s.Features {
-		f := s.Features[i] // a copy, so that the spec stays as it is
+		f := s.Features[i] // a copy, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		Defaults(&f)
 		if v := f.Vocabulary; v != nil && s.Rules >= tidemill.RulesTrees {
@@ -218,7 +219,7 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 		}
 		return
 	case roleBucket:
-		fd.category = newCategory(fd.seed) // for its null and unknown ids
+		fd.category = newCategory(fd.seed) // provides the null and unknown ids
 		fd.number = newNumber(f, fd.col)
 		if f.Standardize != nil {
 			p.standardize(&fd.number, f.Name)
@@ -255,13 +256,13 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 	p.fields = append(p.fields, fd)
 }
 
-// standardize gives n running moments of its own.
+// standardize assigns n its own running moments.
 func (p *Plan) standardize(n *number, name string) {
 	n.moments = len(p.standardized)
 	p.standardized, p.standardizedNames = append(p.standardized, *n), append(p.standardizedNames, name)
 }
 
-// learnedFingerprint hashes everything that decides what learned state means.
+// learnedFingerprint hashes all settings that determine the meaning of the learned state.
 func (p *Plan) learnedFingerprint(s *tidemill.Spec) uint64 {
 	h, madeOf := xxh3.New(), Expressions(s)
 	_, _ = fmt.Fprintf(h, "tidemill transforms %d %d %d\n", len(p.standardized), len(p.quantiles), len(p.vocabs))
@@ -295,8 +296,8 @@ func (p *Plan) learnedFingerprint(s *tidemill.Spec) uint64 {
 			_, _ = fmt.Fprintf(h, " made of %s", e)
 		}
 		for _, s := range numberSteps() {
-			if says := s.says(f); says != "" && !s.first {
-				_, _ = fmt.Fprintf(h, " %s", says)
+			if setting := s.describe(f); setting != "" && !s.legacy {
+				_, _ = fmt.Fprintf(h, " %s", setting)
 			}
 		}
 		if vocab {
@@ -321,12 +322,12 @@ func (p *Plan) borrow() *Workspace {
 	return p.NewWorkspace()
 }
 
-// Shape says what the plan gives to an engine.
+// Shape describes the inputs that the plan produces for an engine.
 func (p *Plan) Shape() engine.Shape { return p.shape }
 
-// Columns returns the columns needed to predict, in the order the features first name them.
-// The label is never among them, the weight and time columns only where a feature reads them. For one that the job computes they
-// are those that it is made of.
+// Columns returns the topic's columns that a prediction needs, in the order in which the features first name them. The
+// label is never included. The weight and time columns are included only if a feature reads them. A computed column is
+// replaced by the columns that it reads.
 func (p *Plan) Columns() []Column {
 	var cols []Column
 	for i := range p.columns {
@@ -342,8 +343,8 @@ func (p *Plan) Columns() []Column {
 	return cols
 }
 
-// Only returns rows with those of their columns alone that a prediction needs, and others: a topic may have more, with
-// long texts. The caller releases it.
+// Only returns rows reduced to the columns that a prediction needs, plus the columns in others. A topic may have many
+// more, including long texts. The caller releases the result.
 func (p *Plan) Only(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBatch {
 	needed := p.Columns()
 	var fields []arrow.Field
@@ -357,7 +358,7 @@ func (p *Plan) Only(rows arrow.RecordBatch, others []arrow.Field) arrow.RecordBa
 	return array.NewRecordBatch(arrow.NewSchema(fields, &meta), columns, rows.NumRows())
 }
 
-// Learns reports whether the plan learns from the rows it sees: by its transforms, or from labels where scores start.
+// Learns reports whether the plan learns state from rows, either for its transforms or as label statistics.
 func (p *Plan) Learns() bool { return p.starts || p.Transforms() }
 
 // Transforms reports whether any transform learns from the rows it sees.
@@ -388,14 +389,14 @@ func (p *Plan) SparseFrozen(st *State) bool {
 	return true
 }
 
-// findColumn returns the index of the named field, or -1. It looks from hint on first: columns
-// mostly come in an expected order.
+// findColumn returns the index of the named field, or -1. It starts searching at hint, because columns usually come in
+// the expected order.
 func findColumn(schema *arrow.Schema, name string, hint int) int {
 	n := schema.NumFields()
 	if hint >= n {
 		hint = 0
 	}
-	if n > 256 && schema.Field(hint).Name != name { // the index allocates, and is slower than a scan of a narrow schema
+	if n > 256 && schema.Field(hint).Name != name { // the lookup by name allocates, so it beats a scan only for wide schemas
 		at := schema.FieldIndices(name)
 		if len(at) == 0 {
 			return -1

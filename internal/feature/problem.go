@@ -15,22 +15,23 @@ import (
 
 // Limits of a spec's features.
 const (
-	maxLearnRows = 1 << 20 // values buffered while edges or a vocabulary are learned
-	maxMultiHot  = 1024    // entries of a row; distinct ones are found by scanning
+	maxLearnRows = 1 << 20 // maximum number of values buffered while edges or a vocabulary are learned
+	maxMultiHot  = 1024    // maximum entries per row; kept small because duplicates are found by scanning
 	maxName      = 128
 )
 
-// Problem is one thing wrong with a spec's features, label, weight or time.
+// Problem is one error in a spec's features, label, weight or time.
 type Problem struct {
-	// Path is where in the spec, e.g. "features[2].clip". The field need not be present.
+	// Path locates the problem in the spec, such as "features[2].clip". The key need not be present in the file.
 	Path   string
-	What   string // one clause
-	Remedy string // may be empty
-	// Line and Column are where in the text at Path, from 1; 0: the whole of it.
+	What   string // description of the problem, as one clause
+	Remedy string // advice on how to fix the problem; may be empty
+	// Line and Column give the position within the text at Path, counting from 1. They are 0 if the problem concerns
+	// the whole text.
 	Line, Column int
 }
 
-// Defaults fills in what f leaves out: its name and the parameters of its transforms.
+// Defaults fills in the default name of f and the default parameters of its transforms.
 func Defaults(f *tidemill.FeatureSpec) {
 	if f.Name == "" {
 		f.Name = f.Column
@@ -54,8 +55,8 @@ func Defaults(f *tidemill.FeatureSpec) {
 	}
 }
 
-// Complete fills in what the columns' types decide: by tidemill.RulesStart a number is standardized unless it is Raw. Without a schema there is
-// nothing to go by.
+// Complete fills in the defaults that depend on column types: from tidemill.RulesStart on, a number is standardized
+// unless it is Raw. It does nothing if schema is nil.
 func Complete(s *tidemill.Spec, schema *arrow.Schema) {
 	if !starts(s) || schema == nil {
 		return
@@ -73,17 +74,17 @@ func Complete(s *tidemill.Spec, schema *arrow.Schema) {
 	}
 }
 
-// role is what a feature becomes.
+// role is the kind of model input that a feature becomes.
 type role uint8
 
 const (
-	roleUnknown  role = iota // needs the schema to tell
+	roleUnknown  role = iota // the role cannot be determined without the schema
 	roleDense                // a dense number
 	roleBucket               // a bucketized number
-	roleCategory             // one category
-	roleMulti                // several categories
+	roleCategory             // one category per row
+	roleMulti                // several categories per row
 	roleCross
-	roleConstant // one id in every row; no feature, but the strength of an attended one
+	roleConstant // the same id in every row; used for the match strength of a feature with attention
 )
 
 func roleOf(f *tidemill.FeatureSpec, c class) role {
@@ -106,10 +107,8 @@ func roleOf(f *tidemill.FeatureSpec, c class) role {
 	return roleDense
 }
 
-// Problems returns everything wrong with the features, label, weight and time of s. With a
-// schema it also checks that the columns exist and have types that the transforms can take;
-// without one (nil) only what the spec says by itself. It fills in no defaults and changes
-// nothing.
+// Problems returns all problems in the features, label, weight and time of s. If schema is not nil, it also checks that
+// the columns exist and have types that the transforms accept. It does not modify s.
 func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
 	c := checker{s: s, schema: schema, lengths: map[string]int{}}
 	c.expressions()
@@ -124,7 +123,7 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
 			c.add("time.column", "use a timestamp, a date, a Unix time or text such as 2006-01-02T15:04:05Z", "column %q is %s and cannot be a time", s.Time.Column, cl)
 		} else if ok && cl == classFloat {
 			if t := c.schema.Field(findColumn(c.schema, s.Time.Column, 0)).Type; t.ID() == arrow.FLOAT32 || t.ID() == arrow.FLOAT16 {
-				c.add("time.column", "produce it as float64", "column %q is %s, in which Unix times are minutes apart", s.Time.Column, t)
+				c.add("time.column", "produce it as float64", "column %q is %s, which is too imprecise for Unix times", s.Time.Column, t)
 			}
 		}
 	}
@@ -140,19 +139,19 @@ func (c *checker) zone(path string, err error) {
 		c.add(path, in.Remedy, "%s", in.What)
 		return
 	}
-	c.add(path, "write one such as Europe/Berlin", "%s", err)
+	c.add(path, "write a zone name such as Europe/Berlin", "%s", err)
 }
 
 type checker struct {
 	s        *tidemill.Spec
-	schema   *arrow.Schema // with the columns that the job computes
-	made     *expr.Columns
-	broken   map[string]bool // columns whose expression is wrong
+	schema   *arrow.Schema // the topic's schema, extended by the job's computed columns
+	computed *expr.Columns
+	broken   map[string]bool // names of the computed columns whose expression is invalid
 	lengths  map[string]int  // the length of each column that features read as a vector
 	problems []Problem
 }
 
-// full reports whether enough problems were found.
+// full reports whether the limit on reported problems has been reached.
 func (c *checker) full() bool { return len(c.problems) >= expr.MaxProblems }
 
 func (c *checker) add(path, remedy, what string, args ...any) {
@@ -179,7 +178,7 @@ func (c *checker) column(path, name string) (cl class, ok bool) {
 	return classUnknown, false
 }
 
-// nearest is the remedy for a name that does not exist.
+// nearest returns the remedy for an unknown name: the closest valid name, or a list of valid names.
 func nearest(name string, valid []string) string {
 	if n := tidemill.Nearest(name, valid); n != "" {
 		return fmt.Sprintf("did you mean %q?", n)
@@ -210,13 +209,13 @@ func (c *checker) features() {
 		name := named.Name
 		r := c.feature(path, &f)
 		if name == "" || len(f.Cross) == 1 {
-			continue // reported already, and it names nothing
+			continue // already reported, and such a feature has no usable name
 		}
 		if len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r < ' ' }) {
 			c.add(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid feature name %q", name)
 		}
 		if j, dup := first[name]; dup {
-			c.add(path+".name", "give one of them a name: of its own", "feature %q is there already, as features[%d]", name, j)
+			c.add(path+".name", "give one of them a name: of its own", "feature %q is already defined, as features[%d]", name, j)
 			continue
 		}
 		first[name], roles[name] = i, r

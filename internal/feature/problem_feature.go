@@ -25,7 +25,7 @@ func (c *checker) feature(path string, f *tidemill.FeatureSpec) role {
 		cl, known = c.column(path+".column", f.Column)
 		if f.Column == c.s.Label.Column {
 			c.add(path+".column", "leave it out: it is not known when predicting", "column %q is the label", f.Column)
-		} else if c.answers(f.Column) {
+		} else if c.readsLabel(f.Column) {
 			c.add(path+".column", "leave it out: the label is not known when predicting", "column %q is computed from %q, the label", f.Column, c.s.Label.Column)
 		}
 	}
@@ -41,7 +41,7 @@ func (c *checker) feature(path string, f *tidemill.FeatureSpec) role {
 		}
 		number("impute", f.Impute != nil)
 		for _, s := range numberSteps() {
-			number(s.key, s.says(f) != "")
+			number(s.key, s.describe(f) != "")
 		}
 		number("standardize", f.Standardize != nil)
 		number("raw", f.Raw)
@@ -79,7 +79,7 @@ func (c *checker) cross(path string, f *tidemill.FeatureSpec) {
 		c.add(path+".cross", "name two features or more", "a cross needs at least two features")
 	}
 	if len(f.Cross) > 8 {
-		c.add(path+".cross", "name eight features or fewer", "a cross of %d features", len(f.Cross))
+		c.add(path+".cross", "name eight features or fewer", "a cross of %d features is too large", len(f.Cross))
 	}
 	if f.Column != "" {
 		c.add(path+".column", "keep one of them", "column and cross exclude each other")
@@ -96,7 +96,7 @@ func (c *checker) cross(path string, f *tidemill.FeatureSpec) {
 	}
 }
 
-// part checks the part of a time.
+// part checks the keys part and zone of a feature.
 func (c *checker) part(path string, f *tidemill.FeatureSpec, cl class) {
 	at, parts := path+".part", []string{tidemill.PartHour, tidemill.PartWeekday, tidemill.PartWeek, tidemill.PartMonth}
 	switch {
@@ -170,7 +170,7 @@ func (c *checker) bucketize(path string, f *tidemill.FeatureSpec) {
 		if b.LearnRows < 0 || b.LearnRows > maxLearnRows {
 			c.add(path+".learn_rows", "", "learn_rows must be 1 to %d, not %d", maxLearnRows, b.LearnRows)
 		} else if b.LearnRows != 0 && b.LearnRows < b.Quantiles {
-			c.add(path+".learn_rows", "learn from at least one row per bucket", "%d rows cannot tell %d buckets apart", b.LearnRows, b.Quantiles)
+			c.add(path+".learn_rows", "learn from at least one row per bucket", "%d rows are too few to learn %d buckets", b.LearnRows, b.Quantiles)
 		}
 	} else if b.LearnRows != 0 {
 		c.add(path+".learn_rows", "leave it out, or use quantiles", "learn_rows has no meaning where edges are given")

@@ -77,7 +77,7 @@ func (c *checker) label() {
 	}
 }
 
-// maxClasses checks label.max_classes of a label of a kind.
+// maxClasses checks label.max_classes. kind is the label's type.
 func (c *checker) maxClasses(kind string) {
 	const path = "label.max_classes"
 	switch l := &c.s.Label; {
@@ -85,7 +85,7 @@ func (c *checker) maxClasses(kind string) {
 	case kind != tidemill.Multiclass:
 		c.add(path, "leave it out, or set type: multiclass", "max_classes has no meaning for a %s label", kind)
 	case c.s.Rules < tidemill.RulesLanes:
-		c.add(path, fmt.Sprintf("leave it out, or write rules: %d", tidemill.RulesLanes), "edition %d cannot add classes", c.s.Rules)
+		c.add(path, fmt.Sprintf("leave it out, or write rules: %d", tidemill.RulesLanes), "rules: %d does not support max_classes", c.s.Rules)
 	case c.s.Architecture.Kind == tidemill.Graph:
 		c.add(path, "leave it out", "a graph has a fixed number of outputs, so classes cannot be added")
 	case l.MaxClasses < max(2, len(l.Classes)):
@@ -117,7 +117,7 @@ func (c *checker) labelValues(path string, values []string, cl class, known bool
 	return seen
 }
 
-// labelCanon gives equal strings to label values that a column of class cl cannot tell apart.
+// labelCanon returns the same string for label values that are equal in a column of class cl.
 func labelCanon(v string, cl class) (string, bool) {
 	if cl == classText {
 		return v, true

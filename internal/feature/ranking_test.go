@@ -54,7 +54,7 @@ func TestSharedIDsAndAttention(t *testing.T) {
 	}
 }
 
-// Lists that are equal in all rows are hashed once. That must give the ids that each row has by itself.
+// A list that is equal in all rows is hashed only once. The ids must equal those from hashing each row separately.
 func TestEqualListsHaveTheIDsOfSingleRows(t *testing.T) {
 	p := compile(t, deepJob(
 		tidemill.FeatureSpec{Column: "item"},

@@ -5,12 +5,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// Reader reads single columns as transforms do, for who makes columns of rows before there is a Plan. It belongs to one
-// goroutine.
+// Reader reads single columns in the same way as transforms do, for callers that have no Plan. It is not safe for
+// concurrent use.
 type Reader struct{ w Workspace }
 
-// Keys writes an id of each value under seed: equal values have equal ids, whatever the column's type, and a null has one of
-// its own. dst is as long as the column.
+// Keys writes the id of each value under seed. Equal values have equal ids, whatever the column's type, and null has
+// its own id. dst must be as long as the column.
 func (r *Reader) Keys(dst []uint64, seed uint64, arr arrow.Array) error {
 	c := newCategory(seed)
 	return c.raw(dst, &r.w, arr, 0)
@@ -21,12 +21,13 @@ func (r *Reader) Numbers(dst []float64, arr arrow.Array) error {
 	return loadNumbers(dst, arr, &r.w.millis)
 }
 
-// Wholes writes whole numbers, and reports false for a column of others; null rows hold garbage.
+// Wholes writes the values of an integer column, and reports false for any other column. Null rows hold garbage.
 func (r *Reader) Wholes(dst []int64, arr arrow.Array) bool {
 	return classOf(arr.DataType()) == classInt && loadInts(dst, arr)
 }
 
-// Texts writes the values of a column of text, which share its memory, and which of them are null.
+// Texts writes the values of a text column to dst, and marks its null rows in null. The values share the column's
+// memory.
 func Texts(dst [][]byte, null []bool, arr arrow.Array) error {
 	values, index := arr, func(i int) int { return i }
 	if d, ok := arr.(*array.Dictionary); ok {
@@ -42,7 +43,7 @@ func Texts(dst [][]byte, null []bool, arr arrow.Array) error {
 			continue
 		}
 		if k := index(i); k < 0 || k >= t.n {
-			return mismatch(arr, "a dictionary with indices inside it")
+			return mismatch(arr, "a dictionary whose indices are in range")
 		} else if values.IsValid(k) {
 			dst[i], null[i] = t.at(k), false
 		}
@@ -53,16 +54,16 @@ func Texts(dst [][]byte, null []bool, arr arrow.Array) error {
 // Text reports whether values of a type are text or bytes.
 func Text(t arrow.DataType) bool { return classOf(t) == classText }
 
-// UTF8 reports whether values of a type are text, and not any bytes.
+// UTF8 reports whether values of a type are UTF-8 text, as opposed to arbitrary bytes.
 func UTF8(t arrow.DataType) bool { return isUTF8(t) }
 
-// ColumnTimes is Plan.Times of a column whose times are in UTC where they name no zone.
+// ColumnTimes is like Plan.Times for a single column. Times without a zone are taken as UTC.
 func ColumnTimes(dst []int64, arr arrow.Array) []int64 { return timesOf(dst, arr, nil) }
 
 // FillNulls overwrites with v each element of dst whose row is null in arr.
 func FillNulls[T any](dst []T, arr arrow.Array, v T) { fillNulls(dst, arr, v) }
 
-// Holds says what transforms take a type for, as in "column x is text".
+// Holds describes a type for messages, as in "column x is text".
 func Holds(t arrow.DataType) string { return classOf(t).String() }
 
 // Keyed reports whether values of a type can be a key.
@@ -77,7 +78,7 @@ func Summed(t arrow.DataType) bool {
 	return c.number() || c == classBool
 }
 
-// Whole reports whether values of a type that can be summed are whole numbers.
+// Whole reports whether a type holds integers or booleans, so that its sums are integers.
 func Whole(t arrow.DataType) bool {
 	c := classOf(t)
 	return c == classInt || c == classBool

@@ -11,25 +11,28 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Sense is what a feature's ids or its number mean, written for people and for comparison: of
-// two specs that say the same of a feature, one can use what was trained with the other.
+// Sense describes what a feature's ids or number mean, in a form that people can read and programs can compare. If a
+// feature has the same Sense in two specs, one can reuse the parameters trained with the other.
 type Sense struct {
 	Name string `json:"name"`
-	// Dense: the feature is one dense number; else its ids key the tables.
+	// Dense is set if the feature is a dense number. Otherwise the feature produces ids, which are keys into the
+	// tables.
 	Dense bool `json:"dense,omitempty"`
-	// Means decides which id or number a value becomes: where one clause differs, an id of
-	// the one spec stands for something else in the other.
+	// Means lists the settings that determine which id or number a value becomes. If any entry differs between two
+	// specs, the same id means different things in them.
 	Means []string `json:"means"`
-	// Merges decides which values share an id, or are left out; where it differs every id that
+	// Merges describes which values share an id or are dropped. If only Merges differs between two specs, an id that
 	// both use still stands for the same value.
 	Merges string `json:"merges,omitempty"`
-	// Window is what its column remembers; "" for any other. Where it differs ids and numbers have the same form, of other rows.
+	// Window describes the windowed aggregate that the feature reads, or is "" for other columns. If only Window
+	// differs, ids and numbers have the same form but summarize different rows.
 	Window string `json:"window,omitempty"`
-	// Learns is what the feature learns from rows, with its parameters; "" if nothing.
+	// Learns describes the state that the feature learns from rows, with its parameters. It is "" if the feature learns
+	// nothing.
 	Learns string `json:"learns,omitempty"`
 }
 
-// Differs returns how b differs from a in what ids or numbers mean, "" if it does not.
+// Differs describes how the meaning of ids or numbers differs from a to b. It returns "" if the meaning is the same.
 func (a Sense) Differs(b Sense) string {
 	if a.Dense != b.Dense {
 		if a.Dense {
@@ -63,21 +66,22 @@ func (a Sense) Differs(b Sense) string {
 	return fmt.Sprintf("%s before, %s now", list(was), list(is))
 }
 
-// RetiredSense returns the sense of a feature of an earlier spec. Its means were once written with its window.
+// RetiredSense returns the Sense of a feature from an earlier spec. Older records include the window in means, so it
+// removes that entry.
 func RetiredSense(name string, means []string) Sense {
 	return Sense{Name: name, Means: slices.DeleteFunc(slices.Clone(means), func(m string) bool {
 		return strings.Contains(m, " within ") && (strings.HasPrefix(m, "count of ") || strings.HasPrefix(m, "sum of ") || strings.HasPrefix(m, "mean of "))
 	})}
 }
 
-// Senses returns the sense of every feature of s, in the order of s, for a topic of the given
-// schema. It returns what Compile returns for a spec that does not fit.
+// Senses returns the Sense of every feature of s, in order, for a topic with the given schema. If the spec does not fit
+// the schema, it returns the error of Compile.
 func Senses(s *tidemill.Spec, schema *arrow.Schema) ([]Sense, error) {
 	p, err := Compile(s, schema)
 	if err != nil {
 		return nil, err
 	}
-	schema = p.made.Schema(schema)
+	schema = p.computed.Schema(schema)
 	madeOf, dense, windows := Expressions(s), map[string]bool{}, map[string]*tidemill.MemorySpec{}
 	for _, name := range p.denseNames {
 		dense[name] = true
@@ -105,15 +109,15 @@ func Senses(s *tidemill.Spec, schema *arrow.Schema) ([]Sense, error) {
 			sense.Means = append(sense.Means, "made of "+e)
 		}
 		if m := windows[f.Column]; m != nil {
-			sense.Window = memorySense(m)
+			sense.Window = windowSense(m)
 		}
 		out = append(out, sense)
 	}
 	return out, nil
 }
 
-// memorySense says what a column that remembers has.
-func memorySense(m *tidemill.MemorySpec) string {
+// windowSense describes a windowed aggregate for Sense.Window.
+func windowSense(m *tidemill.MemorySpec) string {
 	what := "count"
 	for _, x := range m.Measures() {
 		what = x.Kind + " of " + x.Of
@@ -130,8 +134,8 @@ func memorySense(m *tidemill.MemorySpec) string {
 // DenseNames returns the names of the dense numbers, in the order of Inputs.Dense.
 func (p *Plan) DenseNames() []string { return slices.Clone(p.denseNames) }
 
-// classNames are what is written of a column's type. Whole and other numbers of equal value
-// have equal ids.
+// classNames holds the name of each class in a Sense. Integers and floats share a name, because equal values have equal
+// ids.
 var classNames = map[class]string{
 	classInt: "numbers", classFloat: "numbers", classBool: "booleans", classTime: "times", classText: "text", classList: "lists", classVector: "lists",
 }
@@ -156,8 +160,8 @@ func senseOf(f *tidemill.FeatureSpec, c class, dense bool) Sense {
 			add("impute: %v", impute)
 		}
 		for _, step := range numberSteps() {
-			if says := step.says(f); says != "" {
-				s.Means = append(s.Means, says)
+			if setting := step.describe(f); setting != "" {
+				s.Means = append(s.Means, setting)
 			}
 		}
 		if f.Standardize != nil {
@@ -168,7 +172,7 @@ func senseOf(f *tidemill.FeatureSpec, c class, dense bool) Sense {
 	switch b := f.Bucketize; {
 	case b == nil:
 	case b.Quantiles > 0:
-		// Learned edges are part of the ids: those of other edges are other ids.
+		// Learned edges are hashed into the ids, so different edges give different ids anyway.
 		add("learned buckets")
 		s.Learns = strings.TrimPrefix(s.Learns+" and ", " and ") + fmt.Sprintf("%d quantiles of %d rows", b.Quantiles, b.LearnRows)
 	default:
@@ -206,13 +210,13 @@ func senseOf(f *tidemill.FeatureSpec, c class, dense bool) Sense {
 	return s
 }
 
-// CarryState returns the state of p's transforms with everything that was learned in from by
-// features for which same returns true, which must mean what they meant, parameters of the
-// learning included; the rest is as new. It returns the names of the features whose learned
-// state came along, in p's order. from is not changed and shares nothing with the result.
+// CarryState returns a state for p that takes over the learned state in from, for a warm start. It carries the features
+// for which same returns true; their meaning and learning parameters must be unchanged. All other features start
+// afresh. It also returns the names of the carried features, in p's order. from is not changed and shares no memory
+// with the result.
 func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []string, error) {
 	if from.partial {
-		return nil, nil, tidemill.Invalid("a transform state without samples cannot be carried over", "carry the state of its home")
+		return nil, nil, tidemill.Invalid("a transform state without samples cannot be carried over", "carry over the state of the home shard")
 	}
 	to, old := p.NewState(), from.plan
 	var names []string
@@ -227,7 +231,8 @@ func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []s
 	}
 	for i, name := range p.standardizedNames {
 		if k := slices.Index(old.standardizedNames, name); k >= 0 && same(name) {
-			to.moments[i] = from.moments[k+p.standardized[i].element] // the elements of a vector have one name
+			// all elements of a vector share one name, so k is the first element's index
+			to.moments[i] = from.moments[k+p.standardized[i].element]
 			carried(name)
 		}
 	}

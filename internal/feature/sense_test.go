@@ -25,8 +25,8 @@ var carrySchema = arrow.NewSchema([]arrow.Field{
 	{Name: "x", Type: arrow.PrimitiveTypes.Float64}, {Name: "s", Type: arrow.BinaryTypes.String}, {Name: "y", Type: arrow.PrimitiveTypes.Int64},
 }, nil)
 
-// What is carried into the same spec has the same bytes, learning or frozen; into the features
-// in another order each keeps its own; what does not mean the same is as new. The source stays.
+// State carried into the same spec has the same bytes, whether it is still learning or frozen. Reordered features keep
+// their own state, and changed features start afresh. The source state is not modified.
 func TestCarryState(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		p, err := Compile(carrySpec(), carrySchema)
@@ -90,7 +90,7 @@ func TestCarryState(t *testing.T) {
 	})
 }
 
-// The state that workers have lacks the samples, and is refused.
+// A worker's state lacks the samples, so CarryState rejects it.
 func TestCarryStateNeedsAll(t *testing.T) {
 	p, err := Compile(carrySpec(), carrySchema)
 	if err != nil {

@@ -43,7 +43,7 @@ func DropRepeats(rows arrow.RecordBatch) arrow.RecordBatch {
 	return array.NewRecordBatch(WithoutCopies(kept.Schema()), slices.Delete(slices.Clone(kept.Columns()), at[0], at[0]+1), kept.NumRows())
 }
 
-// skipped appends the repeats, and the rows before stream.from_event_time.
+// skipped appends to bad the duplicate rows and the rows before stream.from_event_time.
 func (p *Plan) skipped(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	if p.dedup {
 		bad = append(bad, Repeats(rows)...)

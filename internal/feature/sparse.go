@@ -16,35 +16,35 @@ import (
 type Workspace struct {
 	plan   *Plan
 	maker  *expr.Maker
-	schema *arrow.Schema // that index belongs to
-	index  []int         // plan column → batch column, or -1
+	schema *arrow.Schema // batch schema for which index was computed
+	index  []int         // index in the batch of each plan column, or -1
 
 	x      []float64
 	millis []int64
 	labels []float32
 	dict   []uint64   // ids of a dictionary's values
 	elems  []uint64   // ids of a list column's elements
-	fields []fieldIDs // per sparse field
+	fields []fieldIDs // ids of each sparse field
 	crossA []uint64
 	crossB []uint64
 
-	// What the state last used with this workspace had frozen: no delta needs to carry
-	// samples for it any more.
+	// These flags record which transforms were frozen in the state last used with this workspace. Deltas no longer need
+	// to carry samples for them.
 	quantileFrozen []bool
 	vocabFrozen    []bool
-	moments        []moments // of that state, where the plan starts from its labels
+	moments        []moments // moments of the state last used; only set if the plan tracks label statistics
 
-	labelled engine.Inputs // labels of AppendDelta's rows
-	weights  []float32     // of the rows of a delta; empty: 1 each
+	labelled engine.Inputs // labels of the rows passed to AppendDelta
+	weights  []float32     // row weights for the current delta; empty if all weights are 1
 	kept     []float32
-	counts   []float64 // by class, of a batch
+	counts   []float64 // total weight of each class in the current batch
 }
 
 // NewWorkspace returns an empty workspace for p.
 func (p *Plan) NewWorkspace() *Workspace {
 	return &Workspace{
 		plan:           p,
-		maker:          p.made.NewMaker(),
+		maker:          p.computed.NewMaker(),
 		index:          make([]int, len(p.columns)),
 		fields:         make([]fieldIDs, len(p.fields)),
 		quantileFrozen: make([]bool, len(p.quantiles)),
@@ -52,7 +52,7 @@ func (p *Plan) NewWorkspace() *Workspace {
 	}
 }
 
-// bind returns rows with the columns that the job computes, and finds the plan's columns in them.
+// bind returns rows with the computed columns added, and locates the plan's columns in the result.
 func (w *Workspace) bind(p *Plan, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if w.plan != p {
 		return nil, tidemill.Invalid("a workspace of another plan", "make one with this plan's NewWorkspace")
@@ -85,7 +85,7 @@ func (w *Workspace) column(rows arrow.RecordBatch, col int) (arrow.Array, error)
 	return rows.Column(i), nil
 }
 
-// use notes what st has frozen. st may be nil where no transform learns.
+// use records which transforms are frozen in st. st may be nil if no transform learns.
 func (w *Workspace) use(p *Plan, st *State) error {
 	if !p.Transforms() {
 		return nil
@@ -121,7 +121,7 @@ func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 	for i := range p.fields {
 		f := &p.fields[i]
 		if f.role == roleCross {
-			continue // after the fields that it crosses
+			continue // crosses are computed below, after the fields that they combine
 		}
 		out := &w.fields[i]
 		if f.role == roleConstant {
@@ -208,7 +208,7 @@ func (w *Workspace) interleave(in *engine.Inputs) error {
 		return tooMany(in.N)
 	}
 	ids := grow(&in.IDs, total)
-	const tile = 64 // rows whose ids stay in the nearest cache until all fields are written
+	const tile = 64 // rows per block, so that their ids stay in the L1 cache until all fields are written
 	for lo := 0; lo < in.N; lo += tile {
 		hi := min(lo+tile, in.N)
 		for f := range w.fields {
@@ -219,7 +219,7 @@ func (w *Workspace) interleave(in *engine.Inputs) error {
 	return nil
 }
 
-// count writes 0, 1, 2 and so on.
+// count fills dst with 0, 1, 2 and so on.
 func count(dst []int32) {
 	i := int32(0)
 	for ; len(dst) >= 4; dst, i = dst[4:], i+4 {
@@ -261,14 +261,15 @@ func (w *Workspace) compress(in *engine.Inputs) error {
 	return nil
 }
 
-// Numeric fills in.Dense with the dense numbers of rows, [N × Width]. It comes after Sparse,
-// which resets in, and may use a newer state: the one that came with the pull. st is only
-// read, and may be nil where the plan learns nothing.
+// Numeric fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets in. It may use
+// a newer state than Sparse did, namely the state that came with the pull. st is only read, and may be nil if the plan
+// learns nothing.
 func (p *Plan) Numeric(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
 	return p.NumericBut(w, in, rows, st, nil)
 }
 
-// NumericBut is Numeric without the numbers late, as LateNumbers has them: rows may lack their columns.
+// NumericBut is like Numeric, but skips the dense numbers listed in late, as returned by LateNumbers. rows may lack
+// their columns.
 func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.bind(p, rows)
 	if err != nil {
@@ -320,8 +321,8 @@ func (p *Plan) number(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, s
 	return nil
 }
 
-// LateNumbers returns which dense numbers are of these columns, rising. ok is false where anything else is read from one of them: then
-// all inputs have to wait for them.
+// LateNumbers returns the indexes of the dense numbers that read the given columns, in ascending order. ok is false if
+// any other input also reads one of those columns. All inputs must then wait for the columns.
 func (p *Plan) LateNumbers(columns []string) (late []int, ok bool) {
 	of := func(col int) bool { return col >= 0 && slices.Contains(columns, p.columns[col].Name) }
 	for j := range p.dense {

@@ -7,26 +7,27 @@ import (
 )
 
 const (
-	// remembered is how many rows running moments know: what is older fades, so that they follow a stream that changes,
-	// and a column that begins late is soon known.
-	remembered = 10_000
-	// farthest is how many deviations a standardized value lies from 0 at most.
-	farthest = 5
-	// moving is how many deviations from the mean a value lies at most that moves them, after known rows.
-	moving, known = 10, 50
+	// momentRows is the effective number of rows in running moments. Older rows fade, so the moments follow a drifting
+	// stream, and a column that starts late is learned quickly.
+	momentRows = 10_000
+	// maxStandardized is the largest magnitude of a standardized value, in standard deviations.
+	maxStandardized = 5
+	// Once the moments cover warmupRows rows, values are clipped to outlierLimit standard deviations from the mean
+	// before they update the moments.
+	outlierLimit, warmupRows = 10, 50
 )
 
-// moments are a count, a mean and a sum of squared deviations from it (Chan, Golub and
-// LeVeque, "Algorithms for computing the sample variance", 1983), of rows that weigh so much together.
+// moments holds the count, total weight, mean and sum of squared deviations of a set of rows (Chan, Golub and LeVeque,
+// "Algorithms for computing the sample variance", 1983).
 type moments struct {
-	n      float64 // rows; a whole number but where rows were forgotten
-	weight float64 // of all of them; n where they have none
+	n      float64 // number of rows; fractional only after old rows have faded
+	weight float64 // total weight of the rows; equal to n if rows have no weights
 	mean   float64
 	m2     float64
 }
 
-// scale returns the mean and the inverse of the standard deviation; 0 when that is zero or
-// no row was seen.
+// scale returns the mean and the inverse of the standard deviation. The inverse is 0 if the deviation is zero or no row
+// was seen.
 func (m *moments) scale() (mean, inv float64) {
 	if m.n == 0 || m.m2 <= 0 {
 		return m.mean, 0
@@ -34,7 +35,7 @@ func (m *moments) scale() (mean, inv float64) {
 	return m.mean, 1 / math.Sqrt(m.m2/m.weight)
 }
 
-// merge adds the rows of b. Both sides constant and equal stay exactly constant.
+// merge adds the rows of b to m. If both hold the same constant value, the variance stays exactly 0.
 func (m *moments) merge(b moments) {
 	if b.n == 0 {
 		return
@@ -51,7 +52,7 @@ func (m *moments) merge(b moments) {
 	m.weight = w
 }
 
-// forget makes the rows count as the last n.
+// forget scales the moments down so that they count as at most n rows.
 func (m *moments) forget(n float64) {
 	if m.n > n {
 		f := n / m.n
@@ -59,21 +60,21 @@ func (m *moments) forget(n float64) {
 	}
 }
 
-// bound moves the values of x that lie further from the mean than they may, to be learned from, to there, once the
-// moments are known.
+// bound clips the values of x to outlierLimit standard deviations from the mean. It does nothing until the moments
+// cover warmupRows rows.
 func (m *moments) bound(x []float64) {
-	if m.n < known || m.m2 <= 0 {
+	if m.n < warmupRows || m.m2 <= 0 {
 		return
 	}
-	far := moving * math.Sqrt(m.m2/m.weight)
+	far := outlierLimit * math.Sqrt(m.m2/m.weight)
 	for i, v := range x {
 		x[i] = max(m.mean-far, min(m.mean+far, v))
 	}
 }
 
-// momentsOf returns the moments of the rows of x that are valid in the bitmap (nil: all) and weigh anything;
-// weights may be empty, which is 1 for each. Sums are taken relative to the first value, so a constant column has m2
-// exactly 0.
+// momentsOf returns the moments of the values in x that are valid in bitmap and have a non-zero weight. A nil bitmap
+// means all are valid, and empty weights means all weigh 1. Sums are taken relative to the first value, so a constant
+// column has m2 exactly 0.
 func momentsOf(x []float64, weights []float32, bitmap []byte, off int) moments {
 	var m moments
 	var first, sum float64

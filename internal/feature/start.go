@@ -5,13 +5,15 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// labelMemory is how many rows the labels' moments remember. Rare classes need more of them than numbers do.
+// labelMemory is the effective number of rows in the label statistics. It exceeds momentRows because rare classes need
+// more rows.
 const labelMemory = 100_000
 
-// labels are what the labels so far say: where scores start, and the unit in which a number is learned.
+// labels holds statistics of the labels so far. They determine the model's initial scores, and the scale in which a
+// regression label is learned.
 type labels struct {
-	moments           // of a number, of 0 and 1, or of the class's index
-	counts  []float64 // what the rows of each class weigh; multiclass alone
+	moments           // moments of the label as a number: its value, 0 or 1, or its class index
+	counts  []float64 // total row weight of each class; only for multiclass labels
 }
 
 func (l *labels) merge(b *labels) {
@@ -28,16 +30,16 @@ func (l *labels) merge(b *labels) {
 	}
 }
 
-// starts reports whether a model of s starts from what its labels say, on numbers in units of their deviation. Graphs bring
-// their own beginning, and auto learns both itself.
+// starts reports whether a model of s is initialized from label statistics and standardizes its numbers. A graph has
+// its own initialization, and architecture auto does both itself.
 func starts(s *tidemill.Spec) bool {
 	return s.Rules >= tidemill.RulesStart && s.Architecture.Kind != tidemill.Graph && s.Architecture.Kind != tidemill.Auto
 }
 
-// Starts reports whether models of the plan start from what the labels say (engine.Starting).
+// Starts reports whether the plan's models are initialized from label statistics (engine.Starting).
 func (p *Plan) Starts() bool { return p.starts }
 
-// classes is how many counts the labels have.
+// classes returns the number of per-class counts in the label statistics.
 func (p *Plan) classes() int {
 	if p.starts && p.label.kind == tidemill.Multiclass {
 		return p.shape.Outputs
@@ -45,7 +47,7 @@ func (p *Plan) classes() int {
 	return 0
 }
 
-// appendLabels appends what a batch's labels add.
+// appendLabels appends the label statistics of one batch.
 func (p *Plan) appendLabels(dst []byte, w *Workspace, in *engine.Inputs) []byte {
 	x := grow(&w.x, len(in.Labels))
 	for i, y := range in.Labels {
@@ -73,18 +75,18 @@ func (p *Plan) putLabels(dst []byte, l *labels) []byte {
 	return dst
 }
 
-// labels reads what putLabels wrote, the counts into its argument.
+// labels decodes the output of putLabels. It stores the class counts in counts.
 func (r *reader) labels(counts []float64) labels {
 	l := labels{r.moments(true), counts}
 	for k := range counts {
 		if counts[k] = r.float(); counts[k] < 0 && r.err == nil {
-			r.err = corrupt("a class that weighs %v", counts[k])
+			r.err = corrupt("a class has the negative weight %v", counts[k])
 		}
 	}
 	return l
 }
 
-// Start fills in.Start from what the labels of st say. Numeric does so too.
+// Start fills in.Start from the label statistics in st. Numeric does so too.
 func (p *Plan) Start(in *engine.Inputs, st *State) {
 	if !p.starts || st == nil {
 		in.Start = engine.Start{}

@@ -2,21 +2,21 @@ package feature
 
 import "github.com/tidemill/tidemill"
 
-// State is what a plan's transforms have learned. It has one writer at a time (Merge,
-// ReadState); any number of goroutines may read it (Sparse, Numeric) while nobody writes.
+// State holds the statistics that a plan's transforms have learned. Only one goroutine at a time may write it (Merge,
+// ReadState). While there is no writer, any number may read it (Sparse, Numeric).
 type State struct {
 	plan      *Plan
-	labels    labels // where the plan starts from them
+	labels    labels // label statistics; only used if the plan tracks them
 	moments   []moments
 	quantiles []quantileState
 	vocabs    []vocabState
-	// partial: made from the public form while something was still being learned, so its
-	// samples are elsewhere and it cannot be merged into.
+	// partial is set if the state was read from the public form while edges or vocabularies were still being learned.
+	// It then lacks their samples, and cannot be merged into.
 	partial bool
-	batch   []float64 // scratch of Merge: a batch's classes
+	batch   []float64 // scratch space for Merge: the class counts of one batch
 }
 
-// NewState returns the state before any row: moments of nothing, nothing frozen.
+// NewState returns the initial state, with empty moments and nothing frozen.
 func (p *Plan) NewState() *State {
 	return &State{
 		plan:      p,
@@ -28,7 +28,7 @@ func (p *Plan) NewState() *State {
 	}
 }
 
-// reset makes s the state before any row, keeping its buffers.
+// reset returns s to the initial state, keeping its buffers.
 func (s *State) reset() {
 	clear(s.labels.counts)
 	s.labels.moments = moments{}
@@ -45,8 +45,8 @@ func (s *State) reset() {
 	s.partial = false
 }
 
-// Frozen identifies what has been frozen so far: 0 while nothing is, and the same number on
-// every process that froze the same edges and vocabularies. See AppendPublicSince.
+// Frozen returns a hash of the frozen edges and vocabularies, or 0 if there are none. Processes that froze the same
+// ones get the same hash. See AppendPublicSince.
 func (s *State) Frozen() uint64 {
 	var h uint64
 	for i := range s.quantiles {

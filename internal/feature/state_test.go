@@ -23,8 +23,8 @@ func mustAppend(t interface{ Fatal(...any) }, f func([]byte) ([]byte, error)) []
 	return b
 }
 
-// However a batch is cut, the merged deltas give the same state: moments up to rounding, the
-// rest exactly. And the same deltas give the same bits.
+// However a batch is split, the merged deltas give the same state: moments up to rounding, and everything else exactly.
+// The same deltas also give the same bits.
 func TestMergeOfSplits(t *testing.T) {
 	p := compile(t, wideSpec(), wideSchema())
 	rapid.Check(t, func(rt *rapid.T) {
@@ -40,7 +40,7 @@ func TestMergeOfSplits(t *testing.T) {
 		for lo := 0; lo < n; {
 			hi := rapid.IntRange(lo+1, n).Draw(rt, "cut")
 			part := rows.NewSlice(int64(lo), int64(hi))
-			// A worker that knows what is frozen sends less, and nothing changes.
+			// A worker that has seen the frozen state sends smaller deltas, with the same result.
 			if rapid.Bool().Draw(rt, "told") {
 				if err := p.Numeric(w, new(engine.Inputs), part, split); err != nil {
 					rt.Fatal(err)
@@ -58,7 +58,7 @@ func TestMergeOfSplits(t *testing.T) {
 		}
 		for i := range whole.moments {
 			a, b := whole.moments[i], split.moments[i]
-			// Rounding is relative to the values that were added up, not to what is left of them.
+			// The rounding error scales with the size of the summed values, not with the size of their mean.
 			scale := math.Abs(a.mean)
 			if a.n > 0 {
 				scale += math.Sqrt(a.m2 / float64(a.n))
@@ -81,7 +81,7 @@ func TestMergeOfSplits(t *testing.T) {
 	})
 }
 
-// A state read back continues exactly as the one written would have.
+// A decoded state continues exactly as the original would have.
 func TestStateRoundTrip(t *testing.T) {
 	p := compile(t, wideSpec(), wideSchema())
 	rapid.Check(t, func(rt *rapid.T) {
@@ -116,7 +116,7 @@ func TestStateRoundTrip(t *testing.T) {
 			rt.Fatal("the state that was read learns otherwise")
 		}
 
-		// The worker follows with what changed alone.
+		// The worker stays current by reading only the parts that changed.
 		news := mustAppend(rt, func(b []byte) ([]byte, error) { return st.AppendPublicSince(b, worker.Frozen()) })
 		if err := p.ReadState(worker, news); err != nil {
 			rt.Fatal(err)
@@ -128,7 +128,7 @@ func TestStateRoundTrip(t *testing.T) {
 	})
 }
 
-// Learned edges freeze after learn_rows values, whatever the batches, and change all ids.
+// Learned edges freeze after learn_rows values, regardless of batch boundaries. Freezing changes all ids.
 func TestQuantilesFreeze(t *testing.T) {
 	schema := fields("x", arrow.PrimitiveTypes.Float64, "y", arrow.PrimitiveTypes.Int8)
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x", Bucketize: &tidemill.Bucketize{Quantiles: 2, LearnRows: 4}}), schema)
@@ -138,7 +138,7 @@ func TestQuantilesFreeze(t *testing.T) {
 	if p.SparseFrozen(nil) || p.SparseFrozen(st) || st.Frozen() != 0 || !p.Learns() {
 		t.Error("an empty state counts as frozen")
 	}
-	learn(t, p, st, rows.NewSlice(0, 4)) // three values
+	learn(t, p, st, rows.NewSlice(0, 4)) // these rows have three non-null values
 	in := inputs(t, p, rows, st)
 	for i := range in.N {
 		want := special(seed, tagUnknown)
@@ -152,7 +152,7 @@ func TestQuantilesFreeze(t *testing.T) {
 	if p.SparseFrozen(st) {
 		t.Error("frozen too early")
 	}
-	learn(t, p, st, rows.NewSlice(4, 6)) // one more is used
+	learn(t, p, st, rows.NewSlice(4, 6)) // only one of these two values is used
 	if !p.SparseFrozen(st) || !slices.Equal(st.quantiles[0].edges, []float64{3}) {
 		t.Fatalf("edges %v", st.quantiles[0].edges)
 	}
@@ -184,7 +184,7 @@ func TestVocabularyFreezes(t *testing.T) {
 	if in := inputs(t, p, rows, st); one(t, in, 0, 0) != special(seed, tagUnknown) || one(t, in, 2, 0) != special(seed, tagNull) {
 		t.Error("ids before freezing")
 	}
-	learn(t, p, st, rows.NewSlice(6, 9)) // b3 a2 c1, then c comes too late
+	learn(t, p, st, rows.NewSlice(6, 9)) // the counts are b=3, a=2, c=1; the next c arrives after freezing
 	in := inputs(t, p, rows, st)
 	if one(t, in, 0, 0) != hashText(seed, []byte("b")) || one(t, in, 1, 0) != hashText(seed, []byte("a")) || one(t, in, 4, 0) != one(t, in, 8, 0) ||
 		one(t, in, 4, 0) == hashText(seed, []byte("c")) || one(t, in, 2, 0) != special(seed, tagNull) {
@@ -212,7 +212,7 @@ func TestPartialState(t *testing.T) {
 	}
 }
 
-// Where nothing is learned there are no bytes, except in a snapshot.
+// A plan that learns nothing produces no state bytes, except in a snapshot.
 func TestNothingLearned(t *testing.T) {
 	schema := fields("x", arrow.PrimitiveTypes.Float64, "y", arrow.PrimitiveTypes.Int8)
 	p := compile(t, job(tidemill.FeatureSpec{Column: "x"}), schema)
@@ -228,7 +228,7 @@ func TestNothingLearned(t *testing.T) {
 	}
 }
 
-// Bytes of another plan, or cut short, are refused; a refused delta changes nothing.
+// Truncated data and data from another plan are rejected. A rejected delta changes nothing.
 func TestDamagedBytes(t *testing.T) {
 	p := compile(t, wideSpec(), wideSchema())
 	var text []string
@@ -309,7 +309,7 @@ func FuzzLoadState(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// A state that has counted all the rows it can takes no more.
+		// A state whose row count is at its limit rejects further deltas.
 		err, err2 := st.Merge(delta), again.Merge(delta)
 		if (err == nil) != (err2 == nil) || err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
 			t.Errorf("a state says %v and, written and read, %v", err, err2)
@@ -331,7 +331,7 @@ func FuzzMerge(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, delta []byte) {
 		st := p.NewState()
-		for range 12 { // enough to freeze
+		for range 12 { // enough merges to freeze the state
 			if err := st.Merge(delta); err != nil {
 				if !errors.Is(err, tidemill.ErrCorrupt) {
 					t.Errorf("%v is not ErrCorrupt", err)

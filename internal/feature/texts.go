@@ -7,11 +7,12 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// hashTexts writes hashText of data[offs[i]:offs[i+1]] to dst[i]. Texts of 4 to 8 bytes, as ids and
-// hashes written out are, take XXH3's short form without a call.
+// hashTexts writes hashText of data[offs[i]:offs[i+1]] to dst[i]. For texts of 4 to 8 bytes, which is typical of ids
+// and hex hashes, it inlines XXH3's short-input case.
 func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
 	offs = offs[:len(dst)+1]
-	// XXH3 of 4 to 8 bytes: what depends on the seed alone, with bytes 8 to 23 of its secret.
+	// Precompute the part of XXH3 for 4 to 8 bytes that depends only on the seed. It uses bytes 8 to 23 of XXH3's
+	// secret.
 	const secret = 0x1cad21f72c81017c ^ 0xdb979083e96dd4de
 	flip := secret - (seed ^ uint64(bits.ReverseBytes32(uint32(seed)))<<32)
 	const prime = 0x9fb21c651e98df25
@@ -29,13 +30,13 @@ func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
 			dst[i] = h ^ h>>28
 			continue
 		}
-		if dst[i] = empty; len(text) > 0 { // a null is empty too
+		if dst[i] = empty; len(text) > 0 { // null values have length 0 too
 			dst[i] = hashText(seed, text)
 		}
 	}
 }
 
-// composed returns text with each accent in its letter, where there is such a letter.
+// composed returns text in Unicode normalization form NFC, which merges letters with their combining accents.
 func composed(text []byte) []byte {
 	if ascii(text) || norm.NFC.IsNormal(text) {
 		return text
@@ -51,7 +52,7 @@ func (c *category) text(text []byte) uint64 {
 	return hashText(c.seed, text)
 }
 
-// compose mends the ids that hashTexts gave to texts with accents behind their letters.
+// compose recomputes the ids that hashTexts gave to texts that are not in NFC.
 func (c *category) compose(dst []uint64, data []byte, offs []int32) {
 	if ascii(data[offs[0]:offs[len(dst)]]) {
 		return
@@ -63,7 +64,7 @@ func (c *category) compose(dst []uint64, data []byte, offs []int32) {
 	}
 }
 
-// ascii reports whether all bytes are below 0x80: such text is UTF-8 wherever it is cut.
+// ascii reports whether all bytes are below 0x80. Any substring of such text is valid UTF-8.
 func ascii(b []byte) bool {
 	var all uint64
 	for len(b) >= 32 {
@@ -76,7 +77,7 @@ func ascii(b []byte) bool {
 	return all&0x8080808080808080 == 0
 }
 
-// span returns all bytes of t's values where they lie together, from the first to the last.
+// span returns the bytes of all values of t as one slice. It reports false if the layout has no offsets.
 func (t *texts) span() ([]byte, bool) {
 	switch {
 	case t.n == 0:

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Texts hashed together have the hashes that they have alone.
+// Hashing texts as a batch gives the same hashes as hashing each text alone.
 func FuzzHashTexts(f *testing.F) {
 	f.Add(uint64(0), []byte("0123456789abcdefghijklmnopqrstuvwxyz"), []byte{4, 5, 6, 7, 8, 0, 1, 2, 3})
 	f.Add(uint64(math.MaxUint64), []byte("\x00\xff\x00\xff\x00\xff\x00\xff"), []byte{8})
@@ -45,7 +45,7 @@ func TestASCII(t *testing.T) {
 	})
 }
 
-// Logarithms from the table are the same bits as those that are computed.
+// Logarithms from the table have the same bits as computed logarithms.
 func TestLogTable(t *testing.T) {
 	for _, v := range []float64{0, math.Copysign(0, -1), 0.5, 1, 1.5, -1, -3, 4095, 4095.5, 4096, 1e9, math.Inf(1), math.NaN(), 17, 2.0000000000000004} {
 		want := math.Copysign(math.Log1p(math.Abs(v)), v)

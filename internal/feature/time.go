@@ -12,10 +12,9 @@ import (
 // NoTime is the event time of a row that has none.
 const NoTime = engine.NoTime
 
-// EventTimes returns the least and greatest event time of rows in Unix milliseconds. ok is
-// false where the spec names no time column, or no row has a time. A time column holds
-// timestamps, dates, Unix times (see unixMillis) or text as tidemill.ParseTime reads it; null and unreadable times are
-// passed over.
+// EventTimes returns the earliest and latest event time of rows, in Unix milliseconds. ok is false if the spec names no
+// time column or no row has a time. A time column holds timestamps, dates, Unix times (see unixMillis) or text that
+// tidemill.ParseTime accepts. Null and unparsable times are skipped.
 func (p *Plan) EventTimes(rows arrow.RecordBatch) (min, max int64, ok bool) {
 	w := p.borrow()
 	defer p.pool.Put(w)
@@ -39,15 +38,14 @@ func (p *Plan) EventTimes(rows arrow.RecordBatch) (min, max int64, ok bool) {
 	return min, max, true
 }
 
-// Times returns the event times of rows in Unix milliseconds, NoTime where EventTimes would pass a
-// row over, in dst's memory where that suffices. It is empty where the spec names no time column,
-// or the rows lack it.
+// Times returns the event time of each row in Unix milliseconds, or NoTime if it is null or unparsable. It reuses dst
+// if that is large enough. The result is empty if the spec names no time column or rows lacks it.
 func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	dst = dst[:0]
 	if p.time < 0 {
 		return dst
 	}
-	if _, made := p.made.Reads(p.columns[p.time].Name); made {
+	if _, made := p.computed.Reads(p.columns[p.time].Name); made {
 		w := p.borrow()
 		defer p.pool.Put(w)
 		var err error
@@ -62,7 +60,7 @@ func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	return timesOf(dst, arr, p.columns[p.time].clock)
 }
 
-// timesOf is Times of a column. clock is that of times without a zone.
+// timesOf implements Times for one column. clock is the time zone for times that are written without a zone.
 func timesOf(dst []int64, arr arrow.Array, clock *zone.Clock) []int64 {
 	dst, clock = dst[:0], clock.Again()
 	switch classOf(arr.DataType()) {
@@ -109,7 +107,7 @@ func timesOf(dst []int64, arr arrow.Array, clock *zone.Clock) []int64 {
 	return dst
 }
 
-// unixFloat is unixMillis of a number with a fraction.
+// unixFloat is like unixMillis, for a floating-point time.
 func unixFloat(t float64) int64 {
 	switch size := math.Abs(t); {
 	case !(size < 1e20):
@@ -124,8 +122,8 @@ func unixFloat(t float64) int64 {
 	return int64(math.Floor(t / 1_000_000))
 }
 
-// unixMillis returns Unix time in milliseconds, told in seconds, milliseconds, microseconds or
-// nanoseconds: which of them its size says, for times from 1973 to 5138.
+// unixMillis converts a Unix time in seconds, milliseconds, microseconds or nanoseconds to milliseconds. It infers the
+// unit from the magnitude, which works for the years 1973 to 5138.
 func unixMillis(t int64) int64 {
 	switch size := max(t, -t); {
 	case size < 1e11:

@@ -89,7 +89,7 @@ func TestTextTypes(t *testing.T) {
 	const hello, world = "hello", "world"
 	for _, dt := range types {
 		b := array.NewBuilder(memory.DefaultAllocator, dt)
-		for range 20 { // a dictionary longer and shorter than the rows
+		for range 20 { // enough rows to test a dictionary both longer and shorter than the batch
 			for _, v := range []string{hello, "", world} {
 				if v == "" {
 					b.AppendNull()
@@ -148,7 +148,7 @@ func TestDictionaryValues(t *testing.T) {
 	lb.AppendValues([]string{"zero", "one", "two"}, []bool{true, false, true})
 	values := lb.NewArray()
 	defer values.Release()
-	tail := array.NewSlice(values, 1, 3) // null, two
+	tail := array.NewSlice(values, 1, 3) // the slice holds null and "two"
 	defer tail.Release()
 	ib := array.NewInt32Builder(memory.DefaultAllocator)
 	ib.AppendValues([]int32{1, 0, 9, 1}, []bool{true, true, false, true})
@@ -263,7 +263,7 @@ func TestPartsOfTimes(t *testing.T) {
 	}
 }
 
-// "ü" is the same as u with two dots behind it, in names, lists and words, as far as a job's rules say so.
+// "ü" equals u with a combining diaeresis in categories, lists and words, if the job's rules edition normalizes text.
 func TestAccents(t *testing.T) {
 	one := "{\"c\":\"Z\u00fcrich\",\"y\":1}"
 	two := "{\"c\":\"Zu\u0308rich\",\"y\":1}"
@@ -519,11 +519,11 @@ func TestIDSet(t *testing.T) {
 	})
 }
 
-// One plan, and one state that nobody writes, serve any number of goroutines.
+// Any number of goroutines can share one plan and one read-only state.
 func TestConcurrentUse(t *testing.T) {
 	p := compile(t, wideSpec(), wideSchema())
 	rows := batch(t, wideSchema(), `{"f64":1,"text":"a","dict":"b","words":"x y","list":[1,2],"y":1}`, `{"y":0}`)
-	sub := rows.NewSlice(0, 2) // whose null counts nobody has taken yet
+	sub := rows.NewSlice(0, 2) // a fresh slice, whose null counts are not cached yet
 	defer sub.Release()
 	st := p.NewState()
 	want := inputs(t, p, rows, st)
@@ -550,7 +550,7 @@ func TestConcurrentUse(t *testing.T) {
 	}
 }
 
-// An empty text is no value, whatever holds it; to jobs from before that it is a category.
+// An empty text is a missing value in every text layout. In jobs with older rules it is a category.
 func TestEmptyTextIsMissing(t *testing.T) {
 	for _, text := range []arrow.DataType{arrow.BinaryTypes.String, arrow.BinaryTypes.LargeString, &arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int32, ValueType: arrow.BinaryTypes.String}} {
 		schema := fields("c", text, "y", arrow.PrimitiveTypes.Int8)

@@ -9,16 +9,17 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// Truth reads the labels and weights of rows that no model is at hand for, such as those of a file.
+// Truth reads the labels and weights of rows without a compiled model, for example from a file.
 type Truth struct {
 	plan   *Plan
 	column string
 }
 
-// NewTruth returns a reader for rows of a schema, which has the label's column and those that a computed label is made of.
+// NewTruth returns a Truth for rows with the given schema. The schema must have the label column, or the columns from
+// which the label is computed.
 func NewTruth(s *tidemill.Spec, schema *arrow.Schema) (*Truth, error) {
-	p := &Plan{weight: -1, time: -1, topic: schema, made: expr.Sound(s, schema)}
-	schema = p.made.Schema(schema)
+	p := &Plan{weight: -1, time: -1, topic: schema, computed: expr.Sound(s, schema)}
+	schema = p.computed.Schema(schema)
 	at := findColumn(schema, s.Label.Column, 0)
 	if at < 0 {
 		return nil, tidemill.Invalid("the rows have no column %q, which the model predicts", "evaluate on rows that have it", s.Label.Column)
@@ -31,7 +32,8 @@ func NewTruth(s *tidemill.Spec, schema *arrow.Schema) (*Truth, error) {
 	return &Truth{p, s.Label.Column}, nil
 }
 
-// Read returns the label of each row, NaN where it has none that the model knows, and the weights; none where all weigh 1.
+// Read returns the label and weight of each row. A missing or unknown label is NaN. weights is nil if there is no
+// weight column.
 func (t *Truth) Read(rows arrow.RecordBatch) (labels, weights []float64, err error) {
 	p := t.plan
 	w := p.borrow()
@@ -48,7 +50,7 @@ func (t *Truth) Read(rows arrow.RecordBatch) (labels, weights []float64, err err
 	if err := p.label.read(read, w, arr); err != nil {
 		return nil, nil, columnError(t.column, err)
 	}
-	if p.label.kind == tidemill.Regression { // a model learns them with seven digits; they have more
+	if p.label.kind == tidemill.Regression { // keep the full precision, although a model learns labels as float32
 		copy(labels, w.x)
 	} else {
 		toFloats(labels, read)

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A vector is a list of numbers of a fixed length. Each of its elements is a dense number of its own.
+// A vector is a fixed-length list of numbers. Each element becomes a separate dense number.
 
 // maxVector is the greatest length of a vector.
 const maxVector = 4096
@@ -19,8 +19,8 @@ const maxVector = 4096
 // IsVector reports whether a column of type t can only be used as a vector: it holds lists of floats.
 func IsVector(t arrow.DataType) bool { return classOf(t) == classVector }
 
-// VectorLength returns the most frequent length above 0 of the lists in arrays, the shorter of two equally frequent ones, or 0 if there is
-// none. same is false if a list that is not null has another length.
+// VectorLength returns the most frequent non-zero length of the lists in arrays, or 0 if there is none. In a tie, the
+// shorter length wins. same is false if any non-null list has another length.
 func VectorLength(arrays []arrow.Array) (best int, same bool) {
 	counts, lists := map[int]int{}, 0
 	for _, arr := range arrays {
@@ -42,13 +42,13 @@ func VectorLength(arrays []arrow.Array) (best int, same bool) {
 	return best, counts[best] == lists
 }
 
-// numericList reports whether t is a list of whole or other numbers.
+// numericList reports whether t is a list of integers or floats.
 func numericList(t arrow.DataType) bool {
 	c := classOf(t)
 	return c == classVector || c == classList && classOf(t.(arrow.ListLikeType).Elem()) == classInt
 }
 
-// vector checks a feature that has a length, or whose column needs one.
+// vector checks a feature that sets length, or whose column requires a length.
 func (c *checker) vector(path string, f *tidemill.FeatureSpec, r role, cl class) {
 	at := path + ".length"
 	switch {
@@ -144,7 +144,7 @@ func (e *elements) value(i int) float64 {
 	return math.NaN()
 }
 
-// checkVectors appends the rows whose list has another length than the column's vector, or an element that cannot be used.
+// checkVectors appends to bad the rows whose list has the wrong length, or a missing or non-finite element.
 func checkVectors(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 	l, ok := listsOf(arr)
 	if !ok || !numericList(arr.DataType()) {

@@ -7,7 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// vocabulary returns the raw ids of values as a column of type t has them.
+// vocabulary returns the raw ids that values would have in a column of type t.
 func vocabulary(values []string, seed uint64, t arrow.DataType) *idSet {
 	if classOf(t) == classList {
 		t = t.(arrow.ListLikeType).Elem()
@@ -27,12 +27,12 @@ type vocabPlan struct {
 	size  int
 }
 
-// vocabState learns a vocabulary: first counts per raw id, then, frozen, the ids kept.
+// vocabState learns a vocabulary. It counts raw ids until it freezes, and then holds the ids that were kept.
 type vocabState struct {
 	frozen bool
 	rows   int
-	counts map[uint64]float64 // rows, or what they weigh
-	known  []uint64           // sorted
+	counts map[uint64]float64 // number or total weight of the rows with each raw id
+	known  []uint64           // raw ids in the frozen vocabulary, sorted
 	set    *idSet
 	other  uint64
 }
@@ -53,11 +53,11 @@ func (s *State) freezeVocab(i int) {
 	v.counts, v.rows = nil, 0
 }
 
-// setVocab freezes vocabulary i as known, which is sorted; s owns it from here on.
+// setVocab freezes vocabulary i with the ids in known, which must be sorted. s takes ownership of the slice.
 func (s *State) setVocab(i int, known []uint64) {
 	v := &s.vocabs[i]
 	v.frozen, v.known, v.set = true, known, newIDSet(known)
-	// What "not in the vocabulary" means depends on the vocabulary, so its id does too.
+	// The meaning of "not in the vocabulary" depends on the vocabulary, so its id does too.
 	h := s.plan.fields[s.plan.vocabs[i].field].category.other
 	for _, id := range known {
 		h = crossStep(h, id)
@@ -65,8 +65,7 @@ func (s *State) setVocab(i int, known []uint64) {
 	v.other = h
 }
 
-// appendValues appends the raw ids of vocabulary feature i, row by row, at most as many rows
-// as it learns from.
+// appendValues appends the raw ids for vocabulary feature i, row by row, up to the feature's learn_rows.
 func (p *Plan) appendValues(dst []byte, w *Workspace, rows arrow.RecordBatch, i, n int) ([]byte, error) {
 	if w.vocabFrozen[i] {
 		return putUint(dst, 0), nil
@@ -86,7 +85,7 @@ func (p *Plan) appendValues(dst []byte, w *Workspace, rows arrow.RecordBatch, i,
 	if err != nil {
 		return dst, columnError(p.columns[f.col].Name, err)
 	}
-	// A row counts when it has a value and weighs anything; a null never does.
+	// A row counts only if it has a non-null value and a non-zero weight.
 	limit, count := p.vocabs[i].rows, 0
 	row := func(k int) []uint64 {
 		lo, hi := k, k+1

@@ -6,51 +6,53 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// This file makes the columns of a whole batch whose pages were asked for. It does what see does row by row, but measure by measure: a
-// loop that does little for each row lets the processor fetch the next ones' pages meanwhile. Groups share nothing, so several
-// processors may make them.
+// This file computes the aggregates of a whole batch from pages that were pulled from parameter servers. It gives the
+// same result as processRow, but works measure by measure instead of row by row. A short loop body lets the CPU
+// prefetch the pages of the next rows. Groups share no state, so they can be computed in parallel.
 
-// answering is the scratch of Answer for one goroutine, about the rows of one tile.
-type answering struct {
+// answerScratch is one goroutine's scratch space in Answer. It covers consecutive rows of one tile.
+type answerScratch struct {
 	Counts
-	at    []int32 // of each row: where its pages begin, those before its own and then that; or absent
-	found []total // of each row, by window of the measure
-	cover []cover // of those windows
+	at    []int32 // for each row, the offsets of its earlier pages and then of its own page; absent if missing
+	found []total // totals of the current measure, indexed by row and then by window
+	cover []cover // tile ranges that the current measure's windows cover
 }
 
-// absent stands for a page that nobody has begun, or that there is no room for.
+// absent is the offset of a page that was never written, or for which the table has no space.
 const absent = -1
 
-// cover is which tiles of one of its rows' pages a window sees: [from, to).
+// cover is the range of tiles [from, to) that a window reads in one of a row's pages.
 type cover struct {
 	window, page, from, to int
 	summed                 bool
 }
 
-// shareRows is how many rows of how many groups are worth another processor: far more than waking one takes.
+// shareRows is the amount of work, in rows times groups, that justifies one more goroutine. It takes far longer than
+// waking the goroutine.
 const shareRows = 1024
 
-// Answer returns the rows that were asked for with the columns, and adds them to pages: by table those of IDs, one after the other.
-// The caller releases the result; rows is untouched.
+// Answer returns rows with their windowed aggregates, and adds the rows to pages. Ask must have been called with a and
+// the same rows. For each table, pages holds the pages of a.IDs, concatenated. The caller releases the result; rows is
+// not changed.
 func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
-	if a.answering == nil {
-		a.answering = make([]answering, a.Cores.N())
+	if a.scratch == nil {
+		a.scratch = make([]answerScratch, a.Cores.N())
 	}
 	var next atomic.Int32
-	if p.dedups() { // the other groups need its result
-		p.group(a, &a.answering[0], 0, pages[0])
+	if p.dedups() { // the dedup group runs first, because the other groups need its result
+		p.group(a, &a.scratch[0], 0, pages[0])
 		next.Store(1)
 	}
-	hands := a.Cores.Spread(min(len(a.answering), len(p.groups)*len(a.times)/shareRows), func(hand int) {
-		w := &a.answering[hand]
+	workers := a.Cores.Spread(min(len(a.scratch), len(p.groups)*len(a.times)/shareRows), func(hand int) {
+		w := &a.scratch[hand]
 		w.Counts = Counts{}
 		for k := int(next.Add(1)) - 1; k < len(p.groups); k = int(next.Add(1)) - 1 {
 			p.group(a, w, k, pages[p.groups[k].table])
 		}
 	})
 	a.Counts = Counts{Long: a.long()}
-	for i := range hands {
-		a.Counts.Add(a.answering[i].Counts)
+	for i := range workers {
+		a.Counts.Add(a.scratch[i].Counts)
 	}
 	for t, n := range a.own {
 		dim := p.tables[t].Dim
@@ -61,18 +63,18 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 			}
 		}
 	}
-	return p.join(&a.making, rows)
+	return p.join(&a.batchState, rows)
 }
 
-// group makes the columns of a group.
-func (p *Plan) group(a *Asked, w *answering, k int, pages []float32) {
+// group computes the columns of group k.
+func (p *Plan) group(a *Asked, w *answerScratch, k int, pages []float32) {
 	g, n := &p.groups[k], len(a.times)
 	if g.readsFirst() {
 		p.answerLabels(a, w, k, pages)
 		return
 	}
 	before, own := a.before[a.begin[k]:a.begin[k+1]], a.last[k*n:(k+1)*n]
-	for from := 0; from < n; { // nearly all rows of a batch are of one tile, or of two
+	for from := 0; from < n; { // process runs of rows in the same tile; a batch usually spans one or two tiles
 		x := a.span(k, g, a.times[from])
 		to := from + 1
 		for to < n && a.times[to] >= x.from && a.times[to] < x.to {
@@ -86,14 +88,15 @@ func (p *Plan) group(a *Asked, w *answering, k int, pages []float32) {
 				continue
 			}
 			w.measure(g, m, x, &a.groups[k], from, to, pages)
-			w.fill(p, a.made, g, m, from, to)
+			w.fill(p, a.outputs, g, m, from, to)
 		}
 		before, from = before[earlier:], to
 	}
 }
 
-// find notes where the pages of rows are, whose places are own and before, and begins those that a row is the first of.
-func (w *answering) find(g *group, x *span, own, before []int32, pages []float32, wide, partition int) {
+// find computes the offsets in pages for the page indexes in own and before. It initializes each page that gets its
+// first row.
+func (w *answerScratch) find(g *group, x *span, own, before []int32, pages []float32, wide, partition int) {
 	dim, each := int32(wide), int(x.last-x.first)
 	w.at = resize(w.at, len(own)*(each+1))
 	to := w.at
@@ -118,8 +121,8 @@ func (w *answering) find(g *group, x *span, own, before []int32, pages []float32
 	}
 }
 
-// measure adds what rows have of measure k to their pages, and makes the totals of its windows.
-func (w *answering) measure(g *group, k int, x *span, r *reading, from, to int, pages []float32) {
+// measure adds the rows' values for measure k to their pages, and computes the totals of the measure's windows.
+func (w *answerScratch) measure(g *group, k int, x *span, r *groupInput, from, to int, pages []float32) {
 	m, own, values := &g.measures[k], int(x.last-x.first), r.values[k]
 	tile, windows := int(x.tile-x.last*pageTiles), 0
 	w.cover = w.cover[:0]
@@ -160,11 +163,11 @@ func (w *answering) measure(g *group, k int, x *span, r *reading, from, to int, 
 	}
 }
 
-// keep does what measure and fill do for a measure that keeps values.
-func (w *answering) keep(p *Plan, a *Asked, group, k int, x *span, from, to int, all []float32) {
+// keep replaces the steps measure and fill for a measure that keeps values instead of sums.
+func (w *answerScratch) keep(p *Plan, a *Asked, group, k int, x *span, from, to int, all []float32) {
 	g, own := &p.groups[group], int(x.last-x.first)
 	m, tile := &g.measures[k], int(x.tile-x.last*pageTiles)
-	var pages [mostPages][]float32
+	var pages [maxPages][]float32
 	for i := from; i < to; i++ {
 		at := w.at[(i-from)*(own+1):][:own+1]
 		for j, b := range at {
@@ -177,7 +180,7 @@ func (w *answering) keep(p *Plan, a *Asked, group, k int, x *span, from, to int,
 				m.put(pages[own][m.at:], tile, &r.raws[k], i)
 			}
 		}
-		if at[own] != absent && !m.keep.before() {
+		if at[own] != absent && !m.keep.excludesCurrentRow() {
 			add()
 		}
 		for _, c := range g.columns {
@@ -185,18 +188,18 @@ func (w *answering) keep(p *Plan, a *Asked, group, k int, x *span, from, to int,
 			if of.measure != k {
 				continue
 			}
-			if a.made[c].valid[i] = false; at[own] != absent {
-				a.made[c].keep(i, m, m.look(&g.windows[of.window], pages[:own+1], x.first, x.tile, a.times[i]), a.times[i])
+			if a.outputs[c].valid[i] = false; at[own] != absent {
+				a.outputs[c].keep(i, m, m.readWindow(&g.windows[of.window], pages[:own+1], x.first, x.tile, a.times[i]), a.times[i])
 			}
 		}
-		if at[own] != absent && m.keep.before() {
+		if at[own] != absent && m.keep.excludesCurrentRow() {
 			add()
 		}
 	}
 }
 
-// fill makes the columns of a measure of its totals.
-func (w *answering) fill(p *Plan, all []made, g *group, k, from, to int) {
+// fill computes the columns of measure k from its totals.
+func (w *answerScratch) fill(p *Plan, all []output, g *group, k, from, to int) {
 	windows := len(w.found) / (to - from)
 	each := len(w.at) / (to - from)
 	window := -1

@@ -9,35 +9,38 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Asked is a batch whose pages lie elsewhere: Ask says which they are, and Answer makes the columns of them. Its buffers are used
-// again for the next one.
+// Asked holds the state of a batch whose pages are on parameter servers. Ask lists the pages that it needs, and Answer
+// computes the columns from them. The buffers are reused for the next batch.
 type Asked struct {
-	making
-	// Cores are the processors that Answer may use beside the caller's; nil: none.
+	batchState
+	// Cores provides extra CPU cores for Answer. If it is nil, Answer runs only on the calling goroutine.
 	Cores *engine.Cores
-	// IDs are those of the pages that the rows look at, by table, each once. First come those that the rows are added to.
+	// IDs lists, for each table, the distinct ids of the pages that the rows read. The pages that rows are added to
+	// come first.
 	IDs [][]uint64
-	// Written are the places in IDs of the pages that the rows were added to, rising: all of those but the ones without room.
+	// Written lists, for each table, the indexes in IDs of the pages that Answer changed, in ascending order. It omits
+	// pages for which the table has no space.
 	Written [][]int32
-	// Clock is the median time of the rows, in Unix milliseconds; 0: there are none.
+	// Clock is the median event time of the rows in Unix milliseconds, or 0 if there are no rows.
 	Clock     int64
 	partition int
 	sets      []set
-	last      []int32 // places in IDs of the pages that rows are added to, by group and row
-	before    []int32 // and of those before them, by group, row and page
-	begin     []int   // where those of a group begin in before
+	last      []int32 // index in IDs of the page that each row is added to, by group and row
+	before    []int32 // indexes in IDs of the earlier pages that each row reads, by group, row and page
+	begin     []int   // offset in before at which each group's entries start
 	moved     [][]int32
 	ordered   []uint64
-	own       []int // by table: how many of IDs rows are added to
+	own       []int // for each table, the number of leading entries in IDs that rows are added to
 	sample    []int64
-	known     []int32     // by place of an own page: where in before those before it begin, and one more
-	answering []answering // by goroutine
+	known     []int32         // for each own page, 1 plus the offset in before of its earlier pages; 0 if not listed yet
+	scratch   []answerScratch // scratch space, one entry per goroutine
 }
 
-// Ask reads rows of a partition's log, which all have a time. Of IDs, those that are added to and the others stand in the order of the
-// job's shards: as a parameter server looks them up best.
+// Ask reads rows from a partition's log, and lists in a.IDs the pages that they need. Every row must have a time. The
+// pages to update and the pages that are only read are each sorted by shard, which is the fastest order for a parameter
+// server.
 func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) error {
-	if err := p.read(&a.making, rows); err != nil {
+	if err := p.read(&a.batchState, rows); err != nil {
 		return err
 	}
 	if a.IDs == nil {
@@ -67,24 +70,24 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 	}
 	for k := range p.groups {
 		if a.begin[k] = len(a.before); p.groups[k].readsFirst() {
-			p.askLabels(a, k, mix)
+			p.listLabelPages(a, k, mix)
 		} else {
-			p.askBefore(a, k, mix)
+			p.listEarlierPages(a, k, mix)
 		}
 	}
 	a.begin[len(p.groups)] = len(a.before)
 	p.order(a, shards)
-	a.tell()
+	a.setClock()
 	return nil
 }
 
-// askBefore finds the pages before those that rows of group k are added to. Rows with the same page of their own have the same ones
-// before it, as long as they are of one tile.
-func (p *Plan) askBefore(a *Asked, k int, mix uint64) {
+// listEarlierPages lists the pages that the rows of group k read before their own page. Rows with the same own page and
+// the same tile share these pages.
+func (p *Plan) listEarlierPages(a *Asked, k int, mix uint64) {
 	g, keys, own := &p.groups[k], a.groups[k].keys, a.last[k*len(a.times):]
 	a.known = resize(a.known, a.own[g.table])
 	clear(a.known)
-	tile, since := int64(0), 0 // a.known is of this tile from here on
+	tile, since := int64(0), 0 // entries of a.known are valid for this tile if they are at least since
 	for i, ms := range a.times {
 		x := a.span(k, g, ms)
 		if x.tile != tile || i == 0 {
@@ -104,7 +107,7 @@ func (p *Plan) askBefore(a *Asked, k int, mix uint64) {
 	}
 }
 
-// order puts ids into the order of their shards, and says of each page where it is now.
+// order sorts the page ids by shard, and updates the indexes that refer to them.
 func (p *Plan) order(a *Asked, shards int) {
 	for t, ids := range a.IDs {
 		a.moved[t] = resize(a.moved[t], len(ids))
@@ -122,7 +125,7 @@ func (p *Plan) order(a *Asked, shards int) {
 	}
 }
 
-// sort sorts ids[from:to] by shard and writes where each went to moved.
+// sort sorts ids[from:to] by shard, and records each id's new index in moved.
 func (a *Asked) sort(moved []int32, ids []uint64, from, to, shards int) {
 	var few [tidemill.DefaultShards + 1]int32
 	next := few[:]
@@ -146,8 +149,8 @@ func (a *Asked) sort(moved []int32, ids []uint64, from, to, shards int) {
 	}
 }
 
-// tell finds the median of some of the rows' times.
-func (a *Asked) tell() {
+// setClock sets a.Clock to the median of a sample of the rows' times.
+func (a *Asked) setClock() {
 	const most = 255
 	a.sample, a.Clock = a.sample[:0], 0
 	step := len(a.times)/most + 1
@@ -160,26 +163,27 @@ func (a *Asked) tell() {
 	}
 }
 
-// set finds the places of a group's ids, which are spread evenly. One for each group stays in a processor's nearest cache.
+// set is a hash table from a group's page ids, which are uniformly distributed, to their indexes. One set per group is
+// small enough for the L1 cache.
 type set struct {
-	slots []int32 // place + 1; 0: free
-	n     int     // taken
+	slots []int32 // 1 plus the index of an id; 0 marks a free slot
+	n     int     // number of occupied slots
 }
 
-// reset makes room for about as many ids.
+// reset empties the set and sizes it for about n ids.
 func (s *set) reset(n int) {
 	size := 64
 	for size < 4*n {
 		size *= 2
 	}
-	if len(s.slots) > size && len(s.slots) <= 16*size { // larger than it has to be, and soon needed again
+	if len(s.slots) > size && len(s.slots) <= 16*size { // keep a moderately oversized table, because that size will soon be needed again
 		size = len(s.slots)
 	}
 	s.slots, s.n = resize(s.slots, size), 0
 	clear(s.slots)
 }
 
-// place returns the place of id in ids, where it is appended unless it is there.
+// place returns the index of id in ids, appending it if it is new.
 func (s *set) place(ids *[]uint64, id uint64) int32 {
 	if 2*s.n >= len(s.slots) {
 		s.grow(*ids)

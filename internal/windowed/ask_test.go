@@ -16,23 +16,23 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// shelf holds pages as a parameter server does.
-type shelf struct {
+// fakeServer holds pages as a parameter server does.
+type fakeServer struct {
 	plan *windowed.Plan
-	rows []map[uint64][]float32 // by table
-	most int                    // rows of a table
+	rows []map[uint64][]float32 // pages by id, one map per table
+	most int                    // maximum number of rows per table
 }
 
-func newShelf(p *windowed.Plan) *shelf {
-	s := &shelf{plan: p, most: 1 << 30}
+func newFakeServer(p *windowed.Plan) *fakeServer {
+	s := &fakeServer{plan: p, most: 1 << 30}
 	for range p.Tables() {
 		s.rows = append(s.rows, map[uint64][]float32{})
 	}
 	return s
 }
 
-// batch does what a worker does.
-func (s *shelf) batch(t *testing.T, a *windowed.Asked, partition int, rows arrow.RecordBatch) arrow.RecordBatch {
+// batch processes rows as a worker does: Ask, pull the pages, Answer, and push them back.
+func (s *fakeServer) batch(t *testing.T, a *windowed.Asked, partition int, rows arrow.RecordBatch) arrow.RecordBatch {
 	t.Helper()
 	if err := s.plan.Ask(a, partition, rows, 7); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func (s *shelf) batch(t *testing.T, a *windowed.Asked, partition int, rows arrow
 	return out
 }
 
-// same compares the columns that were made, bit for bit.
+// same compares the aggregate columns bit for bit.
 func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.RecordBatch, lo int) {
 	t.Helper()
 	for _, name := range p.Made() {
@@ -75,8 +75,8 @@ func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.R
 	}
 }
 
-// Workers, who have pages elsewhere, and requests, which only look, get the values of who reads the log alone, and the same pages
-// are left however the log is cut into batches. Partitions do not see each other.
+// Workers, whose pages are remote, and requests, which only read, get the same values as a single reader of the log.
+// The final pages do not depend on batch boundaries. Partitions do not affect each other.
 func TestOneFunction(t *testing.T) {
 	oneFunction(t, tidemill.RulesTrees)
 	oneFunction(t, tidemill.RulesLanes)
@@ -93,9 +93,9 @@ func oneFunction(t *testing.T, rules int) {
 	for _, log := range logs {
 		want = append(want, remembered(t, p, p.Pages(1<<20), r, log))
 	}
-	var first *shelf
+	var first *fakeServer
 	for _, most := range []int{1, 7, 64, 1000} {
-		s, at := newShelf(p), []int{0, 0}
+		s, at := newFakeServer(p), []int{0, 0}
 		var asked [2]windowed.Asked
 		asked[0].Cores, asked[1].Cores = engine.NewCores(3), engine.NewCores(3)
 		for at[0] < len(logs[0]) || at[1] < len(logs[1]) {
@@ -115,9 +115,9 @@ func oneFunction(t *testing.T, rules int) {
 			}
 		}
 	}
-	// A replica that has just started: from the pages of a cut, and the rows after it.
+	// Simulate a replica that has just started: it loads the pages at a cut, and then reads the rows after it.
 	const cut = 300
-	s := newShelf(p)
+	s := newFakeServer(p)
 	var a windowed.Asked
 	s.batch(t, &a, 0, record(logs[0][:cut]))
 	pages := p.Pages(1 << 20)
@@ -143,10 +143,10 @@ func oneFunction(t *testing.T, rules int) {
 	}
 }
 
-// A key without room elsewhere has null values, and others keep theirs.
+// A key for which the server has no space gets null values. Other keys keep their values.
 func TestNoRoom(t *testing.T) {
 	p := compile(t, job(columns[0]))
-	s := newShelf(p)
+	s := newFakeServer(p)
 	s.most = 1
 	var a windowed.Asked
 	s.batch(t, &a, 0, record([]payment{{card: "a", ms: 1}}))
@@ -156,7 +156,7 @@ func TestNoRoom(t *testing.T) {
 	}
 }
 
-// Rows that bring a column keep it, and need not have what it is made of.
+// Rows that already have an aggregate column keep it, and need not have its input columns.
 func TestLookBrought(t *testing.T) {
 	p := compile(t, job(columns[0], columns[2]))
 	row := record([]payment{{card: "a", ms: 1, cents: 5}})

@@ -13,15 +13,15 @@ import (
 	source "github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Counts say what values lack.
+// Counts counts the cases in which aggregates are missing or incomplete.
 type Counts struct {
-	// Forgotten counts values that are missing since there was no room for their key.
+	// Forgotten counts aggregate values that are null because the table had no space for their key.
 	Forgotten int64
-	// Late counts rows that came so late that some of what they look back at may have made room.
+	// Late counts rows that arrived so late that part of their window may already have been evicted.
 	Late int64
-	// Beyond counts numbers that are not finite, or too large for a tile's sum: they were left out.
+	// Beyond counts numbers that were left out because they are not finite or would overflow a tile's sum.
 	Beyond int64
-	// Long counts texts that are longer than their column's max_bytes. They were taken as null.
+	// Long counts texts that were treated as null because they exceed their column's max_bytes.
 	Long int64
 }
 
@@ -31,39 +31,40 @@ func (c *Counts) Add(others Counts) {
 	c.Long += others.Long
 }
 
-// making is what is read of a batch's rows, and the columns that are made of it.
-type making struct {
+// batchState holds the inputs read from a batch, and the columns being computed from them.
+type batchState struct {
 	Counts
 	// WholeSums rounds each summed value to a whole number of units, and limits a tile's sum to 2⁴⁸ units. Jobs whose snapshots have
 	// format 4 need it, because older programs read such sums as integers.
 	WholeSums bool
 
-	times  []int64
-	groups []reading
-	made   []made
-	totals []total // by window of a group
-	kepts  []kept
-	spans  []span // by group, of the last row
-	// looking is set if the rows are added to no page.
-	looking bool
+	times   []int64
+	groups  []groupInput
+	outputs []output
+	totals  []total // current row's total for each window of the current group
+	kepts   []kept
+	spans   []span // span of the most recent row, indexed by group
+	// readOnly is set if the rows are not added to any page, as for requests.
+	readOnly bool
 }
 
 // long returns the number of texts in the last batch that are too long for their histories.
-func (m *making) long() (n int64) {
+func (m *batchState) long() (n int64) {
 	for i := range m.groups {
 		n += m.groups[i].history.long
 	}
 	return n
 }
 
-// span is which pages a row looks at: from the first to the last, which has the row's own tile.
+// span is the range of pages that a row reads. The last page contains the row's own tile.
 type span struct {
-	from, to          int64 // the tile's time, in milliseconds
-	tile, first, last int64 // their numbers
+	from, to          int64 // time range of the row's tile, in Unix milliseconds
+	tile, first, last int64 // numbers of the row's tile, and of the first and last page
 }
 
-// span returns that of a time for a group, which has the number k. Most rows are of the tile of the one before.
-func (m *making) span(k int, g *group, ms int64) *span {
+// span returns the span of time ms in group g, whose index is k. It caches the result, because most rows are in the
+// same tile as the previous row.
+func (m *batchState) span(k int, g *group, ms int64) *span {
 	x := &m.spans[k]
 	if ms < x.from || ms >= x.to {
 		x.tile, x.first, x.last = g.span(ms)
@@ -72,70 +73,71 @@ func (m *making) span(k int, g *group, ms int64) *span {
 	return x
 }
 
-// reading is what rows have for a group.
-type reading struct {
+// groupInput holds the keys and values that the rows of a batch contribute to one group.
+type groupInput struct {
 	reader reader
 	keys   []uint64
-	values [][]float64 // by measure; nil where every row counts
-	raws   []raws      // by measure, of those that keep values
-	labels []float64   // of a group over the label
-	copies *made       // the counts of the rows' ids; nil for their own group, and without dedup
+	values [][]float64 // row values, indexed by measure; nil for a measure that counts every row
+	raws   []raws      // row values of the measures that keep values, indexed by measure
+	labels []float64   // row labels, for a group over the label
+	copies *output     // count of each row's id; nil in the dedup group itself, and in jobs without dedup
 
 	history values
-	text    []byte // holds the texts of history
+	text    []byte // backing memory for the texts in history
 
-	wholeSums bool // as making.WholeSums
+	wholeSums bool // copy of batchState.WholeSums
 }
 
-// made is a column in the making: whole numbers or others, and which rows have one.
-type made struct {
+// output is a column being computed: its integers or floats, and which rows have a value.
+type output struct {
 	typ   arrow.DataType
 	whole []int64
 	real  []float64
 	valid []bool
-	list  listed // used by a history
+	list  listed // values of a history column
 }
 
-// Batch returns rows with the columns that remember, and remembers the rows. They follow in their partition's log on those that
-// m has seen, and all have a time. A row sees those before it and itself. The caller releases the result; rows is untouched.
+// Batch returns rows with their windowed aggregates, and adds the rows to m. The rows must be the next rows of m's log,
+// and each must have a time. A row's aggregates include earlier rows and the row itself. The caller releases the
+// result; rows is not changed.
 func (p *Plan) Batch(m *Pages, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
-	if err := p.note(m, rows); err != nil {
+	if err := p.ingest(m, rows); err != nil {
 		return nil, err
 	}
-	return p.join(&m.making, rows)
+	return p.join(&m.batchState, rows)
 }
 
-// Columns is Batch for whoever wants the columns alone, in the order of Made. Rows need no others than their time and what Needs
-// returns. The caller releases the result.
+// Columns is like Batch, but returns only the aggregate columns, in the order of Made. rows needs only its time column
+// and the columns that Needs returns. The caller releases the result.
 func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) {
-	if err := p.note(m, rows); err != nil {
+	if err := p.ingest(m, rows); err != nil {
 		return nil, err
 	}
-	if err := p.checkSize(&m.making); err != nil {
+	if err := p.checkSize(&m.batchState); err != nil {
 		return nil, err
 	}
 	all := make([]arrow.Array, len(p.columns))
 	for i := range all {
-		all[i] = p.array(&m.making, i, rows.NumRows())
+		all[i] = p.array(&m.batchState, i, rows.NumRows())
 	}
 	return all, nil
 }
 
-// note remembers rows, and makes the values of their columns.
-func (p *Plan) note(m *Pages, rows arrow.RecordBatch) error {
-	if err := p.read(&m.making, rows); err != nil {
+// ingest adds rows to m and computes the values of their aggregates.
+func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
+	if err := p.read(&m.batchState, rows); err != nil {
 		return err
 	}
 	m.Long += m.long()
-	var pages [mostPages][]float32
+	var pages [maxPages][]float32
 	for i, ms := range m.times {
-		if m.clock.note(ms); m.clock.rows%expireIDsEvery == 0 && p.dedups() {
+		if m.clock.observe(ms); m.clock.rows%expireIDsEvery == 0 && p.dedups() {
 			m.tables[0].expire(m.clock.now())
 		}
 		for k := range p.groups {
 			g := &p.groups[k]
 			if g.readsFirst() {
-				p.noteLabel(m, k, i)
+				p.ingestLabel(m, k, i)
 				continue
 			}
 			t, key := &m.tables[g.table], m.groups[k].keys[i]
@@ -151,14 +153,14 @@ func (p *Plan) note(m *Pages, rows arrow.RecordBatch) error {
 				}
 			}
 			pages[last-first] = own
-			p.see(&m.making, k, i, pages[:last-first+1], first, tile)
+			p.processRow(&m.batchState, k, i, pages[:last-first+1], first, tile)
 		}
 	}
 	return nil
 }
 
-// read takes from rows all that is needed of them but the columns that they come with.
-func (p *Plan) read(m *making, rows arrow.RecordBatch) error {
+// read extracts the times, keys and values that the plan needs from rows.
+func (p *Plan) read(m *batchState, rows arrow.RecordBatch) error {
 	n := int(rows.NumRows())
 	m.times = m.times[:0]
 	if len(p.columns) > 0 && p.time == nil {
@@ -166,22 +168,22 @@ func (p *Plan) read(m *making, rows arrow.RecordBatch) error {
 		clear(m.times)
 	} else if len(p.columns) > 0 {
 		if m.times = p.Times(m.times, rows); len(m.times) != n {
-			return tidemill.Invalid("the rows have no column %q with their time", "send every column of the topic", p.time.Column())
+			return tidemill.Invalid("the rows lack the time column %q", "send every column of the topic", p.time.Column())
 		}
 	}
 	for i, ms := range m.times {
 		if ms == feature.NoTime {
-			return tidemill.Invalid("row %d has no time", "drop what Check returns", i)
+			return tidemill.Invalid("row %d has no time", "drop the rows that Check reports first", i)
 		}
 	}
 	return p.prepare(m, rows)
 }
 
-// prepare is read without the times.
-func (p *Plan) prepare(m *making, rows arrow.RecordBatch) error {
+// prepare is like read, but expects m.times to be filled already.
+func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 	n := int(rows.NumRows())
-	if m.made == nil {
-		m.made, m.groups, m.spans = make([]made, len(p.columns)), make([]reading, len(p.groups)), make([]span, len(p.groups))
+	if m.outputs == nil {
+		m.outputs, m.groups, m.spans = make([]output, len(p.columns)), make([]groupInput, len(p.groups)), make([]span, len(p.groups))
 	}
 	var (
 		labels []float64
@@ -195,7 +197,7 @@ func (p *Plan) prepare(m *making, rows arrow.RecordBatch) error {
 	for i := range p.groups {
 		g, r := &p.groups[i], &m.groups[i]
 		if r.wholeSums = m.WholeSums; i > 0 && p.dedups() {
-			r.copies = &m.made[0]
+			r.copies = &m.outputs[0]
 		}
 		if g.ids && !rows.Schema().HasField(p.IDColumn()) {
 			r.setNoIDs(n)
@@ -227,8 +229,8 @@ func (p *Plan) prepare(m *making, rows arrow.RecordBatch) error {
 			}
 		}
 	}
-	for i := range m.made {
-		c := &m.made[i]
+	for i := range m.outputs {
+		c := &m.outputs[i]
 		c.typ = p.schema.Field(p.base + i).Type
 		if c.valid = resize(c.valid, n); p.groups[p.columns[i].group].history != nil {
 			c.list.reset(n)
@@ -258,13 +260,14 @@ func floor(x, by int64) int64 {
 	return q
 }
 
-// span returns the number of a time's tile, and those of the first and the last page that its row looks at. Its own tile is in the last.
+// span returns the number of the tile that contains ms, and the numbers of the first and last page that a row at that
+// time reads. The last page contains the tile.
 func (g *group) span(ms int64) (tile, first, last int64) {
 	tile = floor(ms, g.tile)
 	return tile, floor(tile-g.tiles, pageTiles), floor(tile, pageTiles)
 }
 
-// until returns the time after which nobody looks at a page any more.
+// until returns the time after which no row reads the given page.
 func (g *group) until(page int64) int64 {
 	if g.ring > 0 {
 		return ringLasts * hour
@@ -272,22 +275,23 @@ func (g *group) until(page int64) int64 {
 	return (page+1)*pageTiles*g.tile + g.horizon
 }
 
-// see adds row i to its own page, the last one of pages, and makes the columns of a group of all of them. The first one has the
-// number first. Others may be nil, since nothing was in them; its own is where there is no room for it.
-func (p *Plan) see(m *making, group, i int, pages [][]float32, first, tile int64) {
+// processRow adds row i to its own page, and computes the group's columns for it. pages holds consecutive pages,
+// starting at page number first and ending with the row's own. An earlier page is nil if it is empty. The own page is
+// nil if the table has no space for it.
+func (p *Plan) processRow(m *batchState, group, i int, pages [][]float32, first, tile int64) {
 	g := &p.groups[group]
 	own := pages[len(pages)-1]
 	if own == nil {
 		m.Forgotten += int64(len(g.columns))
 		for _, c := range g.columns {
-			m.made[c].valid[i] = false
+			m.outputs[c].valid[i] = false
 		}
 		return
 	}
 	m.totals, m.kepts = resize(m.totals, len(g.windows)), resize(m.kepts, len(g.windows))
-	g.looks(m.kepts, pages, first, tile, m.times[i], true)
+	g.readKept(m.kepts, pages, first, tile, m.times[i], true)
 	m.Beyond += g.add(own, int(tile-floor(tile, pageTiles)*pageTiles), &m.groups[group], i)
-	g.looks(m.kepts, pages, first, tile, m.times[i], false)
+	g.readKept(m.kepts, pages, first, tile, m.times[i], false)
 	for k := range g.windows {
 		if g.measures[g.windows[k].measure].keep == keepNone {
 			m.totals[k] = g.total(&g.windows[k], pages, first, tile)
@@ -296,28 +300,30 @@ func (p *Plan) see(m *making, group, i int, pages [][]float32, first, tile int64
 	p.fill(m, g, i)
 }
 
-// looks fills in the windows of measures that keep values: those that a row is no part of before it is added, the others after that.
-func (g *group) looks(all []kept, pages [][]float32, first, tile, ms int64, before bool) {
+// readKept evaluates the windows of the measures that keep values. With before set, it evaluates those that exclude the
+// current row, and must run before the row is added. Otherwise it evaluates the others.
+func (g *group) readKept(all []kept, pages [][]float32, first, tile, ms int64, before bool) {
 	for k := range g.windows {
-		if m := &g.measures[g.windows[k].measure]; m.keep != keepNone && m.keep.before() == before {
-			all[k] = m.look(&g.windows[k], pages, first, tile, ms)
+		if m := &g.measures[g.windows[k].measure]; m.keep != keepNone && m.keep.excludesCurrentRow() == before {
+			all[k] = m.readWindow(&g.windows[k], pages, first, tile, ms)
 		}
 	}
 }
 
-// fill makes the columns of a group for row i of what its windows have.
-func (p *Plan) fill(m *making, g *group, i int) {
+// fill sets the columns of a group for row i from the results of its windows.
+func (p *Plan) fill(m *batchState, g *group, i int) {
 	for _, c := range g.columns {
 		if of := &p.columns[c]; of.kind == kindKept {
-			m.made[c].keep(i, &g.measures[of.measure], m.kepts[of.window], m.times[i])
+			m.outputs[c].keep(i, &g.measures[of.measure], m.kepts[of.window], m.times[i])
 		} else {
-			m.made[c].set(i, of, m.totals[of.window])
+			m.outputs[c].set(i, of, m.totals[of.window])
 		}
 	}
 }
 
-// add adds row i to a tile of a page, and returns how many of its numbers the tile has no room for.
-func (g *group) add(page []float32, tile int, r *reading, i int) (beyond int64) {
+// add adds row i to a tile of a page. It returns the number of values that were left out because they would overflow
+// the tile.
+func (g *group) add(page []float32, tile int, r *groupInput, i int) (beyond int64) {
 	if r.repeats(i) {
 		return 0
 	}
@@ -339,7 +345,8 @@ func (g *group) add(page []float32, tile int, r *reading, i int) (beyond int64) 
 	return beyond
 }
 
-// add adds a value to a tile of what a page has of the measure, and reports whether there was room.
+// add adds x to a tile in the measure's part of a page. It reports false if that would overflow the tile's count or
+// sum.
 func (m *measure) add(page []float32, tile int, x float64, wholeSums bool) bool {
 	count := &page[tile]
 	if *count >= maxCount {
@@ -364,7 +371,8 @@ func (m *measure) add(page []float32, tile int, x float64, wholeSums bool) bool 
 	return true
 }
 
-// total is how many values a window has, and their sum: what its first words hold, and its second ones.
+// total is the number of values in a window and their sum. high and low add up the first and second words of the tiles'
+// sums.
 type total struct {
 	count     int64
 	high, low float64
@@ -374,7 +382,7 @@ func (t *total) add(o total) { t.count, t.high, t.low = t.count+o.count, t.high+
 
 func (t *total) sum() float64 { return t.high*high + t.low }
 
-// total reads a window of a row whose tile is the last one. The first of pages, some of which may be nil, has the number first.
+// total adds up window w for a row in the given tile. pages starts at page number first, and may contain nil pages.
 func (g *group) total(w *window, pages [][]float32, first, tile int64) (t total) {
 	at := g.measures[w.measure].at
 	for k, page := range pages {
@@ -388,13 +396,14 @@ func (g *group) total(w *window, pages [][]float32, first, tile int64) (t total)
 	return t
 }
 
-// covers returns which tiles of a page a window sees of a row whose tile is given: [from, to).
+// covers returns the tiles [from, to) of a page that the window reads for a row in the given tile.
 func (w *window) covers(tile, page int64) (from, to int) {
 	begin := page * pageTiles
 	return int(max(0, tile-w.tiles-begin)), int(min(pageTiles, tile+1-begin))
 }
 
-// take adds what a page has of a measure in some tiles. No tile has more than a 32-bit number can add up 16 times.
+// take adds the tiles [from, to) in a measure's part of a page to t. Tile counts are small enough that 16 of them fit
+// in an int32.
 func (t *total) take(page []float32, from, to int, summed bool) {
 	n := int32(0)
 	if !summed {
@@ -414,8 +423,8 @@ func (t *total) take(page []float32, from, to int, summed bool) {
 	t.count += int64(n)
 }
 
-// set makes the value of row i of what its window has.
-func (to *made) set(i int, c *column, of total) {
+// set computes the value of row i from its window's total.
+func (to *output) set(i int, c *column, of total) {
 	count := of.count
 	to.valid[i] = c.kind == kindCount || count > 0
 	switch {
@@ -440,22 +449,23 @@ func (to *made) set(i int, c *column, of total) {
 	}
 }
 
-// decimals makes sums of whole numbers others: the topic's column has decimals by now.
-func (to *made) decimals() {
+// decimals converts a column of integer sums to floats. It is needed when the topic's column has been widened to
+// floats.
+func (to *output) decimals() {
 	to.typ, to.real = arrow.PrimitiveTypes.Float64, resize(to.real, len(to.whole))
 	for i, v := range to.whole {
 		to.real[i] = float64(v)
 	}
 }
 
-// join puts the columns that were made behind those of rows.
-func (p *Plan) join(m *making, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
+// join returns rows with the computed aggregate columns appended.
+func (p *Plan) join(m *batchState, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if err := p.checkSize(m); err != nil {
 		return nil, err
 	}
 	n, schema := rows.NumRows(), p.schema
 	all := make([]arrow.Array, 0, p.schema.NumFields())
-	as := func(i int, t arrow.DataType) { // a topic's column takes decimals by now, or one that is made of it
+	as := func(i int, t arrow.DataType) { // changes a field's type, after a column of the topic was widened to floats
 		fields := schema.Fields()
 		fields[i].Type = t
 		schema = arrow.NewSchema(fields, nil)
@@ -473,7 +483,7 @@ func (p *Plan) join(m *making, rows arrow.RecordBatch) (arrow.RecordBatch, error
 		if t := rows.Column(at).DataType(); source.Widens(f.Type, t) || source.Widens(t, f.Type) {
 			as(i, t)
 		} else if !arrow.TypeEqual(t, f.Type) {
-			return nil, tidemill.Invalid("column %q has type %s where %s was planned for", "send the topic's own types", f.Name, t, f.Type)
+			return nil, tidemill.Invalid("column %q has type %s, but the job expects %s", "send the topic's own types", f.Name, t, f.Type)
 		}
 		all = append(all, rows.Column(at))
 	}
@@ -488,9 +498,10 @@ func (p *Plan) join(m *making, rows arrow.RecordBatch) (arrow.RecordBatch, error
 	return array.NewRecordBatch(schema, all, n), nil
 }
 
-// array returns n values of a column that was made, in the memory that they were made in: the next ones come elsewhere.
-func (p *Plan) array(m *making, column int, n int64) arrow.Array {
-	c := &m.made[column]
+// array returns the first n values of an aggregate column without copying them. The array takes over the memory, so the
+// next batch allocates its own.
+func (p *Plan) array(m *batchState, column int, n int64) arrow.Array {
+	c := &m.outputs[column]
 	buffers := []*memory.Buffer{nil, nil}
 	nulls := 0
 	for _, ok := range c.valid[:n] {

@@ -7,16 +7,17 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// A job with dedup has one more windowed column, feature.CopiesColumn, which counts the rows of each id. It is the plan's first column,
-// and has the first group and the first table to itself. A repeat is added to no other group, and feature.Plan.Check reports it.
+// A job with dedup has an extra windowed column, feature.CopiesColumn, which counts the rows of each id. It is the
+// plan's first column, and has the first group and the first table to itself. A duplicate row is not added to any other
+// group, and feature.Plan.Check reports it.
 
 // idTable names the table that holds the pages of ids.
 const idTable = "dedup"
 
-// Needed reports whether a job keeps state per key: for windowed columns, or to find repeats.
+// Needed reports whether a job keeps state per key, for windowed aggregates or for dedup.
 func Needed(s *tidemill.Spec) bool { return s.Remembers() || s.Dedup.Column != "" }
 
-// columnsOf returns the job's columns, after the count of ids if it has dedup.
+// columnsOf returns the job's columns, preceded by the id count if the job has dedup.
 func columnsOf(s *tidemill.Spec) []tidemill.MemorySpec {
 	id := s.Dedup.Column
 	if id == "" {
@@ -25,32 +26,34 @@ func columnsOf(s *tidemill.Spec) []tidemill.MemorySpec {
 	return slices.Concat([]tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: id, By: []string{id}, Within: s.Dedup.Within}}, s.Columns)
 }
 
-// IDColumn returns the column by which the plan finds repeats, or "". Rows may lack it; they then have no repeats.
+// IDColumn returns the column by which the plan finds duplicate rows, or "". If rows lack the column, none of them is a
+// duplicate.
 func (p *Plan) IDColumn() string { return p.spec.Dedup.Column }
 
 // dedups reports whether the first group counts ids.
 func (p *Plan) dedups() bool { return len(p.groups) > 0 && p.groups[0].ids }
 
-// Aggregates reports whether the plan makes columns for the model, and does not only find repeats. p may be nil.
+// Aggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
+// be nil.
 func (p *Plan) Aggregates() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g group) bool { return !g.ids })
 }
 
-// repeats reports whether row i is a repeat. The count of its id must have been made.
-func (r *reading) repeats(i int) bool {
+// repeats reports whether row i is a duplicate. The count of its id must already be computed.
+func (r *groupInput) repeats(i int) bool {
 	return r.copies != nil && r.copies.valid[i] && r.copies.whole[i] > 1
 }
 
-// setNoIDs fills in the group of ids for n rows that lack the column, as if it were null.
-func (r *reading) setNoIDs(n int) {
-	r.keys, r.values = make([]uint64, n), [][]float64{slices.Repeat([]float64{nothing}, n)}
+// setNoIDs fills in the dedup group for n rows that lack the id column, treating their ids as null.
+func (r *groupInput) setNoIDs(n int) {
+	r.keys, r.values = make([]uint64, n), [][]float64{slices.Repeat([]float64{missingValue}, n)}
 }
 
-// expireIDsEvery is the number of rows between two checks for expired ids. Most ids come once, so a reader that waited for a full table
-// would keep a page for every row.
+// expireIDsEvery is the number of rows between checks for expired ids. Most ids occur only once, so a reader that
+// waited for a full table would keep a page for every row.
 const expireIDsEvery = 1 << 16
 
-// dedup checks the job's dedup.
+// dedup checks the job's dedup settings.
 func (c *checker) dedup() {
 	d := c.s.Dedup
 	if d.Column == "" {
@@ -60,7 +63,7 @@ func (c *checker) dedup() {
 		c.add("dedup.column", "use a number, a text or a time", "column %q is %s and cannot be an id", d.Column, feature.Holds(t))
 	}
 	if d.Within <= 0 {
-		c.add("dedup.within", "write a duration such as 1h", "a window of %v", d.Within)
+		c.add("dedup.within", "write a duration such as 1h", "the window must be longer than 0, not %v", d.Within)
 	} else if tile, near := Tile(d.Within); tile == 0 {
 		c.add("dedup.within", "write "+Span(near), "a window of %s cannot be divided into tiles", Span(d.Within))
 	}

@@ -1,20 +1,23 @@
-// Package windowed computes windowed aggregates: how many payments a card had within the hour, or what it spent today.
+// Package windowed computes windowed aggregates, such as the number of payments by a card in the last hour, or its
+// total spending today.
 //
-// Invariant: a row's value is a function of the log up to that row: the merged log of a job with lanes, else the row's partition. It does not depend on batches, rounds,
-// workers, crashes or a model, so every reader of the log gets the same value.
+// Invariant: a row's value is a function of the log up to that row. For a job with lanes that is the merged log, and
+// otherwise the row's partition. The value does not depend on batches, rounds, workers, crashes or a model, so every
+// reader of the log gets the same value.
 //
-// Compile makes a Plan of a job's columns and a topic's schema. A caller then reads each log in order:
+// Compile builds a Plan from a job's columns and a topic's schema. A caller then reads each log in order:
 //
-//	pages := plan.Pages(most)
-//	bad := plan.Check(rows)                  // rows without a time
-//	rows = feature.Drop(rows, bad)           // without them
-//	rows, err = plan.Batch(pages, rows)      // with the aggregates; the rows are added to pages
+//	pages := plan.Pages(limit)
+//	bad := plan.Check(rows)                  // find the rows without a time
+//	rows = feature.Drop(rows, bad)           // remove them
+//	rows, err = plan.Batch(pages, rows)      // add the aggregates, and update pages
 //
-// Time is cut into tiles. A row sees its own tile and as many before it as its window has: the whole window, and up to a tile
-// more. A page holds 16 tiles of one key. Its id is made of the aggregate, the key and absolute time, so that no page is
-// ever shifted or reset. Its words are 32-bit floats; rows are added in the order of the log.
+// Event time is divided into tiles. A row's aggregate covers its own tile and a full window of earlier tiles, so it may
+// exceed the window by up to one tile. A page holds 16 tiles of one key. Its id is derived from the aggregate, the key
+// and absolute time, so no page is ever shifted or reset. A page consists of words, which are 32-bit floats. Rows are
+// added in log order.
 //
-// Windows over the label hold only labels that have arrived (labels.go), and may be in rows instead of time (ring.go).
-// Histories, and lag, first and last of text, keep values with their times in place of tiles (history.go).
-// A job with dedup counts only the first row of each id (dedup.go).
+// Windows over the label hold only labels that have arrived (labels.go), and may be measured in rows instead of time
+// (ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
+// (history.go). A job with dedup counts only the first row of each id (dedup.go).
 package windowed

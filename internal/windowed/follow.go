@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Follow is Batch for rows as they were read. Those without a time are left out, and those for which the condition of the job is not
-// true, whose features are of. The rows of b are released, also with an error.
+// Follow is like Batch for unchecked rows from the log. It drops the rows that have no time or do not satisfy the job's
+// condition. of is the job's feature plan. Follow releases the rows of b, even if it fails.
 func (p *Plan) Follow(of *feature.Plan, m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	rows := b.Rows
 	defer func() { rows.Release() }()
@@ -33,17 +33,17 @@ func (p *Plan) Follow(of *feature.Plan, m *Pages, b tidemill.Batch) (tidemill.Ba
 	return b, err
 }
 
-// Note remembers rows as they were read, as Follow does, for who wants no columns of them. The rows of b are released.
+// Note adds unchecked rows to m as Follow does, but returns no columns. It releases the rows of b.
 func (p *Plan) Note(of *feature.Plan, m *Pages, b tidemill.Batch) error {
 	bad := append(of.Excluded(b.Rows), p.Check(b.Rows)...)
 	slices.SortStableFunc(bad, func(a, b feature.BadRow) int { return a.Row - b.Row })
 	good := feature.Drop(b.Rows, slices.CompactFunc(bad, func(a, b feature.BadRow) bool { return a.Row == b.Row }))
 	b.Rows.Release()
 	defer good.Release()
-	return p.note(m, good)
+	return p.ingest(m, good)
 }
 
-// Alone is Follow for rows that nothing came before.
+// Alone is like Follow, but starts from empty pages, as if no rows came before b.
 func (p *Plan) Alone(of *feature.Plan, b tidemill.Batch) (tidemill.Batch, error) {
 	return p.Follow(of, p.Pages(1<<20), b)
 }

@@ -21,31 +21,34 @@ import (
 // A slot has the milliseconds since the page's start in two words, and then the value (values.go).
 
 const (
-	// MaxRecent bounds n. A worker pulls and pushes a key's whole page with each batch.
+	// MaxRecent is the largest n of a history. It is limited because a worker pulls and pushes a key's whole page with
+	// each batch.
 	MaxRecent = 512
-	// DefaultBytes is the length of the longest text that a history holds, unless the column sets max_bytes. MaxBytes bounds that key.
+	// DefaultBytes is the default of max_bytes, the length of the longest text that a history holds. MaxBytes is its
+	// upper limit.
 	DefaultBytes, MaxBytes = 64, 1024
-	// maxHistoryBytes bounds n times max_bytes.
+	// maxHistoryBytes is the upper limit of n times max_bytes.
 	maxHistoryBytes = MaxRecent * DefaultBytes
 
 	historyHead = 2
 	timeWords   = 2
-	// lateSlots is the number of slots beyond n. A late row has a complete history if at most so many later values came before it.
+	// lateSlots is the number of spare slots beyond n. A late row gets its complete history if at most that many newer
+	// values arrived before it.
 	lateSlots = 8
 	// waitingSlots is the number of slots, beyond n, for values that are younger than label.delay.
 	waitingSlots = 64
 )
 
-// history describes the pages of such a group. Times are in milliseconds.
+// history describes the page layout of a history group. Times are in milliseconds.
 type history struct {
-	of     measure // the values; its keep is keepRecent, keepLag, keepFirst or keepLast
-	n      int     // the most values that a row gets
-	bytes  int     // the length of the longest text; 0 for numbers
+	of     measure // source of the values; its keep is keepRecent, keepLag, keepFirst or keepLast
+	n      int     // maximum number of values per row
+	bytes  int     // maximum length of a text, in bytes; 0 for numbers
 	slots  int
-	width  int // words of a slot
+	width  int // number of words per slot
 	within int64
-	tile   int64 // the window begins at a multiple of it
-	age    int64 // the least age of a value that a row may read
+	tile   int64 // a window starts at a multiple of this duration
+	age    int64 // minimum age of the values that a row may read
 }
 
 // isText reports whether values of type t are text or bytes. t may be nil.
@@ -84,7 +87,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 		h.age = p.labels.age
 	}
 	switch {
-	case h.of.keep != keepRecent: // its window is that of the same function of numbers
+	case h.of.keep != keepRecent: // use the same tiled window as lag, first or last of a numeric column
 		tile, _ := Tile(m.Within)
 		h.tile = cmp.Or(m.Tile, tile).Milliseconds()
 	case h.age > 0:
@@ -92,7 +95,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	default:
 		h.n, h.slots = m.N, m.N+lateSlots
 	}
-	tiles := (h.within/h.tile + pageTiles - 1) / pageTiles // the column's tiles in one tile of the group
+	tiles := (h.within/h.tile + pageTiles - 1) / pageTiles // number of the column's tiles per tile of the group
 	if h.of.keep == keepFirst {
 		h.slots = int(pageTiles * tiles)
 	}
@@ -101,7 +104,8 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	return nil
 }
 
-// meaning describes all that decides the content of the pages, for their ids. The column's name keeps two equal columns apart.
+// meaning describes all settings that determine the content of the pages. It is hashed into their ids. The column's
+// name is included so that two identical columns get separate pages.
 func (h *history) meaning(name string, t arrow.DataType) string {
 	return fmt.Sprintf(" history %q %v %q %d %v %d %d %d %d %d", name, t, h.of.column, h.of.keep, h.of.nulls, h.n, h.slots, h.bytes, h.tile, h.age)
 }
@@ -109,13 +113,13 @@ func (h *history) meaning(name string, t arrow.DataType) string {
 // window returns the times of the oldest and the newest value that a row reads.
 func (h *history) window(ms int64) (from, to int64) {
 	tile := floor(ms-h.age, h.tile)
-	if h.of.keep == keepFirst { // a tile has one value, that of its first row in the log
+	if h.of.keep == keepFirst { // each tile holds one value, from its first row in log order
 		return tile*h.tile - h.within, (tile+1)*h.tile - 1
 	}
 	return tile*h.tile - h.within, ms - h.age
 }
 
-// span locates a row in the history's group.
+// span returns the pages that a row at time ms reads and writes in the history's group.
 func (h *history) span(g *group, ms int64) labelSpan {
 	period := pageTiles * g.tile
 	from, to := h.window(ms)
@@ -131,7 +135,7 @@ func (h *history) slot(page []float32, k int) []float32 {
 // timeOf returns the time of a slot, counted from its page's start.
 func timeOf(slot []float32) int64 { return int64(slot[0]) + int64(slot[1])*high }
 
-// later returns how many values of a page are later than a time.
+// later returns the number of values in a page that are newer than ms.
 func (h *history) later(page []float32, ms int64) (k int) {
 	for k < int(page[0]) && timeOf(h.slot(page, k)) > ms {
 		k++
@@ -150,7 +154,7 @@ func (h *history) add(page []float32, ms int64, v *values, i int) {
 			return
 		}
 	}
-	gone := used // the slot that is overwritten
+	gone := used // index of the slot that is overwritten
 	if used < h.slots {
 		page[0]++
 	} else if gone = h.victim(page, ms); gone == used-1 {
@@ -165,8 +169,9 @@ func (h *history) add(page []float32, ms int64, v *values, i int) {
 	v.put(slot[timeWords:], i)
 }
 
-// victim returns the slot of a full page that makes room for a value of time ms. That is the oldest one, unless rows still need it because
-// too many of the others are younger than label.delay. One of those goes then. The newest n stay, and so do the oldest, which rows will read next.
+// victim returns the slot to evict from a full page for a new value at time ms. Normally that is the oldest slot. If
+// too many values are younger than label.delay, rows still need the oldest, so a younger value is evicted. The newest n
+// values stay, and so do the oldest, which rows will read next.
 func (h *history) victim(page []float32, ms int64) int {
 	if h.age > 0 && h.later(page, ms-h.age) >= h.slots-h.n {
 		return h.n - 1
@@ -174,7 +179,8 @@ func (h *history) victim(page []float32, ms int64) int {
 	return h.slots - 1
 }
 
-// read makes the value of row i, which has not been added. pages are those from the number first on, nil where a page is missing.
+// read computes the value of row i, which must not have been added yet, and reports whether it is non-null. pages
+// starts at page number first, and has nil for missing pages.
 func (h *history) read(g *group, to *listed, pages [][]float32, first, ms int64, v *values, i int) bool {
 	own := (h.of.keep == keepLast || h.of.keep == keepFirst) && (h.of.nulls || !v.null[i])
 	if own && h.of.keep == keepLast {
@@ -201,7 +207,7 @@ scan:
 				break scan
 			}
 		}
-		if page[1] != 0 { // the values of earlier pages are not the next ones
+		if page[1] != 0 { // this page has dropped values, so earlier pages would leave a gap
 			break
 		}
 	}
@@ -218,42 +224,43 @@ scan:
 }
 
 // prepareHistory reads the values that rows add to history group k. labels holds the rows' labels if the plan reads them.
-func (p *Plan) prepareHistory(m *making, k int, rows arrow.RecordBatch, labels []float64) error {
+func (p *Plan) prepareHistory(m *batchState, k int, rows arrow.RecordBatch, labels []float64) error {
 	g, r := &p.groups[k], &m.groups[k]
 	if !g.label {
 		labels = nil
 	}
-	if m.looking && g.history.of.keep.before() || g.label && !slices.ContainsFunc(labels, func(y float64) bool { return y == y }) {
-		r.history.setNull(len(m.times)) // such rows need not have the values' columns
+	if m.readOnly && g.history.of.keep.excludesCurrentRow() || g.label && !slices.ContainsFunc(labels, func(y float64) bool { return y == y }) {
+		r.history.setNull(len(m.times)) // these rows add no values, so they may lack the value columns
 		return nil
 	}
 	return r.readHistory(g.history, rows, m.times, labels)
 }
 
-// readHistory makes the column of history group k for row i. Rows must come in order.
-func (p *Plan) readHistory(m *making, k, i int, x labelSpan, pages [][]float32) {
+// readHistory computes the column of history group k for row i. Call it for the rows in order.
+func (p *Plan) readHistory(m *batchState, k, i int, x labelSpan, pages [][]float32) {
 	g := &p.groups[k]
-	to := &m.made[g.columns[0]]
+	to := &m.outputs[g.columns[0]]
 	to.valid[i] = g.history.read(g, &to.list, pages, x.first, m.times[i], &m.groups[k].history, i)
 	to.list.endRow()
 }
 
-// repeatHistory gives row i of a request the history of the row before, if both have the same key and time, and reports whether it did.
-func (p *Plan) repeatHistory(m *making, k, i int) bool {
+// repeatHistory copies the previous row's history to row i of a request, if both rows have the same key and time. It
+// reports whether it did.
+func (p *Plan) repeatHistory(m *batchState, k, i int) bool {
 	g, keys := &p.groups[k], m.groups[k].keys
-	if i == 0 || g.history == nil || !g.history.of.keep.before() || keys[i] != keys[i-1] || m.times[i] != m.times[i-1] {
+	if i == 0 || g.history == nil || !g.history.of.keep.excludesCurrentRow() || keys[i] != keys[i-1] || m.times[i] != m.times[i-1] {
 		return false
 	}
-	to := &m.made[g.columns[0]]
+	to := &m.outputs[g.columns[0]]
 	to.valid[i] = to.valid[i-1]
 	to.list.repeatRow()
 	return true
 }
 
 // checkSize returns an error if the histories of a batch are too large for Arrow's 32-bit offsets.
-func (p *Plan) checkSize(m *making) error {
-	for i := range m.made {
-		if l := &m.made[i].list; max(len(l.text), len(l.bits)) > math.MaxInt32 {
+func (p *Plan) checkSize(m *batchState) error {
+	for i := range m.outputs {
+		if l := &m.outputs[i].list; max(len(l.text), len(l.bits)) > math.MaxInt32 {
 			return tidemill.Invalid("column %q has more than 2 GiB in one batch of rows", "use a smaller n, or smaller batches", p.columns[i].name)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// histories are columns of each kind that a history keeps.
+// histories has one column for each kind of aggregate that is stored in a history.
 var histories = []tidemill.MemorySpec{
 	{Name: "last_cards", Recent: "card", N: 4, By: []string{"shop"}, Within: time.Hour},
 	{Name: "same_cards", Recent: "card", N: 4, By: []string{"shop"}, Within: time.Hour},
@@ -44,7 +44,8 @@ func listAt(t *testing.T, rows arrow.RecordBatch, name string, i int) (all []str
 	return all
 }
 
-// recent returns the history of row i by its definition: the values of the card's earlier rows with times from from to to.
+// recent computes the history of row i from its definition: the values of the card's earlier rows whose times lie in
+// [from, to].
 func recent(log []payment, i, n int, from, to int64, value func(payment) string) (all []string) {
 	earlier := slices.DeleteFunc(slices.Clone(log[:i]), func(p payment) bool { return p.card != log[i].card || p.ms < from || p.ms > to || value(p) == "" })
 	slices.SortStableFunc(earlier, func(a, b payment) int { return int(a.ms - b.ms) })
@@ -55,7 +56,7 @@ func recent(log []payment, i, n int, from, to int64, value func(payment) string)
 	return all
 }
 
-// steady returns a log around 1970 with equal times, pauses and a few late rows. Its cents lie beyond 2⁵³.
+// steady returns a log with times around 1970, including equal times, pauses and a few late rows. Its cents exceed 2⁵³.
 func steady(r *rand.Rand, n int) []payment {
 	log, now := make([]payment, n), int64(-3*3600_000)
 	for i := range log {
@@ -70,7 +71,7 @@ func steady(r *rand.Rand, n int) []payment {
 	return log
 }
 
-// A reader of the log, a worker and a request get the histories of the definition, with and without a delay.
+// A log reader, a worker and a request all get the histories that the definition gives, with and without a delay.
 func TestHistories(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 	log, by := steady(r, 700), []string{"card"}
@@ -81,7 +82,7 @@ func TestHistories(t *testing.T) {
 		s.Rules, s.Label = tidemill.RulesLanes, tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: delay}
 		p := compile(t, s)
 		table, pages, looker := remembered(t, p, p.Pages(1<<20), r, log), p.Pages(1<<20), windowed.Looker{Request: true}
-		same(t, "a worker", p, 0, newShelf(p).batch(t, &windowed.Asked{}, 0, record(log)), table, 0)
+		same(t, "a worker", p, 0, newFakeServer(p).batch(t, &windowed.Asked{}, 0, record(log)), table, 0)
 		for i, row := range log {
 			seen := recent(log, i, 12, row.ms-within.Milliseconds(), row.ms, func(p payment) string { return strings.TrimPrefix(fmt.Sprint(p.cents), "-1") })
 			end := row.ms - delay.Time.Milliseconds()
@@ -114,8 +115,8 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// A history stays full and recent, and shows no value early, if more values wait for the delay than a page holds. It is exact again afterwards.
-// The label is computed here, and the history reads its source.
+// If more values are waiting for the delay than a page holds, a history stays full and recent, and reveals no value
+// early. It is exact again afterwards. In this test the label is a computed column, and the history reads its source.
 func TestHistoryOfABurst(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "fraud", Expr: "amount > 0"},
 		tidemill.MemorySpec{Name: "liked", Recent: "CASE WHEN amount > 0 THEN cents END", N: 3, Within: 24 * time.Hour})
@@ -156,7 +157,7 @@ func TestTextLikeNumbers(t *testing.T) {
 		for k := range 2 {
 			number, text := table.Column(schema.NumFields()+k), table.Column(schema.NumFields()+k+2).(*array.String)
 			for i := range log {
-				late := i > 0 && log[i].ms < log[i-1].ms // the lag of a number gives up sooner
+				late := i > 0 && log[i].ms < log[i-1].ms // for a very late row, the numeric lag may be null while the text lag is not
 				if number.ValueStr(i) != text.ValueStr(i) && !(late && number.IsNull(i)) {
 					t.Fatalf("row %d: %s is %s, and %s as text", i, s.Columns[k].Name, number.ValueStr(i), text.ValueStr(i))
 				}
@@ -203,7 +204,7 @@ func TestHistoryTypes(t *testing.T) {
 	}
 }
 
-// A text that is too long is refused by the check, and else counted and taken as null.
+// CheckTexts rejects a text that is too long. Without that check, the text is counted and treated as null.
 func TestLongTexts(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "h", Recent: "card", N: 5, Within: time.Hour, MaxBytes: 4})
 	p, log := compile(t, s), []payment{{card: "four"}, {card: "fiver", shop: 1}, {}}
@@ -231,8 +232,8 @@ func TestWrongHistories(t *testing.T) {
 		"513 values (write 1 to 512)": func(_ *tidemill.Spec, m *column) { m.N = 513 },
 		"write 1 to 1024":             func(_ *tidemill.Spec, m *column) { m.MaxBytes = 1025 },
 		"is larger than 32768 bytes":  func(_ *tidemill.Spec, m *column) { m.N, m.MaxBytes = 100, 1000 },
-		"max_bytes is for":            func(_ *tidemill.Spec, m *column) { m.Recent, m.MaxBytes = "cents", 8 },
-		"n is the length of a":        func(_ *tidemill.Spec, m *column) { m.Recent, m.Lag = "", "card" },
+		"max_bytes applies only to":   func(_ *tidemill.Spec, m *column) { m.Recent, m.MaxBytes = "cents", 8 },
+		"n applies only to recent":    func(_ *tidemill.Spec, m *column) { m.Recent, m.Lag = "", "card" },
 		"has no tiles":                func(_ *tidemill.Spec, m *column) { m.Tile = time.Minute },
 		"has no window in rows":       func(_ *tidemill.Spec, m *column) { m.Rows = 5 },
 		`"h" has no window`:           func(_ *tidemill.Spec, m *column) { m.Within = 0 },

@@ -10,9 +10,9 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// This file is about measures that keep a value of each tile, or which ones there were, in place of a sum.
+// This file implements the measures that keep a value or a set of values per tile, instead of a sum.
 
-// keep says which.
+// keep selects which value a measure keeps of each tile.
 type keep uint8
 
 const (
@@ -21,22 +21,23 @@ const (
 	keepMax
 	keepFirst
 	keepLast
-	keepLag   // the last one before the row
-	keepSince // the same of times
+	keepLag   // the last value before the current row
+	keepSince // the time of the last row before the current row
 	keepDistinct
-	keepRecent // the last n before the row (history.go)
+	keepRecent // the last n values before the current row (history.go)
 )
 
-// keeps are the kinds by their keys in a job file.
+// keeps maps the keys in a job file to their keep kinds.
 var keeps = map[string]keep{
 	tidemill.MeasureMin: keepMin, tidemill.MeasureMax: keepMax, tidemill.MeasureFirst: keepFirst, tidemill.MeasureLast: keepLast,
 	tidemill.MeasureLag: keepLag, tidemill.MeasureSince: keepSince, tidemill.MeasureDistinct: keepDistinct, tidemill.MeasureRecent: keepRecent,
 }
 
-// before reports whether a row does not see itself.
-func (k keep) before() bool { return k == keepLag || k == keepSince || k == keepRecent }
+// excludesCurrentRow reports whether the aggregate omits the current row.
+func (k keep) excludesCurrentRow() bool { return k == keepLag || k == keepSince || k == keepRecent }
 
-// words is how many a tile takes beside its count: 64 bits in three, each a whole number of 22 bits that a 32-bit float holds, or a set.
+// words returns the number of words that the measure needs per tile, apart from its count and sum. A 64-bit value takes
+// three words, each holding 22 bits as an exact float32. A set takes setWords.
 func (m *measure) words() int {
 	if m.ordered {
 		return latestRows * latestRow
@@ -52,7 +53,7 @@ func (m *measure) words() int {
 
 const (
 	wordBits = 22
-	nullWord = 1 << wordBits // is added to the first word of a null
+	nullWord = 1 << wordBits // added to the first word to mark a null
 )
 
 func putKept(w []float32, bits uint64, null bool) {
@@ -67,14 +68,14 @@ func keptOf(w []float32) (bits uint64, null bool) {
 	return low&(nullWord-1) | uint64(w[1])<<wordBits | uint64(w[2])<<(2*wordBits), low >= nullWord
 }
 
-// raws are the values that such a measure has of rows: the bits of a whole number, of another one, or a hash.
+// raws holds the row values for a measure that keeps values. Each is the bits of an integer, of a float, or of a hash.
 type raws struct {
 	bits  []uint64
-	null  []bool // the row has none
+	null  []bool // whether each row's value is null
 	times []int64
 }
 
-// read fills in what measure m has of rows whose values are col; nil: their times alone.
+// read fills r with the values in col for measure m. If col is nil, the measure uses only the rows' times.
 func (r *raws) read(m *measure, reader *feature.Reader, col arrow.Array, times []int64) error {
 	r.bits, r.null = resize(r.bits, len(times)), resize(r.null, len(times))
 	clear(r.null)
@@ -121,7 +122,7 @@ func (m *measure) less(a, b uint64) bool {
 	return math.Float64frombits(a) < math.Float64frombits(b)
 }
 
-// put adds row i to a tile of what a page has of the measure.
+// put adds row i to a tile in the measure's part of a page.
 func (m *measure) put(page []float32, tile int, r *raws, i int) bool {
 	if r.null[i] && !m.nulls {
 		return true
@@ -146,7 +147,7 @@ func (m *measure) put(page []float32, tile int, r *raws, i int) bool {
 	return true
 }
 
-// kept is what a window has of such a measure.
+// kept is the result of one window for a measure that keeps values.
 type kept struct {
 	bits     uint64
 	has      bool
@@ -154,13 +155,13 @@ type kept struct {
 	distinct int64
 }
 
-// look returns what a window has in pages, the first of which has the number first, for a row whose tile and time are given.
-func (m *measure) look(w *window, pages [][]float32, first, tile, ms int64) (k kept) {
+// readWindow evaluates window w for a row with the given tile and time. pages starts at page number first.
+func (m *measure) readWindow(w *window, pages [][]float32, first, tile, ms int64) (k kept) {
 	if m.ordered {
-		return m.lookLatest(w, pages, first, tile, ms)
+		return m.readLatest(w, pages, first, tile, ms)
 	}
 	var sets [][]float32
-	newest := m.keep == keepLast || m.keep == keepLag // comes first
+	newest := m.keep == keepLast || m.keep == keepLag // scan from the newest tile backwards
 	for at := range pages {
 		if newest {
 			at = len(pages) - 1 - at
@@ -199,7 +200,7 @@ func (m *measure) look(w *window, pages [][]float32, first, tile, ms int64) (k k
 	return k
 }
 
-// join adds what another partition has: strays of a producer.
+// join merges the result from another partition, where a producer may have put stray rows of the key.
 func (k *kept) join(m *measure, o kept) {
 	k.distinct += o.distinct
 	if o.has && (!k.has || m.keep == keepMin && m.less(o.bits, k.bits) || m.keep != keepMin && m.keep != keepFirst && m.less(k.bits, o.bits)) {
@@ -207,8 +208,8 @@ func (k *kept) join(m *measure, o kept) {
 	}
 }
 
-// keep makes the value of row i, whose time is ms.
-func (to *made) keep(i int, m *measure, of kept, ms int64) {
+// keep sets the value of row i, whose time is ms, from its window's result.
+func (to *output) keep(i int, m *measure, of kept, ms int64) {
 	to.valid[i] = m.keep == keepDistinct || of.has && !of.null
 	switch {
 	case m.keep == keepDistinct:
@@ -222,14 +223,15 @@ func (to *made) keep(i int, m *measure, of kept, ms int64) {
 	}
 }
 
-// A set of a tile: how many values it has and their hashes, up to setWords-1; beyond that -1, and four registers of 5 bits in each further word, which
-// say of about how many values there were (Flajolet and others, "HyperLogLog", 2007).
+// For distinct counts, each tile holds a set. The first word is the number of values, followed by up to setWords-1
+// hashes. With more values, the first word is -1 and each further word holds four 5-bit registers, from which the count
+// is estimated (Flajolet and others, "HyperLogLog", 2007).
 const (
 	setWords  = 32
 	registers = 4 * (setWords - 1)
 )
 
-// hashed is what a set knows of a value: 22 bits.
+// hashed returns the 22-bit hash under which a set stores a value.
 func hashed(bits uint64) uint32 { return uint32(tidemill.Mix(bits) >> (64 - wordBits)) }
 
 func insert(set []float32, bits uint64) {
@@ -255,7 +257,7 @@ func insert(set []float32, bits uint64) {
 	register(set, h)
 }
 
-// rankOf returns the register of a hash, and where its first one bit is.
+// rankOf returns the register for a hash, and the position of the hash's first 1 bit.
 func rankOf(h uint32) (int, uint32) {
 	rest, rank := h/registers, uint32(1)
 	for ; rest&1 == 0 && rank < 16; rank++ {
@@ -273,7 +275,8 @@ func register(set []float32, h uint32) {
 	}
 }
 
-// union returns how many different values sets have together: exactly, while none has more than it lists.
+// union returns the number of distinct values in all sets together. It counts hashes exactly unless a set has switched
+// to registers.
 func union(sets [][]float32) int64 {
 	var listed []uint32
 	var top [registers]uint32

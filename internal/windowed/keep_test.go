@@ -22,7 +22,7 @@ var kept = []tidemill.MemorySpec{
 	{Name: "shops", Distinct: "shop", By: []string{"card"}, Within: 24 * time.Hour}, {Name: "cards", Distinct: "card", Within: time.Hour},
 }
 
-// keeps is the law as a loop over the log: what column m has in row i.
+// keeps is the reference implementation: it computes column m for row i with a loop over the log.
 func keeps(log []payment, i int, m *tidemill.MemorySpec) string {
 	tile, _ := windowed.Tile(m.Within)
 	number := func(ms int64) int64 { return int64(math.Floor(float64(ms) / float64(tile.Milliseconds()))) }
@@ -85,7 +85,8 @@ func keeps(log []payment, i int, m *tidemill.MemorySpec) string {
 	return out
 }
 
-// What windows keep is what a plain loop over the log finds, however it is cut into batches; requests have the same.
+// Aggregates that keep values match a plain loop over the log, regardless of batch boundaries. Requests get the same
+// values.
 func TestKept(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -112,7 +113,7 @@ func TestKept(t *testing.T) {
 	}
 }
 
-// Many different values are counted within a few tenths, and each window is of its own rows.
+// Large distinct counts are estimated within a few tenths of the true count, and each window counts only its own rows.
 func TestManyDifferent(t *testing.T) {
 	seed := testrun.Seed(t)
 	p := compile(t, job(tidemill.MemorySpec{Name: "n", Distinct: "cents", By: []string{"card"}, Within: time.Hour}))

@@ -13,13 +13,15 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Windows over the label differ from the others in two ways. A row reads them before its own label is added. And they end label.delay
-// before the row, so the pages that a row reads need not include the one that it is added to.
+// Windows over the label differ from other windows in two ways. First, a row reads them before its own label is added.
+// Second, they end label.delay before the row, so the pages that a row reads need not include the page that it is added
+// to.
 //
-// A window in event time uses tiles, and ends with the newest tile that is entirely as old as the delay. All windows in rows share one
-// page, a ring of the last labels (ring.go).
+// A window in event time uses tiles, and ends with the newest tile that is entirely older than the delay. All windows
+// in rows share one page, a ring of the last labels (ring.go).
 //
-// A row also reads a history before it is added, so all histories take the steps in this file, whether or not they read the label.
+// A row also reads a history before it is added, so all histories use the functions in this file, whether or not they
+// read the label.
 
 // OverLabel reports whether a column of s is a window over the label.
 func OverLabel(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
@@ -46,10 +48,10 @@ func readsLabel(s *tidemill.Spec, of string) bool {
 // labels is the part of a plan that reads the label.
 type labels struct {
 	truth   *feature.Truth
-	sources []string // the topic's columns that the label is made of
-	meaning string   // describes how values become labels; it is part of the pages' ids
+	sources []string // the topic's columns from which the label is derived
+	meaning string   // describes how values become labels; hashed into the page ids
 	delay   tidemill.Delay
-	age     int64 // of the newest label that a window in event time may hold, in milliseconds
+	age     int64 // minimum age of the labels in an event-time window, in milliseconds
 }
 
 func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labels, error) {
@@ -72,17 +74,18 @@ func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labels, error) {
 	return l, err
 }
 
-// read returns the label of each row. It is NaN where a row has none, and so for rows without the label's column, such as requests.
+// read returns the label of each row, or NaN for a row without a label. All labels are NaN if rows lacks the label's
+// columns, as requests do.
 func (l *labels) read(rows arrow.RecordBatch) ([]float64, error) {
 	if slices.ContainsFunc(l.sources, func(name string) bool { return !rows.Schema().HasField(name) }) {
-		return slices.Repeat([]float64{nothing}, int(rows.NumRows())), nil
+		return slices.Repeat([]float64{missingValue}, int(rows.NumRows())), nil
 	}
 	values, _, err := l.truth.Read(rows)
 	return values, err
 }
 
-// setLabels gives the labels of a batch to each measure of a group.
-func (r *reading) setLabels(g *group, values []float64) {
+// setLabels uses the labels of a batch as the values of every measure in group g.
+func (r *groupInput) setLabels(g *group, values []float64) {
 	r.labels = values
 	r.values, r.raws = resize(r.values, len(g.measures)), resize(r.raws, len(g.measures))
 	for k := range g.measures {
@@ -94,11 +97,12 @@ func (r *reading) setLabels(g *group, values []float64) {
 	}
 }
 
-// labelSpan locates a row in a group over the label, or in a history. It is zero for a ring.
+// labelSpan holds the pages that a row reads and writes in a group over the label, or in a history. It is zero for a
+// ring.
 type labelSpan struct {
-	own, slot   int64 // the page that the row is added to, and its tile there; in a history, its time since the page's start
-	first, last int64 // the pages that it reads
-	tile        int64 // the newest tile that it reads
+	own, slot   int64 // page that the row is added to, and its tile in that page; in a history, slot is the time since the page's start
+	first, last int64 // numbers of the first and last page that the row reads
+	tile        int64 // number of the newest tile that the row reads
 }
 
 func (p *Plan) labelSpan(g *group, ms int64) (x labelSpan) {
@@ -117,9 +121,10 @@ func (p *Plan) labelSpan(g *group, ms int64) (x labelSpan) {
 	return x
 }
 
-// readLabels makes the columns of group k for row i. pages are those from x.first to x.last, nil where a page is missing. A ring is read
-// without its newest skip labels. It writes no part of m but those columns, so several groups can be read at the same time.
-func (p *Plan) readLabels(m *making, k, i int, x labelSpan, pages [][]float32, skip int) {
+// readLabels computes the columns of group k for row i. pages holds the pages x.first to x.last, with nil for missing
+// pages. In a ring, the newest skip labels are ignored. It writes only the group's own columns in m, so several groups
+// can be read concurrently.
+func (p *Plan) readLabels(m *batchState, k, i int, x labelSpan, pages [][]float32, skip int) {
 	g := &p.groups[k]
 	if g.label && p.labels.delay.Forever {
 		clear(pages)
@@ -129,21 +134,22 @@ func (p *Plan) readLabels(m *making, k, i int, x labelSpan, pages [][]float32, s
 		return
 	}
 	for _, c := range g.columns {
-		col, to := &p.columns[c], &m.made[c]
+		col, to := &p.columns[c], &m.outputs[c]
 		switch {
 		case g.ring > 0:
 			readRing(to, i, col, pages[0], g.ring, skip)
 		case col.kind == kindKept:
 			of := &g.measures[col.measure]
-			to.keep(i, of, of.look(&g.windows[col.window], pages, x.first, x.tile, 0), 0)
+			to.keep(i, of, of.readWindow(&g.windows[col.window], pages, x.first, x.tile, 0), 0)
 		default:
 			to.set(i, col, g.total(&g.windows[col.window], pages, x.first, x.tile))
 		}
 	}
 }
 
-// addLabel adds row i to its own page, and returns how many of its numbers the page has no room for.
-func (g *group) addLabel(page []float32, x labelSpan, r *reading, i int) int64 {
+// addLabel adds row i to its own page. It returns the number of values that were left out because they would overflow
+// the tile.
+func (g *group) addLabel(page []float32, x labelSpan, r *groupInput, i int) int64 {
 	if g.history != nil && !r.repeats(i) {
 		g.history.add(page, x.slot, &r.history, i)
 		return 0
@@ -163,15 +169,15 @@ func (p *Plan) delayRows() int {
 	return int(p.labels.delay.Rows)
 }
 
-// noteLabel is the step of note for row i and group k, which is over the label or a history.
-func (p *Plan) noteLabel(m *Pages, k, i int) {
+// ingestLabel does the work of ingest for row i and group k, which is over the label or a history.
+func (p *Plan) ingestLabel(m *Pages, k, i int) {
 	g := &p.groups[k]
 	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labelSpan(g, m.times[i])
-	var pages [mostPages][]float32
+	var pages [maxPages][]float32
 	for n := x.first; n <= x.last; n++ {
 		pages[n-x.first] = t.find(pageID(key, n))
 	}
-	p.readLabels(&m.making, k, i, x, pages[:x.last-x.first+1], p.delayRows())
+	p.readLabels(&m.batchState, k, i, x, pages[:x.last-x.first+1], p.delayRows())
 	if own := t.open(pageID(key, x.own), g.until(x.own), &m.clock); own != nil {
 		m.Beyond += g.addLabel(own, x, &m.groups[k], i)
 	} else {
@@ -179,17 +185,18 @@ func (p *Plan) noteLabel(m *Pages, k, i int) {
 	}
 }
 
-// lookLabel is the step of Look for row i and group k, which is over the label or a history. It reads the first partition that has the row's key.
-func (p *Plan) lookLabel(l *Looker, of []*Pages, k, i int) {
-	if p.repeatHistory(&l.making, k, i) {
+// lookupLabel does the work of Look for row i and group k, which is over the label or a history. It reads the first
+// partition that has the row's key.
+func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
+	if p.repeatHistory(&l.batchState, k, i) {
 		return
 	}
 	g := &p.groups[k]
 	x, skip := p.labelSpan(g, l.times[i]), p.delayRows()
-	if l.Request { // the last row is a whole delay ahead of the newest label, and each row before it one less
+	if l.Request { // the request's last row lies a full delay after the newest label, and each earlier row one row less
 		skip = max(0, min(len(l.times), skip+1)-1-i)
 	}
-	var pages [mostPages][]float32
+	var pages [maxPages][]float32
 	for _, m := range of {
 		found := false
 		for n := x.first; n <= x.last; n++ {
@@ -200,11 +207,12 @@ func (p *Plan) lookLabel(l *Looker, of []*Pages, k, i int) {
 			break
 		}
 	}
-	p.readLabels(&l.making, k, i, x, pages[:x.last-x.first+1], skip)
+	p.readLabels(&l.batchState, k, i, x, pages[:x.last-x.first+1], skip)
 }
 
-// askLabels is askBefore for a group over the label or a history. It lists all pages that each row reads.
-func (p *Plan) askLabels(a *Asked, k int, mix uint64) {
+// listLabelPages is like listEarlierPages, for a group over the label or a history. It lists all pages that each row
+// reads.
+func (p *Plan) listLabelPages(a *Asked, k int, mix uint64) {
 	g := &p.groups[k]
 	for i, ms := range a.times {
 		x := p.labelSpan(g, ms)
@@ -214,14 +222,14 @@ func (p *Plan) askLabels(a *Asked, k int, mix uint64) {
 	}
 }
 
-// answerLabels makes the columns of a group over the label or a history from the pages that were asked for.
-func (p *Plan) answerLabels(a *Asked, w *answering, k int, all []float32) {
+// answerLabels computes the columns of a group over the label or a history, from the pulled pages.
+func (p *Plan) answerLabels(a *Asked, w *answerScratch, k int, all []float32) {
 	g := &p.groups[k]
 	dim, places := p.tables[g.table].Dim, a.before[a.begin[k]:a.begin[k+1]]
 	at := func(place int32) []float32 { return all[int(place)*dim:][:dim] }
 	for i, ms := range a.times {
 		x := p.labelSpan(g, ms)
-		var pages [mostPages][]float32
+		var pages [maxPages][]float32
 		n := int(x.last - x.first + 1)
 		for j, place := range places[:n] {
 			if begun(at(place)) {
@@ -229,7 +237,7 @@ func (p *Plan) answerLabels(a *Asked, w *answering, k int, all []float32) {
 			}
 		}
 		places = places[n:]
-		p.readLabels(&a.making, k, i, x, pages[:n], p.delayRows())
+		p.readLabels(&a.batchState, k, i, x, pages[:n], p.delayRows())
 		own := at(a.last[k*len(a.times)+i])
 		if own[dim-1] == NoRoom {
 			w.Forgotten += int64(len(g.columns))
@@ -257,8 +265,8 @@ func (p *Plan) LabelColumns() []string {
 	return slices.Compact(names)
 }
 
-// Split returns a plan for the windows over the label and one for the others. Each is nil if there are no such windows. Their pages are
-// those of p.
+// Split returns one plan for the windows over the label and one for all other windows. Either is nil if it would have
+// no windows. Both use the same page ids as p.
 func (p *Plan) Split() (overLabel, others *Plan, err error) {
 	part := func(label bool) (*Plan, error) {
 		s := *p.spec
@@ -275,10 +283,10 @@ func (p *Plan) Split() (overLabel, others *Plan, err error) {
 	return overLabel, others, err
 }
 
-// labelTable begins the names of the tables of windows over the label.
+// labelTable is the name prefix of the tables for windows over the label.
 const labelTable = "labels."
 
-// TakeLabels replaces the pages of the windows over the label in m by those in from, which must not be used afterwards.
+// TakeLabels replaces m's pages for windows over the label with those of from, which must not be used afterwards.
 func (p *Plan) TakeLabels(m, from *Pages) {
 	for i, t := range p.tables {
 		if strings.HasPrefix(t.Name, labelTable) {

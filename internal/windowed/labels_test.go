@@ -30,7 +30,7 @@ func labelJob(delay tidemill.Delay, window tidemill.MemorySpec) *tidemill.Spec {
 	return s
 }
 
-// arrived returns the labels that a window of row i holds by its definition, the oldest first.
+// arrived returns the labels that the window of row i holds according to its definition, oldest first.
 func arrived(log []payment, i int, delay tidemill.Delay, m *tidemill.MemorySpec) []float64 {
 	tile := func(ms int64) int64 { return int64(math.Floor(float64(ms) / float64(m.Tile.Milliseconds()))) }
 	var seen []payment
@@ -118,12 +118,13 @@ func TestWindowsOverTheLabel(t *testing.T) {
 				checkLabels(t, want, i, arrived(log, i, c.delay, &c.window))
 			}
 			var asked windowed.Asked
-			for s, at := newShelf(p), 0; at < len(log); {
+			for s, at := newFakeServer(p), 0; at < len(log); {
 				n := min(1+r.IntN(100), len(log)-at)
 				same(t, "worker", p, at, s.batch(t, &asked, 0, record(log[at:at+n])), want, 0)
 				at += n
 			}
-			// A replica has the rows whose labels have arrived. A request ends a whole delay after them, and has one row or several.
+			// A replica has the rows whose labels have arrived. A request of one or more rows ends a full delay after
+			// them.
 			overLabel, _, err := p.Split()
 			if err != nil {
 				t.Fatal(err)
@@ -167,7 +168,7 @@ func TestWrongWindowsOverTheLabel(t *testing.T) {
 	for want, change := range map[string]func(*tidemill.Spec, *tidemill.MemorySpec){
 		"needs rules: 3":                 func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Rules = tidemill.RulesTrees },
 		"distinct cannot read the label": func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Mean, m.Distinct = "", "amount" },
-		"has classes":                    func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Label.Type = tidemill.Multiclass },
+		"is multiclass":                  func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Label.Type = tidemill.Multiclass },
 		"label.delay is in event time":   func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Label.Delay.Time = time.Hour },
 		"label.delay is in rows":         func(s *tidemill.Spec, m *tidemill.MemorySpec) { s.Label.Delay.Rows, m.Rows, m.Within = 5, 0, time.Hour },
 		"1024 rows together":             func(s *tidemill.Spec, _ *tidemill.MemorySpec) { s.Label.Delay.Rows = math.MaxInt64 },

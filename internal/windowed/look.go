@@ -9,18 +9,19 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Looker has the buffers of Look, for one goroutine at a time.
+// Looker holds the buffers for Look. It is not safe for concurrent use.
 type Looker struct {
-	making
-	// Request says that the rows are one request, and that the pages hold only labels which have arrived. A delay in rows has then
-	// passed already for the request's last row.
+	batchState
+	// Request indicates that the rows are one request, and that the pages hold only labels that have arrived. A delay
+	// in rows has then already elapsed for the request's last row.
 	Request bool
-	own     []float32 // the row's own page, with the row
+	own     []float32 // copy of the row's own page, with the row added
 }
 
-// Look returns rows with the columns that they lack, each as it would be if the row came next; nothing is remembered. Several may look
-// at the same pages, those of all partitions, while nobody writes them. A row without a time has that of now, in Unix milliseconds.
-// The caller releases the result; rows is untouched, and needs no other columns than Needs returns.
+// Look returns rows with the aggregates that they lack, each computed as if the row came next in the log. of holds the
+// pages of all partitions. Look does not change them, so concurrent calls may share them as long as there is no writer.
+// A row without a time gets the time now, in Unix milliseconds. rows needs only the columns that Needs returns, and is
+// not changed. The caller releases the result.
 func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (arrow.RecordBatch, error) {
 	n := int(rows.NumRows())
 	if l.times = p.Times(l.times, rows); len(l.times) != n {
@@ -31,20 +32,20 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 			l.times[i] = now
 		}
 	}
-	l.WholeSums, l.looking = len(of) > 0 && of[0].WholeSums, true
-	if err := p.prepare(&l.making, rows); err != nil {
+	l.WholeSums, l.readOnly = len(of) > 0 && of[0].WholeSums, true
+	if err := p.prepare(&l.batchState, rows); err != nil {
 		return nil, err
 	}
-	var pages [mostPages][]float32
+	var pages [maxPages][]float32
 	for i, ms := range l.times {
 		for k := range p.groups {
 			g := &p.groups[k]
-			if g.ids { // a request is never a repeat
-				l.made[0].valid[i] = false
+			if g.ids { // a request is never a duplicate
+				l.outputs[0].valid[i] = false
 				continue
 			}
 			if g.readsFirst() {
-				p.lookLabel(l, of, k, i)
+				p.lookupLabel(l, of, k, i)
 				continue
 			}
 			x := l.span(k, g, ms)
@@ -66,13 +67,13 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 				if !any && (added || h < len(of)-1) {
 					continue
 				}
-				g.looks(some, pages[:last-first+1], first, tile, ms, true)
-				if !added { // the row comes where its key is
+				g.readKept(some, pages[:last-first+1], first, tile, ms, true)
+				if !added { // add the row once, to the first partition that has its key
 					copy(l.own, pages[last-first])
 					g.add(l.own, int(tile-last*pageTiles), &l.groups[k], i)
 					pages[last-first], added = l.own, true
 				}
-				g.looks(some, pages[:last-first+1], first, tile, ms, false)
+				g.readKept(some, pages[:last-first+1], first, tile, ms, false)
 				for w := range g.windows {
 					if m := &g.measures[g.windows[w].measure]; m.keep != keepNone {
 						l.kepts[w].join(m, some[w])
@@ -81,10 +82,10 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 					}
 				}
 			}
-			p.fill(&l.making, g, i)
+			p.fill(&l.batchState, g, i)
 		}
 	}
-	if err := p.checkSize(&l.making); err != nil {
+	if err := p.checkSize(&l.batchState); err != nil {
 		return nil, err
 	}
 	fields, all := slices.Clone(rows.Schema().Fields()), slices.Clone(rows.Columns())
@@ -92,14 +93,14 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 		if rows.Schema().HasField(p.columns[i].name) {
 			continue
 		}
-		a := p.array(&l.making, i, int64(n))
+		a := p.array(&l.batchState, i, int64(n))
 		defer a.Release()
 		fields, all = append(fields, arrow.Field{Name: p.columns[i].name, Type: a.DataType(), Nullable: true}), append(all, a)
 	}
 	return array.NewRecordBatch(arrow.NewSchema(fields, nil), all, int64(n)), nil
 }
 
-// Needs returns the topic's columns that the plan reads beside the rows' time, label and id, each once.
+// Needs returns the distinct columns of the topic that the plan reads, apart from the rows' time, label and id.
 func (p *Plan) Needs() []arrow.Field {
 	var names []string
 	for i := range p.groups {
@@ -135,7 +136,7 @@ func (m *measure) columns() []string {
 	return []string{m.column}
 }
 
-// TimeFields returns the topic's columns that the rows' times are made of.
+// TimeFields returns the topic's columns from which the rows' times are derived.
 func (p *Plan) TimeFields() []arrow.Field {
 	if p.time == nil {
 		return nil

@@ -12,8 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Expression returns what a count, a sum or a mean is of where that is computed of each row, such as amount * rate; nil: a column of
-// the topic, or all rows. An expression has a space or a bracket. A column that has this very name comes first.
+// Expression parses the argument of an aggregate if it is an expression, such as amount * rate. It returns nil for a
+// plain column and for "*". An expression must contain a space or a parenthesis. A column with exactly that name takes
+// precedence.
 func Expression(of, topic string, schema *arrow.Schema) *expr.Node {
 	if !strings.ContainsAny(of, " (") || schema != nil && schema.HasField(of) {
 		return nil
@@ -25,7 +26,7 @@ func Expression(of, topic string, schema *arrow.Schema) *expr.Node {
 	return n
 }
 
-// Reads returns the topic's columns that a column is made of which remembers, but for its time.
+// Reads returns the topic's columns that a windowed aggregate reads, apart from the time column.
 func Reads(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) []string {
 	names := slices.Clone(m.By)
 	for _, x := range m.Measures() {
@@ -38,7 +39,7 @@ func Reads(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) []string 
 	return names
 }
 
-// program compiles an expression that measures, and returns what is wrong with it.
+// program compiles the argument expression of an aggregate, or returns its problem.
 func program(n *expr.Node, path, text string, schema *arrow.Schema) (*expr.Program, *feature.Problem) {
 	p, err := expr.Compile(n, schema)
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
@@ -50,7 +51,7 @@ func program(n *expr.Node, path, text string, schema *arrow.Schema) (*expr.Progr
 	return p, nil
 }
 
-// typeOf returns the type of what a count, a sum or a mean is of; nil where the topic has no such column.
+// typeOf returns the type of an aggregate's argument, or nil if the column is unknown or the expression is invalid.
 func typeOf(of, topic string, schema *arrow.Schema) arrow.DataType {
 	if n := Expression(of, topic, schema); n != nil {
 		if p, err := expr.Compile(n, schema); err == nil {

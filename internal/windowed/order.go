@@ -2,15 +2,16 @@ package windowed
 
 import "math"
 
-// This file computes lag and since in the order of event time, which rules 3 and later use. Earlier rules go by the log within a tile.
+// This file computes lag and since in event-time order, as rules edition 3 and later require. Earlier editions use log
+// order within a tile.
 //
-// A tile holds its latest rows by time, newest first, each as a value and a time. Its count says how many rows it has had, up to one
-// more than it holds.
+// A tile holds its latest rows by event time, newest first, each as a value and a time. The tile's count is the number
+// of rows that it has seen, capped at latestRows+1.
 
 const (
 	latestRows = 3
-	latestRow  = 5 // words: three for the value, two for the time
-	// timeMask keeps the bits of a time that are stored. They order the rows of one tile.
+	latestRow  = 5 // words per row: three for the value, two for the time
+	// timeMask selects the stored bits of a time. They are enough to order the rows of one tile.
 	timeMask = 1<<(2*wordBits) - 1
 )
 
@@ -18,8 +19,8 @@ func latestOf(page []float32, tile int) []float32 {
 	return page[pageTiles+latestRows*latestRow*tile:][:latestRows*latestRow]
 }
 
-// latestUpTo returns the place of the newest of n held rows that is not later than ms, or n. Of rows with equal times, the one that
-// came last is the newest.
+// latestUpTo returns the index of the newest of the n stored rows that is not later than ms, or n if there is none.
+// Among rows with equal times, the last to arrive is the newest.
 func latestUpTo(held []float32, n int, ms int64) (at int) {
 	for ; at < n; at++ {
 		if w := held[at*latestRow:]; int64(w[3])|int64(w[4])<<wordBits <= ms&timeMask {
@@ -41,9 +42,9 @@ func putLatest(page []float32, tile int, bits uint64, null bool, ms int64) {
 	page[tile] = float32(min(n+1, latestRows+1))
 }
 
-// lookLatest is look for an ordered measure: it returns the newest row that is not later than ms. There is none if the row's own tile
-// holds only later rows and has had more.
-func (m *measure) lookLatest(w *window, pages [][]float32, first, tile, ms int64) kept {
+// readLatest implements readWindow for an ordered measure: it returns the newest row that is not later than ms. The
+// result is empty if the row's own tile holds only later rows and has dropped earlier ones.
+func (m *measure) readLatest(w *window, pages [][]float32, first, tile, ms int64) kept {
 	for p := len(pages) - 1; p >= 0; p-- {
 		if pages[p] == nil {
 			continue

@@ -9,50 +9,51 @@ import (
 const (
 	pageTiles = 16
 
-	// maxCount is where a tile's count stops: whole numbers up to it are exact in a 32-bit float.
+	// maxCount is the limit of a tile's count. A float32 represents all integers up to it exactly.
 	maxCount = 1 << 24
-	// maxWhole is where a tile's sum of whole numbers stops, so that those of all tiles of a window fit into 64 bits; maxReal that of others,
-	// in units.
+	// maxWhole is the limit of a tile's integer sum, chosen so that the sum over a window fits in 64 bits. maxReal is
+	// the limit for other sums, in units.
 	maxWhole, maxReal = 1 << 56, 1e45
-	// maxExact is the limit below which the two words of a sum hold every whole number.
+	// maxExact is the limit below which the two words of a sum represent every integer exactly.
 	maxExact = 1 << 48
-	// units is how many there are in 1 where a column's numbers are not whole.
+	// units is the factor by which non-integer values are scaled before they are summed.
 	units = 1 << 16
-	// mostPages is how many pages a row looks at, at most.
-	mostPages = mostTiles/pageTiles + 2
+	// maxPages is the maximum number of pages that one row reads.
+	maxPages = maxTiles/pageTiles + 2
 )
 
-// Pages is what was remembered of one partition's log. It belongs to one goroutine.
+// Pages holds the aggregate state of one log. It is not safe for concurrent use.
 type Pages struct {
-	making
-	tables []table // by table of the plan
+	batchState
+	tables []table // page storage, one entry per table of the plan
 	clock  clock
 }
 
-// Pages returns what is known before a log's first row. Each table has room for so many pages; those that are too old to be
-// seen go once it is full.
+// Pages returns the empty state before a log's first row. Each table holds up to most pages. When a table is full, its
+// expired pages are evicted.
 func (p *Plan) Pages(most int) *Pages {
 	m := &Pages{}
 	for i := range p.tables {
-		room := most
+		limit := most
 		if p.tables[i].Lasts == ringLasts {
-			room = mostRings
+			limit = maxRings
 		}
-		m.tables = append(m.tables, table{words: p.tables[i].Dim, most: room, horizon: p.tables[i].Lasts * hour, index: map[uint64]uint32{}, swept: minTime})
+		m.tables = append(m.tables, table{words: p.tables[i].Dim, limit: limit, horizon: p.tables[i].Lasts * hour, index: map[uint64]uint32{}, swept: minTime})
 	}
 	return m
 }
 
 const minTime = -1 << 62
 
-// clock is a partition's: the median of the last rows' times, which a few wrong ones do not move.
+// clock estimates a log's current event time as the median time of its latest rows, so a few wrong timestamps do not
+// move it.
 type clock struct {
 	recent [256]int64
-	rows   int64 // that were seen
+	rows   int64 // number of rows seen so far
 }
 
-// note takes a row's time.
-func (c *clock) note(ms int64) {
+// observe records a row's time.
+func (c *clock) observe(ms int64) {
 	c.recent[c.rows%int64(len(c.recent))] = ms
 	c.rows++
 }
@@ -63,18 +64,18 @@ func (c *clock) now() int64 {
 	return recent[len(recent)/2]
 }
 
-// table holds the pages that have as many words.
+// table stores pages of one size.
 type table struct {
 	words  int
-	most   int
-	index  map[uint64]uint32 // id → place
-	until  []int64           // by place: when nobody looks at the page any more
-	chunks [][]float32       // of chunkPages pages each
+	limit  int
+	index  map[uint64]uint32 // slot of each page, keyed by page id
+	until  []int64           // expiry time of the page in each slot
+	chunks [][]float32       // page memory, in chunks of chunkPages pages
 	free   []uint32
 
-	next    int64 // row from which it is worth while to look for old pages again
-	swept   int64 // pages that are of no use after this time are gone
-	horizon int64 // for how long a page is of use at most, in milliseconds
+	next    int64 // row count before which another sweep is not worthwhile
+	swept   int64 // time of the last sweep; pages that expired before it have been evicted
+	horizon int64 // maximum lifetime of a page, in milliseconds
 }
 
 const chunkPages = 1024
@@ -94,12 +95,12 @@ func (t *table) page(at uint32) []float32 {
 	return t.chunks[at/chunkPages][lo : lo+t.words : lo+t.words]
 }
 
-// open returns a page that is made where there is none; nil where there is no room.
+// open returns the page with the given id, creating it if needed. It returns nil if the table is full.
 func (t *table) open(id uint64, until int64, c *clock) []float32 {
 	if p := t.find(id); p != nil {
 		return p
 	}
-	if len(t.index) >= t.most && !t.sweep(c) {
+	if len(t.index) >= t.limit && !t.sweep(c) {
 		return nil
 	}
 	var at uint32
@@ -109,7 +110,7 @@ func (t *table) open(id uint64, until int64, c *clock) []float32 {
 	} else {
 		at = uint32(len(t.until))
 		if at%chunkPages == 0 {
-			t.chunks = append(t.chunks, make([]float32, min(chunkPages, t.most)*t.words))
+			t.chunks = append(t.chunks, make([]float32, min(chunkPages, t.limit)*t.words))
 		}
 		t.until = append(t.until, 0)
 	}
@@ -117,8 +118,8 @@ func (t *table) open(id uint64, until int64, c *clock) []float32 {
 	return t.page(at)
 }
 
-// sweep drops the pages that no row will look at, and reports whether there is room. What was seen alone decides, so that it
-// happens at the same row every time.
+// sweep evicts expired pages, and reports whether the table now has space. It depends only on the rows seen, so a
+// replay evicts at the same row.
 func (t *table) sweep(c *clock) bool {
 	if c.rows == 0 || c.rows < t.next {
 		return false
@@ -126,11 +127,11 @@ func (t *table) sweep(c *clock) bool {
 	now := c.now()
 	t.drop(func(until int64) bool { return until < now })
 	t.swept = max(t.swept, now)
-	if len(t.index) > t.most/2 { // of clocks that run ahead
+	if len(t.index) > t.limit/2 { // still crowded, so also evict pages created by timestamps far in the future
 		t.drop(func(until int64) bool { return until > now+pageTiles*t.horizon })
 	}
-	t.next = c.rows + int64(t.most/8)
-	return len(t.index) < t.most
+	t.next = c.rows + int64(t.limit/8)
+	return len(t.index) < t.limit
 }
 
 func (t *table) drop(old func(until int64) bool) {
@@ -142,13 +143,14 @@ func (t *table) drop(old func(until int64) bool) {
 	}
 }
 
-// high is what the first of a sum's two words counts in.
+// high is the factor for the first of a sum's two words.
 const high = 1 << 24
 
 // sumOf reads a sum from its two words.
 func sumOf(w []float32) float64 { return float64(w[0])*high + float64(w[1]) }
 
-// setSum writes it: whole numbers below 2⁴⁸ as they are, any other to 48 bits, however small or large it is.
+// setSum stores a sum in two words. Integers below 2⁴⁸ are exact. Any other number keeps 48 significant bits, whatever
+// its magnitude.
 func setSum(w []float32, s float64) {
 	if i := int64(s); float64(i) == s && -maxExact < i && i < maxExact {
 		w[0], w[1] = float32(i>>24), float32(i&(high-1))

@@ -14,15 +14,15 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Plan is what a job remembers of a topic's rows. It is immutable and safe for concurrent use.
+// Plan is a job's windowed aggregates, compiled against a topic's schema. It is immutable and safe for concurrent use.
 type Plan struct {
 	spec    *tidemill.Spec
-	schema  *arrow.Schema  // of rows with the columns
-	base    int            // how many of its fields the topic has
-	time    *feature.Clock // nil if no window is in event time
-	labels  *labels        // nil if no window is over the label
-	slack   time.Duration  // how late rows may come
-	counts  string         // which rows count, and by which time
+	schema  *arrow.Schema  // the topic's schema, followed by the aggregate columns
+	base    int            // number of leading fields in schema that belong to the topic
+	time    *feature.Clock // reads the event times; nil if no window is in event time
+	labels  *labels        // reads the labels; nil if no window is over the label
+	slack   time.Duration  // how late a row may arrive (time.max_out_of_order)
+	counts  string         // describes which rows are counted and by which time column, for comparing plans
 	columns []column
 	groups  []group
 	tables  []Table
@@ -34,65 +34,67 @@ const (
 	kindCount kind = iota
 	kindSum
 	kindMean
-	kindKept // as its measure says
+	kindKept // a kept value, such as a minimum; the measure's keep selects which
 )
 
-// column is one that is made.
+// column is one aggregate column of a plan.
 type column struct {
 	name    string
 	kind    kind
 	group   int
-	measure int   // of the group
-	tiles   int64 // that it sees before the row's own
-	whole   bool  // its sum is a whole number
-	window  int   // of the group
-	rows    int   // of a window in rows, which has neither measure nor window
-	keep    keep  // of a window in rows
+	measure int   // index into the group's measures
+	tiles   int64 // number of tiles that the window covers before the row's own
+	whole   bool  // the column's sum is an integer
+	window  int   // index into the group's windows
+	rows    int   // length of a window in rows; such a column uses neither measure nor window
+	keep    keep  // value to keep, for a window in rows
 }
 
-// window is what columns of one measure read that look back as far: a sum and a mean are of the same numbers.
+// window is a measure over a given number of tiles. Columns share it if they differ only in kind, such as the sum and
+// the mean of the same values.
 type window struct {
 	measure int
 	tiles   int64
 	summed  bool // some column needs the sum
 }
 
-// group is what is remembered of one key in tiles of one length; it shares pages.
+// group is the set of aggregates with the same key columns and tile length. They share pages.
 type group struct {
 	by       []string
-	tile     int64 // milliseconds
-	tiles    int64 // of its longest window
-	horizon  int64 // how long a page is of use after its end, in milliseconds
+	tile     int64 // tile length, in milliseconds
+	tiles    int64 // number of tiles in the group's longest window
+	horizon  int64 // how long after its end a page is still read, in milliseconds
 	seed     uint64
 	measures []measure
-	words    int // of a page, but for its tail
-	table    int // of the plan
+	words    int // number of words per page, excluding the tail
+	table    int // index into the plan's tables
 	columns  []int
 	windows  []window
-	ids      bool     // it counts the ids of a job with dedup
-	label    bool     // its windows are over the label
-	ring     int      // the slots of its ring, if its windows are in rows; it then has no tiles
-	history  *history // nil unless its pages hold values with their times
+	ids      bool     // the group counts row ids for dedup
+	label    bool     // the group's windows are over the label
+	ring     int      // number of ring slots if the windows are in rows, in which case there are no tiles
+	history  *history // layout of a history group; nil for other groups
 }
 
 // readsFirst reports whether a row reads the group's pages before it is added to one. labels.go has the steps for such groups.
 func (g *group) readsFirst() bool { return g.label || g.history != nil }
 
-// measure is what a page holds of one column's values: in each tile how many there were and, where somebody asks, their sum.
+// measure is the part of a page for one input column. For each tile it holds the number of values and, if a column
+// needs it, their sum.
 type measure struct {
-	column string        // "*": rows
-	of     *expr.Program // what is computed of each row; nil: column is the topic's
+	column string        // name of the input column; "*" counts rows
+	of     *expr.Program // expression that computes the input; nil for a column of the topic
 	summed bool
 	whole  bool
-	at     int // first word of a page
+	at     int // offset of the measure's first word in a page
 	keep   keep
-	nulls  bool // are kept
+	nulls  bool // null values are kept, not skipped
 
-	ordered bool // by event time within a tile (order.go)
+	ordered bool // rows are ordered by event time within a tile (order.go)
 }
 
-// Compile checks the columns of s that remember against a topic's schema and returns their plan. place says where a path of the
-// spec stands in its file; nil: there is none, and errors name the path.
+// Compile checks the windowed aggregates of s against a topic's schema and returns their plan. place maps a path in the
+// spec to its file position. If place is nil, errors name the path instead.
 func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tidemill.Place) (*Plan, error) {
 	var errs []error
 	for _, p := range check(s, schema) {
@@ -133,9 +135,9 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		g.windows[c.window].summed = g.windows[c.window].summed || c.kind == kindSum || c.kind == kindMean
 	}
 	for i := range p.groups {
-		p.lay(&p.groups[i])
+		p.layOut(&p.groups[i])
 	}
-	p.share()
+	p.assignTables()
 	return p, nil
 }
 
@@ -146,10 +148,10 @@ func timed(columns []tidemill.MemorySpec) bool {
 	return slices.ContainsFunc(columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && m.Rows == 0 })
 }
 
-// places holds the index of each group, measure and window of a plan that is being made, by a description of it.
+// places maps the description of each group, measure and window to its index while a plan is compiled.
 type places map[string]int
 
-// of returns the index of what the format describes. If that is new, it gets the index next.
+// of returns the index for the formatted description. A new description gets the index next.
 func (p places) of(next int, format string, args ...any) int {
 	key := fmt.Sprintf(format, args...)
 	if _, ok := p[key]; !ok {
@@ -158,8 +160,8 @@ func (p places) of(next int, format string, args ...any) int {
 	return p[key]
 }
 
-// share gives each group its table: those of one kind whose pages are as long have one.
-func (p *Plan) share() {
+// assignTables gives each group its table. Groups of the same kind and page size share a table.
+func (p *Plan) assignTables() {
 	for i := range p.groups {
 		g := &p.groups[i]
 		g.horizon = p.reach(g) + g.tile + p.slack.Milliseconds()
@@ -189,7 +191,7 @@ func (p *Plan) share() {
 // Tables returns the parameter tables that hold the plan's pages.
 func (p *Plan) Tables() []Table { return p.tables }
 
-// add finds the pages that a column is read from.
+// add adds an aggregate column to the plan, creating its group and measure if needed.
 func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, found places) error {
 	c := column{name: m.Name}
 	x := m.Measures()[0]
@@ -228,13 +230,13 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	c.tiles = int64(m.Within / tile)
 	var computed *expr.Program
 	if label {
-		x.Known = true // rows without a label are passed over
+		x.Known = true // skip rows without a label
 	} else if n := Expression(of, topic, schema); n != nil {
 		var err error
 		if computed, err = expr.Compile(n, schema); err != nil {
 			return err
 		}
-		of = "(" + n.String() + ")" // no column has this name, and each spelling is the same
+		of = "(" + n.String() + ")" // a canonical name, which is the same for all spellings and is not a column's name
 		c.whole = feature.Whole(computed.Type.Arrow())
 	} else {
 		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
@@ -252,8 +254,9 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	return nil
 }
 
-// lay gives the group's measures their words. The seed names all that decides what a page means.
-func (p *Plan) lay(g *group) {
+// layOut assigns the group's measures their offsets in a page, and computes the group's seed. The seed is a hash of all
+// settings that determine the meaning of a page.
+func (p *Plan) layOut(g *group) {
 	what := fmt.Appendf(nil, "%q %d", g.by, g.tile)
 	if g.ids {
 		what = append(what, " ids"...)
@@ -270,7 +273,7 @@ func (p *Plan) lay(g *group) {
 	}
 	for i := range g.measures {
 		m := &g.measures[i]
-		m.at, m.ordered = g.words, m.keep.before() && !g.label && p.spec.Rules >= tidemill.RulesLanes
+		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.label && p.spec.Rules >= tidemill.RulesLanes
 		g.words += pageTiles
 		if m.summed {
 			g.words += 2 * pageTiles
@@ -287,10 +290,10 @@ func (p *Plan) lay(g *group) {
 	g.seed = xxh3.Hash(what)
 }
 
-// Schema returns that of rows with the columns.
+// Schema returns the topic's schema, extended by the aggregate columns.
 func (p *Plan) Schema() *arrow.Schema { return p.schema }
 
-// Made returns the names of the columns that are made. Those that rows bring themselves are not among them.
+// Made returns the names of the aggregate columns that the plan computes. It omits columns that the topic already has.
 func (p *Plan) Made() []string {
 	var names []string
 	for i := range p.columns {
@@ -310,7 +313,7 @@ func (p *Plan) reach(g *group) int64 {
 	return g.tiles * g.tile
 }
 
-// Reach says in words how far the plan looks back, such as 7d or 50 rows.
+// Reach returns how far the plan looks back, as text such as "7d" or "50 rows".
 func (p *Plan) Reach() string {
 	if p.time == nil {
 		return fmt.Sprintf("%d rows", p.RowsBack())
@@ -318,7 +321,7 @@ func (p *Plan) Reach() string {
 	return Span(p.Longest())
 }
 
-// Timed reports whether the plan needs the rows' event time. One whose windows are all in rows does not.
+// Timed reports whether the plan needs the rows' event time. It does not if all windows are in rows.
 func (p *Plan) Timed() bool { return p.time != nil }
 
 // Longest returns how far the plan looks back in event time.
@@ -330,7 +333,7 @@ func (p *Plan) Longest() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// Check returns the rows without a time, which no window has room for.
+// Check returns the rows without a readable time, which cannot be assigned to a window.
 func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
 	if len(p.columns) == 0 {
 		return nil
@@ -338,13 +341,13 @@ func (p *Plan) Check(rows arrow.RecordBatch) []feature.BadRow {
 	var bad []feature.BadRow
 	for i, t := range p.Times(nil, rows) {
 		if t == feature.NoTime {
-			bad = append(bad, feature.BadRow{Row: i, Column: p.time.Column(), Reason: "it has no time that can be read", Cause: tidemill.BadTime})
+			bad = append(bad, feature.BadRow{Row: i, Column: p.time.Column(), Reason: "its time is missing or invalid", Cause: tidemill.BadTime})
 		}
 	}
 	return bad
 }
 
-// Times returns the rows' times in Unix milliseconds, feature.NoTime where there is none.
+// Times returns each row's time in Unix milliseconds, or feature.NoTime for a row without a time.
 func (p *Plan) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	if p.time == nil {
 		return dst[:0]

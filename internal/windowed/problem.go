@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	maxName = 128 // bytes of a column's name
-	MaxBy   = 8   // columns of a key
+	maxName = 128 // maximum length of a column's name, in bytes
+	MaxBy   = 8   // maximum number of columns in a key
 )
 
-// AllRows is what count says for rows, in place of a column whose values are counted.
+// AllRows is the argument with which count counts rows, instead of the values of a column.
 const AllRows = "*"
 
-// Problems returns everything wrong with the columns of s that remember. With a schema it also checks that the topic has the
-// columns that they are made of.
+// Problems returns all problems in the windowed aggregates of s. If schema is not nil, it also checks that the topic
+// has the columns that they read.
 func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	if !Needed(s) {
 		return nil
@@ -41,7 +41,7 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	return c.problems
 }
 
-// check is Problems, with those of the time column.
+// check is like Problems, but also reports problems with the time column.
 func check(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	all := Problems(s, schema)
 	if s.Dedup.Column != "" && s.Time.Column == "" {
@@ -58,7 +58,7 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 type checker struct {
 	s        *tidemill.Spec
 	schema   *arrow.Schema
-	first    map[string]int // index of the column of a name
+	first    map[string]int // index in the spec of each column name seen so far
 	problems []feature.Problem
 }
 
@@ -76,18 +76,18 @@ func (c *checker) column(i int) {
 	first, twice := c.first[m.Name]
 	switch {
 	case m.Name == "":
-		c.add(path, "add name: card_1h or the like", "the column has no name")
+		c.add(path, "add a name, such as name: card_1h", "the column has no name")
 	case len(m.Name) > maxName || !utf8.ValidString(m.Name) || strings.ContainsFunc(m.Name, func(r rune) bool { return r < ' ' }):
 		c.add(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid column name %q", m.Name)
 	case twice:
-		c.add(path+".name", "give one of them another name", "column %q is there already, as columns[%d]", m.Name, first)
+		c.add(path+".name", "give one of them another name", "column %q is already defined, as columns[%d]", m.Name, first)
 	case m.Name == c.s.Label.Column || m.Name == c.s.Time.Column || m.Name == c.s.Weight:
 		c.add(path+".name", "give it another name", "column %q is the label, the time or the weight of the rows", m.Name)
 	}
 	c.first[m.Name] = i
 	c.measure(path, m)
 	if len(m.By) > MaxBy {
-		c.add(path+".by", fmt.Sprintf("name %d columns or fewer", MaxBy), "a key of %d columns", len(m.By))
+		c.add(path+".by", fmt.Sprintf("name %d columns or fewer", MaxBy), "a key of %d columns is too long", len(m.By))
 	}
 	for k, name := range m.By[:min(len(m.By), MaxBy)] {
 		at := fmt.Sprintf("%s.by[%d]", path, k)
@@ -100,14 +100,14 @@ func (c *checker) column(i int) {
 	c.window(path, m)
 }
 
-// measure checks what the column tells of its rows.
+// measure checks a column's aggregate function and its argument.
 func (c *checker) measure(path string, m *tidemill.MemorySpec) {
-	said := m.Measures()
-	if len(said) != 1 {
-		c.add(path, `write one of count: "*", sum: COLUMN, mean: COLUMN, min, max, first, last, lag, recent, distinct and since`, "column %q has to be a count, a sum or a mean, and is %d of them", m.Name, len(said))
+	measures := m.Measures()
+	if len(measures) != 1 {
+		c.add(path, `write one of count: "*", sum: COLUMN, mean: COLUMN, min, max, first, last, lag, recent, distinct and since`, "column %q needs exactly one aggregate function, not %d", m.Name, len(measures))
 		return
 	}
-	x := said[0]
+	x := measures[0]
 	if c.limits(path, m, x); x.Kind == tidemill.MeasureRecent {
 		c.recent(path, m)
 		return
@@ -124,14 +124,14 @@ func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 		return
 	case tidemill.MeasureDistinct:
 		if x.Of == AllRows {
-			c.add(path+".distinct", "name a column, or use count", "different values are those of a column")
+			c.add(path+".distinct", "name a column, or use count", "distinct needs a column, not *")
 		} else if t := c.measured(path+".distinct", x.Of); t != nil && !feature.Keyed(t) {
-			c.add(path+".distinct", "name a column of numbers, texts or times", "column %q is %s, whose values are not told apart", x.Of, feature.Holds(t))
+			c.add(path+".distinct", "name a column of numbers, texts or times", "column %q is %s, which distinct does not support", x.Of, feature.Holds(t))
 		}
 		return
 	}
 	if x.Of == AllRows {
-		c.add(path+"."+x.Kind, "name a column, or use count", "a %s is of a column's numbers", x.Kind)
+		c.add(path+"."+x.Kind, "name a column, or use count", "%s needs a column, not *", x.Kind)
 	} else if t := c.measured(path+"."+x.Kind, x.Of); t != nil && !feature.Summed(t) && historyType(c.s, m, x, c.schema) == nil {
 		c.add(path+"."+x.Kind, "name a column of numbers", "column %q is %s and has no %s", x.Of, feature.Holds(t), x.Kind)
 	}
@@ -141,20 +141,20 @@ func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 func (c *checker) limits(path string, m *tidemill.MemorySpec, x tidemill.Measure) {
 	switch recent := x.Kind == tidemill.MeasureRecent; {
 	case !recent && m.N != 0:
-		c.add(path+".n", "leave it out, or write recent in place of "+x.Kind, "n is the length of a history, and column %q is none", m.Name)
+		c.add(path+".n", "leave it out, or write recent in place of "+x.Kind, "n applies only to recent, which column %q does not use", m.Name)
 	case recent && m.N == 0:
-		c.add(path, "add n: 20, or as many values as it is to hold", "history %q has no length", m.Name)
+		c.add(path, "add the number of values to keep, such as n: 20", "history %q has no length", m.Name)
 	case m.N < 0 || m.N > MaxRecent:
-		c.add(path+".n", fmt.Sprintf("write 1 to %d", MaxRecent), "a history of %d values", m.N)
+		c.add(path+".n", fmt.Sprintf("write 1 to %d", MaxRecent), "a history of %d values is out of range", m.N)
 	}
 	switch {
 	case m.MaxBytes == 0:
 	case m.MaxBytes < 0 || m.MaxBytes > MaxBytes:
-		c.add(path+".max_bytes", fmt.Sprintf("write 1 to %d", MaxBytes), "a text of %d bytes", m.MaxBytes)
+		c.add(path+".max_bytes", fmt.Sprintf("write 1 to %d", MaxBytes), "a text of %d bytes is out of range", m.MaxBytes)
 	case m.N <= MaxRecent && m.N*m.MaxBytes > maxHistoryBytes:
 		c.add(path+".max_bytes", "lower n or max_bytes", "a history of %d texts of %d bytes is larger than %d bytes", m.N, m.MaxBytes, maxHistoryBytes)
 	case c.schema != nil && (historyType(c.s, m, x, c.schema) == nil || !isText(typeOf(x.Of, c.s.Stream.Topic, c.schema))):
-		c.add(path+".max_bytes", "leave it out", "max_bytes is for recent, lag, first and last of text, and column %q is none of them", m.Name)
+		c.add(path+".max_bytes", "leave it out", "max_bytes applies only to recent, lag, first and last of text, not to column %q", m.Name)
 	}
 }
 
@@ -162,7 +162,7 @@ func (c *checker) limits(path string, m *tidemill.MemorySpec, x tidemill.Measure
 func (c *checker) recent(path string, m *tidemill.MemorySpec) {
 	at := path + ".recent"
 	if m.Recent == AllRows {
-		c.add(at, "name a column, such as recent: item", "a history holds the values of a column")
+		c.add(at, "name a column, such as recent: item", "recent needs a column, not *")
 		return
 	}
 	if t := c.value(at, m.Recent); t != nil && !feature.Summed(t) && !isText(t) {
@@ -187,17 +187,17 @@ func (c *checker) overLabel(path string, m *tidemill.MemorySpec, kind string) {
 	case kind == tidemill.MeasureSince || kind == tidemill.MeasureDistinct:
 		c.add(at, "use lag, last, first, count, mean, sum, min or max", "%s cannot read the label", kind)
 	case label.Type == tidemill.Multiclass && !picks:
-		c.add(at, "use lag, last, first or count", "the label %q has classes, and so no %s", label.Column, kind)
+		c.add(at, "use lag, last, first or count", "the label %q is multiclass, so it has no %s", label.Column, kind)
 	case m.Rows == 0 && label.Delay.Rows > 0:
 		c.add(path, "write rows: N in place of within, or state label.delay as a duration", "the window is in event time, and label.delay is in rows")
 	case m.Rows > 0 && label.Delay.Time > 0:
-		c.add(path+".rows", "write within: 1d or the like in place of rows", "the window is in rows, and label.delay is in event time")
+		c.add(path+".rows", "replace rows with a duration, such as within: 1d", "the window is in rows, and label.delay is in event time")
 	case int64(m.Rows) > MaxRing-label.Delay.Rows:
 		c.add(path+".rows", "use a shorter window, or state it and label.delay as durations", "the window and label.delay may have %d rows together", MaxRing)
 	}
 }
 
-// measured is of for what may also be an expression over the topic's columns.
+// measured is like of, but also accepts an expression over the topic's columns.
 func (c *checker) measured(path, of string) arrow.DataType {
 	n := Expression(of, c.s.Stream.Topic, c.schema)
 	if n == nil {
@@ -232,34 +232,35 @@ func (c *checker) window(path string, m *tidemill.MemorySpec) {
 	case m.Recent != "" && m.Tile != 0:
 		c.add(path+".tile", "leave it out", "a history has no tiles: its window is exact")
 	case m.Rows < 0:
-		c.add(path+".rows", "write 1 or more", "a window of %d rows", m.Rows)
+		c.add(path+".rows", "write 1 or more", "a window of %d rows is invalid", m.Rows)
 	case m.Rows > 0 && (!OverLabel(c.s, m) || len(m.By) > 0):
-		c.add(path+".rows", "write within: 1h or the like in place of rows", "a window in rows must be over the label and have no key")
+		c.add(path+".rows", "replace rows with a duration, such as within: 1h", "a window in rows must be over the label and have no key")
 	case m.Rows > 0 && (m.Within != 0 || m.Tile != 0):
 		c.add(path+".rows", "leave out rows, or within and tile", "column %q has a window in rows and one in event time", m.Name)
 	case m.Rows > 0:
 	case m.Within == 0:
-		c.add(path, "add within: 1h, or as long as it is to look back", "column %q has no window", m.Name)
+		c.add(path, "add the window's length, such as within: 1h", "column %q has no window", m.Name)
 	case m.Within < 0:
-		c.add(path+".within", "write a duration such as 1h or 7d", "a window of %v", m.Within)
+		c.add(path+".within", "write a duration such as 1h or 7d", "a window of %v is invalid", m.Within)
 	case m.Recent != "" && m.Within%time.Millisecond != 0:
-		c.add(path+".within", "write whole milliseconds", "a window of %v", m.Within)
+		c.add(path+".within", "write whole milliseconds", "a window of %v is invalid", m.Within)
 	case m.Recent != "":
 	case m.Tile == 0:
 		if tile, near := Tile(m.Within); tile == 0 {
-			c.add(path+".within", fmt.Sprintf("write %s, or give a tile: that divides it", Span(near)), "a window of %s has no tile of its own", Span(m.Within))
+			c.add(path+".within", fmt.Sprintf("write %s, or give a tile: that divides it", Span(near)), "a window of %s has no default tile", Span(m.Within))
 		}
 	case m.Tile < time.Millisecond || m.Tile%time.Millisecond != 0 || m.Within%m.Tile != 0:
-		c.add(path+".tile", "write one such as 1m; without it a window has 12 or more", "a tile of %s does not divide a window of %s", Span(m.Tile), Span(m.Within))
-	case m.Within/m.Tile > mostTiles:
-		c.add(path+".tile", fmt.Sprintf("write %s or more", Span(m.Within/mostTiles)), "a window of %d tiles, more than %d", m.Within/m.Tile, mostTiles)
+		c.add(path+".tile", "write a divisor such as 1m, or leave it out to get 12 or more tiles", "a tile of %s does not divide a window of %s", Span(m.Tile), Span(m.Within))
+	case m.Within/m.Tile > maxTiles:
+		c.add(path+".tile", fmt.Sprintf("write %s or more", Span(m.Within/maxTiles)), "the window has %d tiles, more than %d", m.Within/m.Tile, maxTiles)
 	}
 }
 
-// of returns the type of a column that a memory is made of; nil where it is not known, or wrong for another reason.
+// of returns the type of a column that an aggregate reads. It returns nil if the schema is unknown, or after reporting
+// a problem.
 func (c *checker) of(path, name string) arrow.DataType {
 	if name == c.s.Label.Column && name != "" {
-		c.add(path, "leave it out: a row would learn its own answer", "column %q is the label, which is not known when predicting", name)
+		c.add(path, "leave it out: it would leak the label", "column %q is the label, which is not known when predicting", name)
 		return nil
 	}
 	return c.field(path, name)
@@ -279,9 +280,9 @@ func (c *checker) field(path, name string) arrow.DataType {
 	}
 	remedy := "there are " + strings.Join(names[:min(len(names), 12)], ", ")
 	if at := slices.IndexFunc(c.s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name }); at >= 0 {
-		remedy = "it is made by this job: columns that remember are made of the topic's own"
+		remedy = "this job computes it, and windowed aggregates can read only the topic's own columns"
 		if e := c.s.Columns[at].Expr; e != "" {
-			remedy = "it is made by this job: write (" + e + ") in its place"
+			remedy = "this job computes it: write (" + e + ") in its place"
 		}
 	} else if near := tidemill.Nearest(name, names); near != "" {
 		remedy = fmt.Sprintf("did you mean %q?", near)
@@ -290,8 +291,8 @@ func (c *checker) field(path, name string) arrow.DataType {
 	return nil
 }
 
-// Extend returns the schema of a topic's rows with the columns of s that remember behind them. One that the topic has itself
-// stays what it is.
+// Extend returns a topic's schema with the windowed aggregates of s appended. A column that the topic already has is
+// left as it is.
 func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 	if !Needed(s) || schema == nil {
 		return schema

@@ -10,19 +10,20 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// nothing stands for a value that is missing.
-var nothing = math.NaN()
+// missingValue marks a missing number.
+var missingValue = math.NaN()
 
-// reader reads keys and numbers of rows. What it returns is valid until it reads the same again.
+// reader reads keys and numbers from rows. A returned slice is valid until the next call of the same method.
 type reader struct {
 	feature.Reader
 	all, part []uint64
 	amounts   [][]float64
 	wholes    []int64
-	computing []*expr.Evaluator // by measure
+	computing []*expr.Evaluator // expression evaluators, indexed by measure
 }
 
-// keys returns the key of each row: equal values have equal ones, whatever the columns' types, and a null is a value.
+// keys returns the hashed key of each row. Equal values give equal keys, whatever the columns' types. Null is treated
+// as a value.
 func (r *reader) keys(by []string, seed uint64, rows arrow.RecordBatch) ([]uint64, error) {
 	n := int(rows.NumRows())
 	r.all, r.part = resize(r.all, n), resize(r.part, n)
@@ -48,7 +49,7 @@ func missing(name string) error {
 	return tidemill.Invalid("column %q is missing", "send every column of the topic", name)
 }
 
-// values returns what each measure has of each row, in the units of its sum: nil where every row counts.
+// values returns each measure's value for each row, in the units of its sum. A measure that counts every row gets nil.
 func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64, error) {
 	n := int(rows.NumRows())
 	for len(r.amounts) < len(measures) {
@@ -73,7 +74,7 @@ func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64
 		} else {
 			err = r.amount(out[k], col, m.whole)
 		}
-		feature.FillNulls(out[k], col, nothing)
+		feature.FillNulls(out[k], col, missingValue)
 		if col.Release(); err != nil {
 			return nil, err
 		}
@@ -81,7 +82,7 @@ func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64
 	return out, nil
 }
 
-// raws reads what a measure keeps of rows.
+// raws reads the row values for measure k, which keeps values.
 func (r *reader) raws(dst *raws, k int, m *measure, rows arrow.RecordBatch, times []int64) error {
 	if m.column == AllRows {
 		return dst.read(m, &r.Reader, nil, times)
@@ -94,7 +95,7 @@ func (r *reader) raws(dst *raws, k int, m *measure, rows arrow.RecordBatch, time
 	return dst.read(m, &r.Reader, col, times)
 }
 
-// column returns what measure k is of, which the caller releases.
+// column returns the input column of measure k. The caller releases it.
 func (r *reader) column(k int, m *measure, rows arrow.RecordBatch) (arrow.Array, error) {
 	if m.of != nil {
 		if r.computing[k] == nil {
@@ -112,7 +113,8 @@ func (r *reader) column(k int, m *measure, rows arrow.RecordBatch) (arrow.Array,
 	return col, nil
 }
 
-// amount writes numbers in units; NaN is how some write a missing one.
+// amount writes a column's numbers to dst, scaled by units unless whole is set. NaN passes through, because some
+// producers use it for a missing value.
 func (r *reader) amount(dst []float64, col arrow.Array, whole bool) error {
 	r.wholes = resize(r.wholes, len(dst))
 	if whole && r.Wholes(r.wholes, col) {

@@ -27,13 +27,13 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// payment is a row of the logs that tests make.
+// payment is a row of the generated test logs.
 type payment struct {
-	card   string // "": null
+	card   string // "" stands for null
 	shop   int64
 	ms     int64
-	cents  int64   // -1: null
-	amount float64 // NaN: missing
+	cents  int64   // -1 stands for null
+	amount float64 // NaN stands for a missing value
 }
 
 var schema = arrow.NewSchema([]arrow.Field{
@@ -107,7 +107,7 @@ var columns = []tidemill.MemorySpec{
 	{Name: "odd_1d", Count: "NULLIF(cents % 2, 0)", By: []string{"card", "shop"}, Within: 24 * time.Hour},
 }
 
-// remembered sends a log through a plan in batches of random sizes.
+// remembered runs a log through a plan in batches of random sizes, and returns the rows with their aggregates.
 func remembered(t *testing.T, p *windowed.Plan, m *windowed.Pages, r *rand.Rand, log []payment) arrow.RecordBatch {
 	t.Helper()
 	var parts []arrow.RecordBatch
@@ -144,7 +144,7 @@ func compile(t *testing.T, s *tidemill.Spec) *windowed.Plan {
 	return p
 }
 
-// plain is the law as a loop over the log: what column m has in row i.
+// plain is the reference implementation: it computes column m for row i with a loop over the log.
 func plain(log []payment, i int, m *tidemill.MemorySpec) (count int64, sum float64) {
 	tile := m.Tile.Milliseconds()
 	if tile == 0 {
@@ -184,8 +184,8 @@ func plain(log []payment, i int, m *tidemill.MemorySpec) (count int64, sum float
 	return count, sum
 }
 
-// The law: the columns of random logs with late rows and wrong clocks, however they are cut into batches, are those of a plain
-// loop over the log.
+// On random logs with late rows and wrong timestamps, the aggregates match a plain loop over the log, regardless of
+// batch boundaries.
 func TestLaw(t *testing.T) {
 	seed := testrun.Seed(t)
 	for run := range 6 {
@@ -234,8 +234,8 @@ func TestLaw(t *testing.T) {
 	}
 }
 
-// A full table drops what is too old to be seen. On rows in order of time nothing else changes; where that does not make
-// enough room a value is missing, never wrong.
+// A full table evicts expired pages, which changes no value if rows are in time order. If that does not free enough
+// space, values are missing but never wrong.
 func TestRoom(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -263,7 +263,7 @@ func TestRoom(t *testing.T) {
 	}
 }
 
-// What a tile has no room for is left out and counted.
+// Values that would overflow a tile are left out and counted.
 func TestBeyond(t *testing.T) {
 	p := compile(t, job(tidemill.MemorySpec{Name: "s", Sum: "amount", By: []string{"card"}, Within: time.Hour}, tidemill.MemorySpec{Name: "c", Sum: "cents", By: []string{"card"}, Within: time.Hour}))
 	log := []payment{{card: "a", cents: 1 << 47, amount: 3e9}, {card: "a", cents: 1 << 47, amount: 3e9}, {card: "a", cents: 5, amount: math.Inf(-1)}, {card: "a", cents: math.MaxInt64, amount: -4e9}, {card: "a", cents: 0, amount: -0.25}}
@@ -274,7 +274,7 @@ func TestBeyond(t *testing.T) {
 	}
 }
 
-// Sums and means keep their digits in any unit, coins beside totals of a bank, and requests have the same bits.
+// Sums and means keep their precision at any magnitude, from tiny to huge amounts. Requests get the same bits.
 func TestUnits(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -349,12 +349,12 @@ func TestProblems(t *testing.T) {
 		"3600 tiles, more than 100":       func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Tile = time.Second },
 		`did you mean "card"?`:            func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.By = []string{"crd"} },
 		"in the key twice":                func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.By = []string{"card", "card"} },
-		"and is 2 of them":                func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Sum = "cents" },
+		"aggregate function, not 2":       func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Sum = "cents" },
 		"is text and has no sum":          func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count, m.Sum = "", "card" },
 		"is true or false":                func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count, m.Sum = "", "cents + (shop > 1)" },
 		`"fraud" is the label, w`:         func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count, m.Sum = "", "cents * fraud" },
 		`"fraud" is the label`:            func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count, m.Mean = "", "fraud" },
-		"made by this job":                func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count = "n" },
+		"this job computes it":            func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Count = "n" },
 		"is the label, the time or the w": func(_ *tidemill.Spec, m *tidemill.MemorySpec) { m.Name = "ts" },
 	} {
 		s := job(good)
@@ -363,12 +363,12 @@ func TestProblems(t *testing.T) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
-	if _, err := windowed.Compile(job(good, good), schema, nil); err == nil || !strings.Contains(err.Error(), "there already, as columns[0]") {
+	if _, err := windowed.Compile(job(good, good), schema, nil); err == nil || !strings.Contains(err.Error(), "already defined, as columns[0]") {
 		t.Errorf("two of one name: %v", err)
 	}
 }
 
-// A topic that deals its rows by something else than a memory's key is refused; few rows elsewhere are not.
+// A topic that is not partitioned by an aggregate's key is rejected. A few stray rows are tolerated.
 func TestSpread(t *testing.T) {
 	p := compile(t, job(tidemill.MemorySpec{Name: "n", Count: "*", By: []string{"card"}, Within: time.Hour}))
 	parts := func(home func(i, card int) int) error {
@@ -399,7 +399,7 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-// Rows that bring a column keep it.
+// Rows that already have an aggregate column keep it.
 func TestBrought(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "shop", Count: "*", By: []string{"card"}, Within: time.Hour})
 	p := compile(t, s)
@@ -420,7 +420,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// DuckDB gives the same answer to the law written as a query.
+// The aggregates match DuckDB's result for the equivalent SQL query.
 func TestDuckDB(t *testing.T) {
 	if err := exec.Command("python3", "-c", "import duckdb").Run(); err != nil {
 		t.Skip("python3 has no duckdb: pip install duckdb")

@@ -2,21 +2,23 @@ package windowed
 
 import "math"
 
-// A ring is the page of all windows in rows. It holds the labels of the last rows, as many as label.delay and the longest window have
-// together:
+// A ring is the page that all windows in rows share. It holds the labels of the most recent rows, enough for
+// label.delay plus the longest window:
 //
 //	the slot that is written next | the number of slots in use | three words for each slot, as putKept writes them
 //
-// A row without a label takes a slot too, since the delay counts rows.
+// A row without a label also takes a slot, because the delay counts rows.
 
 const (
-	// MaxRing bounds the slots of a ring. A worker pulls and pushes the whole page with each batch.
+	// MaxRing is the maximum number of slots in a ring. It is limited because a worker pulls and pushes the whole page
+	// with each batch.
 	MaxRing  = 1024
 	ringHead = 2
 	// ringLasts is Table.Lasts for rings, which never expire.
 	ringLasts = maxCount
-	// mostRings bounds the pages of a table of rings. A plan has one, and a snapshot may have others from before a warm start.
-	mostRings = 8
+	// maxRings is the page limit for a table of rings. A plan has one ring, and a snapshot may hold others from before
+	// a warm start.
+	maxRings = 8
 )
 
 func addToRing(page []float32, size int, label float64) {
@@ -25,8 +27,8 @@ func addToRing(page []float32, size int, label float64) {
 	page[0], page[1] = float32((slot+1)%size), min(page[1]+1, float32(size))
 }
 
-// readRing makes the value of a column for row i, from the labels before the newest skip. page may be nil.
-func readRing(to *made, i int, c *column, page []float32, size, skip int) {
+// readRing computes a column's value for row i, ignoring the newest skip labels. page may be nil.
+func readRing(to *output, i int, c *column, page []float32, size, skip int) {
 	count, value := 0, 0.0
 	for back := skip; page != nil && back < min(skip+c.rows, int(page[1])); back++ { // newest first
 		bits, null := keptOf(page[ringHead+3*((int(page[0])+size-1-back)%size):])
@@ -55,7 +57,7 @@ func readRing(to *made, i int, c *column, page []float32, size, skip int) {
 	}
 }
 
-// RowsBack returns how many rows before a row its windows in rows reach.
+// RowsBack returns how many rows back the plan's windows in rows reach, including the label delay.
 func (p *Plan) RowsBack() int64 {
 	most := 0
 	for i := range p.groups {

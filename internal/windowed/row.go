@@ -4,51 +4,51 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A page is a row of a parameter table, which has two words more:
+// A page is stored as a row of a parameter table, with two extra words:
 //
 //	tiles of each measure | until | owner
 //
-// Its id is that of the page, mixed with the partition that writes it: a partition's pages are its own, and only its owner
-// writes them.
+// The row's id is the page id, mixed with the partition that writes it. Each partition thus has its own pages, and only
+// its owner writes them.
 
-// hour is in milliseconds.
+// hour is the number of milliseconds in an hour.
 const hour = 3600_000
 
-// tail is how many words follow those of the measures.
+// tail is the number of words after the measures in a page.
 const tail = 2
 
 // Table is a parameter table that holds pages.
 type Table struct {
 	Name string
-	Dim  int // floats of a page
-	// Lasts is how many hours a page is of use at most, once it was begun.
+	Dim  int // number of floats per page
+	// Lasts is the maximum lifetime of a page in hours, counted from its first write.
 	Lasts int64
 }
 
-// NoRoom is in the last word of what a parameter server answers for a page that it does not have and has no room for. Where there
-// is room it is 0, as in any row that nobody has written.
+// NoRoom is the last word of a parameter server's reply for a page that it neither has nor has space for. If there is
+// space, that word is 0, as in any unwritten row.
 const NoRoom = -1
 
 // begun reports whether a page was ever written.
 func begun(page []float32) bool { return page[len(page)-1] > 0 }
 
-// Owner returns the partition whose rows a page remembers.
+// Owner returns the partition whose rows a page aggregates.
 func Owner(page []float32) int { return int(page[len(page)-1]) - 1 }
 
-// Until returns the hour, since 1970, after which nobody looks at a page any more.
+// Until returns a page's expiry time, in hours since 1970.
 func Until(page []float32) int64 { return int64(page[len(page)-tail]) }
 
-// begin writes the last words of a page.
+// begin initializes a page by writing its expiry time and owner.
 func begin(page []float32, until int64, partition int) {
 	hours := floor(until+hour-1, hour)
-	page[len(page)-tail] = float32(max(-maxCount, min(maxCount, hours))) // exact up to there
+	page[len(page)-tail] = float32(max(-maxCount, min(maxCount, hours))) // clamp to the range in which a float32 is exact
 	page[len(page)-1] = float32(partition + 1)
 }
 
-// salt is what the ids of a partition's pages are mixed with.
+// salt returns the value that is mixed into the ids of a partition's pages.
 func salt(partition int) uint64 { return tidemill.Mix(uint64(partition) + 0x9e3779b97f4a7c15) }
 
-// Restore puts a row of one of the plan's tables into m, which is of the partition that owns it.
+// Restore loads a row from one of the plan's parameter tables into m. m must belong to the partition that owns the row.
 func (m *Pages) Restore(table int, id uint64, row []float32) {
 	if begun(row) {
 		if page := m.tables[table].open(id^salt(Owner(row)), Until(row)*hour, &m.clock); page != nil {
@@ -57,8 +57,8 @@ func (m *Pages) Restore(table int, id uint64, row []float32) {
 	}
 }
 
-// Export calls yield with each page of m as a row of one of the plan's tables, as the owner of a partition writes it. The row is valid until
-// yield returns.
+// Export calls yield with each page of m, encoded as the parameter row that the given partition's owner would write.
+// The row is valid until yield returns.
 func (m *Pages) Export(partition int, yield func(table int, id uint64, row []float32)) {
 	mix := salt(partition)
 	for i := range m.tables {

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// BenchmarkColumns makes the columns of a worker's batch: two of one key, and a hundred of five.
+// BenchmarkColumns computes the aggregates of a worker's batch: 2 columns on one key, and 100 columns on five keys.
 func BenchmarkColumns(b *testing.B) {
 	for _, c := range []struct{ keys, windows, measures int }{{1, 2, 1}, {5, 4, 5}} {
 		b.Run(fmt.Sprint(c.keys*c.windows*c.measures), func(b *testing.B) {

@@ -12,28 +12,30 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// mostKeys is how many keys a Spread knows of each kind. Where there are more it goes by a part of them, chosen by their hash.
-const mostKeys = 1 << 18
+// maxKeys is the number of key values that a Spread tracks per set of key columns. If there are more, it tracks a
+// sample chosen by hash.
+const maxKeys = 1 << 18
 
-// Spread finds keys whose rows lie in several partitions: a row remembers its own partition alone, and would miss the others.
+// Spread detects keys whose rows are spread over several partitions. Aggregates are computed per partition, so they
+// would miss the rows in the others.
 type Spread struct {
 	topic  string
 	reader reader
 	sets   []*spreadSet
-	// Grown: the topic had fewer partitions once, so that keys have moved.
+	// Grown indicates that partitions were added to the topic, so that keys have moved.
 	Grown bool
 }
 
 type spreadSet struct {
 	by       []string
-	column   string // one that remembers by this key
-	mask     uint64 // keys with one of these bits are passed over
+	column   string // name of an aggregate that uses this key, for error messages
+	mask     uint64 // keys that have any of these bits set are not tracked
 	home     map[uint64]int
-	repeated int64 // rows whose key was there before
-	strays   int64 // in another partition than the first one
+	repeated int64 // number of rows whose key was seen before
+	strays   int64 // number of rows in a different partition than their key's first row
 }
 
-// Spread returns one that has seen nothing.
+// Spread returns a Spread that has seen no rows.
 func (p *Plan) Spread(topic string) *Spread {
 	s := &Spread{topic: topic}
 	for i := range p.groups {
@@ -45,8 +47,8 @@ func (p *Plan) Spread(topic string) *Spread {
 	return s
 }
 
-// See looks at rows of a partition. It refuses a topic in which more than one row in twenty lies elsewhere than its key's first
-// one; fewer are strays, that a producer has put there.
+// See checks rows of a partition. It returns an error if more than 5 % of the rows with a known key are in a different
+// partition than the key's first row. A smaller share is tolerated as a producer's stray rows.
 func (s *Spread) See(partition int, batch arrow.RecordBatch) error {
 	for _, x := range s.sets {
 		keys, err := s.reader.keys(x.by, 0, batch)
@@ -77,9 +79,9 @@ func (s *Spread) See(partition int, batch arrow.RecordBatch) error {
 	return nil
 }
 
-// thin halves what is known until there is room.
+// thin halves the sample of tracked keys until at most maxKeys remain.
 func (x *spreadSet) thin() {
-	for len(x.home) > mostKeys {
+	for len(x.home) > maxKeys {
 		x.mask = x.mask<<1 | 1
 		for k := range x.home {
 			if k&x.mask != 0 {
@@ -91,21 +93,21 @@ func (x *spreadSet) thin() {
 
 func (s *Spread) refuse(x *spreadSet, partition int, batch arrow.RecordBatch, i int) error {
 	if len(x.by) == 0 {
-		return tidemill.Invalid("column %q remembers all rows, but topic %q has them in several partitions, and a row knows its own alone",
-			"add by: [COLUMN], or produce the rows into a topic of one partition", x.column, s.topic)
+		return tidemill.Invalid("column %q aggregates all rows, but topic %q has several partitions, and aggregates are computed per partition",
+			"add by: [COLUMN], or produce the rows into a topic with one partition", x.column, s.topic)
 	}
 	var values []string
 	for _, name := range x.by {
 		col := batch.Column(batch.Schema().FieldIndices(name)[0])
 		values = append(values, fmt.Sprintf("%s %s", name, rows.AppendJSONValue(nil, col, i)))
 	}
-	return tidemill.Invalid("column %q remembers by %s, but topic %q has rows of one key in several partitions (%s in %d, among others), and a row knows its own alone",
-		fmt.Sprintf("produce the rows into a topic of their own with --key %[1]s, or deal them anew by a statement: INSERT INTO %[2]s WITH (key = '%[1]s') SELECT * FROM %[3]s",
+	return tidemill.Invalid("column %q aggregates by %s, but topic %q has rows of one key in several partitions (%s in %d, among others), and aggregates are computed per partition",
+		fmt.Sprintf("produce the rows into a topic of their own with --key %[1]s, or repartition them with a statement: INSERT INTO %[2]s WITH (key = '%[1]s') SELECT * FROM %[3]s",
 			x.by[0], expr.Quote(s.topic+"_by_"+x.by[0]), expr.Quote(s.topic)),
 		x.column, strings.Join(x.by, " and "), s.topic, strings.Join(values, ", "), partition)
 }
 
-// Strays returns about how many rows in a thousand lie in another partition than the first of their key.
+// Strays estimates how many rows per thousand are in a different partition than their key's first row.
 func (s *Spread) Strays() (perMille int64) {
 	for _, x := range s.sets {
 		if x.strays > 0 {

@@ -8,22 +8,23 @@ import (
 
 const day = 24 * time.Hour
 
-// usual are the tiles that windows get by themselves.
-var usual = []time.Duration{
+// defaultTiles lists the tile lengths from which a window's default is chosen.
+var defaultTiles = []time.Duration{
 	time.Second, 5 * time.Second, 15 * time.Second, time.Minute, 5 * time.Minute, 15 * time.Minute, time.Hour, 3 * time.Hour, 12 * time.Hour, day, 7 * day,
 }
 
 const (
-	fewestTiles = 12 // of a window whose job names no tile: a row then sees at most a twelfth more than the window
-	mostTiles   = 100
+	minTiles = 12 // minimum number of default tiles per window, so that a row reads at most a twelfth more than the window
+	maxTiles = 100
 )
 
-// Tile returns the tile of a window: the largest usual one that divides it and is at most a twelfth of it. It is 0 where there
-// is none, or where the window would have more than 100; near is then the nearest window that has one.
+// Tile returns the default tile of a window: the largest entry of defaultTiles that divides the window and is at most a
+// twelfth of it. tile is 0 if there is none, or if the window would have more than 100 tiles. near is then the nearest
+// window length that has a default tile.
 func Tile(within time.Duration) (tile, near time.Duration) {
-	coarse := usual[0]
-	for _, t := range usual {
-		if fewestTiles*t > within {
+	coarse := defaultTiles[0]
+	for _, t := range defaultTiles {
+		if minTiles*t > within {
 			break
 		}
 		coarse = t
@@ -31,13 +32,13 @@ func Tile(within time.Duration) (tile, near time.Duration) {
 			tile = t
 		}
 	}
-	if tile > 0 && within/tile <= mostTiles {
+	if tile > 0 && within/tile <= maxTiles {
 		return tile, within
 	}
-	return 0, min(max(within.Round(coarse), fewestTiles*coarse), mostTiles*usual[len(usual)-1])
+	return 0, min(max(within.Round(coarse), minTiles*coarse), maxTiles*defaultTiles[len(defaultTiles)-1])
 }
 
-// Span writes a duration as people do: 1h, 7d.
+// Span formats a duration in short form, such as 1h or 7d.
 func Span(d time.Duration) string {
 	if d >= day && d%day == 0 {
 		return fmt.Sprintf("%dd", d/day)

@@ -16,10 +16,10 @@ import (
 // This file moves the values of a history from Arrow to a page and back. A number takes three words, as putKept writes them. A text takes
 // one word for its length, and one for every three bytes.
 
-// nullText is the length of a null.
+// nullText is the stored length that marks a null text.
 const nullText = -1
 
-// textWords returns the number of words that a text of so many bytes takes.
+// textWords returns the number of words needed for a text of the given length in bytes.
 func textWords(bytes int) int { return 1 + (bytes+2)/3 }
 
 // valueType returns the type that values of type t have in a history. t may be nil.
@@ -41,8 +41,8 @@ func valueType(t arrow.DataType) arrow.DataType {
 // values are the values that the rows of a batch add to a history.
 type values struct {
 	raws
-	texts [][]byte // nil for numbers
-	long  int64    // the number of texts that are too long. They count as null
+	texts [][]byte // text of each row; nil for a numeric history
+	long  int64    // number of texts that were too long and are treated as null
 }
 
 // setNull makes the values of n rows null.
@@ -54,7 +54,7 @@ func (v *values) setNull(n int) {
 }
 
 // readHistory reads the values of history h. labels is nil unless h is over the label; rows without a label then have no value.
-func (r *reading) readHistory(h *history, rows arrow.RecordBatch, times []int64, labels []float64) error {
+func (r *groupInput) readHistory(h *history, rows arrow.RecordBatch, times []int64, labels []float64) error {
 	v := &r.history
 	r.reader.computing = resize(r.reader.computing, 1)
 	col, err := r.reader.column(0, &h.of, rows)
@@ -148,20 +148,22 @@ func (v *values) put(w []float32, i int) {
 	}
 }
 
-// listed is the column of a history while it is made. Each row has a list of values; that of lag, first and last has at most one.
+// listed is a history column under construction. Each row has a list of values; for lag, first and last it has at most
+// one.
 type listed struct {
-	rows []int32  // the offsets of the rows' values
-	bits []uint64 // numbers
-	ends []int32  // the offsets of texts
+	rows []int32  // offset of each row's first value
+	bits []uint64 // bits of the numeric values
+	ends []int32  // offsets of the text values in text
 	text []byte
 }
 
-// reset starts a column of n rows in new memory, because the last column's memory belongs to its array. It expects as many values.
+// reset starts a column of n rows in new memory, because the previous column's memory now belongs to its array. It
+// sizes the buffers from the previous column.
 func (l *listed) reset(n int) {
-	room := func(had int) int { return min(had+had/8, had/max(1, len(l.rows)-1)*n+n) }
+	capacity := func(had int) int { return min(had+had/8, had/max(1, len(l.rows)-1)*n+n) }
 	*l = listed{
-		rows: make([]int32, 1, n+1), bits: make([]uint64, 0, room(len(l.bits))),
-		ends: make([]int32, 1, 1+room(len(l.ends))), text: make([]byte, 0, room(len(l.text))),
+		rows: make([]int32, 1, n+1), bits: make([]uint64, 0, capacity(len(l.bits))),
+		ends: make([]int32, 1, 1+capacity(len(l.ends))), text: make([]byte, 0, capacity(len(l.text))),
 	}
 }
 

@@ -17,13 +17,13 @@ import (
 func TestWholeSums(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 	p := compile(t, job(tidemill.MemorySpec{Name: "sum", Sum: "amount", By: []string{"card"}, Within: time.Hour}))
-	pages, server := p.Pages(10), newShelf(p)
+	pages, server := p.Pages(10), newFakeServer(p)
 	var asked windowed.Asked
 	var looker windowed.Looker
 	pages.WholeSums, asked.WholeSums = true, true
 	var units int64
 	for i := range 500 {
-		amount := r.NormFloat64() * math.Pow10(r.IntN(18)-7) // from less than a unit to more than a tile holds
+		amount := r.NormFloat64() * math.Pow10(r.IntN(18)-7) // amounts range from below one unit to above a tile's limit
 		if s := units + int64(math.RoundToEven(amount*65536)); -1<<48 < s && s < 1<<48 {
 			units = s
 		}

@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// This file puts the columns that a job computes of each row before those that the topic has. Whoever makes inputs of rows does
-// so through a Plan, so training, judging and serving compute the same.
+// This file adds a job's computed columns to the columns of its topic. All model inputs are made through a Plan, so
+// training, evaluation and serving compute the same values.
 
-// Extend returns the schema of a topic's rows with the columns that s computes of each, as far as they can be.
+// Extend returns a topic's schema with the computed columns of s added. Columns with invalid expressions are omitted.
 func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 	if schema == nil {
 		return nil
@@ -22,7 +22,7 @@ func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 	return expr.Sound(s, schema).Schema(schema)
 }
 
-// expressions adds what is wrong with those of the job, and has the checker know the columns that they make.
+// expressions records the problems in the job's expressions, and adds the computed columns to the checker's schema.
 func (c *checker) expressions() {
 	c.broken = map[string]bool{}
 	for _, p := range expr.Problems(c.s, c.schema) {
@@ -32,26 +32,27 @@ func (c *checker) expressions() {
 		}
 	}
 	if c.schema != nil {
-		c.made = expr.Sound(c.s, c.schema)
-		c.schema = c.made.Schema(c.schema)
+		c.computed = expr.Sound(c.s, c.schema)
+		c.schema = c.computed.Schema(c.schema)
 	}
 }
 
-// answers reports which column that the label is read from a made column reads.
-func (c *checker) answers(column string) bool {
-	reads, made := c.made.Reads(column)
+// readsLabel reports whether column is computed from the label column. It returns false if the label is itself a
+// computed column.
+func (c *checker) readsLabel(column string) bool {
+	reads, made := c.computed.Reads(column)
 	if !made {
 		return false
 	}
-	_, too := c.made.Reads(c.s.Label.Column)
+	_, too := c.computed.Reads(c.s.Label.Column)
 	return !too && slices.Contains(reads, c.s.Label.Column)
 }
 
-// excluded appends the rows that the job's condition leaves out.
+// excluded appends to bad the rows that do not satisfy the job's condition.
 func (w *Workspace) excluded(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	out, err := w.maker.Excluded(rows)
 	if err != nil {
-		return bad // Labels reports it
+		return bad // Labels reports this error
 	}
 	for _, i := range out {
 		bad = append(bad, BadRow{Row: i, Column: "where", Reason: "the condition is not true", Cause: tidemill.Excluded})
@@ -59,7 +60,7 @@ func (w *Workspace) excluded(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	return bad
 }
 
-// Expressions returns what each column that s computes is made of, by the column's name.
+// Expressions returns the expression of each computed column of s, in canonical form and keyed by column name.
 func Expressions(s *tidemill.Spec) map[string]string {
 	out := map[string]string{}
 	for i := range s.Columns {
@@ -73,9 +74,9 @@ func Expressions(s *tidemill.Spec) map[string]string {
 	return out
 }
 
-// sources returns the topic's columns that the plan needs for one of its own.
+// sources returns the topic's columns from which the plan column c is derived.
 func (p *Plan) sources(c *planColumn) []Column {
-	names, made := p.made.Reads(c.Name)
+	names, made := p.computed.Reads(c.Name)
 	if !made {
 		return []Column{c.Column}
 	}
@@ -86,18 +87,19 @@ func (p *Plan) sources(c *planColumn) []Column {
 	return out
 }
 
-// Sources returns the topic's columns that a column of the job is made of: itself, unless the job computes it.
+// Sources returns the topic's columns from which the named column is computed. For a column that is not computed, it
+// returns that column.
 func (p *Plan) Sources(name string) []string {
-	if names, made := p.made.Reads(name); made {
+	if names, made := p.computed.Reads(name); made {
 		return names
 	}
 	return []string{name}
 }
 
-// Computed returns the columns that the job computes of each row and a prediction reads, in the job's order.
+// Computed returns the computed columns that a prediction reads, in the job's order.
 func (p *Plan) Computed() []Column {
 	var out []Column
-	for _, name := range p.made.Names() {
+	for _, name := range p.computed.Names() {
 		if at, ok := p.used[name]; ok && p.columns[at].feature {
 			out = append(out, p.columns[at].Column)
 		}
@@ -105,14 +107,14 @@ func (p *Plan) Computed() []Column {
 	return out
 }
 
-// Compute returns one of them for rows. The caller releases it.
+// Compute evaluates the named computed column for rows. The caller releases the result.
 func (p *Plan) Compute(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	w := p.borrow()
 	defer p.pool.Put(w)
 	return w.maker.One(rows, name)
 }
 
-// located joins problems to one error; each names its part of the spec.
+// located joins problems into one error, prefixing each with its path in the spec.
 func located(problems []Problem) error {
 	errs := make([]error, len(problems))
 	for i, p := range problems {
@@ -125,10 +127,10 @@ func located(problems []Problem) error {
 	return errors.Join(errs...)
 }
 
-// Rows makes columns of the rows of a topic before there is a Plan: who chooses features looks at them.
+// Rows evaluates a job's computed columns without a Plan. Feature inference uses it before a Plan can exist.
 type Rows struct {
-	made  *expr.Columns
-	maker *expr.Maker
+	computed *expr.Columns
+	maker    *expr.Maker
 }
 
 // NewRows returns Rows for the columns of s that can be computed.
@@ -137,7 +139,8 @@ func NewRows(s *tidemill.Spec, schema *arrow.Schema) *Rows {
 	return &Rows{made, made.NewMaker()}
 }
 
-// Of returns the rows that the job's condition is true for, with the columns. The caller releases them, and still owns rows.
+// Of returns the rows that satisfy the job's condition, with the computed columns added. The caller releases the
+// result, and still owns rows.
 func (r *Rows) Of(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	out, err := r.maker.Excluded(rows)
 	if err != nil {
@@ -153,21 +156,21 @@ func (r *Rows) Of(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.made.Join(kept, columns), nil
+	return r.computed.Join(kept, columns), nil
 }
 
-// Excluded returns the rows that the job's condition leaves out, rising. Check returns them too; columns that remember are made
-// without them, as SQL filters before it looks at windows.
+// Excluded returns the rows that do not satisfy the job's condition, in ascending order. Check returns them too.
+// Windowed aggregates ignore these rows, just as SQL applies WHERE before window functions.
 func (p *Plan) Excluded(rows arrow.RecordBatch) []BadRow {
 	w := p.borrow()
 	defer p.pool.Put(w)
 	return w.excluded(nil, rows)
 }
 
-// NotNumbers counts by column the values that are missing in rows of the topic because what is computed is no number, or cannot be
-// read. Rows that the job's condition leaves out are not looked at.
+// NotNumbers counts, per computed column, the values in rows that are missing because the result was not a number or
+// the input could not be parsed. It ignores rows that do not satisfy the job's condition.
 func (p *Plan) NotNumbers(rows arrow.RecordBatch) map[string]int {
-	if len(p.made.Names()) == 0 {
+	if len(p.computed.Names()) == 0 {
 		return nil
 	}
 	w := p.borrow()
@@ -176,10 +179,10 @@ func (p *Plan) NotNumbers(rows arrow.RecordBatch) map[string]int {
 	defer kept.Release()
 	columns, none, err := w.maker.Made(kept)
 	if err != nil {
-		return nil // whoever trains the rows reports it
+		return nil // training on these rows reports the error
 	}
 	out := map[string]int{}
-	for i, name := range p.made.Names() {
+	for i, name := range p.computed.Names() {
 		columns[i].Release()
 		if none[i] > 0 {
 			out[name] = none[i]
