@@ -17,7 +17,8 @@ import (
 // withUnit matches a number with an optional currency before it and a unit after it.
 var withUnit = regexp.MustCompile(`^\p{Sc}? ?([-+]?(?:\d{1,3}(?:,\d{3})+|\d+)(?:\.\d+)?) ?[%°\p{Sc}\pL]*$`)
 
-// numeral returns a category without spaces, and without the unit and separators of a number.
+// numeral trims the spaces around a category. If it is a number, numeral also removes its unit and thousands
+// separators.
 func numeral(category string) string {
 	category = strings.TrimSpace(category)
 	if m := withUnit.FindStringSubmatch(category); m != nil {
@@ -31,7 +32,7 @@ func parseFloat(s string) (float64, bool) {
 	return f, err == nil
 }
 
-// fit says whether a value can be that of a category with these values.
+// fit reports whether the column v can be, or must be, a categorical input with the given categories.
 func (f *files) fit(v value, categories []string) trained.Fit {
 	if named := f.facts.Categorical; named != nil {
 		is := slices.Contains(named, v.n.Name)
@@ -44,8 +45,8 @@ func (f *files) fit(v value, categories []string) trained.Fit {
 	}
 }
 
-// codes returns a function that writes the position of each value among the categories, or NaN, to Values.Numbers. With former, a category
-// must be spelled as the topic's type would be.
+// codes returns a function that writes each value's index among the categories to Values.Numbers, or NaN if there is no
+// match. If former is set, categories are matched without trimming spaces or units.
 func codes(categories []string, v value, former bool) func(e *Evaluator, to *trained.Values) {
 	trim, bare := strings.TrimSpace, numeral
 	if former {
@@ -76,7 +77,8 @@ func codes(categories []string, v value, former bool) func(e *Evaluator, to *tra
 	return lookedUp(v, numsOf, positions(categories, func(s string) (float64, bool) { return parseFloat(bare(s)) }))
 }
 
-// findText returns a function that finds a text among the categories: as it is, or else trimmed, or else as an integer with leading zeros.
+// findText returns a function that finds a text among the categories. It tries an exact match, then trimmed categories,
+// and then the text as an integer without its leading zeros.
 func findText(categories []string, former bool) func(string) (int, bool) {
 	exact := positions(categories, func(s string) (string, bool) { return s, true })
 	if former {
@@ -99,7 +101,8 @@ func findText(categories []string, former bool) func(string) (int, bool) {
 	}
 }
 
-// positions returns a function that finds the first category with a key.
+// positions returns a function that gives the index of the first category with a given key. key derives the key from a
+// category.
 func positions[T comparable](categories []string, key func(string) (T, bool)) func(T) (int, bool) {
 	places := map[T]int{}
 	for i, c := range slices.Backward(categories) {
@@ -126,13 +129,13 @@ func lookedUp[T any](v value, of func(*vector) *[]T, find func(T) (int, bool)) f
 // readAsMissing holds the texts of a CSV file that pandas reads as missing values.
 var readAsMissing = []string{"", "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "None", "NULL", "null"}
 
-// encodedTexts returns a function that gives Values.Texts the spelling that the model's encoder knows.
+// encodedTexts returns a function that respells Values.Texts as the model's encoder expects them.
 func encodedTexts(known []string, v value) func(e *Evaluator, to *trained.Values) {
 	if len(known) == 0 {
 		return func(*Evaluator, *trained.Values) {}
 	}
 	code, missing := codes(known, v, false), ""
-	if !slices.Contains(known, "") && slices.Contains(known, "nan") { // as skl2onnx writes the category of missing values
+	if !slices.Contains(known, "") && slices.Contains(known, "nan") { // skl2onnx writes the category for missing values as "nan"
 		missing = "nan"
 	}
 	return func(e *Evaluator, to *trained.Values) {
@@ -147,7 +150,8 @@ func encodedTexts(known []string, v value) func(e *Evaluator, to *trained.Values
 	}
 }
 
-// encodedNumbers reads a text for an encoder of numbers. A text that it does not know becomes a number that it does not know.
+// encodedNumbers returns a function that converts a text column for an encoder of numbers. An unknown text becomes a
+// number that is also unknown to the encoder.
 func encodedNumbers(known []string, v value) func(e *Evaluator, to *trained.Values) {
 	code := codes(known, v, false)
 	return func(e *Evaluator, to *trained.Values) {

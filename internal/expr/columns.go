@@ -14,58 +14,60 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// Problem is one thing wrong with the expressions of a job.
+// Problem is one error in the expressions of a job.
 type Problem struct {
-	Path         string // of the spec, such as columns[2].expr
-	Line, Column int    // in the expression at Path, from 1; 0: the whole of it
+	Path         string // path in the spec, such as columns[2].expr
+	Line, Column int    // position in the expression at Path, counting from 1; 0 for the whole expression
 	What, Remedy string
-	Name         string // of the column that cannot be made because of it
+	Name         string // name of the column that cannot be computed because of the problem
 }
 
-// Columns are what a job computes of each row by itself: the columns with an expression, and whether the row counts.
+// Columns holds a job's compiled per-row expressions: its computed columns and its filter.
 type Columns struct {
-	where *Program // nil: all rows do
-	made  []made
-	index map[string]int // of the first column of each name in made
-	// shared has the rows that somebody computed last, where that takes long; nil: each Maker computes its own.
+	where    *Program // the job's filter; nil if all rows are used
+	computed []computedColumn
+	index    map[string]int // index into computed of the first column with each name
+	// shared caches recent results for all Makers if an expression is slow. If it is nil, each Maker computes its own
+	// results.
 	shared *shared
 }
 
-type made struct {
+type computedColumn struct {
 	name string
 	*Program
 }
 
 // add appends a column.
-func (c *Columns) add(m made) {
+func (c *Columns) add(m computedColumn) {
 	if c.index == nil {
 		c.index = map[string]int{}
 	}
 	if _, twice := c.index[m.name]; !twice {
-		c.index[m.name] = len(c.made)
+		c.index[m.name] = len(c.computed)
 	}
-	c.made = append(c.made, m)
+	c.computed = append(c.computed, m)
 }
 
-// MaxProblems is the number of problems after which a check of a job stops. Describing one can cost as much as reading the whole job.
+// MaxProblems is the number of problems after which the check of a job stops. Describing one problem can cost as much
+// as reading the whole job.
 const MaxProblems = 100
 
-const maxName = 128 // bytes of a column's name
+const maxName = 128 // maximum length of a column's name, in bytes
 
-// Problems returns what is wrong with the expressions of s, up to about MaxProblems. Without a schema (nil) that is what the texts say
-// by themselves.
+// Problems returns the problems in the expressions of s, up to about MaxProblems. If schema is nil, it skips the checks
+// that need column types.
 func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
 	_, problems := compile(s, schema, true)
 	return problems
 }
 
-// Sound compiles the expressions of s that have no problem. It is nil where there are none.
+// Sound compiles the valid expressions of s and skips the others. It returns nil if none is valid.
 func Sound(s *tidemill.Spec, schema *arrow.Schema) *Columns {
 	c, _ := compile(s, schema, false)
 	return c
 }
 
-// Of compiles the expressions of s for a topic's rows. It is nil where s has none.
+// Of compiles the expressions of s for a topic's schema. It returns nil if s has no expressions.
 func Of(s *tidemill.Spec, schema *arrow.Schema) (*Columns, error) {
 	c, problems := compile(s, schema, true)
 	if len(problems) == 0 {
@@ -78,8 +80,8 @@ func Of(s *tidemill.Spec, schema *arrow.Schema) (*Columns, error) {
 	return nil, errors.Join(errs...)
 }
 
-// compile compiles the expressions of s. With report it describes their problems and stops after MaxProblems; without, it passes
-// over all that have one.
+// compile compiles the expressions of s. If report is set, it describes their problems and stops after MaxProblems.
+// Otherwise it skips invalid expressions.
 func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []Problem) {
 	var (
 		c        Columns
@@ -88,8 +90,8 @@ func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []P
 	add := func(path, remedy, what string, args ...any) {
 		problems = append(problems, Problem{Path: path, What: fmt.Sprintf(what, args...), Remedy: remedy})
 	}
-	schema = given(s, schema)
-	named := make(map[string]int, len(s.Columns)) // the first column of each name
+	schema = topicColumns(s, schema)
+	named := make(map[string]int, len(s.Columns)) // index of the first column with each name
 	for i := range slices.Backward(s.Columns) {
 		named[s.Columns[i].Name] = i
 	}
@@ -105,7 +107,7 @@ func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []P
 			if n != nil && strings.HasPrefix(e.What, "there is no column") {
 				names := n.Columns()
 				if at := slices.IndexFunc(names, func(name string) bool { _, own := named[name]; return own }); at >= 0 {
-					remedy = fmt.Sprintf("%s is made by this job: an expression reads the topic's own columns", names[at])
+					remedy = fmt.Sprintf("%s is computed by this job, and an expression can read only the topic's own columns", names[at])
 				}
 			}
 			line, column := Position(text, e.At)
@@ -124,17 +126,17 @@ func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []P
 		path, first := fmt.Sprintf("columns[%d]", i), named[m.Name]
 		switch {
 		case m.Name == "":
-			add(path, "add name: amount_log or the like", "the column has no name")
+			add(path, "add a name, such as name: amount_log", "the column has no name")
 		case len(m.Name) > maxName || !utf8.ValidString(m.Name) || strings.ContainsFunc(m.Name, func(r rune) bool { return r < ' ' }):
 			add(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid column name %q", m.Name)
 		case first < i:
-			add(path+".name", "give one of them another name", "column %q is there already, as columns[%d]", m.Name, first)
+			add(path+".name", "give one of them another name", "column %q is already defined, as columns[%d]", m.Name, first)
 		}
 		if len(m.Measures()) > 0 || len(m.By) > 0 || m.Within != 0 || m.Tile != 0 || m.Rows != 0 || m.N != 0 || m.MaxBytes != 0 {
-			add(path+".expr", "keep one of them, and give the other a column of its own", "an expression knows its own row alone, and has no count, sum, mean, by, within or tile")
+			add(path+".expr", "keep one of them, and give the other a column of its own", "an expression reads only its own row, so it cannot have count, sum, mean, by, within or tile")
 		}
 		if p := program(path+".expr", m.Name, m.Expr, scored); p != nil {
-			c.add(made{m.Name, p})
+			c.add(computedColumn{m.Name, p})
 			if p.slow && c.shared == nil {
 				c.shared = &shared{}
 			}
@@ -145,14 +147,14 @@ func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []P
 			add("where", "write a comparison, such as amount > 0", "the condition is %s", c.where.Type.words())
 		}
 	}
-	if c.where == nil && len(c.made) == 0 {
+	if c.where == nil && len(c.computed) == 0 {
 		return nil, problems
 	}
 	return &c, problems
 }
 
-// given returns the topic's own columns: schema without what the job remembers.
-func given(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
+// topicColumns returns schema without the job's windowed aggregates.
+func topicColumns(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 	if schema == nil {
 		return nil
 	}
@@ -168,15 +170,16 @@ func given(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 	return arrow.NewSchema(slices.DeleteFunc(schema.Fields(), func(f arrow.Field) bool { return remembered[f.Name] }), nil)
 }
 
-// Schema returns that of rows with the columns: one that has the name of a topic's stands in its place.
+// Schema returns schema with the computed columns added. A computed column replaces a column of the topic with the same
+// name.
 func (c *Columns) Schema(schema *arrow.Schema) *arrow.Schema {
-	if c == nil || len(c.made) == 0 {
+	if c == nil || len(c.computed) == 0 {
 		return schema
 	}
 	fields, added := schema.Fields(), map[string]int{}
-	for _, m := range c.made {
+	for _, m := range c.computed {
 		f := arrow.Field{Name: m.name, Type: m.Type.Arrow(), Nullable: true}
-		if m.Type == Timestamp && m.kept != shown {
+		if m.Type == Timestamp && m.timeKind != localTime {
 			f = zone.Moments(f)
 		}
 		if at := schema.FieldIndices(m.name); len(at) > 0 {
@@ -190,30 +193,31 @@ func (c *Columns) Schema(schema *arrow.Schema) *arrow.Schema {
 	return arrow.NewSchema(fields, nil)
 }
 
-// Names returns the names of the columns.
+// Names returns the names of the computed columns.
 func (c *Columns) Names() []string {
 	if c == nil {
 		return nil
 	}
 	var names []string
-	for _, m := range c.made {
+	for _, m := range c.computed {
 		names = append(names, m.name)
 	}
 	return names
 }
 
-// Reads returns the topic's columns that the named one is made of; made is false where the job does not make it.
+// Reads returns the topic's columns from which the named column is computed. made is false if the job does not compute
+// that column.
 func (c *Columns) Reads(name string) (columns []string, made bool) {
 	if c == nil {
 		return nil, false
 	}
 	if at, ok := c.index[name]; ok {
-		return c.made[at].columns, true
+		return c.computed[at].columns, true
 	}
 	return nil, false
 }
 
-// Needs returns an error where rows of a schema lack a column that the condition reads.
+// Needs returns an error if schema lacks a column that the job's filter reads.
 func (c *Columns) Needs(schema *arrow.Schema) error {
 	if c == nil || c.where == nil {
 		return nil
@@ -226,29 +230,29 @@ func (c *Columns) Needs(schema *arrow.Schema) error {
 	return nil
 }
 
-// Maker makes columns for one goroutine.
+// Maker evaluates a job's computed columns and filter. It is not safe for concurrent use.
 type Maker struct {
 	c     *Columns
-	evals []*Evaluator // of the columns
+	evals []*Evaluator // one evaluator per computed column
 	where *Evaluator
 	dst   []int
 
-	rows     arrow.RecordBatch // that view was made of
+	rows     arrow.RecordBatch // the batch from which view was computed
 	view     *view
 	from, to *arrow.Schema
-	part     *Columns // that can be made of rows with the schema from
-	places   []int    // in evals
+	part     *Columns // the columns that can be computed from rows with the schema from
+	places   []int    // index into evals of each column in part
 }
 
-// NewMaker returns a Maker of c, which may be nil.
+// NewMaker returns a Maker for c. c may be nil.
 func (c *Columns) NewMaker() *Maker {
 	m := &Maker{c: c}
 	if c != nil {
-		registers := 0 // the columns share one allowance of memory
-		for _, col := range c.made {
+		registers := 0 // all columns share one memory budget
+		for _, col := range c.computed {
 			registers += col.registers()
 		}
-		for _, col := range c.made {
+		for _, col := range c.computed {
 			m.evals = append(m.evals, col.evaluator(blockRows(registers)))
 		}
 		if c.where != nil {
@@ -258,8 +262,8 @@ func (c *Columns) NewMaker() *Maker {
 	return m
 }
 
-// Excluded returns the numbers of the rows that do not count, rising: the condition is false for them, or null. The slice is valid
-// until the next call.
+// Excluded returns the indexes of the rows for which the filter is false or null, in ascending order. The slice is
+// valid until the next call.
 func (m *Maker) Excluded(rows arrow.RecordBatch) ([]int, error) {
 	if m.where == nil {
 		return nil, nil
@@ -269,20 +273,20 @@ func (m *Maker) Excluded(rows arrow.RecordBatch) ([]int, error) {
 	return m.dst, err
 }
 
-// Made computes the columns of rows, in the order of Names. none counts by column what is missing because it is not a number, or
-// cannot be read.
+// Made evaluates the computed columns for rows, in the order of Names. For each column, none counts the values that are
+// null because the result was invalid or the input could not be parsed.
 func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int, err error) {
 	for i, e := range m.evals {
 		col, odd, err := e.Column(rows)
 		if err != nil {
-			return nil, nil, fmt.Errorf("column %q: %w", m.c.made[i].name, err)
+			return nil, nil, fmt.Errorf("column %q: %w", m.c.computed[i].name, err)
 		}
 		columns, none = append(columns, col), append(none, odd)
 	}
 	return columns, none, nil
 }
 
-// One computes the column of a name that the job makes.
+// One evaluates the named column, which must be one that the job computes.
 func (m *Maker) One(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	col, _, err := m.evals[m.c.index[name]].Column(rows)
 	if err != nil {
@@ -291,8 +295,8 @@ func (m *Maker) One(rows arrow.RecordBatch, name string) (arrow.Array, error) {
 	return col, nil
 }
 
-// Join returns rows with the columns that Made returned for rows as they were read. The caller releases the result, and still owns
-// rows and columns.
+// Join returns rows extended by columns, which Made must have returned for the same rows. The caller releases the
+// result, and still owns rows and columns.
 func (c *Columns) Join(rows arrow.RecordBatch, columns []arrow.Array) arrow.RecordBatch {
 	if len(columns) == 0 {
 		rows.Retain()
@@ -304,15 +308,15 @@ func (c *Columns) Join(rows arrow.RecordBatch, columns []arrow.Array) arrow.Reco
 
 func (c *Columns) join(schema *arrow.Schema, rows arrow.RecordBatch, columns []arrow.Array) []arrow.Array {
 	all := append(make([]arrow.Array, 0, schema.NumFields()), rows.Columns()...)[:schema.NumFields()]
-	for i, m := range c.made {
+	for i, m := range c.computed {
 		all[schema.FieldIndices(m.name)[0]] = columns[i]
 	}
 	return all
 }
 
-// View returns rows with the columns, for looking at alone: it holds none of them, and is valid as long as rows are, until the
-// next call. A column that is made of one that the rows lack is not there: who predicts has no label. The same rows are not computed
-// again, so nobody may write into their memory.
+// View returns a read-only view of rows with the computed columns added. The view retains nothing, and is valid as long
+// as rows is, until the next call. A column is omitted if rows lacks one of its inputs, as a request lacks the label.
+// Results are cached by batch, so the memory of rows must not be modified.
 func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if len(m.evals) == 0 {
 		return rows, nil
@@ -326,7 +330,7 @@ func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	}
 	if s := rows.Schema(); s != m.from {
 		m.from, m.part, m.places = s, &Columns{}, nil
-		for i, c := range m.c.made {
+		for i, c := range m.c.computed {
 			if !slices.ContainsFunc(c.columns, func(name string) bool { return !s.HasField(name) }) {
 				m.part.add(c)
 				m.places = append(m.places, i)
@@ -338,7 +342,7 @@ func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	for i, place := range m.places {
 		var err error
 		if columns[i], _, err = m.evals[place].Column(rows); err != nil {
-			return nil, fmt.Errorf("column %q: %w", m.c.made[place].name, err)
+			return nil, fmt.Errorf("column %q: %w", m.c.computed[place].name, err)
 		}
 	}
 	m.rows, m.view = rows, &view{rows, m.to, m.part.join(m.to, rows, columns)}
@@ -346,7 +350,7 @@ func (m *Maker) View(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return m.view, nil
 }
 
-// view is rows with other columns.
+// view is a record batch with its schema and columns replaced.
 type view struct {
 	arrow.RecordBatch
 	schema  *arrow.Schema

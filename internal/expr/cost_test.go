@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// The cost of reading and computing expressions is tested with that of statements, in internal/sql. These tests check that the
-// means by which it is bounded keep the results.
+// The cost of parsing and evaluating expressions is tested in internal/sql, together with that of statements. The tests
+// in this file check that the cost limits do not change any result.
 
 func evaluatorOf(t *testing.T, text string) *expr.Evaluator {
 	t.Helper()
@@ -36,7 +36,7 @@ func columnOf(t *testing.T, e *expr.Evaluator, rows arrow.RecordBatch) (arrow.Ar
 	return column, none
 }
 
-// A large expression is computed in blocks of rows, and gives each row the value that it has alone.
+// A large expression is evaluated in blocks of rows. Each row gets the same value as when it is evaluated alone.
 func TestBlocksKeepValues(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	rows := make([]row, 300)
@@ -61,7 +61,7 @@ func TestBlocksKeepValues(t *testing.T) {
 	}
 }
 
-// A row that needs too much text has no value and is counted. Its neighbours keep theirs.
+// A row that needs too much text gives null and is counted. Its neighbours keep their values.
 func TestTooMuchText(t *testing.T) {
 	e := evaluatorOf(t, "LENGTH("+strings.Repeat("s || ", 999)+"s)")
 	got, none := columnOf(t, e, batch([]row{{"s": "ab"}, {"s": strings.Repeat("a", 1<<20)}, {}, {"s": "c"}}))
@@ -95,7 +95,8 @@ func TestLikeAgreesWithRegexp(t *testing.T) {
 	}
 }
 
-// Fingerprints of stored state hold the spelling with a repeated operand. Only a CASE that this would blow up is written otherwise.
+// Fingerprints of stored state use the spelling of CASE that repeats the operand. The short spelling is used only if
+// the repetitions would make the text too large.
 func TestSpellingOfCase(t *testing.T) {
 	nested := strings.Repeat("CASE ", 30) + "i" + strings.Repeat(" WHEN 1 THEN 2 WHEN 2 THEN 1 ELSE 3 END", 30)
 	for text, want := range map[string]string{

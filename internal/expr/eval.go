@@ -15,25 +15,25 @@ import (
 // Bounds on the working memory of an Evaluator. It computes a batch in blocks of rows, so that this memory does not grow with the
 // product of the program's size and the batch's.
 const (
-	blockValues  = 1 << 18  // values in all registers
-	minBlockRows = 16       // rows of a block, however many registers there are
-	blockText    = 64 << 20 // bytes of text that the steps make for a block. A single row that needs more has no value
+	blockValues  = 1 << 18  // maximum number of values in all registers together
+	minBlockRows = 16       // minimum number of rows per block, however many registers there are
+	blockText    = 64 << 20 // maximum bytes of text produced per block; a single row that needs more gives null
 )
 
 // Evaluator runs a Program for one goroutine, reusing its memory.
 type Evaluator struct {
 	p      *Program
-	inputs []vector // of the whole batch, by Program.inputs
-	result vector   // of the whole batch, if that has several blocks
-	regs   []vector // of the current block
-	block  int      // most rows of a block
-	n      int      // rows of the current block
-	text   int      // bytes of text that were made for the current block
-	fixed  int      // rows that registers of one value have
-	grown  bool     // p is for wider columns than it was compiled for
+	inputs []vector // input columns of the whole batch, indexed like Program.inputs
+	result vector   // result for the whole batch, used if the batch has several blocks
+	regs   []vector // registers for the current block
+	block  int      // maximum number of rows per block
+	n      int      // number of rows in the current block
+	text   int      // bytes of text produced for the current block
+	fixed  int      // number of rows to which the constant registers are filled
+	grown  bool     // p has been recompiled because a column's type was widened
 }
 
-// NewEvaluator returns one with memory of its own.
+// NewEvaluator returns an Evaluator for p with its own working memory.
 func (p *Program) NewEvaluator() *Evaluator { return p.evaluator(blockRows(p.registers())) }
 
 func (p *Program) evaluator(block int) *Evaluator {
@@ -43,7 +43,7 @@ func (p *Program) evaluator(block int) *Evaluator {
 // registers returns the number of registers that need memory of their own.
 func (p *Program) registers() int { return len(p.fixed) - len(p.inputs) }
 
-// blockRows returns the rows of a block for programs that have so many registers together.
+// blockRows returns the number of rows per block for programs with the given total number of registers.
 func blockRows(registers int) int { return max(minBlockRows, blockValues/max(1, registers)) }
 
 // reserve accounts for text that a step is about to make. If it returns false, the step must return: the block is abandoned.
@@ -86,7 +86,7 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 			block = max(1, (to-from)/8)
 			continue
 		default:
-			out.null[0] = isNone
+			out.null[0] = isInvalid
 		}
 		if text += out.textBytes(len(out.texts)); text > math.MaxInt32 {
 			return nil, tooMuchText(text)
@@ -122,7 +122,8 @@ func tooMuchText(bytes int) error {
 	return tidemill.Invalid("%d bytes of text in one batch", "use smaller batches", bytes)
 }
 
-// Column computes the expression for rows. none is how many values are missing because they are not numbers, or cannot be read.
+// Column evaluates the expression for rows. none is the number of values that are null because the result was invalid
+// or the input could not be parsed.
 func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int, err error) {
 	v, err := e.run(rows)
 	if err != nil {
@@ -136,7 +137,7 @@ func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int
 			continue
 		}
 		nulls++
-		if null == isNone {
+		if null == isInvalid {
 			none++
 		}
 	}
@@ -174,7 +175,7 @@ func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int
 	return array.MakeFromData(data), none, nil
 }
 
-// True appends to dst the numbers of the rows for which a condition is not true: false, or null.
+// untrue appends to dst the indexes of the rows for which a condition is false or null.
 func (e *Evaluator) untrue(dst []int, rows arrow.RecordBatch) ([]int, error) {
 	v, err := e.run(rows)
 	if err != nil {
@@ -188,7 +189,7 @@ func (e *Evaluator) untrue(dst []int, rows arrow.RecordBatch) ([]int, error) {
 	return dst, nil
 }
 
-// load reads a column as a type, and reports false for one that cannot be read so.
+// load reads a column into v as type typ. It reports false if the column has an incompatible type.
 func (v *vector) load(arr arrow.Array, typ Type) bool {
 	n := arr.Len()
 	v.resize(typ, n)
@@ -238,7 +239,7 @@ func (v *vector) loadInts(arr arrow.Array) bool {
 	case *array.Uint64:
 		for i, x := range a.Uint64Values() {
 			if v.ints[i] = int64(x); x > math.MaxInt64 && v.null[i] == 0 {
-				v.null[i] = isNone
+				v.null[i] = isInvalid
 			}
 		}
 		return true
@@ -269,13 +270,13 @@ func (v *vector) loadNumbers(arr arrow.Array) bool {
 		}
 		return converting(v.nums, v.ints)
 	}
-	for i, x := range v.nums { // NaN is how some write a missing number
+	for i, x := range v.nums { // some producers write a missing number as NaN
 		if x != x {
 			v.null[i] |= isNull
 		}
 		if x-x != 0 {
 			if v.nums[i] = 0; v.null[i] == 0 {
-				v.null[i] = isNone
+				v.null[i] = isInvalid
 			}
 		}
 	}
@@ -285,7 +286,7 @@ func (v *vector) loadNumbers(arr arrow.Array) bool {
 func (v *vector) loadTexts(arr arrow.Array) bool {
 	var text func(i int) string
 	switch a := arr.(type) {
-	case interface{ Value(i int) string }: // of all texts
+	case interface{ Value(i int) string }: // matches every Arrow string layout
 		text = a.Value
 	case interface{ Value(i int) []byte }:
 		text = func(i int) string { return string(a.Value(i)) }
@@ -348,7 +349,7 @@ func (v *vector) loadTimes(arr arrow.Array) bool {
 		for i, x := range v.ints {
 			var ok bool
 			if v.ints[i], ok = mulInts(x, by); !ok && v.null[i] == 0 {
-				v.null[i] = isNone
+				v.null[i] = isInvalid
 			}
 		}
 	}

@@ -83,7 +83,7 @@ func cast(v any, to string) any {
 		return i
 	}
 	x, ok := cast(v, "DOUBLE").(float64)
-	if _, isText := v.(string); isText { // which is rounded as a decimal
+	if _, isText := v.(string); isText { // text is rounded like a decimal, with halves away from 0
 		x = math.Round(x)
 	}
 	if x = math.RoundToEven(x); !ok || math.Abs(x) >= 1<<63 {
@@ -92,7 +92,8 @@ func cast(v any, to string) any {
 	return int64(x)
 }
 
-// letters is SUBSTRING by places: the letters from one on, or before it where there are to be fewer than none.
+// letters is a reference implementation of SUBSTRING. It takes count characters from a position, or before it if count
+// is negative.
 func letters(s []rune, from, count int) string {
 	if from < 0 {
 		from += len(s) + 1
@@ -106,8 +107,8 @@ func letters(s []rune, from, count int) string {
 	return string(out)
 }
 
-// Vectors and a plain evaluator agree on random expressions over random rows, whatever is missing, and an expression that is
-// written out again is the same.
+// The vectorized evaluator and a plain recursive one agree on random expressions over random rows with nulls.
+// Formatting an expression and parsing it again gives the same expression.
 func TestPlain(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -128,7 +129,7 @@ func TestPlain(t *testing.T) {
 			if !strings.Contains(err.Error(), "types") && !strings.Contains(err.Error(), " is ") && !strings.Contains(err.Error(), "always null") {
 				t.Fatalf("%s: %v", text, err)
 			}
-			continue // it compares a text with a number, or the like
+			continue // the random expression has a type error, such as comparing text with a number
 		}
 		some++
 		rows := make([]row, r.IntN(40))
@@ -163,7 +164,7 @@ func TestPlain(t *testing.T) {
 	}
 }
 
-// value returns one of a column as plain has it.
+// value returns row i of a column in the representation that plain uses.
 func value(col arrow.Array, i int) any {
 	if col.IsNull(i) {
 		return nil
@@ -172,7 +173,7 @@ func value(col arrow.Array, i int) any {
 	case *array.Int64:
 		return a.Value(i)
 	case *array.Float64:
-		return a.Value(i) + 0 // -0 is 0
+		return a.Value(i) + 0 // adding 0 is meant to treat -0 like 0
 	case *array.Boolean:
 		return a.Value(i)
 	case *array.Timestamp:
@@ -181,7 +182,7 @@ func value(col arrow.Array, i int) any {
 	return col.(*array.String).Value(i)
 }
 
-// one computes an expression for one row of random schema's columns.
+// one evaluates an expression for a single row with the test schema.
 func one(t *testing.T, text string, of row) (any, int) {
 	t.Helper()
 	n, err := expr.Parse(text)
@@ -199,7 +200,7 @@ func one(t *testing.T, text string, of row) (any, int) {
 	return value(col, 0), none
 }
 
-// What is not a number is null, and counted; what was missing before is null alone.
+// An invalid result is null and is counted. A result that is null because an input was missing is not counted.
 func TestNotNumbers(t *testing.T) {
 	of := row{"i": int64(math.MaxInt64), "j": int64(math.MinInt64), "x": 0.0, "y": nil, "s": "no", "t": int64(math.MaxInt64)}
 	for text, counted := range map[string]int{
@@ -222,7 +223,7 @@ func TestNotNumbers(t *testing.T) {
 	}
 }
 
-// Values where rules are easily missed.
+// TestValues checks edge cases of the operators and functions.
 func TestValues(t *testing.T) {
 	of := row{"i": int64(7), "j": int64(-2), "x": 2.5, "b": true, "s": "Grüße", "t": int64(1769862615123)}
 	for text, want := range map[string]any{
@@ -246,7 +247,7 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// Mistakes say where they are, and what works.
+// Error messages give the position of the mistake and a remedy.
 func TestMistakes(t *testing.T) {
 	for _, c := range []struct {
 		text   string
@@ -293,8 +294,8 @@ func TestMistakes(t *testing.T) {
 		{"ln(1, 2)", 1, "LN takes one value, not 2"},
 		{"s ILIKE 'a'", 3, "LOWER(name) LIKE"},
 		{"7up", 1, "double quotes"},
-		{"*", 1, "* is no value"},
-		{strings.Repeat("(", 500) + "1", 201, "in each other"},
+		{"*", 1, "* is not a value"},
+		{strings.Repeat("(", 500) + "1", 201, "levels deep"},
 		{"NULL", 1, "always null"},
 	} {
 		n, err := expr.Parse(c.text)
@@ -312,7 +313,7 @@ func TestMistakes(t *testing.T) {
 	}
 }
 
-// The columns of a job stand in place of the topic's, and read those.
+// A computed column replaces the topic's column of the same name, while expressions still read the topic's column.
 func TestColumns(t *testing.T) {
 	s := &tidemill.Spec{Where: "b", Columns: []tidemill.MemorySpec{
 		{Name: "x", Expr: "x * 2"}, {Name: "n", Expr: "x + i"}, {Name: "seen", Count: "*"},
@@ -350,10 +351,10 @@ func TestColumns(t *testing.T) {
 		want   string
 	}{
 		{func(s *tidemill.Spec) { s.Where = "i" }, "where:0:0: the condition is a whole number"},
-		{func(s *tidemill.Spec) { s.Columns[1].Expr = "seen + 1" }, "columns[1].expr:1:1: there is no column \"seen\" (seen is made by this job"},
+		{func(s *tidemill.Spec) { s.Columns[1].Expr = "seen + 1" }, "columns[1].expr:1:1: there is no column \"seen\" (seen is computed by this job"},
 		{func(s *tidemill.Spec) { s.Columns[1].Expr = "1 +\n y y" }, "columns[1].expr:2:4: y follows a value"},
-		{func(s *tidemill.Spec) { s.Columns[1].Name = "x" }, "there already, as columns[0]"},
-		{func(s *tidemill.Spec) { s.Columns[0].Within = time.Hour }, "an expression knows its own row alone"},
+		{func(s *tidemill.Spec) { s.Columns[1].Name = "x" }, "already defined, as columns[0]"},
+		{func(s *tidemill.Spec) { s.Columns[0].Within = time.Hour }, "an expression reads only its own row"},
 		{func(s *tidemill.Spec) { s.Columns[0].Name = "" }, "has no name"},
 	} {
 		c := *s
@@ -365,7 +366,7 @@ func TestColumns(t *testing.T) {
 	}
 }
 
-// Columns come in every type that a stream has.
+// Expressions accept every column type that a stream can have.
 func TestTypes(t *testing.T) {
 	dictionary := &arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int8, ValueType: arrow.BinaryTypes.String}
 	for _, c := range []struct {
@@ -409,7 +410,7 @@ func TestTypes(t *testing.T) {
 	}
 }
 
-// Whatever is read is written so that it is read as the same; what is not says where.
+// Every parsed expression formats to text that parses to the same expression. Every parse error has a position.
 func FuzzParse(f *testing.F) {
 	for _, s := range []string{"ln(1 + amount)", "a.b = 'it''s' AND NOT x IS NULL OR y IN (1, -2.5e3)", "CASE WHEN a THEN b END", "CAST(a AS VARCHAR) || \"b c\"", "- -1", "x NOT BETWEEN 1 AND 2",
 		"EXTRACT(hour FROM ts) % 2", "substring(a from 1 for 2)", "((((1", "a::text like '%_'", "TIMESTAMP '2026-01-01' < t", "1 /* */ -- x"} {

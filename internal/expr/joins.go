@@ -10,9 +10,9 @@ import (
 	trained "github.com/tidemill/tidemill/internal/foreign"
 )
 
-// Join says which column goes into an input of a model that another library trained.
+// Join describes which column feeds one input of a model that another library trained.
 type Join struct {
-	Input  string `json:"input"` // "": the file does not name it
+	Input  string `json:"input"` // name of the input; "" if the file does not name it
 	Column string `json:"column"`
 	// Categorical is true if the file lists the input's values. Values then counts the sampled rows that have a value in the column, and
 	// Unknown those whose value is not listed.
@@ -23,14 +23,14 @@ type Join struct {
 	Example string `json:"-"`
 }
 
-// Joins checks the inputs of an imported file against a sample of its topic, which may be empty, and describes them. columns names the
-// inputs in order, or is nil. The file must be held.
+// Joins checks the inputs of an imported file against a sample of its topic, and describes them. The sample may be
+// empty. columns names the inputs in order, or is nil. The file must already be loaded in this process.
 func Joins(s *tidemill.Spec, sample arrow.RecordBatch, file string, columns []string) ([]Join, error) {
 	return filesOf(s).join(s, sample, file, columns)
 }
 
-// FindCategorical returns the columns that were pandas categories in a LightGBM model, if the file leaves that open and the sample's values
-// decide it. Otherwise it returns nil.
+// FindCategorical returns the columns that were pandas categories in a LightGBM model, if the file does not record them
+// and the sample's values identify them. Otherwise it returns nil.
 func FindCategorical(s *tidemill.Spec, sample arrow.RecordBatch, file string, columns []string) (names []string) {
 	f, none := filesOf(s), sample.NewSlice(0, 0)
 	defer none.Release()

@@ -10,7 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// Numbers of 32 bits, decimals, dates and moments have the values of DuckDB 2.0.1, which was asked for each of these.
+// Results for 32-bit numbers, decimals, dates and timestamps match the values that DuckDB 2.0.1 returned for the same
+// expressions.
 func TestKinds(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "f", Type: arrow.PrimitiveTypes.Float32}, {Name: "n", Type: arrow.PrimitiveTypes.Int64}, {Name: "d", Type: arrow.PrimitiveTypes.Float64},

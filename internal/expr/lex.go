@@ -7,11 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// Error is something wrong in a text, at a byte offset.
+// Error is an error at a byte offset in a text.
 type Error struct {
 	At     int
-	What   string // one clause
-	Remedy string // what works; may be empty
+	What   string // description of the error, as one clause
+	Remedy string // advice on how to fix the error; may be empty
 }
 
 func (e *Error) Error() string {
@@ -29,28 +29,28 @@ func Position(text string, at int) (line, column int) {
 	return 1 + strings.Count(before, "\n"), 1 + utf8.RuneCountInString(before[begin:])
 }
 
-// Kind is what a Token is.
+// Kind is the type of a Token.
 type Kind uint8
 
 // Kinds of tokens.
 const (
 	End    Kind = iota
-	Word        // a name or a word of the language
+	Word        // an unquoted name or a keyword
 	Name        // a name in double quotes
-	Number      // as it is written
-	Text        // in single quotes
-	Symbol      // <= ( , and the like
+	Number      // a number, with its original spelling
+	Text        // a string in single quotes
+	Symbol      // an operator or punctuation, such as <= or (
 )
 
-// Token is a piece of a text.
+// Token is one lexical token.
 type Token struct {
 	Kind Kind
-	Text string // of Name and Text without quotes
-	At   int    // byte offset
-	Next int    // that after it
+	Text string // the token's text; for Name and Text, without the quotes
+	At   int    // byte offset of the token's start
+	Next int    // byte offset just after the token
 }
 
-// String names the token for people.
+// String formats the token for an error message.
 func (t Token) String() string {
 	switch t.Kind {
 	case End:
@@ -63,7 +63,7 @@ func (t Token) String() string {
 	return clip(t.Text)
 }
 
-// clip shortens what a message quotes.
+// clip shortens a text for quoting in a message.
 func clip(s string) string {
 	const most = 40
 	if utf8.RuneCountInString(s) <= most {
@@ -72,7 +72,8 @@ func clip(s string) string {
 	return string([]rune(s)[:most]) + "…"
 }
 
-// symbols of more than one letter; those that the language lacks are read whole too, so that a message can name them.
+// symbols lists the symbols with more than one character. Unsupported symbols are included so that error messages can
+// quote them whole.
 var symbols = []string{"<=>", "<=", ">=", "<>", "!=", "==", "=<", "=>", "||", "&&", "::", "//", "**", "->", ":="}
 
 // lex cuts text into tokens; the last is End.
@@ -117,7 +118,7 @@ func lex(text string) []Token {
 			if next, _ := utf8.DecodeRuneInString(rest[n:]); letter(next) {
 				end := n + strings.IndexFunc(rest[n:]+" ", func(r rune) bool { return !letter(r) && !unicode.IsDigit(r) })
 				word := rest[:end]
-				fail(at, fmt.Sprintf(`a column of this name stands in double quotes: "%s"`, clip(word)), "%s is no number", clip(word))
+				fail(at, fmt.Sprintf(`put a column of this name in double quotes: "%s"`, clip(word)), "%s is not a number", clip(word))
 			}
 			add(Number, rest[:n], at+n)
 		case letter(r):
@@ -143,12 +144,12 @@ func lex(text string) []Token {
 
 func letter(r rune) bool { return r == '_' || unicode.IsLetter(r) || unicode.IsMark(r) }
 
-// foreign refuses letters that other programs write, and says which are meant.
+// foreign rejects characters that other SQL dialects or text editors produce, and suggests the right ones.
 func foreign(r rune, rest string, at int) {
 	switch r {
 	case '`':
 		name, _, _ := strings.Cut(rest[1:], "`")
-		fail(at, fmt.Sprintf(`write "%s"`, clip(name)), "a name stands in double quotes, not in backticks")
+		fail(at, fmt.Sprintf(`write "%s"`, clip(name)), "a name must be in double quotes, not in backticks")
 	case '‘', '’', '‚', '‛', '´':
 		fail(at, "write '", "%c is a typographic quote", r)
 	case '“', '”', '„', '‟', '«', '»':
@@ -157,16 +158,17 @@ func foreign(r rune, rest string, at int) {
 		fail(at, "write -", "%c is a dash", r)
 	case '[':
 		name, _, _ := strings.Cut(rest[1:], "]")
-		fail(at, fmt.Sprintf(`write "%s" for a column of this name; there are no lists`, clip(strings.TrimSpace(name))), "a name stands in double quotes, not in brackets")
+		fail(at, fmt.Sprintf(`write "%s" for a column of this name; there are no lists`, clip(strings.TrimSpace(name))), "a name must be in double quotes, not in brackets")
 	case '{', '}', '@', '#', '\\', '$', '?':
 		fail(at, "leave it out", "%c has no meaning here", r)
 	}
 	if r < ' ' || r == utf8.RuneError || r == 0x7f {
-		fail(at, "leave it out", "a control character")
+		fail(at, "leave it out", "control characters are not allowed")
 	}
 }
 
-// quoted returns the text that begins with a quote, and its length with both quotes. A doubled quote stands for one.
+// quoted parses the quoted text at the start of rest. It returns the content, and the length including both quotes. A
+// doubled quote stands for one quote.
 func quoted(rest string, at int) (string, int) {
 	quote := rest[0]
 	var b strings.Builder
@@ -181,7 +183,7 @@ func quoted(rest string, at int) (string, int) {
 			continue
 		}
 		if quote == '"' && b.Len() == 0 {
-			fail(at, "write '' for an empty text", "a name without letters")
+			fail(at, "write '' for an empty text", "the quoted name is empty")
 		}
 		return b.String(), i + 1
 	}
@@ -217,12 +219,12 @@ func numberEnd(s string) int {
 	return n
 }
 
-// fail ends reading; Catch returns it.
+// fail aborts parsing by panicking with an *Error, which Catch recovers.
 func fail(at int, remedy, what string, args ...any) {
 	panic(&Error{At: at, What: fmt.Sprintf(what, args...), Remedy: remedy})
 }
 
-// Catch, deferred, has err be what Parser.Fail said.
+// Catch must be deferred. It recovers from Parser.Fail and stores the error in err.
 func Catch(err *error) {
 	switch e := recover().(type) {
 	case nil:

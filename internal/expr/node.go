@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Op is what a Node does.
+// Op is the operation of a Node.
 type Op string
 
-// Ops. Operators that are written between their arguments are their own names.
+// Values of Op. An infix operator such as + or <= uses its own symbol.
 const (
 	OpColumn  Op = "column"
 	OpNull    Op = "null"
@@ -16,18 +16,18 @@ const (
 	OpWhole   Op = "whole"   // Name is the number
 	OpNumber  Op = "number"
 	OpText    Op = "text"
-	OpTime    Op = "time" // Name as it was written after TIMESTAMP
+	OpTime    Op = "time" // Name is the text that follows TIMESTAMP
 	OpNeg     Op = "neg"
 	OpNot     Op = "NOT"
 	OpAnd     Op = "AND"
 	OpOr      Op = "OR"
 	OpIsNull  Op = "IS NULL"
 	OpIsValue Op = "IS NOT NULL"
-	OpIn      Op = "IN"      // the first argument in the others
-	OpBetween Op = "BETWEEN" // three arguments
+	OpIn      Op = "IN"      // tests whether the first argument equals any of the others
+	OpBetween Op = "BETWEEN" // the arguments are the value, the lower bound and the upper bound
 	OpLike    Op = "LIKE"
-	OpCase    Op = "CASE"    // condition, value, …, and the value of ELSE
-	OpCaseOf  Op = "CASE OF" // an operand, and then as OpCase with an OpWhen in place of each condition
+	OpCase    Op = "CASE"    // the arguments are pairs of condition and value, then the ELSE value
+	OpCaseOf  Op = "CASE OF" // like OpCase, but with an operand first and an OpWhen in place of each condition
 	OpWhen    Op = "WHEN"    // the value that the operand of an OpCaseOf is compared with
 	OpCast    Op = "CAST"    // Name is the type
 	OpExtract Op = "EXTRACT"
@@ -35,17 +35,17 @@ const (
 	OpCall    Op = "call"         // Name is the function
 )
 
-// Node is a part of an expression.
+// Node is a node in the syntax tree of an expression.
 type Node struct {
 	Op   Op
-	At   int    // byte offset: of an operator's own letters, else of the first letter
-	Name string // of columns, functions, types and parts of a time; the text of what is written out
+	At   int    // byte offset of the operator, or else of the node's first character
+	Name string // name of a column, function, type or time part, or the text of a literal
 	Args []*Node
 
-	quoted bool // a column whose name stood in quotes
+	quoted bool // the column's name was written in quotes
 }
 
-// binding of operators: what binds more tightly stands deeper.
+// Operator precedence levels, from the loosest to the tightest.
 const (
 	bindOr = 1 + iota
 	bindAnd
@@ -70,10 +70,11 @@ var binding = map[Op]int{
 // maxExpansion is the factor by which an expression may grow when the operand of each CASE is repeated in its conditions.
 const maxExpansion = 32
 
-// String writes the expression so that it is read as the same. Fingerprints of stored state depend on this spelling.
+// String formats the expression so that it parses to the same expression. Fingerprints of stored state depend on this
+// spelling.
 //
-// CASE x WHEN 1 … is written as CASE WHEN x = 1 …, unless that makes the expression more than maxExpansion times as large: the
-// repetitions multiply at each level of nesting.
+// CASE x WHEN 1 … is written as CASE WHEN x = 1 …, unless that makes the expression more than maxExpansion times as
+// large. The repetitions multiply at each level of nesting.
 func (n *Node) String() string {
 	written, expanded := n.size()
 	b := printer{short: expanded > maxExpansion*written}
@@ -101,7 +102,7 @@ func (n *Node) size() (written, expanded float64) {
 	return written, expanded
 }
 
-// write writes n where an operator around it binds as tightly as outer.
+// write formats n. outer is the precedence of the enclosing operator, and determines whether n needs parentheses.
 func (n *Node) write(b *printer, outer int) {
 	bind, operator := binding[n.Op]
 	if operator && bind <= outer {
@@ -130,7 +131,7 @@ func (n *Node) write(b *printer, outer int) {
 		b.WriteString("TIMESTAMP " + QuoteText(n.Name))
 	case OpNeg:
 		b.WriteByte('-')
-		if a := n.Args[0]; a.Op == OpNeg { // two dashes begin a comment
+		if a := n.Args[0]; a.Op == OpNeg { // two adjacent dashes would begin a comment
 			b.WriteByte(' ')
 		}
 		arg(0, bind-1)
@@ -193,7 +194,7 @@ func (n *Node) write(b *printer, outer int) {
 		b.WriteString(n.Name + "(")
 		list(n.Args)
 		b.WriteByte(')')
-	default: // an operator between two; those of one binding are read from the left, and comparisons have no order
+	default: // a binary operator; left-associative, except that comparisons do not associate
 		left := bind - 1
 		if bind == bindCompare || bind == bindIn {
 			left = bind
@@ -204,7 +205,7 @@ func (n *Node) write(b *printer, outer int) {
 	}
 }
 
-// Quote writes a name as the language reads it.
+// Quote returns name as an identifier, in double quotes if necessary.
 func Quote(name string) string {
 	plain := name != ""
 	for i, r := range name {
@@ -216,7 +217,7 @@ func Quote(name string) string {
 	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 }
 
-// QuoteText writes text as the language reads it.
+// QuoteText returns s as a string literal.
 func QuoteText(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
 
 // Columns returns the names of the columns that the expression reads, each once.
@@ -232,7 +233,7 @@ func (n *Node) Columns() []string {
 	return out
 }
 
-// Walk calls f for n and all its parts, n first.
+// Walk calls f for n and then for all its descendants.
 func (n *Node) Walk(f func(*Node)) {
 	f(n)
 	for _, a := range n.Args {
@@ -240,7 +241,7 @@ func (n *Node) Walk(f func(*Node)) {
 	}
 }
 
-// whole returns the value of a whole number that is written out, with its sign.
+// whole returns the value of n if it is an integer literal, possibly negated.
 func (n *Node) whole() (int64, bool) {
 	if n.Op == OpNeg {
 		v, ok := n.Args[0].whole()

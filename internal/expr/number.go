@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Numbers with a fraction are computed in 64 bits, and are one of three kinds, as in DuckDB: a FLOAT is rounded to 32 bits after each step, a DECIMAL,
-// which is what 0.5 and n * 0.5 are, to its places, and a DOUBLE is neither.
+// fraction is the kind of a non-integer number. All kinds are computed in float64. As in DuckDB, a FLOAT is rounded to
+// 32 bits after each step. A DECIMAL, such as 0.5 or n * 0.5, is rounded to its decimal places. A DOUBLE is not rounded
+// further.
 type fraction uint8
 
 const (
@@ -15,16 +16,16 @@ const (
 	decimal
 )
 
-// mostPlaces is how many places of a decimal are kept: beyond them it is a double.
-const mostPlaces = 15
+// maxPlaces is the maximum number of places in a decimal. A number with more places becomes a double.
+const maxPlaces = 15
 
-// literal returns what a number is that is written out.
+// literal returns the kind and the decimal places of a numeric literal.
 func literal(text string) (fraction, int) {
 	if strings.ContainsAny(text, "eE") {
 		return double, 0
 	}
 	_, after, _ := strings.Cut(text, ".")
-	if len(after) > mostPlaces {
+	if len(after) > maxPlaces {
 		return double, 0
 	}
 	return decimal, len(after)
@@ -33,7 +34,7 @@ func literal(text string) (fraction, int) {
 // exact reports whether a value is a whole number or a decimal.
 func (v value) exact() bool { return v.typ == BigInt || v.typ == Double && v.fraction == decimal }
 
-// common returns the kind of what two numbers make together, or are compared as.
+// common returns the kind in which two numbers are combined or compared.
 func common(x, y value) fraction {
 	switch {
 	case x.exact() && y.exact():
@@ -44,7 +45,8 @@ func common(x, y value) fraction {
 	return double
 }
 
-// kind makes v a number with a fraction of a kind: whole numbers and decimals may become any, others their own.
+// kind converts v to the given kind of non-integer number. Integers and decimals may be converted to any kind, and
+// other numbers to their own kind or to double.
 func (b *builder) kind(v value, to fraction, places int) value {
 	v = b.double(v)
 	if to == float && v.fraction != float {
@@ -56,10 +58,10 @@ func (b *builder) kind(v value, to fraction, places int) value {
 
 func single(x float64) float64 { return float64(float32(x)) }
 
-// rounded brings what was computed back to its kind.
+// rounded rounds a computed value to the precision of its kind.
 func (b *builder) rounded(v value, to fraction, places int) value {
 	switch {
-	case to == decimal && places > mostPlaces:
+	case to == decimal && places > maxPlaces:
 		to = double
 	case to == decimal && places > 0:
 		unit := math.Pow10(places)
@@ -78,7 +80,7 @@ func (b *builder) rounded(v value, to fraction, places int) value {
 	return v
 }
 
-// places returns how many a sum, a product or another result of two decimals has.
+// places returns the number of decimal places in the result of op on two decimals.
 func places(op Op, x, y value) int {
 	if op == "*" {
 		return x.places + y.places
@@ -86,7 +88,8 @@ func places(op Op, x, y value) int {
 	return max(x.places, y.places)
 }
 
-// roundPlaces returns ROUND(x, n) of a decimal, halves away from 0: 1.005 becomes 1.01, though the nearest double lies below it.
+// roundPlaces returns a function that computes ROUND(x, n) for a decimal with has places, rounding halves away from 0.
+// For example, 1.005 becomes 1.01, although the nearest double lies below 1.005.
 func roundPlaces(has, n int) func(float64) float64 {
 	if n >= has {
 		return func(x float64) float64 { return x }
@@ -106,8 +109,8 @@ func roundPlaces(has, n int) func(float64) float64 {
 	}
 }
 
-// wholeAway rounds to the nearest whole number, halves away from 0, as decimals and texts are.
+// wholeAway rounds to the nearest integer, with halves away from 0. Casts from decimals and text round this way.
 func wholeAway(v float64) (int64, bool) { return wholeOf(math.Round(v)) }
 
-// textOfFloat is textOf for a number of 32 bits.
+// textOfFloat is like textOf, for a 32-bit number.
 func textOfFloat(v float64) string { return formatFloat(v, 32) }

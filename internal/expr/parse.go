@@ -10,25 +10,26 @@ import (
 )
 
 const (
-	maxDepth = 200     // of expressions in each other
-	maxText  = 1 << 16 // bytes
+	maxDepth = 200     // maximum nesting depth of expressions
+	maxText  = 1 << 16 // maximum length of the text, in bytes
 	maxNodes = 10_000
 )
 
-// Parser reads a text from its beginning. Its methods report what is wrong by Fail; who calls them defers Catch.
+// Parser parses a text from its beginning. Its methods report errors by calling Fail, which panics, so callers must
+// defer Catch.
 type Parser struct {
 	text   string
 	tokens []Token
 	depth  int
 	nodes  int
-	// Tables are names that may stand before a column's own, as in payments.ts.
+	// Tables lists the names that may qualify a column, as in payments.ts.
 	Tables []string
 }
 
 // NewParser returns a Parser of text.
 func NewParser(text string) *Parser {
 	if len(text) > maxText {
-		fail(0, "keep long lists elsewhere", "a text of more than %d KiB", maxText>>10)
+		fail(0, "keep long lists elsewhere", "the text is longer than %d KiB", maxText>>10)
 	}
 	return &Parser{text: text, tokens: lex(text)}
 }
@@ -48,7 +49,7 @@ func Parse(text string, tables ...string) (n *Node, err error) {
 	return n, nil
 }
 
-// Names returns the columns that an expression reads; none where it cannot be read.
+// Names returns the columns that an expression reads, or nil if it cannot be parsed.
 func Names(text string) []string {
 	n, err := Parse(text)
 	if text == "" || err != nil {
@@ -57,16 +58,16 @@ func Names(text string) []string {
 	return n.Columns()
 }
 
-// Fail reports what is wrong at a byte offset, and what works instead.
+// Fail aborts parsing with an error at a byte offset, and a remedy.
 func (p *Parser) Fail(at int, remedy, what string, args ...any) { fail(at, remedy, what, args...) }
 
-// Peek returns the next token, PeekAt the one after so many.
+// Peek returns the next token without consuming it.
 func (p *Parser) Peek() Token { return p.tokens[0] }
 
-// PeekAt returns the token after the next i.
+// PeekAt returns the token i positions ahead. PeekAt(0) is the same as Peek.
 func (p *Parser) PeekAt(i int) Token { return p.tokens[min(i, len(p.tokens)-1)] }
 
-// Next returns the next token and goes past it.
+// Next consumes and returns the next token.
 func (p *Parser) Next() Token {
 	t := p.tokens[0]
 	if t.Kind != End {
@@ -85,7 +86,7 @@ func (p *Parser) Is(words ...string) bool {
 	return true
 }
 
-// Accept goes past these words and symbols, if they are next.
+// Accept consumes the given words and symbols if they come next, and reports whether they did.
 func (p *Parser) Accept(words ...string) bool {
 	if !p.Is(words...) {
 		return false
@@ -94,7 +95,7 @@ func (p *Parser) Accept(words ...string) bool {
 	return true
 }
 
-// Expect goes past a word or symbol, which has to be next.
+// Expect consumes the given word or symbol, and fails if another token comes next.
 func (p *Parser) Expect(word, remedy string) Token {
 	t := p.Peek()
 	if !p.Is(word) {
@@ -103,7 +104,7 @@ func (p *Parser) Expect(word, remedy string) Token {
 	return p.Next()
 }
 
-// reserved are words that stand for themselves only in quotes, here or in DuckDB.
+// reserved holds the words that must be quoted to be used as names, here or in DuckDB.
 var reserved = func() map[string]bool {
 	m := map[string]bool{}
 	for w := range strings.FieldsSeq(`ALL ANALYSE ANALYZE AND ANY ARRAY AS ASC ASYMMETRIC BETWEEN BOTH CASE CAST CHECK COLLATE COLUMN CONSTRAINT CREATE CROSS
@@ -115,10 +116,10 @@ var reserved = func() map[string]bool {
 	return m
 }()
 
-// syntax are the words that end an expression, or stand inside one: none is a column without quotes.
+// syntax lists the keywords that end an expression or occur inside one. They cannot be column names without quotes.
 var syntax = strings.Fields("AND OR NOT IS IN BETWEEN LIKE WHEN THEN ELSE END AS FROM WHERE WINDOW OVER SELECT GROUP HAVING ORDER LIMIT UNION JOIN ON")
 
-// Foreign refuses an operator of another program where an expression ends.
+// Foreign fails if the next token, after an expression, is an operator of another SQL dialect.
 func (p *Parser) Foreign() {
 	t := p.Peek()
 	if t.Kind != Word {
@@ -128,7 +129,7 @@ func (p *Parser) Foreign() {
 	case up == "ILIKE":
 		fail(t.At, "write LOWER(name) LIKE 'a%'", "there is no ILIKE")
 	case slices.Contains([]string{"REGEXP", "RLIKE", "SIMILAR", "GLOB"}, up):
-		fail(t.At, "use LIKE, with % for any letters and _ for one", "there is no %s", up)
+		fail(t.At, "use LIKE, with % for any characters and _ for one", "there is no %s", up)
 	case up == "ISNULL":
 		fail(t.At, "write IS NULL", "there is no ISNULL")
 	case up == "NOTNULL":
@@ -146,12 +147,12 @@ func (p *Parser) Foreign() {
 	}
 }
 
-// unexpected refuses a token where an expression ends.
+// unexpected fails with a suitable message for a token that cannot follow an expression.
 func (p *Parser) unexpected(t Token) {
 	p.Foreign()
 	switch up := strings.ToUpper(t.Text); {
 	case t.Kind == Symbol && t.Text == ",":
-		fail(t.At, "write one expression", "a comma after the expression")
+		fail(t.At, "write one expression", "unexpected comma after the expression")
 	case t.Kind == Symbol && t.Text == ")":
 		fail(t.At, "leave it out, or write ( where it belongs", "a ) without its (")
 	case t.Kind == Symbol && t.Text == ";":
@@ -159,22 +160,22 @@ func (p *Parser) unexpected(t Token) {
 	case t.Kind == Word && up == "AS":
 		fail(t.At, "leave it out: the column has its name already", "AS has no meaning here")
 	case t.Kind == Word && (up == "OVER" || up == "FILTER"):
-		fail(t.At, "give it a column of its own, and no other work: SUM(amount) OVER d AS card_1d", "%s has no meaning inside an expression", up)
+		fail(t.At, "give it a column of its own, with no other operators: SUM(amount) OVER d AS card_1d", "%s has no meaning inside an expression", up)
 	case t.Kind == Word || t.Kind == Name || t.Kind == Number || t.Kind == Text:
 		fail(t.At, "put an operator between them, or leave it out", "%s follows a value", t)
 	}
-	fail(t.At, "operators are + - * / % || = <> < <= > >= AND OR NOT", "%s is no operator", t)
+	fail(t.At, "operators are + - * / % || = <> < <= > >= AND OR NOT", "%s is not an operator", t)
 }
 
-// node counts what was read.
+// node creates a Node, and fails if the expression has too many nodes.
 func (p *Parser) node(op Op, at int, name string, args ...*Node) *Node {
 	if p.nodes++; p.nodes > maxNodes {
-		fail(at, "divide it among several columns", "an expression of more than %d parts", maxNodes)
+		fail(at, "divide it among several columns", "the expression has more than %d parts", maxNodes)
 	}
 	return &Node{Op: op, At: at, Name: name, Args: args}
 }
 
-// Expr reads an expression as far as it goes.
+// Expr parses the longest possible expression.
 func (p *Parser) Expr() *Node { return p.expr(0) }
 
 // Conjunct reads an expression up to the next AND or OR that is not in brackets.
@@ -184,20 +185,20 @@ func (p *Parser) Conjunct() *Node { return p.expr(bindAnd) }
 var wrongSymbols = map[string]string{
 	"==": "write =", "=<": "write <=", "=>": "write >=", "&&": "write AND", "//": "write FLOOR(a / b)", "**": "write POWER(a, b)", "^": "write POWER(a, b)",
 	"<=>": "write a = b OR (a IS NULL AND b IS NULL)", "&": "write AND between conditions", "|": "write || to join texts, or OR between conditions", "!": "write NOT",
-	"~": "use LIKE, with % for any letters and _ for one", "->": "columns of JSON are named member by member: \"a.b\"", ":=": "write =", ":": "leave it out",
+	"~": "use LIKE, with % for any characters and _ for one", "->": "each JSON member is a column of its own, named like: \"a.b\"", ":=": "write =", ":": "leave it out",
 }
 
 // expr reads an expression of operators that bind more tightly than outer.
 func (p *Parser) expr(outer int) *Node {
 	if p.depth++; p.depth > maxDepth {
-		fail(p.Peek().At, "divide it among several columns", "expressions of more than %d in each other", maxDepth)
+		fail(p.Peek().At, "divide it among several columns", "expressions are nested more than %d levels deep", maxDepth)
 	}
 	defer func() { p.depth-- }()
 	left := p.prefix()
 	for {
 		t := p.Peek()
 		op := ""
-		if len(t.Text) <= 16 { // no operator is longer, and each level of nesting looks at the same token
+		if len(t.Text) <= 16 { // skip long tokens: no operator is longer, and every nesting level examines the same token
 			op = strings.ToUpper(t.Text)
 		}
 		negated := false
@@ -216,7 +217,7 @@ func (p *Parser) expr(outer int) *Node {
 			op = "<>"
 		}
 		if remedy := wrongSymbols[op]; t.Kind == Symbol && remedy != "" {
-			fail(t.At, remedy, "%s is no operator here", t.Text)
+			fail(t.At, remedy, "%s is not an operator here", t.Text)
 		}
 		bind := binding[Op(op)]
 		switch {
@@ -266,7 +267,7 @@ func (p *Parser) expr(outer int) *Node {
 			n = p.node(OpNot, t.At, "", n)
 		}
 		if next := p.Peek(); bind == bindCompare && next.Kind == Symbol && binding[Op(next.Text)] == bindCompare {
-			fail(next.At, "write a < b AND b < c", "two comparisons in a row")
+			fail(next.At, "write a < b AND b < c", "comparisons cannot be chained")
 		}
 		left = n
 	}
@@ -276,12 +277,12 @@ func (p *Parser) expr(outer int) *Node {
 func (p *Parser) zone(form string) string {
 	t := p.Next()
 	if t.Kind != Text {
-		fail(t.At, form, "the name of a time zone stands in single quotes")
+		fail(t.At, form, "the name of a time zone must be in single quotes")
 	}
 	return t.Text
 }
 
-// is reads what follows IS.
+// is parses the rest of IS NULL or IS NOT NULL.
 func (p *Parser) is(left *Node, at int) *Node {
 	op := OpIsNull
 	if p.Accept("NOT") {
@@ -294,7 +295,7 @@ func (p *Parser) is(left *Node, at int) *Node {
 	case p.Is("DISTINCT"):
 		fail(t.At, "write a <> b, with COALESCE where one may be null", "there is no IS DISTINCT FROM")
 	}
-	fail(t.At, "write the condition itself, or COALESCE(condition, FALSE)", "IS takes NULL or NOT NULL alone, not %s", t)
+	fail(t.At, "write the condition itself, or COALESCE(condition, FALSE)", "IS takes only NULL or NOT NULL, not %s", t)
 	return nil
 }
 
@@ -312,7 +313,7 @@ func (p *Parser) in(left *Node, at int) *Node {
 	return p.node(OpIn, at, "", append([]*Node{left}, p.args(")")...)...)
 }
 
-// args reads expressions with commas between them, and the symbol that ends them.
+// args parses a comma-separated list of expressions, and the closing symbol end.
 func (p *Parser) args(end string) []*Node {
 	var out []*Node
 	for {
@@ -333,7 +334,7 @@ func (p *Parser) args(end string) []*Node {
 	}
 }
 
-// prefix reads an expression without operators behind it.
+// prefix parses an operand: a literal, a column, a call, a unary operation or an expression in parentheses.
 func (p *Parser) prefix() *Node {
 	t := p.Next()
 	switch t.Kind {
@@ -362,15 +363,15 @@ func (p *Parser) prefix() *Node {
 		case p.Accept(")"):
 			return n
 		case p.Is(","):
-			fail(p.Peek().At, "compare columns one by one, with AND between", "a list stands after IN alone")
+			fail(p.Peek().At, "compare columns one by one, with AND between", "a list is allowed only after IN")
 		case p.Peek().Kind == End:
 			fail(t.At, "write )", "this ( has no )")
 		}
 		p.unexpected(p.Peek())
 	case "*":
-		fail(t.At, "name a column", "* is no value")
+		fail(t.At, "name a column", "* is not a value")
 	case "!":
-		fail(t.At, "write NOT", "! is no operator here")
+		fail(t.At, "write NOT", "! is not an operator here")
 	}
 	fail(t.At, "", "a value is missing before %s", t)
 	return nil
@@ -382,19 +383,19 @@ func (p *Parser) number(t Token) *Node {
 		return p.node(OpWhole, t.At, text)
 	}
 	if _, err := strconv.ParseFloat(text, 64); err != nil {
-		fail(t.At, "", "%s is no number that 64 bits hold", clip(t.Text))
+		fail(t.At, "", "%s is out of range for a 64-bit number", clip(t.Text))
 	}
 	return p.node(OpNumber, t.At, text)
 }
 
-// column reads the rest of a column's name. Members of JSON objects are columns a.b.
+// column parses the rest of a column's name. A member of a JSON object is a column named like a.b.
 func (p *Parser) column(t Token) *Node {
 	name := []string{t.Text}
 	table := slices.ContainsFunc(p.Tables, func(s string) bool { return strings.EqualFold(s, t.Text) })
 	for p.Is(".") {
 		next := p.PeekAt(1)
 		if next.Kind != Word && next.Kind != Name {
-			fail(next.At, "write the column's name", "%s follows a point", next)
+			fail(next.At, "write the column's name", "%s cannot follow a dot", next)
 		}
 		p.Accept(".")
 		p.Next()
@@ -409,7 +410,7 @@ func (p *Parser) column(t Token) *Node {
 	return n
 }
 
-// word reads what begins with a word.
+// word parses an operand that begins with the unquoted word t.
 func (p *Parser) word(t Token) *Node {
 	up := strings.ToUpper(t.Text)
 	call := p.Is("(")
@@ -425,13 +426,13 @@ func (p *Parser) word(t Token) *Node {
 	case (up == "TIMESTAMP" || up == "DATE" || up == "TIMESTAMPTZ") && p.Peek().Kind == Text:
 		return p.node(OpTime, t.At, p.Next().Text)
 	case up == "INTERVAL":
-		fail(t.At, "compare EXTRACT(EPOCH FROM ts), which counts seconds", "an interval stands in a window alone")
+		fail(t.At, "compare EXTRACT(EPOCH FROM ts), which counts seconds", "an interval is allowed only in a window")
 	case up == "EXISTS":
 		fail(t.At, "give it a column of its own: EXISTS (SELECT 1 FROM …) AS label", "EXISTS has no meaning inside an expression")
 	case up == "ARRAY" || up == "STRUCT" || up == "ROW" || up == "MAP":
 		fail(t.At, "give each value a column of its own", "there are no lists and structures")
 	case slices.Contains(syntax, up) && !(call && up == "LEFT"):
-		fail(t.At, fmt.Sprintf(`a column of this name stands in double quotes: "%s"`, t.Text), "a value is missing before %s", up)
+		fail(t.At, fmt.Sprintf(`put a column of this name in double quotes: "%s"`, t.Text), "a value is missing before %s", up)
 	case !call:
 		if remedy := withoutCall[up]; remedy != "" {
 			fail(t.At, remedy, "there is no %s: the same row has to give the same value at any time", up)
@@ -475,7 +476,7 @@ func (p *Parser) word(t Token) *Node {
 			args = p.args(")")
 		}
 	}
-	if len(args) < f.least || f.most > 0 && len(args) > f.most {
+	if len(args) < f.minArgs || f.maxArgs > 0 && len(args) > f.maxArgs {
 		fail(t.At, "write "+f.form, "%s takes %s, not %d", up, f.takes(), len(args))
 	}
 	return p.node(OpCall, t.At, up, args...)
@@ -523,7 +524,7 @@ func (p *Parser) cases(t Token) *Node {
 	return n
 }
 
-// castTypes are the types that a value can be cast to, by each of their names.
+// castTypes maps the type names that CAST accepts to their types.
 var castTypes = map[string]Type{
 	"VARCHAR": VarChar, "TEXT": VarChar, "STRING": VarChar, "CHAR": VarChar, "BIGINT": BigInt, "INTEGER": BigInt, "INT": BigInt, "LONG": BigInt, "INT8": BigInt, "INT64": BigInt,
 	"DOUBLE": Double, "FLOAT8": Double, "BOOLEAN": Boolean, "BOOL": Boolean, "TIMESTAMP": Timestamp, "DATETIME": Timestamp,
@@ -539,7 +540,7 @@ func (p *Parser) castType() string {
 	case up == "FLOAT" || up == "REAL" || up == "DECIMAL" || up == "NUMERIC" || up == "NUMBER" || up == "FLOAT4" || up == "FLOAT64":
 		fail(t.At, "write DOUBLE", "numbers have 64 bits, there is no %s", up)
 	case up == "DATE":
-		fail(t.At, "write TIMESTAMP, or EXTRACT(DAY FROM ts)", "there is no type for days alone")
+		fail(t.At, "write TIMESTAMP, or EXTRACT(DAY FROM ts)", "there is no DATE type")
 	case !known:
 		fail(t.At, remedy, "unknown type %s", t)
 	}
@@ -552,7 +553,7 @@ func (p *Parser) castType() string {
 	return to.String()
 }
 
-// parts of a time.
+// parts lists the parts of a time that EXTRACT accepts.
 var parts = []string{"YEAR", "QUARTER", "MONTH", "WEEK", "DAY", "DOW", "ISODOW", "DOY", "HOUR", "MINUTE", "SECOND", "EPOCH"}
 
 func partOf(t Token) string {

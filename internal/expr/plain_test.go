@@ -26,7 +26,7 @@ var schema = arrow.NewSchema([]arrow.Field{
 	{Name: "t", Type: arrow.FixedWidthTypes.Timestamp_ms, Nullable: true},
 }, nil)
 
-// row is one of a batch: a nil is missing. Times are in milliseconds.
+// row is one row of a test batch, in which nil means null. Times are in milliseconds.
 type row map[string]any
 
 func randomRow(r *rand.Rand) row {
@@ -69,7 +69,7 @@ func batch(rows []row) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// random writes an expression of a type.
+// random returns the text of a random expression of type t.
 func random(r *rand.Rand, t expr.Type, depth int) string {
 	e := func(t expr.Type) string { return random(r, t, depth-1) }
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
@@ -78,7 +78,7 @@ func random(r *rand.Rand, t expr.Type, depth int) string {
 		case expr.BigInt:
 			return pick("i", "j", "0", "1", "-7", "13")
 		case expr.Double:
-			return pick("x", "y", "5e-1", "-2.25e0", "1e2", ".5e0") // doubles all: TestKinds has the others
+			return pick("x", "y", "5e-1", "-2.25e0", "1e2", ".5e0") // only doubles; TestKinds covers the other kinds
 		case expr.Boolean:
 			return pick("b", "TRUE", "FALSE", "i > 0", "s IS NULL", "x IS NOT NULL")
 		case expr.VarChar:
@@ -155,7 +155,7 @@ func random(r *rand.Rand, t expr.Type, depth int) string {
 
 func pickType(r *rand.Rand, of ...expr.Type) expr.Type { return of[r.IntN(len(of))] }
 
-// plain computes an expression for one row, by recursion. It knows nothing of vectors: nil is null.
+// plain is a reference evaluator that computes an expression for one row recursively, without vectors. nil means null.
 type plain struct {
 	t   *testing.T
 	row row
@@ -231,7 +231,7 @@ func (p *plain) compare(op string, a, b any) any {
 	return less(a, b) || less(b, a)
 }
 
-// eval returns the value of n as its static type has it.
+// eval returns the value of n, converted to its static type.
 func (p *plain) eval(n *expr.Node) any {
 	v := p.value(n)
 	if i, ok := v.(int64); ok && p.typ(n) == expr.Double {
@@ -319,7 +319,7 @@ func (p *plain) value(n *expr.Node) any {
 	return p.strict(n, args)
 }
 
-// strict computes what is null where an argument is.
+// strict evaluates the operations whose result is null if any argument is null.
 func (p *plain) strict(n *expr.Node, args []any) any {
 	switch n.Op {
 	case expr.OpNeg:

@@ -14,31 +14,31 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// Type is that of an expression's values.
+// Type is the type of an expression's values.
 type Type uint8
 
-// Types, by the names that CAST has for them.
+// Expression types, named as in CAST.
 const (
-	Null   Type = iota // of NULL itself
-	BigInt             // whole, 64 bits
-	Double             // 64 bits
+	Null   Type = iota // the type of the NULL literal
+	BigInt             // a 64-bit integer
+	Double             // a 64-bit float
 	Boolean
 	VarChar
-	Timestamp // in UTC
+	Timestamp // a time in UTC
 )
 
 func (t Type) String() string {
 	return [...]string{"NULL", "BIGINT", "DOUBLE", "BOOLEAN", "VARCHAR", "TIMESTAMP"}[t]
 }
 
-// words say what a value of the type is, after "is".
+// words describes the type for messages, as in "x is a number".
 func (t Type) words() string {
 	return [...]string{"null", "a whole number", "a number", "true or false", "text", "a time"}[t]
 }
 
 func (t Type) number() bool { return t == BigInt || t == Double }
 
-// TypeOf returns the type that a column of a topic has here; ok is false for lists and the like.
+// TypeOf returns the expression type for a column's Arrow type. ok is false for unsupported types, such as lists.
 func TypeOf(t arrow.DataType) (typ Type, ok bool) {
 	switch t.ID() {
 	case arrow.INT8, arrow.INT16, arrow.INT32, arrow.INT64, arrow.UINT8, arrow.UINT16, arrow.UINT32, arrow.UINT64:
@@ -57,7 +57,7 @@ func TypeOf(t arrow.DataType) (typ Type, ok bool) {
 	return Null, false
 }
 
-// Arrow returns the type of columns that hold such values.
+// Arrow returns the Arrow type of a column with values of type t.
 func (t Type) Arrow() arrow.DataType {
 	switch t {
 	case Double:
@@ -72,32 +72,33 @@ func (t Type) Arrow() arrow.DataType {
 	return arrow.PrimitiveTypes.Int64
 }
 
-// kept is what the values of a time are.
-type kept uint8
+// timeKind distinguishes the SQL types of Timestamp values.
+type timeKind uint8
 
 const (
-	shown   kept = iota // what clocks showed, without a zone: TIMESTAMP
-	dates               // DATE
-	counted             // the same, in UTC for certain
-	moments             // TIMESTAMP WITH TIME ZONE
+	localTime    timeKind = iota // a wall-clock time without a zone: TIMESTAMP
+	dateOnly                     // a calendar day: DATE
+	utcTime                      // a TIMESTAMP without a zone that is known to be in UTC
+	absoluteTime                 // an absolute time: TIMESTAMP WITH TIME ZONE
 )
 
 // Program computes an expression. It is immutable and safe for concurrent use.
 type Program struct {
-	Type    Type
-	kept    kept
-	inputs  []input
-	steps   []step
-	fixed   []func(v *vector, n int) // by register: fills in what is the same in each row; nil where steps write
-	result  int                      // register
-	columns []string
-	node    *Node
-	schema  *arrow.Schema
-	files   *files
-	slow    bool // it computes a model
+	Type     Type
+	timeKind timeKind
+	inputs   []input
+	steps    []step
+	fixed    []func(v *vector, n int) // for each constant register, the function that fills it; nil for other registers
+	result   int                      // index of the register that holds the result
+	columns  []string
+	node     *Node
+	schema   *arrow.Schema
+	files    *files
+	slow     bool // the program evaluates a model with SCORE
 }
 
-// wider returns the program for rows some of whose columns are of wider types by now: whole numbers that take decimals. nil: they are of others.
+// wider recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil
+// if the types differ in any other way.
 func (p *Program) wider(rows *arrow.Schema) *Program {
 	fields := p.schema.Fields()
 	for _, name := range p.columns {
@@ -120,10 +121,10 @@ func (p *Program) wider(rows *arrow.Schema) *Program {
 	return again
 }
 
-// step writes a register from others.
+// step computes one register from other registers.
 type step func(e *Evaluator)
 
-// input is a column that a register is read from.
+// input is a column that is loaded into a register.
 type input struct {
 	name string
 	typ  Type
@@ -133,14 +134,14 @@ type input struct {
 // Columns returns the names of the columns that the program reads.
 func (p *Program) Columns() []string { return p.columns }
 
-// Compile checks an expression against the columns of a topic. The error is an *Error. Names of columns in n become those that
-// the topic has, where only the case of letters differs.
+// Compile type-checks an expression against the columns of a topic. The error is an *Error. If a column name in n
+// differs from the topic's only in case, Compile changes it to the topic's spelling.
 func Compile(n *Node, schema *arrow.Schema) (p *Program, err error) {
 	return compileFor(n, schema, nil, true)
 }
 
-// compileFor is Compile for an expression that may use files; nil: it may not. Without suggest, the error for an unknown column
-// has no remedy, which saves a search of the whole schema.
+// compileFor is like Compile, but lets SCORE use the model files in f. If f is nil, SCORE is not allowed. Unless
+// suggest is set, the error for an unknown column has no remedy, which saves a search of the whole schema.
 func compileFor(n *Node, schema *arrow.Schema, f *files, suggest bool) (p *Program, err error) {
 	defer Catch(&err)
 	b := builder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f}}
@@ -148,40 +149,40 @@ func compileFor(n *Node, schema *arrow.Schema, f *files, suggest bool) (p *Progr
 	if v.typ == Null {
 		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", clip(n.String()))
 	}
-	b.p.Type, b.p.kept, b.p.result = v.typ, v.kept, v.reg
+	b.p.Type, b.p.timeKind, b.p.result = v.typ, v.timeKind, v.reg
 	for _, in := range b.p.inputs {
 		b.p.columns = append(b.p.columns, in.name)
 	}
 	return b.p, nil
 }
 
-// builder makes a Program of nodes. It must compile each node once: a node that is compiled twice doubles the cost at every level
-// of nesting. For the same reason it prints a node only when it fails.
+// builder compiles nodes into a Program. It must compile each node only once, because compiling a node twice doubles
+// the cost at every level of nesting. For the same reason, it formats a node only when it fails.
 type builder struct {
 	schema  *arrow.Schema
 	files   *files
 	suggest bool
 	p       *Program
-	read    map[string]value // the columns that were found so far, by their names as written and as in the topic
+	read    map[string]value // columns resolved so far, keyed by both their written name and the topic's spelling
 }
 
-// value is a register with what is known of it.
+// value is a register together with its static type information.
 type value struct {
-	reg  int
-	typ  Type
-	n    *Node
-	kept kept
+	reg      int
+	typ      Type
+	n        *Node
+	timeKind timeKind
 	fraction
-	places int // of a decimal
+	places int // number of decimal places, for a decimal
 }
 
-// register returns a new one; fill gives it its rows where they are all the same.
+// register allocates a register and returns its index. fill fills a constant register, and is nil for any other.
 func (b *builder) register(fill func(v *vector, n int)) int {
 	b.p.fixed = append(b.p.fixed, fill)
 	return len(b.p.fixed) - 1
 }
 
-// step adds a step that makes a new value.
+// step adds a step that computes a new register, and returns that register's value.
 func (b *builder) step(n *Node, typ Type, of func(to int) step) value {
 	to := b.register(nil)
 	b.p.steps = append(b.p.steps, of(to))
@@ -285,7 +286,7 @@ func (b *builder) joinedTexts(regs []int, n *Node) []int {
 	return b.joinedTexts(b.joinedTexts(regs, n.Args[0]), n.Args[1])
 }
 
-// column returns the register of a column of the topic, and gives n the name that the topic has for it.
+// column returns the register for a column of the topic, and changes n.Name to the topic's spelling.
 func (b *builder) column(n *Node) value {
 	v, known := b.read[n.Name]
 	if !known {
@@ -305,7 +306,7 @@ func (b *builder) column(n *Node) value {
 	return v
 }
 
-// field finds a column of the topic. If no name is equal, one name may differ in case.
+// field finds a column of the topic. Without an exact match, it accepts a single name that differs only in case.
 func (b *builder) field(n *Node) arrow.Field {
 	f, ok := colname.Field(b.schema, n.Name)
 	if !ok {
@@ -323,12 +324,12 @@ func (b *builder) newInput(n *Node, f arrow.Field) value {
 	if !ok {
 		fail(n.At, "use a column of numbers, texts or times", "column %q has type %s", f.Name, f.Type)
 	}
-	is, part := shown, double
+	is, part := localTime, double
 	switch {
 	case f.Type.ID() == arrow.TIMESTAMP && !zone.Local(f):
-		is = moments
+		is = absoluteTime
 	case f.Type.ID() == arrow.DATE32 || f.Type.ID() == arrow.DATE64:
-		is = dates
+		is = dateOnly
 	case f.Type.ID() == arrow.FLOAT32 || f.Type.ID() == arrow.FLOAT16:
 		part = float
 	}
@@ -350,16 +351,16 @@ func (b *builder) noColumn(n *Node) {
 		remedy = "did you mean " + Quote(near) + "?"
 	}
 	if n.quoted {
-		remedy = fmt.Sprintf("text stands in single quotes, %s; %s", QuoteText(clip(n.Name)), remedy)
+		remedy = fmt.Sprintf("text must be in single quotes, %s; %s", QuoteText(clip(n.Name)), remedy)
 	}
 	fail(n.At, remedy, "there is no column %q", clip(n.Name))
 }
 
-// moment reads a time that is written out.
+// moment compiles a time literal.
 func (b *builder) moment(n *Node) value {
 	t, err := tidemill.ParseTime(strings.TrimSpace(n.Name))
 	if err != nil {
-		fail(n.At, "write '2026-01-31' or '2026-01-31 12:00:00'", "%s is no time", QuoteText(clip(n.Name)))
+		fail(n.At, "write '2026-01-31' or '2026-01-31 12:00:00'", "%s is not a valid time", QuoteText(clip(n.Name)))
 	}
 	return constant(b, n, Timestamp, t.UnixMicro(), intsOf)
 }
@@ -410,7 +411,7 @@ func (b *builder) condition(n *Node) value {
 	return v
 }
 
-// double makes a number one of 64 bits with a fraction.
+// double converts a number to type Double.
 func (b *builder) double(v value) value {
 	if v.typ == Double {
 		return v
@@ -442,13 +443,13 @@ func (b *builder) arithmetic(n *Node) value {
 	return b.rounded(b.step(n, Double, func(to int) step { return arithmetic(x.reg, y.reg, to, n.Op) }), as, to)
 }
 
-// noTimes says what to write in place of sums and differences of times and texts.
+// noTimes rejects arithmetic on two times and + on two texts, with advice on what to write instead.
 func noTimes(n *Node, x, y value) {
 	switch {
 	case x.typ == Timestamp && y.typ == Timestamp:
-		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), in seconds", clip(x.n.String()), clip(y.n.String())), "a difference of times")
+		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), in seconds", clip(x.n.String()), clip(y.n.String())), "times cannot be subtracted")
 	case n.Op == "+" && x.typ == VarChar && y.typ == VarChar:
-		fail(n.At, "write ||", "+ takes numbers, and joins no texts")
+		fail(n.At, "write ||", "+ takes numbers, not text")
 	}
 }
 
@@ -468,7 +469,8 @@ func (b *builder) compare(n *Node, x, y value, op string) value {
 	})
 }
 
-// alike gives two values one type; comparing says what for.
+// alike converts two values to a common type. comparing is set if they will be compared, rather than merged into one
+// result.
 func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
 	if comparing {
 		for _, v := range []value{x, y} {
@@ -503,7 +505,7 @@ func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
 		return x, b.cast(y.n, y, x.typ)
 	}
 	if y.typ == VarChar && x.typ != VarChar && x.n.Op != OpText {
-		x, y = y, x // x is the text
+		x, y = y, x // from here on, x is the text value
 	}
 	remedy := fmt.Sprintf("write CAST(%s AS %s)", clip(x.n.String()), y.typ)
 	switch {
@@ -563,7 +565,7 @@ func (b *builder) in(n *Node) value {
 	return found
 }
 
-// cases makes a value of several conditions, from the last to the first.
+// cases compiles a CASE expression, nesting its branches from the last to the first.
 func (b *builder) cases(n *Node) value {
 	args, condition := n.Args, b.condition
 	if n.Op == OpCaseOf {
@@ -581,14 +583,14 @@ func (b *builder) cases(n *Node) value {
 	for i := len(conds) - 1; i >= 0; i-- {
 		cond, then, otherwise := conds[i], results[i], out
 		out = b.step(n, then.typ, func(to int) step { return choose(cond.reg, then.reg, otherwise.reg, to, then.typ) })
-		out.kept, out.fraction, out.places = then.kept, then.fraction, then.places
+		out.timeKind, out.fraction, out.places = then.timeKind, then.fraction, then.places
 	}
 	return out
 }
 
-// together gives values of one result one type.
+// together converts the alternative values of one result to a common type.
 func (b *builder) together(n *Node, vs []value) []value {
-	for i := 1; i < len(vs); i++ { // the first takes the type of all, then each that of the first
+	for i := 1; i < len(vs); i++ { // widen the first value to the common type, then convert the others to it
 		vs[0], _ = b.alike(n, vs[0], vs[i], false)
 	}
 	for i := 1; i < len(vs); i++ {
@@ -597,7 +599,7 @@ func (b *builder) together(n *Node, vs []value) []value {
 	return vs
 }
 
-// clipped prints the beginning of a node when a message is formatted.
+// clipped formats the beginning of a node lazily, only when a message needs it.
 type clipped struct{ n *Node }
 
 func (c clipped) String() string { return clip(c.n.String()) }
@@ -609,11 +611,11 @@ func (b *builder) extract(n *Node) value {
 	case v.typ == Null:
 		v = b.null(n, Timestamp)
 	case v.typ == BigInt:
-		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) where it counts seconds, EPOCH_MS(%s) where milliseconds", arg, arg), "%s is a whole number, and no time", arg)
+		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) for seconds, or EPOCH_MS(%s) for milliseconds", arg, arg), "%s is a whole number, not a time", arg)
 	case v.typ == VarChar:
-		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, and no time", arg)
+		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, not a time", arg)
 	case v.typ != Timestamp:
-		fail(n.Args[0].At, "give a column of times", "%s is %s, and no time", arg, v.typ.words())
+		fail(n.Args[0].At, "give a column of times", "%s is %s, not a time", arg, v.typ.words())
 	}
 	if n.Name == "EPOCH" {
 		return b.step(n, Double, func(to int) step { return epoch(v.reg, to) })
@@ -621,7 +623,8 @@ func (b *builder) extract(n *Node) value {
 	return b.step(n, BigInt, func(to int) step { return extractStep(v.reg, to, n.Name) })
 }
 
-// zone turns moments into what clocks show in a zone, and back.
+// zone compiles AT TIME ZONE, which converts absolute times to local times in a zone, and local times to absolute
+// times.
 func (b *builder) zone(n *Node) value {
 	v := b.compile(n.Args[0])
 	arg := clipped{n.Args[0]}
@@ -631,18 +634,18 @@ func (b *builder) zone(n *Node) value {
 	case v.n.Op == OpText:
 		v = b.moment(v.n)
 	case v.typ == VarChar:
-		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, and no time", arg)
+		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, not a time", arg)
 	case v.typ != Timestamp:
-		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) where it counts seconds, EPOCH_MS(%s) where milliseconds", arg, arg), "%s is %s, and no time", arg, v.typ.words())
+		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) for seconds, or EPOCH_MS(%s) for milliseconds", arg, arg), "%s is %s, not a time", arg, v.typ.words())
 	}
 	clock, err := zone.New(n.Name)
 	if err != nil || n.Name == "" {
 		fail(n.At, "write one such as 'Europe/Berlin', 'America/New_York' or 'UTC'", "there is no time zone %s", QuoteText(clip(n.Name)))
 	}
-	if v.kept == moments {
+	if v.timeKind == absoluteTime {
 		return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).Shows) })
 	}
-	return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).Moment) }).as(Timestamp, moments)
+	return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).Moment) }).as(Timestamp, absoluteTime)
 }
 
 func zoneStep(x, to int, of *zone.Clock, f func(*zone.Clock, int64) int64) step {
@@ -670,7 +673,7 @@ func (b *builder) call(n *Node) value {
 		for i := len(vs) - 2; i >= 0; i-- {
 			first, then := vs[i], out
 			out = b.step(n, first.typ, func(to int) step { return coalesce(first.reg, then.reg, to, first.typ) })
-			out.kept, out.fraction, out.places = first.kept, first.fraction, first.places
+			out.timeKind, out.fraction, out.places = first.timeKind, first.fraction, first.places
 		}
 		return out
 	case "NULLIF":
@@ -678,7 +681,7 @@ func (b *builder) call(n *Node) value {
 		same := b.compare(n, x, y, "=")
 		none := b.null(n, x.typ)
 		out := b.step(n, x.typ, func(to int) step { return choose(same.reg, none.reg, x.reg, to, x.typ) })
-		out.kept, out.fraction, out.places = x.kept, x.fraction, x.places
+		out.timeKind, out.fraction, out.places = x.timeKind, x.fraction, x.places
 		return out
 	case "LOWER", "UPPER", "TRIM":
 		v := b.text(n.Args[0], n.Name)
@@ -691,16 +694,16 @@ func (b *builder) call(n *Node) value {
 		for _, a := range n.Args[1:] {
 			v := b.number(a, n.Name+" takes whole numbers after the text")
 			if v.typ != BigInt {
-				fail(a.At, "letters are counted from 1", "SUBSTRING takes whole numbers after the text, not %s", clip(a.String()))
+				fail(a.At, "characters are counted from 1", "SUBSTRING takes whole numbers after the text, not %s", clip(a.String()))
 			}
 			args = append(args, v.reg)
 		}
 		return b.step(n, VarChar, func(to int) step { return substringStep(args, to) })
 	case "TO_TIMESTAMP", "EPOCH_MS":
 		v := b.number(n.Args[0], numbers)
-		scale, is := int64(1_000_000), moments
+		scale, is := int64(1_000_000), absoluteTime
 		if n.Name == "EPOCH_MS" {
-			scale, is = 1000, counted
+			scale, is = 1000, utcTime
 		}
 		if v.typ == BigInt {
 			by := constant(b, n, BigInt, scale, intsOf)
@@ -753,10 +756,10 @@ func (b *builder) call(n *Node) value {
 	return out
 }
 
-// as is v taken for another type of the same registers.
-func (v value) as(t Type, is kept) value { v.typ, v.kept = t, is; return v }
+// as relabels v with another type that has the same representation.
+func (v value) as(t Type, is timeKind) value { v.typ, v.timeKind = t, is; return v }
 
-// cast makes a value one of another type. What cannot be read becomes null.
+// cast converts a value to another type. A value that cannot be converted becomes null.
 func (b *builder) cast(n *Node, v value, to Type) value {
 	switch {
 	case v.typ == to:
@@ -767,7 +770,7 @@ func (b *builder) cast(n *Node, v value, to Type) value {
 	case v.typ == Timestamp && to != VarChar:
 		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s), in seconds", clip(v.n.String())), "a time cannot be cast to %s", to)
 	case to == Timestamp && v.typ != VarChar:
-		fail(n.At, "write TO_TIMESTAMP(x) where it counts seconds, EPOCH_MS(x) where milliseconds", "%s cannot be cast to TIMESTAMP", v.typ.words())
+		fail(n.At, "write TO_TIMESTAMP(x) for seconds, or EPOCH_MS(x) for milliseconds", "%s cannot be cast to TIMESTAMP", v.typ.words())
 	}
 	return b.step(n, to, func(reg int) step {
 		switch {
@@ -777,9 +780,9 @@ func (b *builder) cast(n *Node, v value, to Type) value {
 			return converted(v.reg, reg, numsOf, textsOf, func(x float64) (string, bool) { return strconv.FormatFloat(x, 'f', v.places, 64), true })
 		case to == VarChar && v.typ == Double && v.fraction == float:
 			return converted(v.reg, reg, numsOf, textsOf, func(x float64) (string, bool) { return textOfFloat(x), true })
-		case to == VarChar && v.typ == Timestamp && v.kept == dates:
+		case to == VarChar && v.typ == Timestamp && v.timeKind == dateOnly:
 			return converted(v.reg, reg, intsOf, textsOf, func(x int64) (string, bool) { return time.UnixMicro(x).UTC().Format(time.DateOnly), true })
-		case to == VarChar && v.typ == Timestamp && v.kept == moments:
+		case to == VarChar && v.typ == Timestamp && v.timeKind == absoluteTime:
 			return converted(v.reg, reg, intsOf, textsOf, func(x int64) (string, bool) {
 				return time.UnixMicro(x).UTC().Format("2006-01-02 15:04:05.999999") + "+00", true
 			})

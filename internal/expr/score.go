@@ -14,17 +14,17 @@ import (
 	trained "github.com/tidemill/tidemill/internal/foreign"
 )
 
-// SCORE('model.txt') is what a model that another library trained says of the row: the log-odds of a class, or a number. Its inputs are the
-// topic's columns of their names, or those that follow the file.
+// SCORE('model.txt') is the prediction for the row by a model that another library trained: the log-odds of a class, or
+// a number. The model's inputs are the topic's columns with the same names, or the arguments that follow the file name.
 
-// files are what SCORE can compute with.
+// files holds the model files and settings that SCORE can use.
 type files struct {
-	sums   map[string]string // SHA-256 by name
-	except []string          // columns that no model reads by their place: label, weight and time
-	label  []string          // values of the label that are positive
-	former bool              // files are read as earlier releases did
+	sums   map[string]string // SHA-256 of each file, keyed by file name
+	except []string          // columns that are never matched to inputs by position: label, weight and time
+	label  []string          // the label's positive values
+	former bool              // read files as releases with older rules did
 	facts  tidemill.ImportSpec
-	joins  *[]Join           // if not nil, SCORE describes its inputs there, and errors name the flags of import
+	joins  *[]Join           // if not nil, SCORE appends a description of each input, and errors name the flags of import
 	sample arrow.RecordBatch // rows for FindCategorical, or nil
 }
 
@@ -36,7 +36,7 @@ func filesOf(s *tidemill.Spec) *files {
 	return f
 }
 
-// ModelOf returns the model in a file as a job reads it, or nil if the file is not held.
+// ModelOf returns the model in a file as the job s reads it, or nil if the file is not loaded in this process.
 func ModelOf(s *tidemill.Spec, file string) *trained.Model { return filesOf(s).model(file) }
 
 func (f *files) model(name string) *trained.Model {
@@ -47,7 +47,7 @@ func (f *files) model(name string) *trained.Model {
 	return m
 }
 
-// remedy chooses between the advice for a SCORE expression and that for an import.
+// remedy returns ofImport while an import is being checked, and ofScore otherwise.
 func (f *files) remedy(ofScore, ofImport string) string {
 	if f.joins != nil {
 		return ofImport
@@ -55,7 +55,7 @@ func (f *files) remedy(ofScore, ofImport string) string {
 	return ofScore
 }
 
-// Scored returns the names of the files that the expressions of s compute with.
+// Scored returns the names of the model files that the expressions of s use.
 func Scored(s *tidemill.Spec) []string {
 	var names []string
 	seen := map[string]bool{}
@@ -65,7 +65,7 @@ func Scored(s *tidemill.Spec) []string {
 		}
 		n, err := Parse(s.Columns[i].Expr, s.Stream.Topic)
 		if err != nil {
-			continue // whoever checks the spec reports it
+			continue // the spec check reports this error
 		}
 		n.Walk(func(n *Node) {
 			if n.Op == OpCall && n.Name == "SCORE" && n.Args[0].Op == OpText && !seen[n.Args[0].Name] {
@@ -77,7 +77,7 @@ func Scored(s *tidemill.Spec) []string {
 	return names
 }
 
-// FilesOf returns the SHA-256 of the files that each column of s computes with, by the column's name.
+// FilesOf returns the SHA-256 of the model files that each column of s uses, keyed by column name.
 func FilesOf(s *tidemill.Spec) map[string][]string {
 	out := map[string][]string{}
 	for i := range s.Columns {
@@ -90,7 +90,7 @@ func FilesOf(s *tidemill.Spec) map[string][]string {
 	return out
 }
 
-// Score writes the expression for a file, a class of its or "", and columns by their names.
+// Score returns the SCORE expression for a file, an optional class, and the named input columns.
 func Score(file, class string, columns []string) string {
 	n := &Node{Op: OpCall, Name: "SCORE", Args: []*Node{{Op: OpText, Name: file}}}
 	if class != "" {
@@ -102,7 +102,8 @@ func Score(file, class string, columns []string) string {
 	return n.String()
 }
 
-// Meaning returns n as it is compared with another time's: a score means the same whichever file computes it.
+// Meaning returns a canonical form of n for comparing it with an earlier spec. It omits the file name of a SCORE,
+// because a score keeps its meaning when the file is replaced.
 func (n *Node) Meaning() string {
 	if n.Op != OpCall || n.Name != "SCORE" {
 		return n.String()
@@ -114,20 +115,20 @@ func (n *Node) Meaning() string {
 
 const scoreForm = "write SCORE('model.txt') in a column of its own"
 
-// score computes a model's inputs, and what it says of them.
+// score compiles a call of SCORE: the model's inputs and its prediction.
 func (b *builder) score(n *Node) value {
 	file := n.Args[0]
 	switch {
 	case file.Op != OpText:
 		fail(file.At, scoreForm, "SCORE takes the name of a model's file, in single quotes")
 	case b.files == nil:
-		fail(n.At, scoreForm, "SCORE stands here")
+		fail(n.At, scoreForm, "SCORE is not allowed here")
 	case b.files.sums[file.Name] == "":
-		fail(file.At, "submit with a program that knows SCORE", "the file %s was not sent along", QuoteText(clip(file.Name)))
+		fail(file.At, "submit with a client that supports SCORE", "the file %s was not submitted with the job", QuoteText(clip(file.Name)))
 	}
 	m := b.files.model(file.Name)
 	if m == nil {
-		fail(file.At, "", "the file %s was not read before", QuoteText(clip(file.Name)))
+		fail(file.At, "", "the file %s has not been loaded", QuoteText(clip(file.Name)))
 	}
 	if m.Unsupported != nil {
 		fail(file.At, "export the model without it", "%v", m.Unsupported)
@@ -138,7 +139,8 @@ func (b *builder) score(n *Node) value {
 	}
 	var values []value
 	if len(args) > 0 {
-		if f := m.Former(); f != nil && len(args) < len(m.Inputs) && len(args) == len(f.Inputs) { // no tree reads the last columns
+		// accept omitted trailing columns, which no tree reads
+		if f := m.Former(); f != nil && len(args) < len(m.Inputs) && len(args) == len(f.Inputs) {
 			m = f
 		}
 		if len(args) != len(m.Inputs) {
@@ -179,7 +181,7 @@ func (b *builder) score(n *Node) value {
 			z := &e.regs[to]
 			null, out := resize(&z.null, e.n), resize(&z.nums, e.n)
 			clear(null)
-			if err := m.Score(out, *in, e.n, place); err != nil { // the file was tried: no row is at fault
+			if err := m.Score(out, *in, e.n, place); err != nil { // the file was validated, so no single row causes this error
 				for i := range out {
 					out[i] = math.NaN()
 				}
@@ -199,7 +201,8 @@ func inputsOf(m *trained.Model) string {
 	return listed(names)
 }
 
-// joined finds the columns of a model's inputs: by name, or all numbers of the topic where the file has no names and as many inputs.
+// joined finds the columns for a model's inputs by name. If the file has no names, it uses all numeric columns of the
+// topic, provided that their number matches.
 func (b *builder) joined(n *Node, m *trained.Model) []value {
 	fields, numbers := []string(nil), []string(nil)
 	for _, f := range b.schema.Fields() {
@@ -238,7 +241,7 @@ func (b *builder) joined(n *Node, m *trained.Model) []value {
 	return b.columns(n, names)
 }
 
-// listed names the first of many.
+// listed formats up to 50 names for a message.
 func listed(names []string) string {
 	const most = 50
 	if len(names) > most {
@@ -264,7 +267,8 @@ func (b *builder) columns(n *Node, names []string) []value {
 
 func (b *builder) has(name string) bool { return b.named(name) != "" }
 
-// named returns the topic's column that a library calls name, "" for none: LightGBM writes spaces as underscores, and letters may differ in case.
+// named returns the topic's column that a library calls name, or "" if there is none. LightGBM writes spaces as
+// underscores, and the letter case may differ.
 func (b *builder) named(name string) string {
 	if b.schema.HasField(name) {
 		return name
@@ -282,10 +286,10 @@ func (b *builder) named(name string) string {
 	return ""
 }
 
-// class returns the output that the score is of.
+// class returns the index of the model output that SCORE returns.
 func (b *builder) class(n *Node, m *trained.Model, class string) int {
 	names := m.Classes
-	if len(names) == 0 { // known by their numbers
+	if len(names) == 0 { // the file has no class names, so use their numbers
 		for i := range max(m.Outputs, 2) {
 			names = append(names, strconv.Itoa(i))
 		}
@@ -298,7 +302,7 @@ func (b *builder) class(n *Node, m *trained.Model, class string) int {
 		return at
 	}
 	switch {
-	case m.Predicts == trained.Binary: // of the label's positive class, which libraries sort by name
+	case m.Predicts == trained.Binary: // score the label's positive class, which may come first because libraries sort classes by name
 		if slices.Contains(b.files.label, names[0]) && !slices.Contains(b.files.label, names[1]) {
 			return 0
 		}
@@ -306,11 +310,11 @@ func (b *builder) class(n *Node, m *trained.Model, class string) int {
 	case m.Outputs == 1:
 		return 0
 	}
-	fail(n.At, fmt.Sprintf("say which: SCORE(%s, %s)", n.Args[0], QuoteText(names[len(names)-1])), "the model says %d numbers: %s", m.Outputs, listed(names))
+	fail(n.At, fmt.Sprintf("choose one: SCORE(%s, %s)", n.Args[0], QuoteText(names[len(names)-1])), "the model has %d outputs: %s", m.Outputs, listed(names))
 	return 0
 }
 
-// input returns what reads a value for a model's input, by the type that the topic has.
+// input returns a function that converts v, according to its type, for one input of a model.
 func (b *builder) input(in *trained.Input, v value) func(e *Evaluator, to *trained.Values) {
 	if len(in.Encoded) > 0 && !in.Text && v.typ == VarChar {
 		return encodedNumbers(in.Encoded, v)
@@ -335,11 +339,11 @@ func (b *builder) input(in *trained.Input, v value) func(e *Evaluator, to *train
 	}
 	switch v.typ {
 	case VarChar:
-		fail(v.n.At, b.files.remedy(fmt.Sprintf("write CAST(%s AS DOUBLE) after the file where it is a number", v.n), "train it on the topic's own values, or import a pipeline with the encoder"), "the model takes a number of %s, which is text", v.n)
+		fail(v.n.At, b.files.remedy(fmt.Sprintf("write CAST(%s AS DOUBLE) after the file name if the text is a number", v.n), "train it on the topic's own values, or import a pipeline with the encoder"), "the model needs a number for %s, which is text", v.n)
 	case Timestamp:
-		fail(v.n.At, b.files.remedy(fmt.Sprintf("write EXTRACT(EPOCH FROM %s) after the file", v.n), "add the number to the topic as a column"), "the model takes a number of %s, which is a time", v.n)
+		fail(v.n.At, b.files.remedy(fmt.Sprintf("write EXTRACT(EPOCH FROM %s) after the file", v.n), "add the number to the topic as a column"), "the model needs a number for %s, which is a time", v.n)
 	case Null:
-		fail(v.n.At, "name a column", "the model takes a number of %s", v.n)
+		fail(v.n.At, "name a column", "the model needs a number for %s", v.n)
 	case Double:
 	default:
 		v = b.cast(v.n, v, Double)

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/foreign"
 )
 
-// held has this process know a file of the evaluator's tests by a name.
+// held loads a model file from the testdata of internal/foreign, and registers it under its name.
 func held(t *testing.T, file string) *foreign.Model {
 	t.Helper()
 	m, err := foreign.Hold(file, func() ([]byte, error) { return os.ReadFile("../foreign/testdata/" + file) })
@@ -25,7 +25,7 @@ func held(t *testing.T, file string) *foreign.Model {
 	return m
 }
 
-// scoring is a job with one column.
+// scoring returns a job with one computed column, whose expression e may use the model file.
 func scoring(e, file string) *tidemill.Spec {
 	return &tidemill.Spec{Label: tidemill.LabelSpec{Column: "bought"}, Columns: []tidemill.MemorySpec{{Name: "base", Expr: e}}, Files: map[string]string{"m": file}}
 }
@@ -46,7 +46,8 @@ func rowsOf(t *testing.T, fields []arrow.Field, values [][]string) arrow.RecordB
 	return b.NewRecordBatch()
 }
 
-// A score is the same whatever type the topic took its categories for, and those that the model does not know are missing.
+// A score does not depend on the type in which the topic stores a category. Categories that the model does not know are
+// treated as missing.
 func TestScoresOfTypes(t *testing.T) {
 	m := held(t, "lightgbm_binary.txt")
 	nan := math.NaN()
@@ -87,7 +88,7 @@ func TestScoresOfTypes(t *testing.T) {
 	}
 }
 
-// Makers of a job share what they computed of the same rows, and only of those.
+// The Makers of a job share their results for the same batch, and only for that batch.
 func TestScoresAreComputedOnce(t *testing.T) {
 	held(t, "xgboost_dart.json")
 	fields := []arrow.Field{{Name: "amount", Type: arrow.PrimitiveTypes.Float64}, {Name: "age", Type: arrow.PrimitiveTypes.Float64}, {Name: "score", Type: arrow.PrimitiveTypes.Float64}}
@@ -135,12 +136,12 @@ func TestScoresThatDoNotFit(t *testing.T) {
 		says    []string
 	}{
 		{"SCORE('m')", "lightgbm_binary.txt", fields(number, number), []string{"topic lacks: score, country, plan", "the topic has amount, age"}},
-		{"SCORE('m')", "lightgbm_binary.txt", fields(text, number, number, text, number), []string{"takes a number of amount, which is text", "CAST(amount AS DOUBLE)"}},
+		{"SCORE('m')", "lightgbm_binary.txt", fields(text, number, number, text, number), []string{"needs a number for amount, which is text", "CAST(amount AS DOUBLE)"}},
 		{"SCORE('m', amount)", "lightgbm_binary.txt", fields(number), []string{"the model reads 5 columns, not 1", "amount, age, score, country, plan"}},
-		{"SCORE('other')", "lightgbm_binary.txt", fields(number), []string{"the file 'other' was not sent along"}},
+		{"SCORE('other')", "lightgbm_binary.txt", fields(number), []string{"the file 'other' was not submitted with the job"}},
 		{"SCORE(amount)", "lightgbm_binary.txt", fields(number), []string{"in single quotes"}},
 		{"SCORE('m')", "sklearn_forest.onnx", fields(number, number), []string{"names no columns, and reads 3 numbers where the topic has 2: amount, age"}},
-		{"SCORE('m')", "sklearn_pipeline.onnx", fields(number, number, number, text), []string{"says 3 numbers: no, perhaps, yes", "SCORE('m', 'yes')"}},
+		{"SCORE('m')", "sklearn_pipeline.onnx", fields(number, number, number, text), []string{"has 3 outputs: no, perhaps, yes", "SCORE('m', 'yes')"}},
 		{"SCORE('m', 'never')", "sklearn_pipeline.onnx", fields(number, number, number, text), []string{"no class 'never'", "no, perhaps, yes"}},
 	} {
 		_, err := expr.Of(scoring(c.e, c.file), c.schema)

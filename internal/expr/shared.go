@@ -6,8 +6,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// shared keeps the columns of the rows that were computed last, for all Makers of a job: rows are checked, turned into inputs and read for their
-// labels one after the other, each by a Maker of its own.
+// shared caches the computed columns of the most recent batches for all Makers of a job. The same batch is checked,
+// turned into inputs and read for its labels in turn, each time by a different Maker.
 type shared struct {
 	sync.Mutex
 	views [8]*view

@@ -52,7 +52,7 @@ func joinTexts(parts []int, to int) step {
 	}
 }
 
-// nullWhereAny marks the rows of register to as missing in which any of args is, and returns that register.
+// nullWhereAny marks a row of register to as null if that row is null in any of args. It returns the register.
 func (e *Evaluator) nullWhereAny(args []int, to int) *vector {
 	z := &e.regs[to]
 	null := resize(&z.null, e.n)
@@ -80,19 +80,19 @@ func likeStep(x, y, to int) step {
 		for i := range z {
 			matches, ok := like(a[i], b[i])
 			if z[i] = bit(matches); !ok && null[i] == 0 {
-				null[i] = isNone
+				null[i] = isInvalid
 			}
 		}
 	}
 }
 
-// likeSteps is how many comparisons like may make for each byte of its arguments.
+// likeSteps is the number of comparisons that like may make per byte of its arguments.
 const likeSteps = 256
 
-// like reports whether s is what a pattern describes: % stands for any letters, _ for one. ok is false if it gave up, which can
-// happen only if a part of the pattern after a % contains _ and has about likeSteps bytes or more.
+// like reports whether s matches a LIKE pattern, in which % matches any characters and _ matches one. ok is false if it
+// gave up. That can happen only if a part of the pattern after a % contains _ and has about likeSteps bytes or more.
 func like(s, pattern string) (matches, ok bool) {
-	star, from := -1, 0 // of the pattern after the last %, and where in s it was tried
+	star, from := -1, 0 // position in pattern after the last %, and position in s of the current attempt
 	i, k := 0, 0
 	for steps := likeSteps * (len(s) + len(pattern)); i < len(s); steps-- {
 		if steps < 0 {
@@ -101,7 +101,8 @@ func like(s, pattern string) (matches, ok bool) {
 		if k < len(pattern) && pattern[k] == '%' {
 			k++
 			star, from = k, i
-			// A part without _ is searched for in linear time. Its first match leaves the most for the other parts.
+			// A part without _ is found in linear time. Taking its first match leaves the most text for the remaining
+			// parts.
 			part, _, more := strings.Cut(pattern[k:], "%")
 			if part == "" || !utf8.RuneStart(part[0]) || strings.Contains(part, "_") {
 				continue
@@ -153,8 +154,9 @@ func substringStep(args []int, to int) step {
 	}
 }
 
-// substring returns count letters from one on, which is counted from 1, or from the end where it is negative; a negative count takes
-// those before. Places outside the text count, and have no letters.
+// substring returns count characters of s, starting at position from. Positions count from 1, or from the end if from
+// is negative. A negative count takes the characters before from. Positions outside the text count towards count, but
+// yield no characters.
 func substring(s string, from, count int64) string {
 	const far = math.MaxInt32
 	from, count = max(-far, min(far, from)), max(-far, min(far, count))
@@ -177,7 +179,7 @@ func substring(s string, from, count int64) string {
 }
 
 const (
-	second = 1_000_000 // in the unit of times
+	second = 1_000_000 // times are in microseconds
 	day    = 86_400 * second
 )
 
@@ -234,7 +236,7 @@ func partOfTime(micros int64, part string) int64 {
 	return int64(t.YearDay())
 }
 
-// castStep makes values of another type.
+// castStep returns the step that converts register x from type from to type typ.
 func castStep(x, to int, from, typ Type) step {
 	switch {
 	case from == BigInt && typ == Double:
@@ -296,13 +298,13 @@ func converted[X, Z any](x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[
 		for i := range z {
 			var ok bool
 			if z[i], ok = f(v[i]); !ok && null[i] == 0 {
-				null[i] = isNone
+				null[i] = isInvalid
 			}
 		}
 	}
 }
 
-// wholeOf rounds to the nearest whole number, halves to the even one.
+// wholeOf rounds to the nearest integer, with halves to even. It reports false if the result does not fit an int64.
 func wholeOf(v float64) (int64, bool) {
 	r := math.RoundToEven(v)
 	if !(r >= math.MinInt64 && r < math.MaxInt64) {
@@ -313,14 +315,14 @@ func wholeOf(v float64) (int64, bool) {
 
 // parseNumber reads a decimal number.
 func parseNumber(s string) (float64, bool) {
-	if strings.ContainsAny(s, "xXpP_nN") { // hexadecimal numbers, infinities and NaN
+	if strings.ContainsAny(s, "xXpP_nN") { // reject hexadecimal numbers, infinities and NaN
 		return 0, false
 	}
 	f, err := strconv.ParseFloat(s, 64)
 	return f, err == nil && f-f == 0
 }
 
-// textOf writes a number with the digits that tell it from others: 1.0, 0.25, 1e+16.
+// textOf formats a number with the fewest digits that identify it, such as 1.0, 0.25 or 1e+16.
 func textOf(v float64) string { return formatFloat(v, 64) }
 
 func formatFloat(v float64, bits int) string {

@@ -8,10 +8,10 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// What stands beside a value: 0, or that it is missing, and whether that is because it is not a number. They are joined by OR.
+// Null flags. Each value has one, which is 0 if the value is present. Flags are combined with OR.
 const (
-	isNull = 1
-	isNone = 2 | isNull // what was computed or read is not a number
+	isNull    = 1
+	isInvalid = 2 | isNull // null because the result or the input was invalid
 )
 
 // vector holds a value for each row, in the slice of its type.
@@ -19,7 +19,7 @@ type vector struct {
 	null  []uint8
 	ints  []int64 // whole numbers, and times in Unix microseconds
 	nums  []float64
-	bits  []uint8 // 1 is true
+	bits  []uint8 // booleans: 1 is true, 0 is false
 	texts []string
 }
 
@@ -28,7 +28,7 @@ func numsOf(v *vector) *[]float64 { return &v.nums }
 func bitsOf(v *vector) *[]uint8   { return &v.bits }
 func textsOf(v *vector) *[]string { return &v.texts }
 
-// resize gives *s n elements of any value, in its own memory where that suffices.
+// resize gives *s n elements of unspecified value, reusing its memory if possible.
 func resize[T any](s *[]T, n int) []T {
 	if cap(*s) < n {
 		*s = make([]T, n)
@@ -86,14 +86,15 @@ func (v *vector) textBytes(n int) (total int) {
 	return total
 }
 
-// unary returns the values of x and room for those of to, whose nulls are those of x.
+// unary prepares a step with one operand. It returns the values of register x, and the values and null flags of
+// register to. The flags are copied from x.
 func unary[X, Z any](e *Evaluator, x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []Z, []uint8) {
 	v, z := &e.regs[x], &e.regs[to]
 	copy(resize(&z.null, e.n), v.null)
 	return *ofX(v), resize(ofZ(z), e.n), z.null
 }
 
-// binary is unary of two: what is missing in one is missing.
+// binary is like unary, for two operands. A result is null if either operand is null.
 func binary[X, Z any](e *Evaluator, x, y, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []X, []Z, []uint8) {
 	v, w, z := &e.regs[x], &e.regs[y], &e.regs[to]
 	null := resize(&z.null, e.n)
@@ -104,7 +105,7 @@ func binary[X, Z any](e *Evaluator, x, y, to int, ofX func(*vector) *[]X, ofZ fu
 	return (*ofX(v))[:e.n], (*ofX(w))[:e.n], resize(ofZ(z), e.n), null
 }
 
-// finish makes what is not finite no value.
+// finish replaces non-finite results with null.
 func finish(z []float64, null []uint8) {
 	fine := true
 	for _, v := range z {
@@ -116,7 +117,7 @@ func finish(z []float64, null []uint8) {
 	for i, v := range z {
 		if v-v != 0 {
 			if null[i] == 0 {
-				null[i] = isNone
+				null[i] = isInvalid
 			}
 			z[i] = 0
 		}
@@ -170,7 +171,8 @@ func arithmetic(x, y, to int, op Op) step {
 	}
 }
 
-// power returns xʸ with the same bits on every processor: small whole powers by products, others by exp and log.
+// power returns xʸ with the same bits on every processor. It uses multiplication for small integer exponents, and exp
+// and log otherwise.
 func power(x, y float64) float64 {
 	if n := math.Abs(y); n <= 64 && n == math.Trunc(n) {
 		z := 1.0
@@ -198,7 +200,7 @@ func power(x, y float64) float64 {
 	return kernel.Exp(float64(y * kernel.Log(x)))
 }
 
-// rounder rounds halves away from 0, at a number of places behind the point.
+// rounder returns a function that rounds to the given number of decimal places, with halves away from 0.
 func rounder(places int64) func(float64) float64 {
 	by := 1.0
 	for range max(places, -places) {
@@ -229,7 +231,7 @@ func roundInts(x, to int, places int64) step {
 		for i := range z {
 			if half := by / 2; by > 1 {
 				switch {
-				case z[i] < math.MinInt64+half || z[i] > math.MaxInt64-half: // its rounded value has no room
+				case z[i] < math.MinInt64+half || z[i] > math.MaxInt64-half: // rounding would overflow, so keep the value
 				case z[i] < 0:
 					z[i] = (z[i] - half) / by * by
 				default:
@@ -245,7 +247,7 @@ func negInts(x, to int) step {
 		v, z, null := unary(e, x, to, intsOf, intsOf)
 		for i := range z {
 			if z[i] = -v[i]; v[i] == math.MinInt64 && null[i] == 0 {
-				null[i] = isNone
+				null[i] = isInvalid
 			}
 		}
 	}
@@ -256,20 +258,20 @@ func absInts(x, to int) step {
 		v, z, null := unary(e, x, to, intsOf, intsOf)
 		for i := range z {
 			if z[i] = max(v[i], -v[i]); v[i] == math.MinInt64 && null[i] == 0 {
-				null[i] = isNone
+				null[i] = isInvalid
 			}
 		}
 	}
 }
 
-// mapInts2 computes whole numbers; f reports whether the result fits.
+// mapInts2 returns a step that applies f to two integer registers. f reports whether its result fits.
 func mapInts2(x, y, to int, f func(x, y int64) (int64, bool)) step {
 	return func(e *Evaluator) {
 		a, b, z, null := binary(e, x, y, to, intsOf, intsOf)
 		for i := range z {
 			var ok bool
 			if z[i], ok = f(a[i], b[i]); !ok && null[i] == 0 {
-				null[i] = isNone
+				null[i] = isInvalid
 			}
 		}
 	}
@@ -286,7 +288,7 @@ func subInts(x, y int64) (int64, bool) {
 }
 
 func mulInts(x, y int64) (int64, bool) {
-	hi, lo := bits.Mul64(uint64(max(x, -x)), uint64(max(y, -y))) // of the least number -x is itself, which is right as a uint64
+	hi, lo := bits.Mul64(uint64(max(x, -x)), uint64(max(y, -y))) // for MinInt64, -x equals x, which is the right magnitude as a uint64
 	return x * y, hi == 0 && (lo < 1<<63 || lo == 1<<63 && x < 0 != (y < 0))
 }
 
@@ -346,7 +348,8 @@ func not(x, to int) step {
 	}
 }
 
-// logic is AND, or OR: one that decides does so whatever the other is, and else what is missing is missing.
+// logic returns a step for AND or OR, with SQL's three-valued logic. An operand that decides the result does so even if
+// the other is null. Otherwise a null operand gives null.
 func logic(x, y, to int, or bool) step {
 	decides := bit(or)
 	return func(e *Evaluator) {
@@ -373,7 +376,7 @@ func isNullStep(x, to int, want bool) step {
 	}
 }
 
-// among reports whether values are in a set.
+// among returns a step that tests whether each value is in set.
 func among[T comparable](x, to int, set map[T]bool, of func(*vector) *[]T) step {
 	return func(e *Evaluator) {
 		v, z, _ := unary(e, x, to, of, bitsOf)
@@ -383,12 +386,12 @@ func among[T comparable](x, to int, set map[T]bool, of func(*vector) *[]T) step 
 	}
 }
 
-// choose takes the value of a where the condition is true, else that of b.
+// choose returns a step that takes a in rows where cond is true, and b in all others.
 func choose(cond, a, b, to int, t Type) step {
 	return pick(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[cond].null[i] == 0 && e.regs[cond].bits[i] == 1 })
 }
 
-// coalesce takes the value of a where there is one, else that of b.
+// coalesce returns a step that takes a in rows where it is not null, and b in all others.
 func coalesce(a, b, to int, t Type) step {
 	return pick(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[a].null[i] == 0 })
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// repeated is a text that grows with a count: head, that many times open, middle, as many times close, and tail. In open and close,
-// a § stands for the number of the repetition.
+// repeated generates a text of variable size: head, open repeated n times, middle, close repeated n times, and tail. In
+// open and close, § is replaced by the number of the repetition.
 type repeated struct{ head, open, middle, close, tail string }
 
 // text returns the text with count repetitions, or with as many as fit into size bytes.
@@ -48,8 +48,8 @@ const (
 	unlimited = 1 << 20
 )
 
-// costly are texts that a careless reader needs more than linear time or memory for. refused is a part of the error; "": the text
-// is accepted.
+// costly lists texts for which a naive parser needs more than linear time or memory. refused is a substring of the
+// expected error, or "" if the text is accepted.
 var costly = []struct {
 	name string
 	repeated
@@ -139,7 +139,7 @@ func compute(text string, rows arrow.RecordBatch) error {
 	return err
 }
 
-// submit does with a job file what a node does before it trains, and computes the job's columns for rows.
+// submit checks a job file as a node does before training, and evaluates the job's columns for rows.
 func submit(yaml []byte, rows arrow.RecordBatch, pipe bool) error {
 	doc, err := spec.Parse(yaml, "job")
 	if err != nil {
@@ -163,7 +163,7 @@ func submit(yaml []byte, rows arrow.RecordBatch, pipe bool) error {
 	return err
 }
 
-// readAny takes text for a statement, a job file or an expression, by its beginning.
+// readAny processes text as a statement, a job file or an expression, depending on how it begins.
 func readAny(text string, rows arrow.RecordBatch) error {
 	switch data := []byte(text); {
 	case sql.Fills(data):
@@ -204,7 +204,7 @@ func measure(t testing.TB, f func()) (bytes int64, cpu time.Duration) {
 	return bytes - bytesBefore, cpu - cpuBefore
 }
 
-// bounded reads text, and fails if that costs more than a fixed amount and an amount for each byte.
+// bounded processes text, and fails the test if the cost exceeds a fixed budget plus a budget per byte.
 func bounded(t *testing.T, text string, rows arrow.RecordBatch) (err error) {
 	t.Helper()
 	bytes, cpu := measure(t, func() { err = readAny(text, rows) })
@@ -260,6 +260,7 @@ func FuzzCost(f *testing.F) {
 	}
 	rows := wideRows(2)
 	f.Fuzz(func(t *testing.T, head, open, middle, end, tail string, count uint16) {
-		_ = bounded(t, repeated{head, open, middle, end, tail}.text(int(count), 1<<16), rows) // most are refused
+		// ignore the error, because most fuzzed texts are invalid
+		_ = bounded(t, repeated{head, open, middle, end, tail}.text(int(count), 1<<16), rows)
 	})
 }

@@ -1,13 +1,13 @@
-// Package sql reads a job that is written as one statement, and writes it as one:
+// Package sql converts between a job and its form as one SQL statement:
 //
 //	CREATE MODEL fraud WITH (architecture.kind = 'deepfm') AS
 //	SELECT merchant, LN(1 + amount) AS amount, COUNT(*) OVER h AS card_1h, fraud AS label
 //	FROM payments WHERE country <> 'test'
 //	WINDOW h AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW)
 //
-// It is a second spelling of the YAML that internal/spec reads, and nothing more: Translate writes that YAML, so that both are
-// checked by one code and have one meaning. A Translation knows which part of the statement each of its lines comes from, and
-// gives errors their places there.
+// A statement is only another syntax for the YAML that internal/spec reads. Translate generates that YAML, so both
+// forms are checked by the same code and have the same meaning. A Translation records which part of the statement each
+// line of YAML comes from, and maps error positions back to the statement.
 //
-// The language is that of docs/guide/sql.md. Expressions are internal/expr's.
+// docs/guide/sql.md describes the language. Package internal/expr parses its expressions.
 package sql

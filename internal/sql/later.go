@@ -10,30 +10,30 @@ import (
 	"github.com/tidemill/tidemill/internal/join"
 )
 
-// Later is a label that comes in another topic, after the row that it is about.
+// Later describes a delayed label, which arrives in another topic after the row that it belongs to.
 type Later struct {
-	Topic           string // of the labels
-	Key, Time       string // columns of a label
-	RowKey, RowTime string // columns of the row
+	Topic           string // name of the topic with the labels
+	Key, Time       string // key and time columns of the label topic
+	RowKey, RowTime string // key and time columns of the row's topic
 	Within          time.Duration
 	Query           join.Query // the condition on a label, and the value that is taken from it
-	at              int        // the name of the topic
+	at              int        // byte offset of the topic's name in the statement
 }
 
-// laterForm is a whole label.
+// laterForm is an example of a delayed label, for error messages.
 const laterForm = "EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY) AS label"
 
-// side is a column with the topic that it is of.
+// side is a qualified column in a comparison between the label and the row.
 type side struct {
 	at     int
-	label  bool // it is of the labels
+	label  bool // the column belongs to the label topic, not to the row's
 	column string
 }
 
-// valueForm is a whole label with a value.
+// valueForm is an example of a delayed label with a value, for error messages.
 const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY), 0) AS label"
 
-// laterFunctions are the aggregates of labels.
+// laterFunctions maps the aggregate functions that a label subquery may use to their join functions.
 var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
 
 // atLater reports whether a label from another topic comes next.
@@ -41,7 +41,8 @@ func (r *reader) atLater() bool {
 	return r.Is("EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.hasWhere()
 }
 
-// hasWhere reports whether the brackets that open next contain a WHERE. Other subqueries are refused as expressions.
+// hasWhere reports whether the next parentheses contain a WHERE. Subqueries without one are rejected by the expression
+// parser.
 func (r *reader) hasWhere() bool {
 	for i, open := 0, 0; ; i++ {
 		switch t := r.PeekAt(i); {
@@ -88,7 +89,7 @@ func (r *reader) selected() (q join.Query) {
 	tables := r.Tables
 	defer func() { r.Tables = tables }()
 	own := r.tables()
-	r.Tables = own[max(0, len(own)-1):] // a second name hides the first
+	r.Tables = own[max(0, len(own)-1):] // an alias hides the topic's name
 	q.Function = join.First
 	f, aggregate := laterFunctions[strings.ToUpper(r.Peek().Text)]
 	if aggregate = aggregate && isToken(r.PeekAt(1), "("); aggregate {
@@ -111,13 +112,13 @@ func (r *reader) selected() (q join.Query) {
 	return q
 }
 
-// otherTopic finds a column with the name of another topic than own before it, in the condition or value that comes next.
+// otherTopic searches the next condition or value for a column that is qualified by a topic not listed in own.
 func (r *reader) otherTopic(own []string) (t expr.Token, found bool) {
 	for i, open, between := 0, 0, false; ; i++ {
 		switch t = r.PeekAt(i); {
 		case t.Kind == expr.End:
 			return t, false
-		case isToken(t, "."): // the name after it is no topic and no keyword
+		case isToken(t, "."): // the name after a dot is neither a topic nor a keyword
 			i++
 		case isToken(r.PeekAt(i+1), "."):
 			if !slices.ContainsFunc(own, func(n string) bool { return strings.EqualFold(n, t.Text) }) {
@@ -173,18 +174,18 @@ func (r *reader) subquery() *Later {
 		q = r.selected()
 	} else if !r.Accept("*") {
 		if t := r.Next(); t.Kind != expr.Number {
-			r.Fail(t.At, "write SELECT 1; for a value of the label, leave out the word EXISTS", "EXISTS selects nothing")
+			r.Fail(t.At, "write SELECT 1; for a value of the label, leave out the word EXISTS", "EXISTS does not return a value")
 		}
 	}
 	r.Expect("FROM", "write "+laterForm)
 	n := r.name("the topic", "write "+laterForm)
 	l := &Later{Topic: n.text, Query: q, at: n.at}
-	own := n.text // a second name hides the first
+	own := n.text // an alias, if present, replaces the topic's name
 	if r.Accept("AS") || r.Peek().Kind == expr.Word && !r.Is("WHERE") && !follows(r.Peek()) {
 		own = r.name("the topic", "write "+laterForm).text
 	}
 	if t := r.Peek(); t.Kind == expr.Word && joins[strings.ToUpper(t.Text)] || r.Is(",") {
-		r.Fail(t.At, "name one topic", "two topics")
+		r.Fail(t.At, "name one topic", "only one topic can be read here")
 	}
 	r.Expect("WHERE", "write "+laterForm)
 	var conditions []string
@@ -197,7 +198,7 @@ func (r *reader) subquery() *Later {
 	}
 	l.Query.Where = strings.Join(conditions, " AND ")
 	if r.Is("OR") {
-		r.Fail(r.Peek().At, "write AND, or put the OR of conditions on the label in brackets", "a label is found by its key and its time")
+		r.Fail(r.Peek().At, "write AND, or put the OR of conditions on the label in brackets", "OR cannot be used here, because a label is matched by key and time")
 	}
 	if q.Function == join.First && l.Time != "" && r.Accept("ORDER", "BY") {
 		r.order(l, own)
@@ -205,10 +206,10 @@ func (r *reader) subquery() *Later {
 	r.Expect(")", "write "+laterForm)
 	switch {
 	case l.Key == "":
-		r.Fail(exists.At, "add c.payment = payments.id", "the label is about no row")
+		r.Fail(exists.At, "add c.payment = payments.id", "the label has no key that links it to the row")
 	case l.Time == "":
 		row := r.Tables[len(r.Tables)-1]
-		r.Fail(exists.At, "bound it: AND "+own+".ts BETWEEN "+row+".ts AND "+row+".ts + INTERVAL '7' DAY", "a label may come at any time")
+		r.Fail(exists.At, "bound it: AND "+own+".ts BETWEEN "+row+".ts AND "+row+".ts + INTERVAL '7' DAY", "the label has no time bound")
 	}
 	return l
 }
@@ -227,10 +228,10 @@ func (r *reader) relation(l *Later, own string) {
 		}
 		second := r.side(own)
 		if first.label == second.label {
-			r.Fail(second.at, "compare a column of the label with one of the row: c.payment = payments.id", "both are of one topic")
+			r.Fail(second.at, "compare a column of the label with one of the row: c.payment = payments.id", "both columns belong to the same topic")
 		}
 		if l.Key != "" {
-			r.Fail(first.at, "put both into a column of their own", "a label has one key")
+			r.Fail(first.at, "combine both into one column", "a label can have only one key")
 		}
 		if !first.label {
 			first, second = second, first
@@ -243,7 +244,7 @@ func (r *reader) relation(l *Later, own string) {
 	}
 }
 
-// between reads what follows c.ts BETWEEN: payments.ts AND payments.ts + INTERVAL '7' DAY.
+// between parses the rest of c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY.
 func (r *reader) between(l *Later, first side, own string) {
 	const form = "write c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY"
 	from := r.side(own)
@@ -251,27 +252,27 @@ func (r *reader) between(l *Later, first side, own string) {
 	to := r.side(own)
 	switch {
 	case !first.label || from.label || to.label || from.column != to.column:
-		r.Fail(first.at, form, "a label comes within a time after its row")
+		r.Fail(first.at, form, "a label must come within a time after its row")
 	case l.Time != "":
-		r.Fail(first.at, "keep one of them", "two bounds")
+		r.Fail(first.at, "keep one of them", "the label has two time bounds")
 	case !r.Is("+"):
-		r.Fail(r.Peek().At, "add + INTERVAL '7' DAY", "the time has no length")
+		r.Fail(r.Peek().At, "add + INTERVAL '7' DAY", "the time range has no interval")
 	}
 	r.Next()
 	if !r.Is("INTERVAL") {
-		r.Fail(r.Peek().At, form, "%s is no interval", r.Peek())
+		r.Fail(r.Peek().At, form, "%s is not an interval", r.Peek())
 	}
 	l.Time, l.RowTime, l.Within = first.column, from.column, r.interval()
 }
 
-// side reads a column with its topic before it.
+// side parses a column that is qualified by its topic.
 func (r *reader) side(own string) side {
 	t := r.Next()
 	if t.Kind != expr.Word && t.Kind != expr.Name || clause(t.Text) {
 		r.Fail(t.At, "write "+laterForm, "a column is missing before %s", t)
 	}
 	if !r.Accept(".") {
-		r.Fail(t.At, "write "+own+"."+t.Text+" or "+r.Tables[0]+"."+t.Text, "it does not say which topic's %s", t.Text)
+		r.Fail(t.At, "write "+own+"."+t.Text+" or "+r.Tables[0]+"."+t.Text, "column %s must be qualified by its topic", t.Text)
 	}
 	c := r.Next()
 	if c.Kind != expr.Word && c.Kind != expr.Name {

@@ -26,7 +26,7 @@ func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
 	if err != nil {
 		return nil, err
 	}
-	if rows := t.Rows(); rows != nil { // as the pipe makes them
+	if rows := t.Rows(); rows != nil { // add the label column, as the pipe would
 		topic = arrow.NewSchema(append(topic.Fields(), arrow.Field{Name: rows.Label, Type: arrow.FixedWidthTypes.Boolean}), nil)
 	}
 	doc, err := spec.Parse(t.YAML, "job.sql")
@@ -37,12 +37,13 @@ func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
 	return doc, t.Located(doc.Check(topic))
 }
 
-// window is a good one, for what stands around it.
+// window is a valid window definition, for tests of the surrounding syntax.
 const window = "PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW"
 
-// mistakes are statements with a ¦ before the place that the message has to name, and a part of what it says to do.
+// mistakes lists invalid statements, each with a substring of the expected message. ¦ marks the position that the
+// message must name.
 var mistakes = []struct{ text, want string }{
-	// Windows.
+	// Mistakes in windows.
 	{"SELECT ¦COUNT(*) OVER (PARTITION BY card ORDER BY ts) AS n", "add RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW"},
 	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts ¦ROWS BETWEEN 10 PRECEDING AND CURRENT ROW) AS n", "write RANGE BETWEEN INTERVAL"},
 	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN ¦UNBOUNDED PRECEDING AND CURRENT ROW) AS n", "INTERVAL '7' DAY PRECEDING"},
@@ -51,18 +52,18 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND ¦INTERVAL '1' MINUTE PRECEDING) AS n", "write AND CURRENT ROW"},
 	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts ¦DESC RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", "leave it out: a window looks back"},
 	{"SELECT COUNT(*) OVER (PARTITION BY card¦) AS n", "the window has no order"},
-	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts¦, id RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", "the event's time alone"},
+	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts¦, id RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", "only the event-time column"},
 	{"SELECT COUNT(*) OVER (PARTITION BY ¦LOWER(merchant) ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", "produce it as a column of its own"},
 	{"SELECT COUNT(*) OVER (PARTITION BY ¦crad ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", `did you mean "card"?`},
 	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN ¦3600 PRECEDING AND CURRENT ROW) AS n", "write INTERVAL '1' HOUR"},
 	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' ¦MONTH PRECEDING AND CURRENT ROW) AS n", "write INTERVAL '30' DAY"},
 	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' ¦PRECEDING AND CURRENT ROW) AS n", "use SECOND, MINUTE, HOUR, DAY or WEEK"},
-	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL ¦'1.5' HOUR PRECEDING AND CURRENT ROW) AS n", "no whole number of units"},
+	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL ¦'1.5' HOUR PRECEDING AND CURRENT ROW) AS n", "not a valid whole number of units"},
 	{"SELECT COUNT(*) OVER ¦h AS n", "add WINDOW h AS (PARTITION BY card"},
 	{"SELECT COUNT(*) OVER ¦hour1 AS n FROM payments WINDOW hour AS (" + window + ")", "did you mean hour?"},
 	{"SELECT COUNT(*) OVER h AS n FROM payments WINDOW h AS (" + window + "), ¦h AS (" + window + ")", "give one of them another name"},
 	{"SELECT ¦COUNT(*) AS n", "COUNT(*) OVER (PARTITION BY card"},
-	{"SELECT SUM(amount) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW ¦EXCLUDE CURRENT ROW) AS n", "leave it out: a row counts itself"},
+	{"SELECT SUM(amount) OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW ¦EXCLUDE CURRENT ROW) AS n", "leave it out: an aggregate includes the current row"},
 	{"SELECT SUM(2 * ¦amout) OVER (" + window + ") AS n", "did you mean amount?"},
 	{"SELECT amount * 2 AS twice, SUM(¦twice) OVER (" + window + ") AS n", "write (amount * 2) in its place"},
 	{"SELECT SUM(¦merchant || 'x') OVER (" + window + ") AS n", "name a column of numbers"},
@@ -72,10 +73,10 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT ¦ROW_NUMBER() OVER (" + window + ") AS n", "write COUNT(*) OVER a window"},
 	{"SELECT 1 + ¦COUNT(*) OVER (" + window + ") AS n", "a column of its own"},
 	{"SELECT SUM(¦merchant) OVER (" + window + ") AS n", "name a column of numbers"},
-	{"SELECT SUM(amount) OVER (PARTITION BY ¦fraud ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", "a row would learn its own answer"},
+	{"SELECT SUM(amount) OVER (PARTITION BY ¦fraud ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", "it would leak the label"},
 	{"SELECT SUM(¦*) OVER (" + window + ") AS n", "write COUNT(*)"},
-	// Other queries.
-	{"SELECT amount FROM payments ¦LEFT JOIN chargebacks ON id = payment", "a row with two partners would come twice"},
+	// Unsupported kinds of query.
+	{"SELECT amount FROM payments ¦LEFT JOIN chargebacks ON id = payment", "a row with two matches would appear twice"},
 	{"SELECT amount FROM payments p ¦JOIN cards c ON p.card = c.id", "there is no JOIN"},
 	{"SELECT amount FROM payments¦, cards", "name one topic"},
 	{"SELECT amount FROM ¦(SELECT * FROM payments)", "name the topic, and filter by WHERE"},
@@ -93,11 +94,11 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT ¦PREDICT(fraud) AS risk", "INSERT INTO scored SELECT *, PREDICT(fraud) AS risk"},
 	{"SELECT amount, ¦FROM payments", "leave the last comma out"},
 	{"SELECT amount ¦merchant FROM payments", "write AS merchant"},
-	{"SELECT ¦amount * 2 FROM payments", "write AS and a name behind it"},
+	{"SELECT ¦amount * 2 FROM payments", "add AS and a name"},
 	{"SELECT amount, LN(amount) AS ¦amount FROM payments", "give one of them another name"},
 	{"SELECT amount FROM ¦read_csv('payments.csv')", "tidemill produce"},
 	{"SELECT amount FROM payments; ¦SELECT 1", "put one job in each file"},
-	// The head.
+	// Mistakes in CREATE MODEL.
 	{"¦SELECT amount, fraud AS label FROM payments", "write CREATE MODEL fraud AS before it"},
 	{"INSERT INTO ¦scored SELECT amount FROM payments", "write CREATE MODEL fraud AS SELECT"},
 	{"CREATE ¦OR REPLACE MODEL fraud AS SELECT amount FROM payments", "leave it out"},
@@ -108,7 +109,7 @@ var mistakes = []struct{ text, want string }{
 	{"CREATE MODEL ¦'fraud' AS SELECT amount FROM payments", "write fraud"},
 	{"¦", "the file is empty"},
 	{"¦model: fraud", "write CREATE MODEL fraud AS SELECT"},
-	// Options.
+	// Mistakes in options.
 	{"WITH (architecture.kind = ¦deepfm) SELECT amount", "write 'deepfm'"},
 	{"WITH (architecture.kind ¦: 'deepfm') SELECT amount", "write ="},
 	{"WITH (architecture.kind = ¦'deepfn') SELECT amount", "did you mean deepfm?"},
@@ -116,13 +117,13 @@ var mistakes = []struct{ text, want string }{
 	{"WITH (gate.margin = ¦'0.01') SELECT amount", "write it without quotes"},
 	{"WITH (train.max_bad_rows = ¦1%) SELECT amount", "write '1%'"},
 	{"WITH (¦features.amout.log1p = TRUE) SELECT amount", "did you mean amount?"},
-	{"WITH (¦model = 'fraud') SELECT amount", "the name behind CREATE MODEL"},
+	{"WITH (¦model = 'fraud') SELECT amount", "the name after CREATE MODEL"},
 	{"WITH (¦'architecture.kind' = 'deepfm') SELECT amount", "write it without quotes"},
 	{"WITH (seed = 1, ¦seed = 2) SELECT amount", "keep one of them"},
 	{"WITH (seed = 1 ¦shards = 2) SELECT amount", "write a comma between two options"},
 	{"WITH (train.linger = ¦'fast') SELECT amount", "200ms"},
 	{"WITH (features.merchant.log1p = TRUE) SELECT ¦merchant", "use hash"},
-	// Columns and expressions.
+	// Mistakes in columns and expressions.
 	{"SELECT ¦amout", `did you mean "amount"?`},
 	{"SELECT LN(1 + ¦amout) AS a", "did you mean amount?"},
 	{"SELECT ¦LOG(amount) AS a", "write LN(x)"},
@@ -147,7 +148,7 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT ¦fraud * 2 AS a", "the label is not known when predicting"},
 	{"SELECT ¦seen(amount) AS a", "there are ABS"},
 	{"SELECT amount FROM payments WHERE country ¦== 'test'", "write ="},
-	{"SELECT amount FROM payments WHERE country = ¦\"test\"", "text stands in single quotes"},
+	{"SELECT amount FROM payments WHERE country = ¦\"test\"", "text must be in single quotes"},
 	{"SELECT amount FROM payments WHERE country = ¦‘test’", "typographic quote"},
 	{"SELECT amount FROM payments WHERE country = ¦NULL", "write country IS NULL"},
 	{"SELECT amount FROM payments WHERE country ¦ILIKE 'te%'", "LOWER(name) LIKE"},
@@ -160,7 +161,7 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT amount FROM payments WHERE 1 < amount ¦< 5", "write a < b AND b < c"},
 	{"SELECT amount FROM payments WHERE country = ¦'test", "has no end"},
 	{"SELECT amount, merchant AS ¦other FROM payments -- no label", "write fraud AS label"},
-	// As MySQL has it.
+	// MySQL syntax.
 	{"SELECT ¦UNIX_TIMESTAMP(ts) AS a", "write EXTRACT(EPOCH FROM ts)"},
 	{"SELECT ¦DATE_FORMAT(ts, '%H') AS a", "EXTRACT(HOUR FROM ts)"},
 	{"SELECT ¦GROUP_CONCAT(merchant) AS a", "use COUNT, SUM or AVG"},
@@ -173,7 +174,7 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT amount FROM payments WHERE country = 'it\\'s¦'", "written twice"},
 	{"¦REPLACE INTO fraud SELECT amount FROM payments", "write CREATE MODEL"},
 	{"¦SHOW MODELS", "use tidemill jobs"},
-	// As Postgres has it.
+	// PostgreSQL syntax.
 	{"SELECT amount FROM payments WHERE country ¦~ 'te'", "use LIKE"},
 	{"SELECT amount FROM payments WHERE country ¦SIMILAR TO 'te'", "use LIKE"},
 	{"SELECT amount FROM payments WHERE country IS ¦DISTINCT FROM 'de'", "write a <> b"},
@@ -187,12 +188,12 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT ¦SPLIT_PART(merchant, ' ', 1) AS a", "columns of their own"},
 	{"SELECT ¦RANDOM() AS a", "compute it when producing"},
 	{"SELECT amount::¦NUMERIC AS a", "write DOUBLE"},
-	{"SELECT merchant¦->>'name' AS a", "member by member"},
+	{"SELECT merchant¦->>'name' AS a", "each JSON member is a column"},
 	{"¦COPY payments FROM 'payments.csv'", "tidemill produce payments payments.csv"},
-	{"¦EXPLAIN SELECT amount FROM payments", "submit says what is wrong"},
+	{"¦EXPLAIN SELECT amount FROM payments", "submit reports errors"},
 	{"¦DROP MODEL fraud", "tidemill delete model fraud"},
 	{"¦UPDATE payments SET amount = 1", "INSERT INTO"},
-	// As Flink has it.
+	// Flink syntax.
 	{"SELECT amount FROM ¦TABLE(TUMBLE(TABLE payments, DESCRIPTOR(ts), INTERVAL '1' HOUR))", "write COUNT(*) OVER a window"},
 	{"SELECT ¦TUMBLE_START(ts, INTERVAL '1' HOUR) AS a", "write COUNT(*) OVER a window"},
 	{"SELECT COUNT(*) OVER (PARTITION BY card ORDER BY ¦PROCTIME() RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW) AS n", "the event's time"},
@@ -202,9 +203,9 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT amount FROM payments ¦CROSS JOIN UNNEST(items)", "there is no JOIN"},
 	{"¦SET 'execution.runtime-mode' = 'streaming'", "write WITH (…)"},
 	{"CREATE ¦STREAM s AS SELECT amount FROM payments EMIT CHANGES", "tidemill produce"},
-	// As BigQuery has it.
+	// BigQuery syntax.
 	{"SELECT ¦SAFE_DIVIDE(amount, 2) AS a", "write a / b"},
-	{"SELECT ¦SAFE_CAST(card AS STRING) AS a", "what cannot be read is null"},
+	{"SELECT ¦SAFE_CAST(card AS STRING) AS a", "a value that cannot be converted is null"},
 	{"SELECT CAST(card AS ¦FLOAT64) AS a", "write DOUBLE"},
 	{"SELECT ¦TIMESTAMP_DIFF(ts, ts, DAY) AS a", "EXTRACT(EPOCH FROM a)"},
 	{"SELECT ¦TIMESTAMP_TRUNC(ts, HOUR) AS a", "EXTRACT(HOUR FROM ts)"},
@@ -215,7 +216,7 @@ var mistakes = []struct{ text, want string }{
 	{"SELECT amount FROM ¦ML.PREDICT(MODEL fraud, TABLE payments)", "INSERT INTO scored SELECT *, PREDICT(fraud) AS risk"},
 	{"SELECT amount FROM ¦`project.set.payments`", `write "project.set.payments"`},
 	{"CREATE MODEL fraud ¦TRANSFORM(amount) AS SELECT amount FROM payments", "alike for training and predictions"},
-	// As Spark and others have it.
+	// Syntax of Spark and other systems.
 	{"SELECT amount FROM payments ¦LATERAL VIEW EXPLODE(items) t AS i", "there is no JOIN"},
 	{"SELECT amount FROM payments ¦DISTRIBUTE BY card", "WITH (key = 'card')"},
 	{"SELECT amount FROM payments ¦TABLESAMPLE (10 PERCENT)", "leave it out"},
@@ -229,7 +230,7 @@ var mistakes = []struct{ text, want string }{
 	{"CREATE ¦TEMP MODEL fraud AS SELECT amount FROM payments", "leave it out"},
 }
 
-// whole makes a statement of what a mistake says.
+// whole completes a fragment from mistakes to a full statement.
 func whole(text string) string {
 	plain := strings.TrimPrefix(text, "¦")
 	if strings.HasPrefix(plain, "SELECT") && !strings.Contains(text, "-- no label") && !strings.HasPrefix(text, "¦") {
@@ -253,7 +254,7 @@ func whole(text string) string {
 	return text
 }
 
-// What messages say to write works.
+// The forms that error messages recommend are accepted.
 func TestWorkingForms(t *testing.T) {
 	for _, item := range []string{
 		"COUNT(NULLIF(amount > 1, FALSE)) OVER (" + window + ")", "SUM(CASE WHEN country = 'de' THEN amount END) OVER (" + window + ")", "AVG(amount * amount) OVER (" + window + ")",

@@ -15,33 +15,35 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// Pipe is a statement that fills a topic with rows of another one: INSERT INTO large SELECT * FROM payments WHERE amount > 100. Its
-// Translation is what it reads and computes, as the YAML of a job whose label and features say nothing.
+// Pipe is a statement that fills a topic with rows from another topic, such as INSERT INTO large SELECT * FROM payments
+// WHERE amount > 100. Its Translation describes the input and the computed columns, as the YAML of a job with a
+// placeholder label and no features.
 type Pipe struct {
 	*Translation
-	Name       string        // WITH (name = …), else that of the topic
-	Into       string        // the topic that it fills
-	Key        string        // column whose equal values lie in one partition; "": rows stay beside those that they came with
-	Partitions int           // of the topic; 0: it says nothing
-	Silence    time.Duration // for how long labels that come later may say nothing; 0: it says nothing
+	Name       string        // name of the pipe: the name option, or else the output topic's name
+	Into       string        // name of the output topic
+	Key        string        // column by which the output is partitioned; "" keeps rows of one input partition together
+	Partitions int           // number of partitions of the output topic; 0 if not specified
+	Silence    time.Duration // longest gap in the label topic before rows are held back; 0 if not specified
 	Items      []Item
 
-	Dedup       string        // the column with a row's id; "": repeats are kept
-	DedupWithin time.Duration // the window in which repeats are dropped
+	Dedup       string        // column with a row's id; "" if duplicates are kept
+	DedupWithin time.Duration // window within which duplicates are dropped
 
 	at map[string]int
 }
 
-// Item is a part of a pipe's SELECT list. One that has none of Column, Model and Later is made: the job's columns have it.
+// Item is an element of a pipe's SELECT list. If Column, Model and Later are all unset, it is one of the job's computed
+// columns.
 type Item struct {
 	Name   string
-	Column string // of the topic that is read; "*": all
-	Model  string // whose prediction it is
-	Later  *Later // a label that comes later
+	Column string // column of the input topic; "*" for all columns
+	Model  string // name of the model, for a PREDICT item
+	Later  *Later // the label subquery, for a delayed label
 	at     int
 }
 
-// Parts of a Pipe that have a place.
+// Parts of a Pipe whose position is recorded, for use with Wrong.
 const (
 	AtName       = "name"
 	AtInto       = "into"
@@ -58,10 +60,10 @@ func Fills(data []byte) bool { return filling.Match(data) }
 
 var filling = regexp.MustCompile(`(?i)^(\s|--[^\n]*\n|/\*(?s:.*?)\*/)*insert\s`)
 
-// noLabel stands where the YAML of a job has to name its label.
+// noLabel is the placeholder label column in a pipe's YAML, because a job must name a label.
 const noLabel = "(none)"
 
-// TranslatePipe reads one statement that fills a topic. Errors are as Translate's.
+// TranslatePipe parses one statement that fills a topic. Errors are like those of Translate.
 func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
 	text := strings.ReplaceAll(string(data), "\r\n", "\n")
 	defer func() {
@@ -80,7 +82,7 @@ func TranslatePipe(data []byte, file string) (p *Pipe, err error) {
 	return p, nil
 }
 
-// pipe returns the tree of what is read, and notes in p what is done with it.
+// pipe returns the YAML tree for the pipe's input and computed columns, and records its options and items in p.
 func (r *reader) pipe(s *statement, p *Pipe) *node {
 	root := &node{}
 	reads := r.own(s, p)
@@ -96,11 +98,11 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 			item.Name, item.Column = "*", "*"
 		case it.late != nil:
 			if slices.ContainsFunc(p.Items, func(o Item) bool { return o.Later != nil }) {
-				r.Fail(it.at, "make a topic with the first one, and add the second to that", "a second label from another topic")
+				r.Fail(it.at, "make a topic with the first one, and add the second to that", "only one label can come from another topic")
 			}
 			item.Later = it.late
-		case it.asks.text != "":
-			item.Model, item.at = it.asks.text, it.asks.at
+		case it.model.text != "":
+			item.Model, item.at = it.model.text, it.model.at
 		case it.node != nil && it.node.Op == expr.OpColumn:
 			item.Column = it.node.Name
 		default:
@@ -129,10 +131,11 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 	return root
 }
 
-// pipeOptions are keys of the job's file that say how a topic is read. Those that end in a dot have more below them.
+// pipeOptions lists the job keys that a pipe accepts, which control how its input is read. An entry that ends in a dot
+// is a prefix.
 var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "columns.", "train.until_end", "train.max_rows"}
 
-// own takes the options of the pipe itself, and returns those of the job's file.
+// own stores the pipe's own options in p, and returns the remaining options, which are job keys.
 func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 	for _, o := range s.options {
 		full := strings.Join(o.path, ".")
@@ -147,7 +150,7 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 		case AtPartitions:
 			n, err := strconv.Atoi(o.value)
 			if err != nil || n < 1 {
-				r.Fail(o.from, "write partitions = 4", "%s is no number of partitions", strings.Trim(o.value, `"`))
+				r.Fail(o.from, "write partitions = 4", "%s is not a valid number of partitions", strings.Trim(o.value, `"`))
 			}
 			p.Partitions, p.at[full] = n, o.from
 		case AtSilence:
@@ -157,11 +160,11 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 		case AtDedupWithin:
 			p.DedupWithin, p.at[full] = r.duration(&o, "write dedup.within = '1h'"), o.from
 		case "stream.topic":
-			r.Fail(o.at, "FROM names the topic", "%s has no place in WITH", full)
+			r.Fail(o.at, "FROM names the topic", "%s is not allowed in WITH", full)
 		case "stream.from_event_time":
 			r.Fail(o.at, "compare the time column in WHERE", "a statement that fills a topic has no option %s", full)
 		case "into", "topic":
-			r.Fail(o.at, "the name behind INSERT INTO is the topic's", "%s has no place in WITH", full)
+			r.Fail(o.at, "the name after INSERT INTO is the topic's", "%s is not allowed in WITH", full)
 		default:
 			if !slices.ContainsFunc(pipeOptions, func(k string) bool { return full == k || strings.HasSuffix(k, ".") && strings.HasPrefix(full, k) }) {
 				remedy := "there are name, key, partitions, dedup.column, stream.from, train.until_end and time.max_out_of_order"
@@ -186,7 +189,7 @@ func (r *reader) duration(o *option, remedy string) time.Duration {
 	_ = json.Unmarshal([]byte(o.value), &text)
 	d, err := spec.Duration(text)
 	if err != nil || d <= 0 {
-		r.Fail(o.from, remedy, "%s is no duration", strings.Trim(o.value, `"`))
+		r.Fail(o.from, remedy, "%s is not a positive duration", strings.Trim(o.value, `"`))
 	}
 	return d
 }
@@ -199,13 +202,13 @@ func (r *reader) word(o *option, remedy string) (s string) {
 	return s
 }
 
-// Wrong returns what is wrong with a part of the pipe, at its place.
+// Wrong returns an error positioned at the given part of the pipe, such as AtKey.
 func (p *Pipe) Wrong(part, what, remedy string) error { return p.wrong(p.at[part], what, remedy) }
 
-// WrongLater returns what is wrong with the label that comes later.
+// WrongLater returns an error positioned at the delayed label l.
 func (p *Pipe) WrongLater(l *Later, what, remedy string) error { return p.wrong(l.at, what, remedy) }
 
-// WrongItem returns what is wrong with one of Items.
+// WrongItem returns an error positioned at Items[i].
 func (p *Pipe) WrongItem(i int, what, remedy string) error {
 	return p.wrong(p.Items[i].at, what, remedy)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/sql"
 )
 
-// readPipe reads a statement that fills a topic, as far as the statement alone tells.
+// readPipe parses a statement that fills a topic, running the checks that need no schema.
 func readPipe(text string) (*sql.Pipe, error) {
 	p, err := sql.TranslatePipe([]byte(text), "pipe.sql")
 	if err != nil {
@@ -65,7 +65,8 @@ WINDOW h AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECE
 	}
 }
 
-// A model whose labels come later is a job and a pipe for its rows. Errors of that have their places in the statement.
+// A model with delayed labels translates to a job and a pipe for its rows. Errors in the pipe are positioned in the
+// original statement.
 func TestRows(t *testing.T) {
 	text := `CREATE MODEL fraud WITH (labels.silence = '3d', gate.margin = 0.02, time.max_out_of_order = '1m', stream.from = 'latest') AS
 SELECT p.amount * 2 AS twice, merchant,
@@ -101,21 +102,21 @@ FROM payments AS p`
 	}
 }
 
-// fillers are mistakes in statements that fill a topic, as mistakes are of others.
+// fillers is like mistakes, for statements that fill a topic.
 var fillers = []struct{ text, want string }{
 	{"¦CREATE MODEL fraud AS SELECT amount, fraud AS label FROM payments", "write INSERT INTO large SELECT"},
 	{"INSERT ¦large SELECT * FROM payments", "write INSERT INTO large"},
-	{"INSERT ¦OVERWRITE large SELECT * FROM payments", "rows are added behind"},
+	{"INSERT ¦OVERWRITE large SELECT * FROM payments", "rows are always appended"},
 	{"INSERT INTO ¦TABLE large SELECT * FROM payments", "leave it out"},
 	{"INSERT INTO large ¦(id, amount) SELECT id, amount FROM payments", "those of the SELECT list"},
 	{"INSERT INTO large ¦VALUES (1, 2)", "tidemill produce"},
 	{"INSERT INTO large ¦AS SELECT * FROM payments", "leave it out"},
-	{"INSERT INTO large ¦BY NAME SELECT * FROM payments", "columns go by their names"},
+	{"INSERT INTO large ¦BY NAME SELECT * FROM payments", "columns are matched by name"},
 	{"INSERT INTO ¦'large' SELECT * FROM payments", "write large"},
 	{"INSERT INTO large SELECT * ¦EXCLUDE (id) FROM payments", "name the columns"},
 	{"INSERT INTO large SELECT *, ¦* FROM payments", "keep one of them"},
-	{"INSERT INTO large SELECT ¦amount * 2 FROM payments", "write AS and a name behind it"},
-	{"INSERT INTO large SELECT ¦PREDICT(fraud) FROM payments", "write AS and a name behind it"},
+	{"INSERT INTO large SELECT ¦amount * 2 FROM payments", "add AS and a name"},
+	{"INSERT INTO large SELECT ¦PREDICT(fraud) FROM payments", "add AS and a name"},
 	{"INSERT INTO large SELECT PREDICT(¦'fraud') AS risk FROM payments", "write fraud"},
 	{"INSERT INTO large SELECT PREDICT(fraud¦, amount) AS risk FROM payments", "takes its columns from the row"},
 	{"INSERT INTO large SELECT PREDICT(¦MODEL fraud, 1) AS risk FROM payments", "write PREDICT(fraud)"},
@@ -132,11 +133,11 @@ var fillers = []struct{ text, want string }{
 	{"INSERT INTO large WITH (¦partition = 4) SELECT * FROM payments", "did you mean partitions?"},
 	{"INSERT INTO large WITH (¦architecture.kind = 'deepfm') SELECT * FROM payments", "there are name, key, partitions"},
 	{"INSERT INTO large WITH (¦stream.topic = 'a') SELECT * FROM payments", "FROM names the topic"},
-	{"INSERT INTO large WITH (¦topic = 'a') SELECT * FROM payments", "behind INSERT INTO"},
+	{"INSERT INTO large WITH (¦topic = 'a') SELECT * FROM payments", "after INSERT INTO"},
 	{"INSERT INTO large WITH (stream.from = ¦'erliest') SELECT * FROM payments", "did you mean earliest?"},
 	{"INSERT INTO large WITH (train.until_end = ¦1) SELECT * FROM payments", "true or false"},
 	{"INSERT INTO large WITH (labels.silence = ¦'long') SELECT * FROM payments", "write labels.silence = '3d'"},
-	// Labels that come later.
+	// Mistakes in delayed labels.
 	{"INSERT INTO large SELECT ¦EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = payments.id) AS label FROM payments", "bound it: AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY"},
 	{"INSERT INTO large SELECT ¦EXISTS (SELECT 1 FROM chargebacks c WHERE c.ts BETWEEN p.ts AND p.ts + INTERVAL '7' DAY) AS label FROM payments p", "add c.payment = payments.id"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c¦) AS label FROM payments", "WHERE is missing"},
@@ -155,7 +156,7 @@ var fillers = []struct{ text, want string }{
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment ¦> payments.id) AS label FROM payments", "EXISTS (SELECT 1 FROM chargebacks c"},
 	{"INSERT INTO large SELECT EXISTS (SELECT 1 FROM chargebacks c ¦JOIN cards d ON c.a = d.a WHERE c.payment = payments.id) AS label FROM payments", "name one topic"},
 	{"INSERT INTO large SELECT * FROM payments ¦LEFT JOIN chargebacks c ON c.payment = id", "for a label that comes later write EXISTS"},
-	{"INSERT INTO large SELECT ¦EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY) FROM payments", "write AS and a name behind it"},
+	{"INSERT INTO large SELECT ¦EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = payments.id AND c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY) FROM payments", "add AS and a name"},
 }
 
 func TestMistakesInPipes(t *testing.T) {
@@ -168,7 +169,7 @@ func TestMistakesInPipes(t *testing.T) {
 	}
 }
 
-// A value from another topic is a number to predict, unless the statement says otherwise.
+// A label value from another topic defaults to regression, unless the statement sets label.type.
 func TestValueOfLaterLabel(t *testing.T) {
 	for with, want := range map[string]string{"": "regression", "WITH (label.type = 'binary')": "binary"} {
 		tr, err := sql.Translate([]byte("CREATE MODEL m "+with+` AS SELECT amount, COALESCE((SELECT MAX(c.lost) FROM backs c

@@ -11,28 +11,30 @@ import (
 	"github.com/tidemill/tidemill/internal/join"
 )
 
-// rowsEnd is behind the name of a model whose labels come later, in that of the topic that it learns from, and of the pipe that fills it.
+// rowsEnd is appended to the name of a model with delayed labels, to name its training topic and the pipe that fills
+// it.
 const rowsEnd = ".rows"
 
-// Rows are what a model learns from whose labels come later: the rows of Topic with their settled labels, in a topic of their own.
+// Rows describes the training topic of a model with delayed labels. A pipe fills it with the rows of Topic, joined with
+// their final labels.
 type Rows struct {
-	Name  string // of that topic, and of the pipe that fills it
-	Topic string // with the events
-	Label string // column
-	SQL   string // the pipe
+	Name  string // name of the training topic, and of the pipe that fills it
+	Topic string // name of the topic with the original events
+	Label string // name of the label column
+	SQL   string // the pipe's statement
 
 	Within   time.Duration // how long after its row a label may come
-	Time     string        // column with a row's event time
-	Function join.Function // gives the label its type
+	Time     string        // name of the column with a row's event time
+	Function join.Function // join function, which determines the label's type
 
 	t     *Translation
 	parts []copied
 }
 
-// copied is a part of Rows.SQL that stands in the statement too.
+// copied is a range of Rows.SQL that was copied from the original statement at offset at.
 type copied struct{ from, to, at int }
 
-// Rows returns what fills the topic that the job reads; nil where that is there by itself.
+// Rows describes the pipe that fills the job's training topic. It returns nil if the job has no delayed label.
 func (t *Translation) Rows() *Rows {
 	if t.rows != nil {
 		t.rows.t = t
@@ -40,13 +42,13 @@ func (t *Translation) Rows() *Rows {
 	return t.rows
 }
 
-// LabelsLater reports whether a statement is a model whose labels come later, in another topic.
+// LabelsLater reports whether a statement defines a model whose labels arrive later, in another topic.
 func LabelsLater(data []byte, file string) bool {
 	t, err := Translate(data, file)
 	return err == nil && t.rows != nil
 }
 
-// late returns the item whose label comes later, or nil.
+// late returns the item with a delayed label, or nil.
 func (r *reader) late(s *statement) *item {
 	if i := slices.IndexFunc(s.items, func(it item) bool { return it.late != nil }); i >= 0 {
 		return &s.items[i]
@@ -54,7 +56,8 @@ func (r *reader) late(s *statement) *item {
 	return nil
 }
 
-// ofRows reports whether an option says how rows get their labels, ofBoth whether the job has to know of it too.
+// ofRows reports whether an option belongs to the pipe that joins rows with their labels. ofBoth reports whether the
+// job needs it too.
 func ofRows(o *option) bool {
 	path := strings.Join(o.path, ".")
 	return path == AtSilence || path == "stream.from" || path == "stream.offsets" || ofBoth(o)
@@ -62,7 +65,7 @@ func ofRows(o *option) bool {
 
 func ofBoth(o *option) bool { return strings.Join(o.path, ".") == "time.max_out_of_order" }
 
-// rowsOf writes the pipe of a model whose label comes later.
+// rowsOf generates the pipe for a model with a delayed label. It returns nil for other models.
 func (r *reader) rowsOf(s *statement) *Rows {
 	it := r.late(s)
 	if it == nil {
@@ -95,7 +98,7 @@ func (r *reader) rowsOf(s *statement) *Rows {
 	return rows
 }
 
-// Text returns a text that names places of the pipe with those of the statement.
+// Text rewrites the positions in a message about the pipe to positions in the original statement.
 func (w *Rows) Text(text string) string {
 	places := regexp.MustCompile(regexp.QuoteMeta(w.t.file) + `:(\d+):(\d+)`)
 	return places.ReplaceAllStringFunc(text, func(s string) string {
@@ -112,7 +115,7 @@ func (w *Rows) Text(text string) string {
 	})
 }
 
-// Located returns an error with its places in the statement.
+// Located returns err with its positions rewritten to refer to the original statement.
 func (w *Rows) Located(err error) error {
 	if err == nil {
 		return nil
@@ -120,7 +123,7 @@ func (w *Rows) Located(err error) error {
 	return &located{w.Text(err.Error()), err}
 }
 
-// offset is expr.Position the other way round.
+// offset is the inverse of expr.Position.
 func offset(text string, line, column int) int {
 	at := 0
 	for ; line > 1; line-- {

@@ -46,7 +46,7 @@ features:
   - {column: card_1d}
 `
 
-// Both spellings of a job are the same spec.
+// The SQL and YAML forms of a job give the same spec.
 func TestTwins(t *testing.T) {
 	got, err := read(statement)
 	if err != nil {
@@ -64,7 +64,7 @@ func TestTwins(t *testing.T) {
 	}
 }
 
-// So are those of the fraud example, also where its labels come later.
+// The SQL and YAML forms of the fraud example give the same spec, also with delayed labels.
 func TestExampleTwins(t *testing.T) {
 	topic := arrow.NewSchema([]arrow.Field{
 		{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_us}, {Name: "card", Type: arrow.BinaryTypes.String}, {Name: "shop", Type: arrow.BinaryTypes.String},
@@ -91,7 +91,7 @@ func TestExampleTwins(t *testing.T) {
 		if err := want.Check(topic); err != nil {
 			t.Fatal(err)
 		}
-		if file == "chargebacks.sql" { // another topic, with the label in it, is all that differs
+		if file == "chargebacks.sql" { // this job differs only in reading another topic, which has the label
 			if got.Spec.Stream.Topic != "chargeback.rows" || got.Spec.Label.Column != "label" {
 				t.Errorf("%+v", got.Spec)
 			}
@@ -103,7 +103,7 @@ func TestExampleTwins(t *testing.T) {
 	}
 }
 
-// What a job says in YAML, its statement says too, and no more than needed.
+// Write produces a statement with the same settings as the YAML job, and no redundant ones.
 func TestWrite(t *testing.T) {
 	for _, c := range []struct{ yaml, want string }{
 		{twin, "CREATE MODEL fraud WITH (\n  architecture.kind = 'deepfm',\n  gate.margin = 0.02,\n  features.merchant.hash = '{buckets: 1000}'\n) AS\nSELECT"},
@@ -148,7 +148,7 @@ features: [{column: a}, {column: b}, {column: c}]
 	}
 }
 
-// Errors of the YAML have their places in the statement, whoever found them.
+// Errors in the generated YAML are positioned in the statement, whichever component reports them.
 func TestLocated(t *testing.T) {
 	text := "CREATE MODEL fraud WITH (\n  seed = 1,\n  train.linger = 'soon') AS\nSELECT amount, merchant,\n  fraud AS label FROM payments"
 	tr, err := sql.Translate([]byte(text), "fraud.sql")
@@ -181,7 +181,7 @@ func TestIs(t *testing.T) {
 
 var blocks = regexp.MustCompile("(?s)```sql\n(.*?)```")
 
-// The manual's statements are read, and the words that it lists are those of the language.
+// The statements in the SQL guide are accepted, and the words that it lists match the language.
 func TestGuide(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guide/sql.md")
 	if err != nil {
@@ -208,7 +208,7 @@ func TestGuide(t *testing.T) {
 		for _, e := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cells[1], -1) {
 			rows++
 			text := strings.ReplaceAll(e[1], "\x00", "|")
-			if strings.HasPrefix(text, "SCORE(") { // the file is not there
+			if strings.HasPrefix(text, "SCORE(") { // skip SCORE, whose model file does not exist here
 				continue
 			}
 			end := " AS made, fraud AS label FROM payments"
@@ -230,7 +230,7 @@ func TestGuide(t *testing.T) {
 	}
 }
 
-// No text is too odd for a message with its place.
+// Every invalid text gives an error with a position.
 func FuzzTranslate(f *testing.F) {
 	f.Add(statement)
 	for _, m := range mistakes {

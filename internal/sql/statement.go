@@ -12,35 +12,35 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// statement is a job as it is written. Offsets are bytes of the text.
+// statement is a parsed statement. All positions are byte offsets in its text.
 type statement struct {
-	into    bool // INSERT INTO: the job has no model, and model is the name of the topic that it fills
+	into    bool // the statement is an INSERT INTO; model then names the output topic
 	model   name
 	options []option
 	items   []item
-	names   map[string]bool // of the items
+	names   map[string]bool // set of the items' names
 	topic   name
-	source  [2]int // where FROM begins and ends
+	source  [2]int // start and end offsets of the FROM clause
 	where   *part
 	windows map[string]*window
 }
 
-// name is a word at its place.
+// name is an identifier with its byte offset.
 type name struct {
 	text string
 	at   int
 }
 
-// option is a key of the job's file and its value.
+// option is a job key and its value, from the WITH clause.
 type option struct {
 	path  []string
 	at    int
-	value string // as YAML
-	from  int    // where the value stands
-	to    int    // and where the next word does
+	value string // the value, formatted as YAML
+	from  int    // byte offset of the value
+	to    int    // byte offset of the token after the value
 }
 
-// part is an expression, and what it is written in.
+// part is an expression with its byte range in the statement.
 type part struct {
 	node     *expr.Node
 	from, to int
@@ -48,40 +48,40 @@ type part struct {
 
 // item is an element of the SELECT list.
 type item struct {
-	name   name
-	at     int     // where it begins
-	part           // nil node: over
-	fn     string  // COUNT, SUM or AVG
-	of     name    // its column, or *
-	arg    part    // in place of of: an expression
-	over   *window // where fn is
-	known  bool    // nulls are passed over
-	n      name    // a history's length
-	newest name    // the column that orders a history's values
-	all    bool    // *
-	asks   name    // the model of PREDICT
-	late   *Later  // a label from another topic
+	name        name
+	at          int     // byte offset of the item's start
+	part                // the item's expression; its node is nil for other items, such as aggregates
+	fn          string  // aggregate function, such as COUNT, SUM or AVG
+	of          name    // the aggregate's column, or *
+	arg         part    // the aggregate's argument, if it is an expression instead of a column
+	over        *window // the aggregate's window; nil if fn is empty
+	ignoreNulls bool    // the aggregate has IGNORE NULLS
+	n           name    // number of values in a history
+	newest      name    // the column that orders a history's values
+	all         bool    // the item is *
+	model       name    // name of the model, for a PREDICT item
+	late        *Later  // a label from another topic
 }
 
-// window is what a memory looks back at.
+// window is the window definition of an aggregate.
 type window struct {
-	open    int // it has no bound: one more than where it stands
+	open    int // 1 plus the window's byte offset if it has no bound; otherwise 0
 	at      int
 	by      []name
 	order   name
 	within  time.Duration
-	exclude int    // where EXCLUDE CURRENT ROW stands; 0 if the window includes the row
-	key     string // by as YAML, once an item has needed it
+	exclude int    // byte offset of EXCLUDE CURRENT ROW; 0 if the window includes the row
+	key     string // the by columns as a YAML list, cached on first use
 }
 
-// example is a whole window.
+// example is a complete window definition, for error messages.
 const example = "PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW"
 
-// reader reads statements.
+// reader parses statements.
 type reader struct {
 	*expr.Parser
 	text string
-	// named are windows that items name before the WINDOW clause says what they are.
+	// named lists the items' references to named windows, which are resolved after the WINDOW clause is parsed.
 	named []reference
 }
 
@@ -103,7 +103,7 @@ func (r *reader) statement() *statement {
 		r.Fail(r.Peek().At, "leave it out: the expressions of the SELECT list are computed alike for training and predictions", "there is no TRANSFORM")
 	}
 	if !s.into && (r.Is("PREDICTING") || r.Is("TARGET") || r.Is("FROM")) {
-		r.Fail(r.Peek().At, "write AS SELECT amount, fraud AS label FROM payments", "%s has no place here", strings.ToUpper(r.Peek().Text))
+		r.Fail(r.Peek().At, "write AS SELECT amount, fraud AS label FROM payments", "%s is not allowed here", strings.ToUpper(r.Peek().Text))
 	}
 	form := "write CREATE MODEL fraud AS SELECT …"
 	switch {
@@ -114,12 +114,12 @@ func (r *reader) statement() *statement {
 		r.Fail(r.Peek().At, form, "AS is missing before %s", r.Peek())
 	}
 	if r.Is("(") {
-		r.Fail(r.Peek().At, "leave the brackets out", "a query in brackets")
+		r.Fail(r.Peek().At, "leave the brackets out", "the query cannot be in brackets")
 	}
 	from := r.tables()
 	r.Expect("SELECT", form)
 	if r.Is("TOP") && r.PeekAt(1).Kind == expr.Number {
-		r.Fail(r.Peek().At, elsewhere["LIMIT"], "there is no TOP")
+		r.Fail(r.Peek().At, unsupportedClauses["LIMIT"], "there is no TOP")
 	}
 	if r.Is("DISTINCT") || r.Is("ALL") {
 		r.Fail(r.Peek().At, "leave it out: each row is an example", "there is no SELECT %s", strings.ToUpper(r.Peek().Text))
@@ -147,7 +147,7 @@ func (r *reader) statement() *statement {
 	}
 	r.clauses()
 	if r.Accept(";") && r.Peek().Kind != expr.End {
-		r.Fail(r.Peek().At, "put one job in each file", "a second statement")
+		r.Fail(r.Peek().At, "put one job in each file", "the file has a second statement")
 	}
 	if t := r.Peek(); t.Kind != expr.End {
 		r.Fail(t.At, "after FROM come WHERE and WINDOW", "%s is not expected here", t)
@@ -156,7 +156,7 @@ func (r *reader) statement() *statement {
 	return s
 }
 
-// head reads what stands before the options.
+// head parses CREATE MODEL or INSERT INTO, and the name that follows.
 func (r *reader) head(s *statement) {
 	const form = "write CREATE MODEL fraud AS SELECT …"
 	t := r.Next()
@@ -174,7 +174,7 @@ func (r *reader) head(s *statement) {
 		if other := commands[up]; other != "" {
 			remedy = other
 		}
-		r.Fail(t.At, remedy, "%s begins no statement", t)
+		r.Fail(t.At, remedy, "a statement cannot begin with %s", t)
 	}
 	if r.Is("OR", "REPLACE") {
 		r.Fail(r.Peek().At, "leave it out: a changed job is submitted with --from, or after tidemill delete", "there is no OR REPLACE")
@@ -195,23 +195,23 @@ func (r *reader) head(s *statement) {
 	s.model = r.name("the model", form)
 }
 
-// commands says what does the work of other statements.
+// commands maps unsupported statements to advice on what to use instead.
 var commands = map[string]string{
 	"DROP": "a model is deleted by tidemill delete model fraud", "DELETE": "rows stay as they are; a topic is deleted by tidemill delete topic payments", "TRUNCATE": "a topic is deleted by tidemill delete topic payments",
 	"UPDATE": "rows stay as they are; write what changes into a topic of its own, by INSERT INTO", "MERGE": "rows are added to a topic by INSERT INTO",
-	"ALTER": "submit the changed statement by tidemill submit --from", "EXPLAIN": "submit says what is wrong before it starts anything; tidemill explain fraud tells why a version serves",
+	"ALTER": "submit the changed statement by tidemill submit --from", "EXPLAIN": "submit reports errors before it starts anything; tidemill explain fraud shows why a version serves",
 	"SHOW": "use tidemill jobs, tidemill topics or tidemill versions", "DESCRIBE": "use tidemill topic payments, or tidemill job fraud", "COPY": "files are put into a topic by tidemill produce payments payments.csv",
-	"LOAD": "files are put into a topic by tidemill produce payments payments.csv", "SET": "write WITH (…) behind the model's name", "USE": "leave it out: the cluster is named by --server", "BEGIN": "leave it out: each file holds one statement",
+	"LOAD": "files are put into a topic by tidemill produce payments payments.csv", "SET": "write WITH (…) after the model's name", "USE": "leave it out: the cluster is named by --server", "BEGIN": "leave it out: each file holds one statement",
 	"REPLACE": "write CREATE MODEL; a changed job is submitted with --from",
 }
 
-// intoForm is a whole statement that fills a topic.
+// intoForm is the remedy that shows a complete statement for filling a topic.
 const intoForm = "write INSERT INTO large SELECT * FROM payments WHERE amount > 100"
 
 // insert reads INTO and the topic.
 func (r *reader) insert(s *statement) {
 	if r.Is("OVERWRITE") || r.Is("OR") || r.Is("IGNORE") {
-		r.Fail(r.Peek().At, "leave it out: rows are added behind those that are there", "there is no INSERT %s", strings.ToUpper(r.Peek().Text))
+		r.Fail(r.Peek().At, "leave it out: rows are always appended to the topic", "there is no INSERT %s", strings.ToUpper(r.Peek().Text))
 	}
 	r.Expect("INTO", intoForm)
 	if r.Is("TABLE") {
@@ -219,11 +219,11 @@ func (r *reader) insert(s *statement) {
 	}
 	s.into, s.model = true, r.name("the topic", intoForm)
 	if r.Is("(") {
-		r.Fail(r.Peek().At, "leave it out: the columns are those of the SELECT list, by their names", "a list of columns")
+		r.Fail(r.Peek().At, "leave it out: the columns are those of the SELECT list, by their names", "INSERT INTO takes no list of columns")
 	}
 }
 
-// rows refuses what other programs have before the SELECT that fills a topic.
+// rows rejects the keywords that other SQL dialects allow before the SELECT of an INSERT.
 func (r *reader) rows() {
 	t := r.Peek()
 	switch {
@@ -232,15 +232,15 @@ func (r *reader) rows() {
 	case r.Is("AS"):
 		r.Fail(t.At, "leave it out", "AS has no meaning here")
 	case r.Is("BY", "NAME"):
-		r.Fail(t.At, "leave it out: columns go by their names", "there is no BY NAME")
+		r.Fail(t.At, "leave it out: columns are matched by name", "there is no BY NAME")
 	}
 }
 
-// name reads one that may stand in quotes. Models and topics may have dots and dashes in theirs.
+// name parses a name, which may be quoted. Names of models and topics may contain dots and dashes.
 func (r *reader) name(what, remedy string) name {
 	t := r.Next()
 	if t.Kind == expr.Text {
-		r.Fail(t.At, "write "+expr.Quote(t.Text), "a name stands in double quotes or in none")
+		r.Fail(t.At, "write "+expr.Quote(t.Text), "a name must be unquoted or in double quotes")
 	}
 	if t.Kind != expr.Word && t.Kind != expr.Name || t.Kind == expr.Word && clause(t.Text) {
 		r.Fail(t.At, remedy, "the name of %s is missing before %s", what, t)
@@ -249,21 +249,22 @@ func (r *reader) name(what, remedy string) name {
 	for t.Kind == expr.Word && r.Peek().At == t.Next && (r.Is(".") || r.Is("-")) {
 		sep := r.Next()
 		if t = r.Next(); t.At != sep.Next || t.Kind != expr.Word && t.Kind != expr.Number {
-			r.Fail(sep.At, `a name with other letters than a-z, 0-9 and _ stands in double quotes: "click-log"`, "%s ends a name", sep)
+			r.Fail(sep.At, `a name with characters other than a-z, 0-9 and _ must be in double quotes: "click-log"`, "a name cannot end with %s", sep)
 		}
 		parts = append(parts, sep.Text, t.Text)
 	}
 	return name{strings.Join(parts, ""), at}
 }
 
-// clause reports whether a word begins a part of the statement.
+// clause reports whether a word begins a clause of the statement.
 func clause(word string) bool {
 	return slices.Contains([]string{"AS", "WITH", "SELECT", "FROM", "WHERE", "WINDOW", "OVER", "ORDER", "RANGE", "PARTITION"}, strings.ToUpper(word))
 }
 
-// tables finds the names that may stand before columns, which are read before FROM is.
+// tables looks ahead to the FROM clause for the names that may qualify columns, because the SELECT list is parsed
+// first.
 func (r *reader) tables() []string {
-	open := 0 // brackets; FROM also stands in EXTRACT(HOUR FROM ts)
+	open := 0 // depth of parentheses; FROM also occurs in EXTRACT(HOUR FROM ts)
 	for i := 0; ; i++ {
 		t := r.PeekAt(i)
 		switch {
@@ -290,13 +291,13 @@ func (r *reader) tables() []string {
 	}
 }
 
-// follows reports whether a word can come behind a topic, rightly or in another program.
+// follows reports whether a token is a keyword that can follow a topic's name, in this or another SQL dialect.
 func follows(t expr.Token) bool {
 	up := strings.ToUpper(t.Text)
-	return t.Kind == expr.Word && (clause(up) || joins[up] || elsewhere[up] != "")
+	return t.Kind == expr.Word && (clause(up) || joins[up] || unsupportedClauses[up] != "")
 }
 
-// maxPath bounds the parts of an option's key, far above those of any key of a job.
+// maxPath is the maximum number of parts in an option's key. No job key has nearly as many.
 const maxPath = 16
 
 // options reads ( path = value, … ).
@@ -308,13 +309,13 @@ func (r *reader) options(s *statement) {
 		o := option{at: t.At}
 		for {
 			if t.Kind == expr.Text {
-				r.Fail(t.At, "write it without quotes: architecture.kind = 'deepfm'", "a key stands in quotes")
+				r.Fail(t.At, "write it without quotes: architecture.kind = 'deepfm'", "a key cannot be in single quotes")
 			}
 			if t.Kind != expr.Word && t.Kind != expr.Name {
 				r.Fail(t.At, form, "a key of the job is missing before %s", t)
 			}
 			if o.path = append(o.path, t.Text); len(o.path) > maxPath {
-				r.Fail(o.at, form, "a key of more than %d parts", maxPath)
+				r.Fail(o.at, form, "the key has more than %d parts", maxPath)
 			}
 			if !r.Accept(".") {
 				break
@@ -322,7 +323,7 @@ func (r *reader) options(s *statement) {
 			t = r.Next()
 		}
 		if r.Is(":") || r.Is("=>") || r.Is("==") || r.Is(":=") {
-			r.Fail(r.Peek().At, "write =", "%s stands between key and value", r.Peek())
+			r.Fail(r.Peek().At, "write =", "%s cannot separate a key from its value", r.Peek())
 		}
 		r.Expect("=", form)
 		r.value(&o)
@@ -332,7 +333,7 @@ func (r *reader) options(s *statement) {
 			return
 		}
 		if !r.Is(",") {
-			r.Fail(r.Peek().At, "write a comma between two options, and ) behind the last", "%s follows a value", r.Peek())
+			r.Fail(r.Peek().At, "write a comma between two options, and ) after the last", "%s follows a value", r.Peek())
 		}
 		if r.Next(); r.Is(")") {
 			r.Fail(r.Peek().At, "leave the last comma out", "nothing follows the comma")
@@ -340,7 +341,7 @@ func (r *reader) options(s *statement) {
 	}
 }
 
-// value reads that of an option. Text that begins like a list or a mapping is one, as in the job's file.
+// value parses the value of an option. A string that begins with { or [ is passed on as a YAML mapping or list.
 func (r *reader) value(o *option) {
 	t := r.Next()
 	o.from = t.At
@@ -361,16 +362,16 @@ func (r *reader) value(o *option) {
 	case t.Kind == expr.Word && (up == "TRUE" || up == "FALSE"):
 		o.value = strings.ToLower(up)
 	case t.Kind == expr.Word || t.Kind == expr.Name:
-		r.Fail(t.At, "write "+expr.QuoteText(t.Text), "text stands in single quotes")
+		r.Fail(t.At, "write "+expr.QuoteText(t.Text), "text must be in single quotes")
 	default:
 		r.Fail(t.At, "write a number, a text in single quotes, TRUE or FALSE", "a value is missing before %s", t)
 	}
 	if r.Is("%") {
-		r.Fail(t.At, "write '"+o.value+"%'", "a share stands in quotes")
+		r.Fail(t.At, "write '"+o.value+"%'", "a percentage must be in quotes")
 	}
 }
 
-// part reads an expression with where it begins and ends.
+// part parses an expression and records its byte range.
 func (r *reader) part() part {
 	from := r.Peek().At
 	n := r.Expr()
@@ -389,7 +390,7 @@ func (r *reader) item(s *statement) {
 	case r.Is("*"):
 		r.Fail(t.At, "name the columns that the model is to learn from", "there is no SELECT *")
 	case r.Is("PREDICT", "(") && s.into:
-		it.asks = r.predict()
+		it.model = r.predict()
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
 	case r.atLater():
@@ -410,17 +411,17 @@ func (r *reader) item(s *statement) {
 	it.at = t.At
 	if it.all {
 		if r.Is("AS") || r.Is("EXCLUDE") || r.Is("REPLACE") {
-			r.Fail(r.Peek().At, "name the columns; one that is made stands in place of the topic's own of its name", "there is no * %s", strings.ToUpper(r.Peek().Text))
+			r.Fail(r.Peek().At, "name the columns; a computed column replaces the topic's column of the same name", "there is no * %s", strings.ToUpper(r.Peek().Text))
 		}
 		if slices.ContainsFunc(s.items, func(o item) bool { return o.all }) {
-			r.Fail(t.At, "keep one of them", "* is there already")
+			r.Fail(t.At, "keep one of them", "* is listed twice")
 		}
 		s.items = append(s.items, it)
 		return
 	}
 	it.name = r.as(&it, t)
 	if s.names[it.name.text] {
-		r.Fail(it.name.at, "give one of them another name", "column %s is there already", expr.Quote(it.name.text))
+		r.Fail(it.name.at, "give one of them another name", "column %s is already defined", expr.Quote(it.name.text))
 	}
 	s.names[it.name.text] = true
 	s.items = append(s.items, it)
@@ -430,18 +431,18 @@ func (r *reader) item(s *statement) {
 func (r *reader) predict() name {
 	r.Next()
 	r.Next()
-	if r.Is("MODEL") && r.PeekAt(1).Text != ")" { // PREDICT(MODEL fraud, …) of other programs
-		r.Fail(r.Peek().At, "write PREDICT(fraud)", "PREDICT takes the name of a model alone")
+	if r.Is("MODEL") && r.PeekAt(1).Text != ")" { // other dialects write PREDICT(MODEL fraud, …)
+		r.Fail(r.Peek().At, "write PREDICT(fraud)", "PREDICT takes only the name of a model")
 	}
 	n := r.name("the model", "write PREDICT(fraud) AS risk")
 	if r.Is(",") {
-		r.Fail(r.Peek().At, "leave the rest out: the model takes its columns from the row", "PREDICT takes the name of a model alone")
+		r.Fail(r.Peek().At, "leave the rest out: the model takes its columns from the row", "PREDICT takes only the name of a model")
 	}
 	r.Expect(")", "write PREDICT(fraud) AS risk")
 	return n
 }
 
-// as reads the name of an item. A column has its own.
+// as parses the name of an item. A plain column needs no AS and keeps its own name.
 func (r *reader) as(it *item, first expr.Token) name {
 	if r.Accept("AS") {
 		return r.name("the column", "write LN(1 + amount) AS amount")
@@ -451,12 +452,12 @@ func (r *reader) as(it *item, first expr.Token) name {
 		r.Fail(t.At, "write AS "+expr.Quote(t.Text), "AS is missing before the name %s", t)
 	}
 	if it.node == nil || it.node.Op != expr.OpColumn {
-		r.Fail(first.At, "write AS and a name behind it", "the column %s has no name", short(r.text[first.At:t.At]))
+		r.Fail(first.At, "add AS and a name", "the column %s has no name", short(r.text[first.At:t.At]))
 	}
 	return name{it.node.Name, first.At}
 }
 
-// short is text for a message.
+// short collapses white space and shortens a text for a message.
 func short(s string) string {
 	s = strings.Join(strings.Fields(s), " ")
 	if runes := []rune(s); len(runes) > 40 {
@@ -465,7 +466,7 @@ func short(s string) string {
 	return s
 }
 
-// aggregate reads COUNT(*) OVER h and the like.
+// aggregate parses a windowed aggregate, such as COUNT(*) OVER h.
 func (r *reader) aggregate(s *statement) item {
 	fn := r.Next()
 	it := item{fn: strings.ToUpper(fn.Text)}
@@ -477,9 +478,9 @@ func (r *reader) aggregate(s *statement) item {
 	case r.Is("DISTINCT"):
 		r.Fail(r.Peek().At, "leave it out", "there is no %s(DISTINCT …)", it.fn)
 	case r.Is("*") && it.fn != "COUNT":
-		r.Fail(r.Peek().At, "name a column, or write COUNT(*)", "%s is of a column's numbers", it.fn)
+		r.Fail(r.Peek().At, "name a column, or write COUNT(*)", "%s needs a column, not *", it.fn)
 	case r.Is(")"):
-		r.Fail(r.Peek().At, "write "+map[string]string{"COUNT": "COUNT(*)"}[it.fn]+map[string]string{"SUM": "SUM(amount)", "AVG": "AVG(amount)"}[it.fn], "%s of nothing", it.fn)
+		r.Fail(r.Peek().At, "write "+map[string]string{"COUNT": "COUNT(*)"}[it.fn]+map[string]string{"SUM": "SUM(amount)", "AVG": "AVG(amount)"}[it.fn], "%s has no argument", it.fn)
 	case r.Is("*"):
 		it.of = name{"*", r.Next().At}
 	default:
@@ -495,9 +496,9 @@ func (r *reader) aggregate(s *statement) item {
 			r.Next()
 			r.Next()
 		} else if r.Is(",") {
-			r.Fail(r.Peek().At, "write LAG(amount): it is that of the row before", "%s takes one value", it.fn)
+			r.Fail(r.Peek().At, "write LAG(amount): it returns the previous row's value", "%s takes one value", it.fn)
 		}
-		it.known = r.Accept("IGNORE", "NULLS")
+		it.ignoreNulls = r.Accept("IGNORE", "NULLS")
 		r.Accept("RESPECT", "NULLS")
 	}
 	if measures[it.fn] == tidemill.MeasureRecent {
@@ -508,13 +509,13 @@ func (r *reader) aggregate(s *statement) item {
 		r.Fail(r.Peek().At, "write "+it.fn+"(CASE WHEN amount > 1 THEN amount END), or filter the whole job by WHERE", "there is no FILTER")
 	}
 	if r.Is("IGNORE") || r.Is("RESPECT") {
-		r.Fail(r.Peek().At, "leave it out: a null adds to no sum", "there is no %s NULLS", strings.ToUpper(r.Peek().Text))
+		r.Fail(r.Peek().At, "leave it out: aggregates skip nulls", "there is no %s NULLS", strings.ToUpper(r.Peek().Text))
 	}
 	r.over(s, fn, &it)
 	return it
 }
 
-// historyForm is the remedy for a history that is written otherwise.
+// historyForm is the remedy for a malformed history.
 const historyForm = "write MAX_BY(item, ts, 20) OVER h for the last 20 items"
 
 // history reads the arguments of MAX_BY that follow the value.
@@ -529,7 +530,7 @@ func (r *reader) history(it *item) {
 	}
 	n := r.Next()
 	if n.Kind != expr.Number || strings.Trim(n.Text, "0123456789") != "" {
-		r.Fail(n.At, historyForm, "%s is no number of values", n)
+		r.Fail(n.At, historyForm, "%s is not a valid number of values", n)
 	}
 	it.newest, it.n = name{p.node.Name, p.from}, name{cmp.Or(strings.TrimLeft(n.Text, "0"), "0"), n.At}
 	if r.Is(")") && strings.EqualFold(r.PeekAt(1).Text, "FILTER") {
@@ -537,7 +538,8 @@ func (r *reader) history(it *item) {
 	}
 }
 
-// since is what stands for the time since a key's last row, EXTRACT(EPOCH FROM ts - LAG(ts) OVER h).
+// since is the internal function name for the time since a key's previous row, written EXTRACT(EPOCH FROM ts - LAG(ts)
+// OVER h).
 const since = "SINCE"
 
 func (r *reader) since(s *statement) item {
@@ -559,7 +561,7 @@ func (r *reader) since(s *statement) item {
 // over reads the window of an item.
 func (r *reader) over(s *statement, fn expr.Token, it *item) {
 	if !r.Accept("OVER") {
-		r.Fail(fn.At, "write "+it.fn+"("+it.of.text+") OVER ("+example+")", "%s has no window: each row gets what was known when it came", it.fn)
+		r.Fail(fn.At, "write "+it.fn+"("+it.of.text+") OVER ("+example+")", "%s has no window: an aggregate needs an OVER clause", it.fn)
 	}
 	if r.Accept("(") {
 		it.over = r.window(fn.At)
@@ -570,7 +572,7 @@ func (r *reader) over(s *statement, fn expr.Token, it *item) {
 	it.over = &window{at: t.At}
 }
 
-// window reads what stands in its brackets, and the one that ends them.
+// window parses a window definition, up to and including its closing parenthesis.
 func (r *reader) window(at int) *window {
 	w := &window{at: r.Peek().At}
 	if r.Is(")") {
@@ -595,7 +597,7 @@ func (r *reader) window(at int) *window {
 	r.Expect("BY", "write ORDER BY ts")
 	p := r.part()
 	if p.node.Op != expr.OpColumn {
-		r.Fail(p.from, "write ORDER BY and the column with the event's time", "rows are ordered by a column")
+		r.Fail(p.from, "write ORDER BY and the column with the event's time", "a window must be ordered by a column, not an expression")
 	}
 	w.order = name{p.node.Name, p.from}
 	switch t := r.Peek(); {
@@ -604,7 +606,7 @@ func (r *reader) window(at int) *window {
 	case r.Is("ASC"):
 		r.Next()
 	case r.Is(","):
-		r.Fail(t.At, "name the column with the event's time alone", "rows are ordered by one column")
+		r.Fail(t.At, "name only the event-time column", "a window can be ordered by only one column")
 	case r.Is("NULLS"):
 		r.Fail(t.At, "leave it out: rows without a time are in no window", "there is no NULLS FIRST or LAST")
 	}
@@ -612,7 +614,7 @@ func (r *reader) window(at int) *window {
 	return w
 }
 
-// frame reads how far a window looks back.
+// frame parses a window's frame, which sets how far it looks back.
 func (r *reader) frame(w *window, at int) {
 	const form = "RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW"
 	t := r.Peek()
@@ -621,33 +623,33 @@ func (r *reader) frame(w *window, at int) {
 		w.open = at + 1
 		return
 	case r.Is("ROWS") || r.Is("GROUPS"):
-		r.Fail(t.At, "write "+form, "a window is as long as a time, not as a number of rows")
+		r.Fail(t.At, "write "+form, "a window's length must be a time interval, not a number of rows")
 	case !r.Is("RANGE"):
 		r.Fail(t.At, "write "+form, "%s is not expected here", t)
 	}
 	r.Next()
 	between := r.Accept("BETWEEN")
 	if t = r.Peek(); r.Is("UNBOUNDED") {
-		r.Fail(t.At, "write INTERVAL '7' DAY PRECEDING, or as far as it matters", "a window without a bound would keep every row for good")
+		r.Fail(t.At, "write INTERVAL '7' DAY PRECEDING, or as far as it matters", "a window without a bound would keep every row forever")
 	}
 	if r.Is("CURRENT") {
-		r.Fail(t.At, "write "+form, "the window holds the row alone")
+		r.Fail(t.At, "write "+form, "the window would hold only the current row")
 	}
 	if !r.Is("INTERVAL") {
-		r.Fail(t.At, "write INTERVAL '1' HOUR", "a window is as long as a time, not %s", t)
+		r.Fail(t.At, "write INTERVAL '1' HOUR", "a window's length must be a time interval, not %s", t)
 	}
 	w.within = r.interval()
 	if t = r.Peek(); r.Is("FOLLOWING") {
-		r.Fail(t.At, "write PRECEDING", "rows to come are not known when a row comes")
+		r.Fail(t.At, "write PRECEDING", "a window cannot include future rows")
 	}
 	r.Expect("PRECEDING", "write "+form)
 	if between {
 		r.Expect("AND", "write "+form)
 		if t = r.Peek(); !r.Accept("CURRENT", "ROW") {
 			if t.Kind == expr.Word && strings.EqualFold(t.Text, "INTERVAL") {
-				r.Fail(t.At, "write AND CURRENT ROW", "a window ends with its row")
+				r.Fail(t.At, "write AND CURRENT ROW", "a window must end at the current row")
 			}
-			r.Fail(t.At, "write AND CURRENT ROW", "rows to come are not known when a row comes")
+			r.Fail(t.At, "write AND CURRENT ROW", "a window cannot include future rows")
 		}
 	}
 	if t = r.Peek(); r.Accept("EXCLUDE", "CURRENT", "ROW") {
@@ -658,7 +660,7 @@ func (r *reader) frame(w *window, at int) {
 	r.Expect(")", "write "+form+")")
 }
 
-// units of an interval.
+// units maps the units of an interval to their durations.
 var units = map[string]time.Duration{"SECOND": time.Second, "MINUTE": time.Minute, "HOUR": time.Hour, "DAY": 24 * time.Hour, "WEEK": 7 * 24 * time.Hour}
 
 // interval reads INTERVAL '1' HOUR, also as INTERVAL 1 HOUR and INTERVAL '1 hour'.
@@ -692,20 +694,20 @@ func (r *reader) interval() time.Duration {
 	n := 0
 	for _, c := range words[0] {
 		if c < '0' || c > '9' || n > 1_000_000 {
-			r.Fail(t.At, form, "%s is no whole number of units", words[0])
+			r.Fail(t.At, form, "%s is not a valid whole number of units", words[0])
 		}
 		n = 10*n + int(c-'0')
 	}
 	if n == 0 {
-		r.Fail(t.At, form, "an interval of nothing")
+		r.Fail(t.At, form, "the interval is zero")
 	}
 	return time.Duration(n) * by
 }
 
-// joins are words that read several topics at once.
+// joins holds the keywords that begin a join.
 var joins = map[string]bool{"JOIN": true, "LEFT": true, "RIGHT": true, "INNER": true, "OUTER": true, "FULL": true, "CROSS": true, "NATURAL": true, "SEMI": true, "ANTI": true, "ASOF": true, "LATERAL": true}
 
-// from reads the topic.
+// from parses the FROM clause.
 func (r *reader) from(s *statement) {
 	const form = "write FROM payments"
 	t := r.Peek()
@@ -713,11 +715,11 @@ func (r *reader) from(s *statement) {
 		if t.Kind == expr.End {
 			r.Fail(t.At, form, "the statement names no topic")
 		}
-		r.Fail(t.At, "write a comma between columns, and FROM behind the last", "%s is not expected here", t)
+		r.Fail(t.At, "write a comma between columns, and FROM after the last", "%s is not expected here", t)
 	}
 	r.Next()
 	if r.Is("(") {
-		r.Fail(r.Peek().At, "name the topic, and filter by WHERE", "a query inside FROM")
+		r.Fail(r.Peek().At, "name the topic, and filter by WHERE", "FROM cannot contain a query")
 	}
 	s.topic = r.name("the topic", form)
 	if r.Is("(") {
@@ -736,11 +738,11 @@ func (r *reader) from(s *statement) {
 	t = r.Peek()
 	switch up := strings.ToUpper(t.Text); {
 	case r.Is(","):
-		r.Fail(t.At, "name one topic: its rows have to hold all that the model learns from", "two topics")
+		r.Fail(t.At, "name one topic: its rows have to hold all columns that the model needs", "only one topic can be read here")
 	case t.Kind == expr.Word && joins[up]:
-		remedy := "produce rows that hold all that the model learns from"
+		remedy := "produce rows that hold all columns that the model needs"
 		if up == "LEFT" || s.into {
-			remedy = "a row with two partners would come twice; for a label that comes later write " + laterForm
+			remedy = "a row with two matches would appear twice; for a label that comes later write " + laterForm
 		}
 		r.Fail(t.At, remedy, "there is no JOIN")
 	case r.Is("FOR"):
@@ -748,40 +750,40 @@ func (r *reader) from(s *statement) {
 	}
 }
 
-// elsewhere are parts of queries that a job does not have, with what works.
-var elsewhere = map[string]string{
+// unsupportedClauses maps the query clauses that a job cannot have to their remedies.
+var unsupportedClauses = map[string]string{
 	"GROUP": "each row is an example: write COUNT(*) OVER a window", "HAVING": "write WHERE", "ORDER": "leave it out: rows are learned from in the order of the topic",
 	"LIMIT": "leave it out; tidemill submit --until-end ends with the rows that are there", "OFFSET": "write WITH (stream.from = 'latest'), or a time", "FETCH": "leave it out",
 	"UNION": "produce all rows into one topic", "INTERSECT": "filter by WHERE", "EXCEPT": "filter by WHERE", "QUALIFY": "filter by WHERE", "SAMPLE": "leave it out", "USING": "leave it out",
-	"DISTRIBUTE": "leave it out; INSERT INTO by_card WITH (key = 'card') SELECT * FROM payments deals rows anew", "CLUSTER": "leave it out; INSERT INTO by_card WITH (key = 'card') SELECT * FROM payments deals rows anew",
+	"DISTRIBUTE": "leave it out; INSERT INTO by_card WITH (key = 'card') SELECT * FROM payments repartitions the rows", "CLUSTER": "leave it out; INSERT INTO by_card WITH (key = 'card') SELECT * FROM payments repartitions the rows",
 	"SORT": "leave it out: rows are learned from in the order of the topic", "MATCH_RECOGNIZE": "write COUNT(*) OVER a window", "TABLESAMPLE": "leave it out", "OPTION": "write WITH (…) before AS",
 	"EMIT": "leave it out: each row gives its values at once", "SETTINGS": "write WITH (…) before AS", "FORMAT": "leave it out", "PREWHERE": "write WHERE",
 }
 
-// clauses refuses them.
+// clauses fails if an unsupported, misplaced or misspelled clause comes next.
 func (r *reader) clauses() {
 	t := r.Peek()
 	if t.Kind != expr.Word {
 		return
 	}
 	up := strings.ToUpper(t.Text)
-	if remedy := elsewhere[up]; remedy != "" {
+	if remedy := unsupportedClauses[up]; remedy != "" {
 		r.Fail(t.At, remedy, "there is no %s here", up)
 	}
 	if up == "WHERE" {
-		r.Fail(t.At, "write it before WINDOW, and one", "WHERE stands at the wrong place")
+		r.Fail(t.At, "write it before WINDOW, and only once", "WHERE is in the wrong place")
 	}
 	if near := tidemill.Nearest(up, []string{"WHERE", "WINDOW"}); near != "" && up != near {
 		r.Fail(t.At, "did you mean "+near+"?", "%s is not expected here", t)
 	}
 }
 
-// windows reads name AS (…), ….
+// windows parses the list of named windows after WINDOW.
 func (r *reader) windows(s *statement) {
 	for {
 		n := r.name("the window", "write WINDOW h AS ("+example+")")
 		if s.windows[n.text] != nil {
-			r.Fail(n.at, "give one of them another name", "window %s is there already", n.text)
+			r.Fail(n.at, "give one of them another name", "window %s is already defined", n.text)
 		}
 		r.Expect("AS", "write WINDOW h AS ("+example+")")
 		r.Expect("(", "write WINDOW h AS ("+example+")")
@@ -792,7 +794,7 @@ func (r *reader) windows(s *statement) {
 	}
 }
 
-// resolve gives items the windows that they name, and checks that all have one order.
+// resolve links items to the named windows that they use, and checks that all windows are ordered by the same column.
 func (r *reader) resolve(s *statement) {
 	for _, ref := range r.named {
 		w := s.windows[ref.name.text]
@@ -816,14 +818,14 @@ func (r *reader) resolve(s *statement) {
 		}
 		switch history := measures[it.fn] == tidemill.MeasureRecent; {
 		case !history && it.over.exclude > 0:
-			r.Fail(it.over.exclude, "leave it out: a row counts itself", "EXCLUDE is only for the window of MAX_BY")
+			r.Fail(it.over.exclude, "leave it out: an aggregate includes the current row", "EXCLUDE is only for the window of MAX_BY")
 		case history && it.over.exclude == 0:
 			r.Fail(it.over.at, "add EXCLUDE CURRENT ROW at the end of the window", "a history holds the values before the row, and this window includes the row")
 		case history && it.newest.text != it.over.order.text:
 			r.Fail(it.newest.at, "write "+expr.Quote(it.over.order.text), "a history is ordered by the time of its window")
 		}
 		if order.text != "" && it.over.order.text != order.text {
-			r.Fail(it.over.order.at, "order all by "+order.text, "windows of two times")
+			r.Fail(it.over.order.at, "order all by "+order.text, "the windows are ordered by different columns")
 		}
 		order = it.over.order
 	}

@@ -32,12 +32,12 @@ func Begins(data []byte) bool { return first.Match(data) }
 
 var first = regexp.MustCompile(`(?i)^(\s|--[^\n]*\n|/\*(?s:.*?)\*/)*(create|select|insert)\s`)
 
-// Translation is a statement as the YAML of the same job.
+// Translation holds the YAML job that is equivalent to a statement.
 type Translation struct {
 	YAML  []byte
 	file  string
 	text  string
-	lines []line // of YAML
+	lines []line // origin and offset of each line of the YAML
 	rows  *Rows
 }
 
@@ -47,15 +47,16 @@ type line struct {
 	begin int // byte offset in the YAML
 }
 
-// origin is which part of the statement a line of YAML comes from.
+// origin records which part of the statement a line of YAML comes from.
 type origin struct {
-	at     int // byte offset
-	column int // of the YAML, from which on letters are those of the statement from copied on; 0: none are
+	at     int // byte offset in the statement
+	column int // YAML column at which text copied from statement offset copied begins; 0 if nothing was copied
 	copied int
 }
 
-// Translate reads one statement. The error is an *tidemill.InputError with its place; file only names it. What the statement says
-// of its columns is checked by who reads the YAML: Located gives such errors their places.
+// Translate parses one statement and generates its YAML. The error is a *tidemill.InputError with a position; file is
+// used only in positions. The columns are checked later, when the YAML is parsed. Use Located to map those errors back
+// to the statement.
 func Translate(data []byte, file string) (t *Translation, err error) {
 	text := strings.ReplaceAll(string(data), "\r\n", "\n")
 	defer func() {
@@ -79,18 +80,18 @@ func placeOf(file, text string, at int) tidemill.Place {
 	return tidemill.Place{File: file, Line: line, Column: column}
 }
 
-// node is a part of the YAML: a value, or named or listed parts.
+// node is a node of the generated YAML: a scalar, a mapping or a list.
 type node struct {
-	key    string // "" in a list
-	value  string // as YAML; "" with parts
+	key    string // key in the parent mapping; "" for a list item
+	value  string // scalar value, formatted as YAML; "" if the node has parts
 	parts  []*node
 	origin origin
-	// index holds the first part of each key, or in a list of each name. It covers parts[:indexed].
+	// index maps each key, or in a list each name, to the first part that has it. It covers parts[:indexed].
 	index   map[string]*node
 	indexed int
 }
 
-// add adds a part with a value, which comes from a place.
+// add appends a child node. at is the byte offset in the statement that it comes from.
 func (n *node) add(key, value string, at int) *node {
 	p := &node{key: key, value: value, origin: origin{at: at}}
 	n.parts = append(n.parts, p)
@@ -134,7 +135,7 @@ func (n *node) lookUp(key string, keyOf func(*node) string) *node {
 	return n.index[key]
 }
 
-// tree is the job's file.
+// tree builds the YAML tree of the job.
 func (r *reader) tree(s *statement) *node {
 	root := &node{}
 	root.add("model", spec.Quote(s.model.text), s.model.at)
@@ -167,7 +168,7 @@ func (r *reader) tree(s *statement) *node {
 	}
 	root.parts = append(root.parts, features)
 	listed := label.find("column") != nil
-	for _, renames := range []bool{false, true} { // a column keeps its name until all is said of it
+	for _, renames := range []bool{false, true} { // apply renames last, because other options refer to a column by its old name
 		for i := range s.options {
 			if o := &s.options[i]; ofRows(o) && topic != s.topic.text && !ofBoth(o) {
 				continue
@@ -198,12 +199,12 @@ func (r *reader) tree(s *statement) *node {
 	return root
 }
 
-// column writes an item of the SELECT list.
+// column adds an item of the SELECT list to the tree, as a column, a feature or the label.
 func (r *reader) column(s *statement, it *item, columns, features, label *node) {
 	isLabel := strings.EqualFold(it.name.text, "label")
 	if it.late != nil {
 		if !isLabel {
-			r.Fail(it.name.at, "write AS label", "what comes later is known to nobody who predicts")
+			r.Fail(it.name.at, "write AS label", "a value from a later event is not known at prediction time, so it can only be the label")
 		}
 		label.add("column", spec.Quote(it.name.text), it.name.at)
 		return
@@ -226,13 +227,13 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 			w := it.over
 			if len(w.by) > 0 {
 				if len(w.by) > windowed.MaxBy {
-					r.Fail(w.by[0].at, fmt.Sprintf("name %d columns or fewer", windowed.MaxBy), "a key of %d columns", len(w.by))
+					r.Fail(w.by[0].at, fmt.Sprintf("name %d columns or fewer", windowed.MaxBy), "a key of %d columns is too long", len(w.by))
 				}
 				c.add("by", w.keyAsYAML(), w.by[0].at)
 			}
 			within := w.within
 			if w.open > 0 {
-				within = farthest
+				within = unboundedLag
 			}
 			c.add("within", within.String(), w.at)
 		}
@@ -264,8 +265,8 @@ func (w *window) keyAsYAML() string {
 	return w.key
 }
 
-// expression writes one as it stands in the statement, so that places in it are known; where that has comments or names of the topic
-// it is written anew.
+// expression adds an expression to the tree. It copies the original text, so that error positions can be mapped back.
+// If that text has comments or topic qualifiers, it formats the expression instead.
 func (r *reader) expression(to *node, key string, p *part) {
 	text := strings.TrimSpace(r.text[p.from:p.to])
 	again, err := expr.Parse(strings.Map(oneLine, text))
@@ -281,12 +282,13 @@ func (r *reader) expression(to *node, key string, p *part) {
 	}
 }
 
-// measured writes what a count, a sum or a mean is of. An expression has a space or a bracket, by which it is known.
+// measured adds the argument of an aggregate to the tree. An expression must contain a space or a parenthesis, which
+// distinguishes it from a column name.
 func (r *reader) measured(to *node, key string, it *item) {
-	if it.known && it.arg.node == nil {
+	if it.ignoreNulls && it.arg.node == nil {
 		to.add(key, spec.Quote(it.of.text+ignoreNulls), it.of.at)
 		return
-	} else if it.known {
+	} else if it.ignoreNulls {
 		to.add(key, spec.Quote("("+it.arg.node.String()+")"+ignoreNulls), it.arg.from)
 		return
 	}
@@ -301,12 +303,12 @@ func (r *reader) measured(to *node, key string, it *item) {
 	}
 }
 
-// farthest is how far LAG looks back in a window without a bound.
-const farthest = 30 * 24 * time.Hour
+// unboundedLag is how far LAG looks back in a window without a bound.
+const unboundedLag = 30 * 24 * time.Hour
 
 const ignoreNulls = " IGNORE NULLS"
 
-// measures are the keys of a job file by functions over windows.
+// measures maps window functions to their keys in a job file.
 var measures = map[string]string{
 	"COUNT": tidemill.MeasureCount, "SUM": tidemill.MeasureSum, "AVG": tidemill.MeasureMean, "MIN": tidemill.MeasureMin, "MAX": tidemill.MeasureMax,
 	"FIRST_VALUE": tidemill.MeasureFirst, "FIRST": tidemill.MeasureFirst, "LAST_VALUE": tidemill.MeasureLast, "LAST": tidemill.MeasureLast,
@@ -321,15 +323,15 @@ func oneLine(r rune) rune {
 	return r
 }
 
-// option puts a value into the tree. Features and columns are known by their names.
+// option adds an option's value to the tree. In its key, features and columns are addressed by name.
 func (r *reader) option(root *node, o *option) {
 	full := strings.Join(o.path, ".")
 	for key, instead := range map[string]string{
-		"model": "the name behind CREATE MODEL is the model's", "stream.topic": "FROM names the topic", "where": "write WHERE", "columns": "write columns into the SELECT list",
-		"features": "write columns into the SELECT list, and WITH (features.amount.log1p = TRUE) what is done with them",
+		"model": "the name after CREATE MODEL is the model's", "stream.topic": "FROM names the topic", "where": "write WHERE", "columns": "write columns into the SELECT list",
+		"features": "write columns into the SELECT list, and set their transforms as in WITH (features.amount.log1p = TRUE)",
 	} {
 		if full == key {
-			r.Fail(o.at, instead, "%s has no place in WITH", full)
+			r.Fail(o.at, instead, "%s is not allowed in WITH", full)
 		}
 	}
 	at := root
@@ -358,7 +360,7 @@ func (r *reader) option(root *node, o *option) {
 				r.Fail(o.at, remedy, "the SELECT list has no column %s", expr.Quote(key))
 			}
 			if last {
-				r.Fail(o.at, "say what of it, as in features.amount.log1p = TRUE", "%s is a whole column", full)
+				r.Fail(o.at, "name one of its settings, as in features.amount.log1p = TRUE", "%s is a whole column", full)
 			}
 			at = next
 			continue
@@ -379,7 +381,8 @@ func (r *reader) option(root *node, o *option) {
 	at.value, at.origin = o.value, origin{at: o.from}
 }
 
-// unused takes those columns from the features that an option names as the weight or the label: they are no inputs.
+// unused removes from the features the columns that an option names as the weight or the label, because they are not
+// inputs.
 func (r *reader) unused(root, features *node, listed bool) {
 	value := func(path ...string) string {
 		n := root
@@ -400,10 +403,10 @@ func (r *reader) unused(root, features *node, listed bool) {
 	})
 }
 
-// write writes a tree, a line for each value, and notes where each comes from.
+// write formats the tree as YAML, one value per line, and records the origin of each line.
 func (t *Translation) write(r *reader, root *node) {
 	var b strings.Builder
-	most := min(spec.MaxBytes, 1<<16+24*len(t.text)) // each item repeats the key of its window
+	most := min(spec.MaxBytes, 1<<16+24*len(t.text)) // a limit is needed because each item repeats its window's key
 	line := func(o origin, format string, args ...any) {
 		t.lines = append(t.lines, line{o, b.Len()})
 		if fmt.Fprintf(&b, format+"\n", args...); b.Len() > most {
@@ -414,7 +417,7 @@ func (t *Translation) write(r *reader, root *node) {
 	parts = func(n *node, indent string) {
 		for _, p := range n.parts {
 			switch {
-			case p.key == "": // its parts stand behind a dash, in a column of their own
+			case p.key == "": // a list item: its parts follow a dash and are aligned
 				dash := "- "
 				for _, q := range p.parts {
 					head := indent + dash + keyOf(q.key) + ":"
@@ -439,7 +442,7 @@ func (t *Translation) write(r *reader, root *node) {
 	t.YAML = []byte(b.String())
 }
 
-// from says in which column the letters begin that are the statement's: behind the key, a space and a quote.
+// from sets the column at which the copied text begins: after the key in head, a space and a quote.
 func (o origin) from(head string) origin {
 	if o.column > 0 {
 		o.column = len([]rune(head)) + 3
@@ -456,7 +459,7 @@ func keyOf(key string) string {
 	return spec.Quote(key)
 }
 
-// place is where a line and column of the YAML comes from.
+// place returns the position in the statement that a line and column of the YAML comes from.
 func (t *Translation) place(line, column int) tidemill.Place {
 	if line < 1 || line > len(t.lines) {
 		return placeOf(t.file, t.text, 0)
@@ -466,7 +469,7 @@ func (t *Translation) place(line, column int) tidemill.Place {
 	if o.column > 0 && column >= o.column {
 		yaml, _, _ := bytes.Cut(t.YAML[o.begin:], []byte("\n"))
 		at = o.copied
-		escaped := false // one letter is written as two
+		escaped := false // an escaped character takes two characters in the YAML
 		for i := 0; i < column-1 && len(yaml) > 0; i++ {
 			r, size := utf8.DecodeRune(yaml)
 			if yaml = yaml[size:]; i < o.column-1 {
@@ -482,8 +485,8 @@ func (t *Translation) place(line, column int) tidemill.Place {
 	return placeOf(t.file, t.text, at)
 }
 
-// Text returns a text that names places of the YAML with those of the statement. It may be the answer of a server that was given the
-// YAML under the statement's name.
+// Text rewrites the YAML positions in a message to positions in the statement. The message may come from a server that
+// received the YAML under the statement's file name.
 func (t *Translation) Text(text string) string {
 	places := regexp.MustCompile(regexp.QuoteMeta(t.file) + `:(\d+):(\d+)`)
 	return places.ReplaceAllStringFunc(text, func(s string) string {
@@ -494,7 +497,7 @@ func (t *Translation) Text(text string) string {
 	})
 }
 
-// Located returns an error with its places in the statement.
+// Located returns err with its positions rewritten to refer to the statement.
 func (t *Translation) Located(err error) error {
 	if err == nil {
 		return nil
@@ -505,7 +508,7 @@ func (t *Translation) Located(err error) error {
 	return err
 }
 
-// located is an error with other places in its text.
+// located wraps an error, replacing its text with one that has rewritten positions.
 type located struct {
 	text string
 	err  error

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Write returns s as a statement that is read as the same job: it says what is no default. The order of its features is that in which
-// the statement needs them.
+// Write formats s as a statement that translates to the same job. It omits settings that have their default. The
+// features may be reordered as the statement requires.
 func Write(s *tidemill.Spec) (string, error) {
 	w := writer{s: s, made: map[string]bool{}, columns: map[string]*tidemill.MemorySpec{}, numbers: map[string]int{}}
 	for i := range slices.Backward(s.Columns) {
@@ -22,8 +22,8 @@ func Write(s *tidemill.Spec) (string, error) {
 	features := w.items()
 	for _, p := range spec.Pairs(s) {
 		switch path := strings.Join(p.Path, "."); {
-		case path == "stream.offsets" && s.Stream.From != "": // another submit finds its own
-		case path == "gate.clip": // without effect
+		case path == "stream.offsets" && s.Stream.From != "": // another submit resolves the offsets again
+		case path == "gate.clip": // this key has no effect
 		case path == "label.column" && w.label, path == "time.column" && w.order != "":
 		default:
 			w.options = append(w.options, setting{p.Path, value(p)})
@@ -40,9 +40,9 @@ func Write(s *tidemill.Spec) (string, error) {
 		return err == nil && normal(doc.Spec) == want
 	}
 	if !same() {
-		return "", tidemill.Invalid("the job has no spelling in SQL", "print it by `tidemill job "+s.Model+" --yaml`")
+		return "", tidemill.Invalid("the job cannot be expressed in SQL", "print it by `tidemill job "+s.Model+" --yaml`")
 	}
-	for i := min(len(w.options), maxTried) - 1; i >= 0; i-- { // the first are what others follow from
+	for i := min(len(w.options), maxTried) - 1; i >= 0; i-- { // start at the end, because earlier options determine the defaults of later ones
 		all := w.options
 		w.options = slices.Delete(slices.Clone(all), i, i+1)
 		if !same() {
@@ -52,11 +52,12 @@ func Write(s *tidemill.Spec) (string, error) {
 	return w.text(), nil
 }
 
-// maxTried is how many options Write tries to leave out. Each try reads the whole statement again, so the options of further
-// features are written even if they state a default.
+// maxTried is the number of options that Write tries to omit. Each try parses the whole statement again, so further
+// options are written even if they state a default.
 const maxTried = 100
 
-// normal identifies what a job means: how expressions are written, and in which order columns and features stand, says nothing.
+// normal returns a hash of a job's meaning. It ignores the spelling of expressions and the order of columns and
+// features.
 func normal(s *tidemill.Spec) string {
 	c := *s
 	c.Choice, c.Ignore, c.Stream.Events, c.CPUReason = nil, nil, "", ""
@@ -85,7 +86,8 @@ func normal(s *tidemill.Spec) string {
 	return c.Hash()
 }
 
-// standard reports whether a feature is standardized as all numbers are. Of a time it says that it is a number.
+// standard reports whether a feature's standardize is just the default for numbers. On the time column it is not,
+// because there it marks the time as a number.
 func standard(s *tidemill.Spec, f *tidemill.FeatureSpec) bool {
 	return s.Rules >= tidemill.RulesStart && f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column
 }
@@ -103,7 +105,7 @@ type setting struct {
 	value string
 }
 
-// value writes that of a key as SQL.
+// value formats the value of a job key as SQL.
 func value(p spec.Pair) string {
 	switch {
 	case p.Value == "true" && !p.Text || p.Value == "false" && !p.Text:
@@ -117,19 +119,20 @@ func value(p spec.Pair) string {
 // writer collects the parts of a statement.
 type writer struct {
 	s       *tidemill.Spec
-	made    map[string]bool                 // columns that stand in the list
-	list    []string                        // the SELECT list
-	columns map[string]*tidemill.MemorySpec // that the job makes, by name
+	made    map[string]bool                 // names of the computed columns that are already in the SELECT list
+	list    []string                        // items of the SELECT list
+	columns map[string]*tidemill.MemorySpec // the job's computed columns and windowed aggregates, by name
 	windows []string
-	numbers map[string]int // index of each of windows
-	order   string         // column of times, where there are windows
-	label   bool           // one of the list is AS label
+	numbers map[string]int // index in windows of each window definition
+	order   string         // name of the time column; "" if there are no windows
+	label   bool           // the SELECT list has an item AS label
 	options []setting
 }
 
-// items writes the SELECT list: features, columns that something else needs, and the label. It returns what is said of features.
+// items builds the SELECT list from the features, the other columns of the job, and the label. It returns the features'
+// options.
 func (w *writer) items() (options []setting) {
-	var renamed []setting // after what is said of them by the old name
+	var renamed []setting // renames come last, after the options that use the old name
 	for i := range w.s.Features {
 		f := &w.s.Features[i]
 		own := f.Name
@@ -145,11 +148,11 @@ func (w *writer) items() (options []setting) {
 		default:
 			w.list = append(w.list, expr.Quote(f.Column)+" AS "+expr.Quote(f.Name))
 		}
-		said := *f
+		explicit := *f
 		if standard(w.s, f) {
-			said.Standardize = nil
+			explicit.Standardize = nil
 		}
-		for _, p := range spec.FeaturePairs(&said) {
+		for _, p := range spec.FeaturePairs(&explicit) {
 			options = append(options, setting{append([]string{"features", own}, p.Path...), value(p)})
 		}
 	}
@@ -166,7 +169,7 @@ func (w *writer) items() (options []setting) {
 	return append(options, renamed...)
 }
 
-// add writes a column that the job makes.
+// add appends a computed column or windowed aggregate to the SELECT list.
 func (w *writer) add(m *tidemill.MemorySpec) {
 	w.made[m.Name] = true
 	name := " AS " + expr.Quote(m.Name)
@@ -221,13 +224,13 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 	}
 }
 
-// functions are those over windows by keys of a job file.
+// functions maps the keys of a job file to window functions.
 var functions = map[string]string{
 	tidemill.MeasureCount: "COUNT", tidemill.MeasureSum: "SUM", tidemill.MeasureMean: "AVG", tidemill.MeasureMin: "MIN", tidemill.MeasureMax: "MAX",
 	tidemill.MeasureFirst: "FIRST_VALUE", tidemill.MeasureLast: "LAST_VALUE", tidemill.MeasureLag: "LAG", tidemill.MeasureDistinct: "APPROX_COUNT_DISTINCT",
 }
 
-// interval writes a duration in its largest unit.
+// interval formats a duration as an INTERVAL, in the largest unit that divides it.
 func interval(d time.Duration) string {
 	for _, unit := range []string{"DAY", "HOUR", "MINUTE"} {
 		if d%units[unit] == 0 {
