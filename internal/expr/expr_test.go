@@ -173,7 +173,7 @@ func value(col arrow.Array, i int) any {
 	case *array.Int64:
 		return a.Value(i)
 	case *array.Float64:
-		return a.Value(i) + 0 // adding 0 is meant to treat -0 like 0
+		return a.Value(i) + 0 // adding 0 turns -0 into 0
 	case *array.Boolean:
 		return a.Value(i)
 	case *array.Timestamp:

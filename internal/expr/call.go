@@ -1,0 +1,164 @@
+package expr
+
+import (
+	"fmt"
+
+	"github.com/tidemill/tidemill/internal/zone"
+)
+
+// clipped formats the beginning of a node lazily, only when a message needs it.
+type clipped struct{ n *Node }
+
+func (c clipped) String() string { return clip(c.n.String()) }
+
+func (b *builder) extract(n *Node) value {
+	v := b.compile(n.Args[0])
+	arg := clipped{n.Args[0]}
+	switch {
+	case v.typ == Null:
+		v = b.null(n, Timestamp)
+	case v.typ == BigInt:
+		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) for seconds, or EPOCH_MS(%s) for milliseconds", arg, arg), "%s is a whole number, not a time", arg)
+	case v.typ == VarChar:
+		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, not a time", arg)
+	case v.typ != Timestamp:
+		fail(n.Args[0].At, "give a column of times", "%s is %s, not a time", arg, v.typ.words())
+	}
+	if n.Name == "EPOCH" {
+		return b.step(n, Double, func(to int) step { return epoch(v.reg, to) })
+	}
+	return b.step(n, BigInt, func(to int) step { return extractStep(v.reg, to, n.Name) })
+}
+
+// zone compiles AT TIME ZONE, which converts absolute times to local times in a zone, and local times to absolute
+// times.
+func (b *builder) zone(n *Node) value {
+	v := b.compile(n.Args[0])
+	arg := clipped{n.Args[0]}
+	switch {
+	case v.typ == Null:
+		return b.null(n, Timestamp)
+	case v.n.Op == OpText:
+		v = b.moment(v.n)
+	case v.typ == VarChar:
+		fail(n.Args[0].At, fmt.Sprintf("write CAST(%s AS TIMESTAMP)", arg), "%s is text, not a time", arg)
+	case v.typ != Timestamp:
+		fail(n.Args[0].At, fmt.Sprintf("write TO_TIMESTAMP(%s) for seconds, or EPOCH_MS(%s) for milliseconds", arg, arg), "%s is %s, not a time", arg, v.typ.words())
+	}
+	clock, err := zone.New(n.Name)
+	if err != nil || n.Name == "" {
+		fail(n.At, "write one such as 'Europe/Berlin', 'America/New_York' or 'UTC'", "there is no time zone %s", QuoteText(clip(n.Name)))
+	}
+	if v.timeKind == absoluteTime {
+		return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).Shows) })
+	}
+	return b.step(n, Timestamp, func(to int) step { return zoneStep(v.reg, to, clock, (*zone.Clock).Moment) }).as(Timestamp, absoluteTime)
+}
+
+func zoneStep(x, to int, of *zone.Clock, f func(*zone.Clock, int64) int64) step {
+	return func(e *Evaluator) {
+		v, z, _ := unary(e, x, to, intsOf, intsOf)
+		clock := of.Again()
+		for i := range z {
+			z[i] = f(clock, v[i])
+		}
+	}
+}
+
+func (b *builder) call(n *Node) value {
+	numbers := n.Name + " takes a number"
+	switch n.Name {
+	case "SCORE":
+		return b.score(n)
+	case "COALESCE":
+		vs := make([]value, len(n.Args))
+		for i, a := range n.Args {
+			vs[i] = b.compile(a)
+		}
+		vs = b.together(n, vs)
+		out := vs[len(vs)-1]
+		for i := len(vs) - 2; i >= 0; i-- {
+			first, then := vs[i], out
+			out = b.step(n, first.typ, func(to int) step { return coalesce(first.reg, then.reg, to, first.typ) })
+			out.timeKind, out.fraction, out.places = first.timeKind, first.fraction, first.places
+		}
+		return out
+	case "NULLIF":
+		x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
+		same := b.compare(n, x, y, "=")
+		none := b.null(n, x.typ)
+		out := b.step(n, x.typ, func(to int) step { return choose(same.reg, none.reg, x.reg, to, x.typ) })
+		out.timeKind, out.fraction, out.places = x.timeKind, x.fraction, x.places
+		return out
+	case "LOWER", "UPPER", "TRIM":
+		v := b.text(n.Args[0], n.Name)
+		return b.step(n, VarChar, func(to int) step { return mapTexts(v.reg, to, textFunctions[n.Name]) })
+	case "LENGTH":
+		v := b.text(n.Args[0], n.Name)
+		return b.step(n, BigInt, func(to int) step { return length(v.reg, to) })
+	case "SUBSTRING":
+		args := []int{b.text(n.Args[0], n.Name).reg}
+		for _, a := range n.Args[1:] {
+			v := b.number(a, n.Name+" takes whole numbers after the text")
+			if v.typ != BigInt {
+				fail(a.At, "characters are counted from 1", "SUBSTRING takes whole numbers after the text, not %s", clip(a.String()))
+			}
+			args = append(args, v.reg)
+		}
+		return b.step(n, VarChar, func(to int) step { return substringStep(args, to) })
+	case "TO_TIMESTAMP", "EPOCH_MS":
+		v := b.number(n.Args[0], numbers)
+		scale, is := int64(1_000_000), absoluteTime
+		if n.Name == "EPOCH_MS" {
+			scale, is = 1000, utcTime
+		}
+		if v.typ == BigInt {
+			by := constant(b, n, BigInt, scale, intsOf)
+			return b.step(n, Timestamp, func(to int) step { return mapInts2(v.reg, by.reg, to, mulInts) }).as(Timestamp, is)
+		}
+		by := constant(b, n, Double, float64(scale), numsOf)
+		return b.cast(n, b.step(n, Double, func(to int) step { return arithmetic(v.reg, by.reg, to, "*") }), BigInt).as(Timestamp, is)
+	case "POWER":
+		x, y := b.double(b.number(n.Args[0], numbers)), b.double(b.number(n.Args[1], numbers))
+		return b.step(n, Double, func(to int) step { return arithmetic(x.reg, y.reg, to, "POWER") })
+	case "ROUND":
+		v, places := b.number(n.Args[0], numbers), int64(0)
+		if len(n.Args) > 1 {
+			ok := false
+			if places, ok = n.Args[1].whole(); !ok || places < -15 || places > 15 {
+				fail(n.Args[1].At, "write ROUND(x, 2)", "ROUND takes a number of places from -15 to 15")
+			}
+		}
+		if v.typ == BigInt {
+			return b.step(n, BigInt, func(to int) step { return roundInts(v.reg, to, places) })
+		}
+		round := rounder(places)
+		if v.fraction == decimal {
+			round = roundPlaces(v.places, int(places))
+		}
+		out := b.step(n, Double, func(to int) step { return mapNums(v.reg, to, round) })
+		if v.fraction == decimal {
+			out.fraction, out.places = decimal, max(0, min(v.places, int(places)))
+			return out
+		}
+		return b.rounded(out, v.fraction, 0)
+	}
+	v := b.number(n.Args[0], numbers)
+	if v.typ == BigInt {
+		switch n.Name {
+		case "ABS":
+			return b.step(n, BigInt, func(to int) step { return absInts(v.reg, to) })
+		case "FLOOR", "CEIL":
+			return v
+		}
+	}
+	v = b.double(v)
+	out := b.step(n, Double, func(to int) step { return mapNums(v.reg, to, numberFunctions[n.Name]) })
+	switch n.Name {
+	case "ABS":
+		out.fraction, out.places = v.fraction, v.places
+	case "FLOOR", "CEIL":
+		out.fraction = v.fraction
+	}
+	return out
+}

@@ -1,0 +1,182 @@
+package expr
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+)
+
+func (b *builder) arithmetic(n *Node) value {
+	x, y := b.compile(n.Args[0]), b.compile(n.Args[1])
+	if n.Op == "+" || n.Op == "-" {
+		noTimes(n, x, y)
+	}
+	what := string(n.Op) + " takes numbers"
+	x, y = b.asNumber(n.Args[0], x, what), b.asNumber(n.Args[1], y, what)
+	if x.typ == BigInt && y.typ == BigInt && n.Op != "/" {
+		f := map[Op]func(x, y int64) (int64, bool){"+": addInts, "-": subInts, "*": mulInts, "%": modInts}[n.Op]
+		return b.step(n, BigInt, func(to int) step { return mapInts2(x.reg, y.reg, to, f) })
+	}
+	as, to := common(x, y), places(n.Op, x, y)
+	if n.Op == "/" && as == decimal {
+		as = double
+	}
+	x, y = b.kind(x, as, x.places), b.kind(y, as, y.places)
+	return b.rounded(b.step(n, Double, func(to int) step { return arithmetic(x.reg, y.reg, to, n.Op) }), as, to)
+}
+
+// noTimes rejects arithmetic on two times and + on two texts, with advice on what to write instead.
+func noTimes(n *Node, x, y value) {
+	switch {
+	case x.typ == Timestamp && y.typ == Timestamp:
+		fail(n.At, fmt.Sprintf("write EXTRACT(EPOCH FROM %s) - EXTRACT(EPOCH FROM %s), in seconds", clip(x.n.String()), clip(y.n.String())), "times cannot be subtracted")
+	case n.Op == "+" && x.typ == VarChar && y.typ == VarChar:
+		fail(n.At, "write ||", "+ takes numbers, not text")
+	}
+}
+
+// compare makes a comparison of two values.
+func (b *builder) compare(n *Node, x, y value, op string) value {
+	x, y = b.alike(n, x, y, true)
+	return b.step(n, Boolean, func(to int) step {
+		switch x.typ {
+		case Double:
+			return compareStep(x.reg, y.reg, to, op, numsOf)
+		case VarChar:
+			return compareStep(x.reg, y.reg, to, op, textsOf)
+		case Boolean:
+			return compareStep(x.reg, y.reg, to, op, bitsOf)
+		}
+		return compareStep(x.reg, y.reg, to, op, intsOf)
+	})
+}
+
+// alike converts two values to a common type. comparing is set if they will be compared, rather than merged into one
+// result.
+func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
+	if comparing {
+		for _, v := range []value{x, y} {
+			if v.n.Op == OpNull {
+				other := x
+				if v == x {
+					other = y
+				}
+				fail(v.n.At, fmt.Sprintf("write %s IS NULL", clip(other.n.String())), "nothing equals NULL")
+			}
+		}
+	}
+	switch {
+	case x.typ == y.typ && x.typ != Null && (x.typ != Double || x.fraction == y.fraction && x.places == y.places):
+		return x, y
+	case x.typ == Null && y.typ == Null:
+		return b.null(x.n, BigInt), b.null(y.n, BigInt)
+	case x.typ == Null:
+		return b.null(x.n, y.typ), y
+	case y.typ == Null:
+		return x, b.null(y.n, x.typ)
+	case x.typ.number() && y.typ.number():
+		as, to := common(x, y), max(x.places, y.places)
+		return b.kind(x, as, to), b.kind(y, as, to)
+	case x.typ == Timestamp && y.n.Op == OpText:
+		return x, b.moment(y.n)
+	case y.typ == Timestamp && x.n.Op == OpText:
+		return b.moment(x.n), y
+	case comparing && x.typ == Boolean && y.typ.number():
+		return b.cast(x.n, x, y.typ), y
+	case comparing && y.typ == Boolean && x.typ.number():
+		return x, b.cast(y.n, y, x.typ)
+	}
+	if y.typ == VarChar && x.typ != VarChar && x.n.Op != OpText {
+		x, y = y, x // from here on, x is the text value
+	}
+	remedy := fmt.Sprintf("write CAST(%s AS %s)", clip(x.n.String()), y.typ)
+	switch {
+	case x.n.Op == OpText && y.typ.number():
+		if _, err := strconv.ParseFloat(x.n.Name, 64); err == nil {
+			remedy = "write " + x.n.Name + " without quotes"
+		} else {
+			remedy = fmt.Sprintf("write CAST(%s AS VARCHAR)", clip(y.n.String()))
+		}
+	case x.typ == VarChar && (y.n.Op == OpWhole || y.n.Op == OpNumber):
+		remedy = fmt.Sprintf("write %s, or CAST(%s AS DOUBLE)", QuoteText(y.n.Name), clip(x.n.String()))
+	case y.typ == Timestamp && x.typ.number() || x.typ == Timestamp && y.typ.number():
+		if x.typ != Timestamp {
+			x, y = y, x
+		}
+		remedy = fmt.Sprintf("write EXTRACT(EPOCH FROM %s), in seconds", clip(x.n.String()))
+	}
+	what := "%s is %s, and %s is %s"
+	if !comparing {
+		what = "values of one column have one type: " + what
+	}
+	fail(n.At, remedy, what, clip(x.n.String()), x.typ.words(), clip(y.n.String()), y.typ.words())
+	return x, y
+}
+
+func (b *builder) in(n *Node) value {
+	x := b.compile(n.Args[0])
+	if x.typ == VarChar && !slices.ContainsFunc(n.Args[1:], func(a *Node) bool { return a.Op != OpText }) {
+		set := map[string]bool{}
+		for _, a := range n.Args[1:] {
+			set[a.Name] = true
+		}
+		return b.step(n, Boolean, func(to int) step { return among(x.reg, to, set, textsOf) })
+	}
+	if x.typ == BigInt && !slices.ContainsFunc(n.Args[1:], func(a *Node) bool { _, ok := a.whole(); return !ok }) {
+		set := map[int64]bool{}
+		for _, a := range n.Args[1:] {
+			i, _ := a.whole()
+			set[i] = true
+		}
+		return b.step(n, Boolean, func(to int) step { return among(x.reg, to, set, intsOf) })
+	}
+	var found value
+	for i, a := range n.Args[1:] {
+		v := b.compile(a)
+		same := b.null(a, Boolean)
+		if v.typ != Null {
+			same = b.compare(n, x, v, "=")
+		}
+		if i == 0 {
+			found = same
+			continue
+		}
+		was := found
+		found = b.step(n, Boolean, func(to int) step { return logic(was.reg, same.reg, to, true) })
+	}
+	return found
+}
+
+// cases compiles a CASE expression, nesting its branches from the last to the first.
+func (b *builder) cases(n *Node) value {
+	args, condition := n.Args, b.condition
+	if n.Op == OpCaseOf {
+		operand := b.compile(args[0])
+		args, condition = args[1:], func(when *Node) value { return b.compare(when, operand, b.compile(when.Args[0]), "=") }
+	}
+	last := len(args) - 1
+	conds := make([]value, 0, last/2)
+	results := make([]value, 0, last/2+1)
+	for i := 0; i < last; i += 2 {
+		conds, results = append(conds, condition(args[i])), append(results, b.compile(args[i+1]))
+	}
+	results = b.together(n, append(results, b.compile(args[last])))
+	out := results[len(results)-1]
+	for i := len(conds) - 1; i >= 0; i-- {
+		cond, then, otherwise := conds[i], results[i], out
+		out = b.step(n, then.typ, func(to int) step { return choose(cond.reg, then.reg, otherwise.reg, to, then.typ) })
+		out.timeKind, out.fraction, out.places = then.timeKind, then.fraction, then.places
+	}
+	return out
+}
+
+// together converts the alternative values of one result to a common type.
+func (b *builder) together(n *Node, vs []value) []value {
+	for i := 1; i < len(vs); i++ { // widen the first value to the common type, then convert the others to it
+		vs[0], _ = b.alike(n, vs[0], vs[i], false)
+	}
+	for i := 1; i < len(vs); i++ {
+		vs[0], vs[i] = b.alike(n, vs[0], vs[i], false)
+	}
+	return vs
+}

@@ -1,0 +1,197 @@
+package sql
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
+)
+
+// part parses an expression and records its byte range.
+func (r *reader) part() part {
+	from := r.Peek().At
+	n := r.Expr()
+	r.Foreign()
+	return part{n, from, r.Peek().At}
+}
+
+// item reads an element of the SELECT list.
+func (r *reader) item(s *statement) {
+	t := r.Peek()
+	var it item
+	switch remedy, over := expr.Aggregate(t.Text); {
+	case r.Is("*") && s.into:
+		r.Next()
+		it.all = true
+	case r.Is("*"):
+		r.Fail(t.At, "name the columns that the model is to learn from", "there is no SELECT *")
+	case r.Is("PREDICT", "(") && s.into:
+		it.model = r.predict()
+	case r.Is("PREDICT", "("):
+		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
+	case r.atLater():
+		it.late = r.later()
+		it.to = r.Peek().At
+	case r.Is("EXTRACT", "(", "EPOCH", "FROM") && strings.EqualFold(r.PeekAt(6).Text, "LAG") && r.PeekAt(5).Text == "-":
+		it = r.since(s)
+	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(" && remedy != "":
+		r.Fail(t.At, remedy, "there is no %s", strings.ToUpper(t.Text))
+	case t.Kind == expr.Word && over && r.PeekAt(1).Text == "(":
+		it = r.aggregate(s)
+	default:
+		it.part = r.part()
+		if r.Is("OVER") {
+			r.Fail(r.Peek().At, "use COUNT, SUM or AVG", "%s is not computed over a window", strings.TrimSpace(r.text[t.At:it.to]))
+		}
+	}
+	it.at = t.At
+	if it.all {
+		if r.Is("AS") || r.Is("EXCLUDE") || r.Is("REPLACE") {
+			r.Fail(r.Peek().At, "name the columns; a computed column replaces the topic's column of the same name", "there is no * %s", strings.ToUpper(r.Peek().Text))
+		}
+		if slices.ContainsFunc(s.items, func(o item) bool { return o.all }) {
+			r.Fail(t.At, "keep one of them", "* is listed twice")
+		}
+		s.items = append(s.items, it)
+		return
+	}
+	it.name = r.as(&it, t)
+	if s.names[it.name.text] {
+		r.Fail(it.name.at, "give one of them another name", "column %s is already defined", expr.Quote(it.name.text))
+	}
+	s.names[it.name.text] = true
+	s.items = append(s.items, it)
+}
+
+// predict reads PREDICT(fraud), and returns the model.
+func (r *reader) predict() name {
+	r.Next()
+	r.Next()
+	if r.Is("MODEL") && r.PeekAt(1).Text != ")" { // other dialects write PREDICT(MODEL fraud, …)
+		r.Fail(r.Peek().At, "write PREDICT(fraud)", "PREDICT takes only the name of a model")
+	}
+	n := r.name("the model", "write PREDICT(fraud) AS risk")
+	if r.Is(",") {
+		r.Fail(r.Peek().At, "leave the rest out: the model takes its columns from the row", "PREDICT takes only the name of a model")
+	}
+	r.Expect(")", "write PREDICT(fraud) AS risk")
+	return n
+}
+
+// as parses the name of an item. A plain column needs no AS and keeps its own name.
+func (r *reader) as(it *item, first expr.Token) name {
+	if r.Accept("AS") {
+		return r.name("the column", "write LN(1 + amount) AS amount")
+	}
+	t := r.Peek()
+	if (t.Kind == expr.Word || t.Kind == expr.Name) && !clause(t.Text) {
+		r.Fail(t.At, "write AS "+expr.Quote(t.Text), "AS is missing before the name %s", t)
+	}
+	if it.node == nil || it.node.Op != expr.OpColumn {
+		r.Fail(first.At, "add AS and a name", "the column %s has no name", short(r.text[first.At:t.At]))
+	}
+	return name{it.node.Name, first.At}
+}
+
+// short collapses white space and shortens a text for a message.
+func short(s string) string {
+	s = strings.Join(strings.Fields(s), " ")
+	if runes := []rune(s); len(runes) > 40 {
+		return string(runes[:40]) + "…"
+	}
+	return s
+}
+
+// aggregate parses a windowed aggregate, such as COUNT(*) OVER h.
+func (r *reader) aggregate(s *statement) item {
+	fn := r.Next()
+	it := item{fn: strings.ToUpper(fn.Text)}
+	r.Next()
+	if it.fn == "COUNT" && r.Accept("DISTINCT") {
+		it.fn = "APPROX_COUNT_DISTINCT"
+	}
+	switch {
+	case r.Is("DISTINCT"):
+		r.Fail(r.Peek().At, "leave it out", "there is no %s(DISTINCT …)", it.fn)
+	case r.Is("*") && it.fn != "COUNT":
+		r.Fail(r.Peek().At, "name a column, or write COUNT(*)", "%s needs a column, not *", it.fn)
+	case r.Is(")"):
+		r.Fail(r.Peek().At, "write "+map[string]string{"COUNT": "COUNT(*)"}[it.fn]+map[string]string{"SUM": "SUM(amount)", "AVG": "AVG(amount)"}[it.fn], "%s has no argument", it.fn)
+	case r.Is("*"):
+		it.of = name{"*", r.Next().At}
+	default:
+		p := r.part()
+		if p.node.Op == expr.OpColumn {
+			it.of = name{p.node.Name, p.from}
+		} else {
+			it.of, it.arg = name{strings.TrimSpace(r.text[p.from:p.to]), p.from}, p
+		}
+	}
+	if valued := measures[it.fn] == tidemill.MeasureFirst || measures[it.fn] == tidemill.MeasureLast || it.fn == "LAG"; valued {
+		if r.Is(",") && it.fn == "LAG" && r.PeekAt(1).Text == "1" {
+			r.Next()
+			r.Next()
+		} else if r.Is(",") {
+			r.Fail(r.Peek().At, "write LAG(amount): it returns the previous row's value", "%s takes one value", it.fn)
+		}
+		it.ignoreNulls = r.Accept("IGNORE", "NULLS")
+		r.Accept("RESPECT", "NULLS")
+	}
+	if measures[it.fn] == tidemill.MeasureRecent {
+		r.history(&it)
+	}
+	r.Expect(")", "write COUNT(*) OVER h, or SUM(amount) OVER h")
+	if r.Is("FILTER") {
+		r.Fail(r.Peek().At, "write "+it.fn+"(CASE WHEN amount > 1 THEN amount END), or filter the whole job by WHERE", "there is no FILTER")
+	}
+	if r.Is("IGNORE") || r.Is("RESPECT") {
+		r.Fail(r.Peek().At, "leave it out: aggregates skip nulls", "there is no %s NULLS", strings.ToUpper(r.Peek().Text))
+	}
+	r.over(s, fn, &it)
+	return it
+}
+
+// historyForm is the remedy for a malformed history.
+const historyForm = "write MAX_BY(item, ts, 20) OVER h for the last 20 items"
+
+// history reads the arguments of MAX_BY that follow the value.
+func (r *reader) history(it *item) {
+	r.Expect(",", historyForm)
+	p := r.part()
+	if p.node.Op != expr.OpColumn {
+		r.Fail(p.from, historyForm, "a history is ordered by the column with the event's time")
+	}
+	if !r.Accept(",") {
+		r.Fail(r.Peek().At, historyForm+", or LAG(item) OVER h for one", "%s needs the number of values", it.fn)
+	}
+	n := r.Next()
+	if n.Kind != expr.Number || strings.Trim(n.Text, "0123456789") != "" {
+		r.Fail(n.At, historyForm, "%s is not a valid number of values", n)
+	}
+	it.newest, it.n = name{p.node.Name, p.from}, name{cmp.Or(strings.TrimLeft(n.Text, "0"), "0"), n.At}
+	if r.Is(")") && strings.EqualFold(r.PeekAt(1).Text, "FILTER") {
+		r.Fail(r.PeekAt(1).At, "write MAX_BY(CASE WHEN clicked = 1 THEN item END, ts, 20)", "there is no FILTER")
+	}
+}
+
+// since is the internal function name for the time since a key's previous row, written EXTRACT(EPOCH FROM ts - LAG(ts)
+// OVER h).
+const since = "SINCE"
+
+func (r *reader) since(s *statement) item {
+	const form = "write EXTRACT(EPOCH FROM ts - LAG(ts) OVER h) for the seconds since the row before"
+	fn := r.Peek()
+	r.Accept("EXTRACT", "(", "EPOCH", "FROM")
+	clock := r.Next()
+	r.Accept("-", "LAG", "(")
+	if before := r.Next(); !strings.EqualFold(before.Text, clock.Text) {
+		r.Fail(before.At, form, "%s is subtracted from %s", before, clock)
+	}
+	r.Expect(")", form)
+	it := item{fn: since, of: name{"*", fn.At}}
+	r.over(s, fn, &it)
+	r.Expect(")", form)
+	return it
+}
