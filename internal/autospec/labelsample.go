@@ -87,15 +87,15 @@ func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
 	}
 	w.before[to] = before
 	for k, f := range rec.Schema().Fields() {
-		w.of(w.columns, f).keep(to, rec.Column(k), i)
+		w.columnFor(w.columns, f).keep(to, rec.Column(k), i)
 		if kindOf(f.Type) == number {
-			w.of(w.prior, f).keep(to, rec.Column(k), i-1)
+			w.columnFor(w.prior, f).keep(to, rec.Column(k), i-1)
 		}
 	}
 }
 
-// of returns the column for field f in all, creating it if needed and padding it to the number of kept rows.
-func (w *labelSample) of(all map[string]*column, f arrow.Field) *column {
+// columnFor returns the column for field f in all, creating it if needed and padding it to the number of kept rows.
+func (w *labelSample) columnFor(all map[string]*column, f arrow.Field) *column {
 	c := all[f.Name]
 	if c == nil {
 		c = &column{name: f.Name, kind: kindOf(f.Type), whole: arrow.IsInteger(f.Type.ID())}

@@ -59,7 +59,7 @@ func (c *checker) dedup() {
 	if d.Column == "" {
 		return
 	}
-	if t := c.of("dedup.column", d.Column); t != nil && !feature.Keyed(t) {
+	if t := c.inputType("dedup.column", d.Column); t != nil && !feature.Keyed(t) {
 		c.add("dedup.column", "use a number, a text or a time", "column %q is %s and cannot be an id", d.Column, feature.Holds(t))
 	}
 	if d.Within <= 0 {

@@ -129,7 +129,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		if g.tiles = max(g.tiles, c.tiles); g.ring > 0 || g.history != nil {
 			continue
 		}
-		if c.window = found.of(len(g.windows), "window %d %d %d", c.group, c.measure, c.tiles); c.window == len(g.windows) {
+		if c.window = found.indexOf(len(g.windows), "window %d %d %d", c.group, c.measure, c.tiles); c.window == len(g.windows) {
 			g.windows = append(g.windows, window{measure: c.measure, tiles: c.tiles})
 		}
 		g.windows[c.window].summed = g.windows[c.window].summed || c.kind == kindSum || c.kind == kindMean
@@ -151,8 +151,8 @@ func timed(columns []tidemill.MemorySpec) bool {
 // places maps the description of each group, measure and window to its index while a plan is compiled.
 type places map[string]int
 
-// of returns the index for the formatted description. A new description gets the index next.
-func (p places) of(next int, format string, args ...any) int {
+// indexOf returns the index for the formatted description. A new description gets the index next.
+func (p places) indexOf(next int, format string, args ...any) int {
 	key := fmt.Sprintf(format, args...)
 	if _, ok := p[key]; !ok {
 		p[key] = next
@@ -215,7 +215,7 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 		return p.addHistory(m, schema, label)
 	}
 	if m.Rows > 0 {
-		if c.group = found.of(len(p.groups), "ring"); c.group == len(p.groups) {
+		if c.group = found.indexOf(len(p.groups), "ring"); c.group == len(p.groups) {
 			p.groups = append(p.groups, group{label: true})
 		}
 		g := &p.groups[c.group]
@@ -242,11 +242,11 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
 	ids := m.Name == feature.CopiesColumn && p.IDColumn() != ""
-	if c.group = found.of(len(p.groups), "group %d %q %v %v", tile.Milliseconds(), m.By, label, ids); c.group == len(p.groups) {
+	if c.group = found.indexOf(len(p.groups), "group %d %q %v %v", tile.Milliseconds(), m.By, label, ids); c.group == len(p.groups) {
 		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids})
 	}
 	g := &p.groups[c.group]
-	if c.measure = found.of(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
+	if c.measure = found.indexOf(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
 		g.measures = append(g.measures, measure{column: of, of: computed, whole: c.whole, keep: keeps, nulls: !x.Known})
 	}
 	g.measures[c.measure].summed = g.measures[c.measure].summed || c.kind == kindSum || c.kind == kindMean

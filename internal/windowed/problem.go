@@ -93,7 +93,7 @@ func (c *checker) column(i int) {
 		at := fmt.Sprintf("%s.by[%d]", path, k)
 		if slices.Contains(m.By[:k], name) {
 			c.add(at, "name it once", "column %q is in the key twice", name)
-		} else if t := c.of(at, name); t != nil && !feature.Keyed(t) {
+		} else if t := c.inputType(at, name); t != nil && !feature.Keyed(t) {
 			c.add(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.Holds(t))
 		}
 	}
@@ -197,11 +197,11 @@ func (c *checker) overLabel(path string, m *tidemill.MemorySpec, kind string) {
 	}
 }
 
-// measured is like of, but also accepts an expression over the topic's columns.
+// measured is like inputType, but also accepts an expression over the topic's columns.
 func (c *checker) measured(path, of string) arrow.DataType {
 	n := Expression(of, c.s.Stream.Topic, c.schema)
 	if n == nil {
-		return c.of(path, of)
+		return c.inputType(path, of)
 	}
 	if slices.Contains(n.Columns(), c.s.Label.Column) {
 		c.add(path, "name the label alone, which gives the labels of earlier rows", "column %q is the label, which is not known when predicting", c.s.Label.Column)
@@ -256,9 +256,9 @@ func (c *checker) window(path string, m *tidemill.MemorySpec) {
 	}
 }
 
-// of returns the type of a column that an aggregate reads. It returns nil if the schema is unknown, or after reporting
+// inputType returns the type of a column that an aggregate reads. It returns nil if the schema is unknown, or after reporting
 // a problem.
-func (c *checker) of(path, name string) arrow.DataType {
+func (c *checker) inputType(path, name string) arrow.DataType {
 	if name == c.s.Label.Column && name != "" {
 		c.add(path, "leave it out: it would leak the label", "column %q is the label, which is not known when predicting", name)
 		return nil
