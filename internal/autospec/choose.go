@@ -364,12 +364,15 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 const partsOnly = ", but not the time itself, which never repeats"
 
 // ofOneHour is the end of the reason for leaving out a column whose sampled times all lie in one hour. HoldsTimes
-// searches stored jobs for it, so it must not change.
-const ofOneHour = " of one hour: later ones will be others"
+// searches stored jobs for it, and for the wording that earlier releases stored.
+const (
+	ofOneHour       = " within one hour: later rows will have other values"
+	ofOneHourBefore = " of one hour: later ones will be others"
+)
 
 // HoldsTimes reports whether a column may be the rows' event time, even if the model does not use it.
 func HoldsTimes(u tidemill.ColumnUse) bool {
-	return u.As == tidemill.AsTime || u.As == tidemill.AsLeftOut && strings.HasSuffix(u.Why, ofOneHour)
+	return u.As == tidemill.AsTime || u.As == tidemill.AsLeftOut && (strings.HasSuffix(u.Why, ofOneHour) || strings.HasSuffix(u.Why, ofOneHourBefore))
 }
 
 // TimeColumns returns the columns of a sample that hold dates or times, whether as timestamps, as text or as Unix

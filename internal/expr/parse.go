@@ -142,8 +142,6 @@ func (p *Parser) Foreign() {
 		fail(t.At, "write a % b", "there is no MOD between numbers")
 	case up == "XOR":
 		fail(t.At, "write a <> b", "there is no XOR")
-	case up == "COLLATE":
-		fail(t.At, "write LOWER(a) = LOWER(b) to compare without case", "there is no COLLATE")
 	}
 }
 

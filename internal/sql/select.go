@@ -118,7 +118,11 @@ func (r *reader) aggregate(s *statement) item {
 	case r.Is("*") && it.fn != "COUNT":
 		r.Fail(r.Peek().At, "name a column, or write COUNT(*)", "%s needs a column, not *", it.fn)
 	case r.Is(")"):
-		r.Fail(r.Peek().At, "write "+map[string]string{"COUNT": "COUNT(*)"}[it.fn]+map[string]string{"SUM": "SUM(amount)", "AVG": "AVG(amount)"}[it.fn], "%s has no argument", it.fn)
+		example := it.fn + "(amount)"
+		if it.fn == "COUNT" {
+			example = "COUNT(*)"
+		}
+		r.Fail(r.Peek().At, "write "+example, "%s has no argument", it.fn)
 	case r.Is("*"):
 		it.of = name{"*", r.Next().At}
 	default:
