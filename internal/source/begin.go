@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/timetext"
 )
 
-// Begin resolves where a spec begins to read a topic, by from and offsets, to one offset per partition. place says where a path of the
-// spec stands in its file.
+// Begin returns the offset in each partition at which a job starts reading, according to stream.from and
+// stream.offsets. For error messages, place returns the position of a key in the job file.
 func Begin(ctx context.Context, topic Topic, info Info, s *tidemill.StreamSpec, place func(path string) tidemill.Place) (tidemill.Cut, error) {
 	if len(s.Offsets) > 0 {
 		if len(s.Offsets) != info.Partitions {
@@ -23,7 +23,7 @@ func Begin(ctx context.Context, topic Topic, info Info, s *tidemill.StreamSpec, 
 		for p, o := range s.Offsets {
 			if o < info.First[p] || o > info.Next[p] {
 				return nil, &tidemill.InputError{
-					Place: place("stream.offsets"), What: fmt.Sprintf("offset %d of partition %d lies outside what the topic holds, %d to %d", o, p, info.First[p], info.Next[p]),
+					Place: place("stream.offsets"), What: fmt.Sprintf("offset %d of partition %d is outside the topic's range, %d to %d", o, p, info.First[p], info.Next[p]),
 				}
 			}
 		}
@@ -51,9 +51,9 @@ func Begin(ctx context.Context, topic Topic, info Info, s *tidemill.StreamSpec, 
 	return out, nil
 }
 
-// Selected describes the rows of a topic from a cut on.
+// Selected returns a phrase that names the start offsets in from and counts the topic's rows at or after them.
 func Selected(info Info, from tidemill.Cut) string {
-	const listed = 16 // partitions
+	const listed = 16 // maximum number of partitions whose offsets are listed
 	at := fmt.Sprintf("offsets %v", []int64(from))
 	if len(from) == 1 {
 		at = fmt.Sprintf("offset %d", from[0])
@@ -63,10 +63,11 @@ func Selected(info Info, from tidemill.Cut) string {
 	return fmt.Sprintf("it starts at %s, which selects %d of the %d rows in topic %s", at, info.Next.Rows()-from.Rows(), info.Next.Rows()-info.First.Rows(), info.Name)
 }
 
-// BeginNote returns a note on the cut that Begin has found for a time, or "" if the spec gives no time.
+// BeginNote returns a note for the user about the start offsets that Begin derived from a time in stream.from. It
+// returns "" if the spec gives no time.
 func BeginNote(info Info, s *tidemill.StreamSpec, from tidemill.Cut) string {
 	if len(s.Offsets) > 0 || s.From == "" || s.From == "earliest" || s.From == "latest" {
 		return ""
 	}
-	return "stream.from goes by the time at which rows were appended: " + Selected(info, from)
+	return "stream.from refers to the time at which rows were appended: " + Selected(info, from)
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// behindWait bounds how long a status waits for a stream to say where its topics end.
+// behindWait is the timeout for fetching the topics' end offsets in Behind.
 const behindWait = 2 * time.Second
 
-// Behind returns how many rows of each of a job's partitions come after cut: what is still to be trained. It is nil where a stream
-// does not say. info tells what a topic is like.
+// Behind returns the number of rows after cut in each of a job's partitions, which is the job's training backlog. It
+// calls info to get each topic's end offsets, and returns nil if that fails.
 func Behind(ctx context.Context, a *tidemill.Assignment, cut tidemill.Cut, info func(ctx context.Context, topic string) (Info, error)) []int64 {
 	ctx, cancel := context.WithTimeout(ctx, behindWait)
 	defer cancel()
@@ -38,7 +38,7 @@ func Behind(ctx context.Context, a *tidemill.Assignment, cut tidemill.Cut, info 
 	return out
 }
 
-// InfoOf returns what a topic is like that a job reads.
+// InfoOf returns the Info of one of the topics that a job reads.
 func InfoOf(ctx context.Context, s Stream, a *tidemill.Assignment, name string) (Info, error) {
 	var topic Topic
 	var err error

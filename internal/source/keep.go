@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// Keep says how much of a topic is kept; the zero value keeps everything that there is room for.
+// Keep is a topic's retention policy. The zero value keeps all rows as long as storage is available.
 type Keep struct {
-	Age   time.Duration // older rows go; 0: no limit
-	Bytes int64         // of all partitions together; beyond it the oldest rows go; 0: no limit
-	Room  bool          // when others need room the oldest rows go, also those that no job has read
+	Age   time.Duration // rows older than this are deleted; 0 means no age limit
+	Bytes int64         // size limit for all partitions together, above which the oldest rows are deleted; 0 means no limit
+	Room  bool          // whether the oldest rows, even unread ones, are deleted when other topics need space
 }
 
-// Keeper is a Stream whose topics can be told what to keep. Rows that a live job has yet to train stay
-// in any case.
+// Keeper is a Stream that supports a retention policy per topic. Regardless of the policy, rows are kept until every
+// live job has trained on them.
 type Keeper interface {
 	SetKeep(ctx context.Context, topic string, k Keep) error
 	Keep(ctx context.Context, topic string) (Keep, error)

@@ -8,15 +8,16 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// MaxKeyLength bounds an append key, in bytes.
+// MaxKeyLength is the maximum length of an append key, in bytes.
 const MaxKeyLength = 1024
 
-// RequestPrefix begins the key prefixes of single requests, of which there may be any number. A driver may forget such a prefix once
-// many later appends have followed it in the partition, and knows only its last key: an earlier one may be refused.
+// RequestPrefix marks key prefixes that belong to a single request. The number of such prefixes is unbounded, so a
+// driver may forget one after many later appends to the partition. A driver need only remember the last key of such a
+// prefix, and may refuse an earlier key.
 const RequestPrefix = "tidemill-request:"
 
-// ParseKey splits an append key at its last '/' into the prefix and the increasing decimal
-// number, which must be written without sign or leading zeros.
+// ParseKey splits an append key at its last '/' into a prefix and a sequence number. The number must be decimal,
+// without sign or leading zeros.
 func ParseKey(key string) (prefix string, n int64, err error) {
 	if err := checkKeyLength(key); err != nil {
 		return "", 0, err
@@ -31,21 +32,21 @@ func ParseKey(key string) (prefix string, n int64, err error) {
 	return key[:i], n, nil
 }
 
-// FormatKey joins what ParseKey splits.
+// FormatKey returns the append key PREFIX/NUMBER. It is the inverse of ParseKey.
 func FormatKey(prefix string, n int64) string {
 	return prefix + "/" + strconv.FormatInt(n, 10)
 }
 
-// Key is an append key as Topic.Append takes it: PREFIX/NUMBER, or PREFIX/AFTER..NUMBER.
+// Key is a parsed idempotency key for Topic.Append. Its text form is PREFIX/NUMBER or PREFIX/AFTER..NUMBER.
 type Key struct {
 	Prefix string
-	Number int64 // -1: there is no key
-	// After is the number of the last key under the prefix that the append may follow, 0 also
-	// where there is none; -1: whatever it is. It is not stored.
+	Number int64 // sequence number within the prefix; -1 if the append has no key
+	// After makes the append conditional: the last key of the prefix must have this number. A prefix without keys
+	// counts as 0. If After is -1, the append is unconditional. After is not stored.
 	After int64
 }
 
-// AppendKey reads a key; "" is none.
+// AppendKey parses an append key. The empty string stands for no key.
 func AppendKey(key string) (Key, error) {
 	if key == "" {
 		return Key{Number: -1, After: -1}, nil
@@ -67,12 +68,12 @@ func AppendKey(key string) (Key, error) {
 	var err error
 	k.Prefix, k.Number, err = ParseKey(stored)
 	if err == nil && k.After >= k.Number {
-		err = tidemill.Invalid("append key %q: its number is not above the one that it follows", keyRemedy, key)
+		err = tidemill.Invalid("append key %q: NUMBER must be greater than AFTER", keyRemedy, key)
 	}
 	return k, err
 }
 
-// Stored is how k is stored, and known again: PREFIX/NUMBER, or "" for none.
+// Stored returns the form in which k is stored and compared: PREFIX/NUMBER, or "" if there is no key.
 func (k Key) Stored() string {
 	if k.Number < 0 {
 		return ""
@@ -80,7 +81,7 @@ func (k Key) Stored() string {
 	return FormatKey(k.Prefix, k.Number)
 }
 
-// String writes k as AppendKey reads it.
+// String formats k in the syntax that AppendKey parses.
 func (k Key) String() string {
 	if k.After < 0 {
 		return k.Stored()
@@ -88,18 +89,18 @@ func (k Key) String() string {
 	return fmt.Sprintf("%s/%d..%d", k.Prefix, k.After, k.Number)
 }
 
-// Follows returns ErrConflict unless an append under k may follow one with number last, -1 for
-// none, which is below k.Number.
+// Follows returns ErrConflict if k is conditional and k.After does not match last. last is the number of the prefix's
+// last key, or -1 if it has none, and must be below k.Number.
 func (k Key) Follows(topic string, p int, last int64) error {
 	if k.Number < 0 || k.After < 0 || max(0, last) == k.After {
 		return nil
 	}
-	return fmt.Errorf("topic %q partition %d: key %q does not follow the last one, %q: somebody else appends the same input with other bounds (read the last key again): %w",
+	return fmt.Errorf("topic %q partition %d: key %q does not follow the last key, %q: another producer is appending the same input with different batch boundaries (read the last key again): %w",
 		topic, p, k, FormatKey(k.Prefix, max(0, last)), tidemill.ErrConflict)
 }
 
-// OutOfOrder is the error of Append for a key that was never appended and is below last:
-// ErrConflict where the key says what it follows, else ErrInvalid.
+// OutOfOrder returns Append's error for a new key whose number is below last. The error is ErrConflict for a
+// conditional key (AFTER..NUMBER), and ErrInvalid otherwise.
 func (k Key) OutOfOrder(topic string, p int, last int64) error {
 	if k.After >= 0 {
 		return k.Follows(topic, p, last)

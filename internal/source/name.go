@@ -8,39 +8,40 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// MaxNameLength bounds the name of a topic and of a holder, in bytes.
+// MaxNameLength is the maximum length, in bytes, of the name of a topic or a retention holder.
 const MaxNameLength = 128
 
-// MaxKafkaNameLength bounds the name of a topic in Kafka, which is longer.
+// MaxKafkaNameLength is the maximum length of a Kafka topic's name, in bytes.
 const MaxKafkaNameLength = 249
 
-// CheckName returns tidemill.ErrInvalid unless name has 1 to MaxNameLength characters of
-// A-Z a-z 0-9 _ . -, and is neither "." nor "..". what says whose name it is ("topic").
+// CheckName returns tidemill.ErrInvalid unless name has 1 to MaxNameLength characters of A-Z a-z 0-9 _ . -, and is
+// neither "." nor "..". The argument what is the kind of object to mention in the error, such as "topic".
 func CheckName(what, name string) error { return CheckNameWithin(what, name, MaxNameLength) }
 
-// CheckNameWithin is CheckName with another greatest length.
+// CheckNameWithin is like CheckName, but takes the maximum length as an argument.
 func CheckNameWithin(what, name string, most int) error {
 	remedy := fmt.Sprintf("use 1 to %d characters of A-Z a-z 0-9 _ . -", most)
 	if name == "" {
 		return tidemill.Invalid("the %s has no name", remedy, what)
 	}
 	if len(name) > most {
-		return tidemill.Invalid("the %s name has %d bytes", remedy, what, len(name))
+		return tidemill.Invalid("the %s name is too long (%d bytes)", remedy, what, len(name))
 	}
 	for _, r := range name {
 		switch {
 		case r >= 'A' && r <= 'Z', r >= 'a' && r <= 'z', r >= '0' && r <= '9', r == '_', r == '.', r == '-':
 		default:
-			return tidemill.Invalid("the %s name %q holds %q", remedy, what, name, r)
+			return tidemill.Invalid("the %s name %q contains the invalid character %q", remedy, what, name, r)
 		}
 	}
 	if name == "." || name == ".." {
-		return tidemill.Invalid("the %s name %q is a folder's", remedy, what, name)
+		return tidemill.Invalid("the %s name %q is reserved for directories", remedy, what, name)
 	}
 	return nil
 }
 
-// NotFound is the error of Open for a topic that is not among topics.
+// NotFound returns Open's error for a missing topic. The message suggests names from topics, the list of existing
+// topics.
 func NotFound(topic string, topics []string) error {
 	if near := tidemill.Nearest(topic, topics); near != "" {
 		return fmt.Errorf("topic %q: %w (did you mean %q?)", topic, tidemill.ErrNotFound, near)
@@ -57,7 +58,7 @@ func NotFound(topic string, topics []string) error {
 	return fmt.Errorf("topic %q: %w (there are: %s%s)", topic, tidemill.ErrNotFound, strings.Join(shown, ", "), more)
 }
 
-// MaxPartitions bounds the partitions of a topic.
+// MaxPartitions is the maximum number of partitions in a topic.
 const MaxPartitions = 1024
 
 // CheckPartitions returns tidemill.ErrInvalid unless a topic may have n partitions; 0 means
@@ -69,13 +70,13 @@ func CheckPartitions(topic string, n int) error {
 	return nil
 }
 
-// CheckExisting returns tidemill.ErrInvalid when an existing topic has another number of
-// partitions than want; 0 means whatever it has.
+// CheckExisting returns tidemill.ErrInvalid if an existing topic's number of partitions differs from want. A want of 0
+// accepts any number.
 func CheckExisting(topic string, has, want int) error {
 	if want != 0 && has != want {
-		remedy := "keep its number, or use another topic"
+		remedy := "keep the current number of partitions, or use another topic"
 		if want > has {
-			remedy = "raise its number with `tidemill topic " + topic + " --partitions " + strconv.Itoa(want) + "`"
+			remedy = "add partitions with `tidemill topic " + topic + " --partitions " + strconv.Itoa(want) + "`"
 		}
 		return tidemill.Invalid("topic %q has %d partitions, not %d", remedy, topic, has, want)
 	}
@@ -93,22 +94,22 @@ func CheckPartition(topic string, p, n int) error {
 // CheckOffset returns tidemill.ErrInvalid unless a reader may start at offset.
 func CheckOffset(topic string, p int, offset, first, next int64) error {
 	if offset < first || offset > next {
-		remedy := "start within what the topic holds"
+		remedy := "start at an offset in that range"
 		if offset < first {
-			remedy = "the older rows were dropped; start at the first one held"
+			remedy = "the older rows were dropped; start at the first available offset"
 		}
-		return tidemill.Invalid("topic %q partition %d holds offsets [%d,%d), and offset %d was asked for", remedy, topic, p, first, next, offset)
+		return tidemill.Invalid("topic %q partition %d holds offsets [%d,%d), but offset %d was requested", remedy, topic, p, first, next, offset)
 	}
 	return nil
 }
 
-// CheckGrow returns tidemill.ErrInvalid unless a topic of has partitions may grow to want.
+// CheckGrow returns tidemill.ErrInvalid unless a topic's number of partitions may change from has to want.
 func CheckGrow(topic string, has, want int) error {
 	if err := CheckPartitions(topic, want); err != nil {
 		return err
 	}
 	if want < has {
-		return tidemill.Invalid("topic %q has %d partitions, and %d are fewer", "partitions can only be added", topic, has, want)
+		return tidemill.Invalid("topic %q has %d partitions and cannot shrink to %d", "partitions can only be added", topic, has, want)
 	}
 	return nil
 }
@@ -116,7 +117,7 @@ func CheckGrow(topic string, has, want int) error {
 // CheckCut returns tidemill.ErrInvalid unless cut has offsets for at most n partitions.
 func CheckCut(topic string, cut tidemill.Cut, n int) error {
 	if len(cut) > n {
-		return tidemill.Invalid("topic %q has %d partitions and the cut %d", "give one offset per partition", topic, n, len(cut))
+		return tidemill.Invalid("topic %q has %d partitions, but the cut has %d offsets", "give one offset per partition", topic, n, len(cut))
 	}
 	for p, o := range cut {
 		if o < 0 {
@@ -126,7 +127,8 @@ func CheckCut(topic string, cut tidemill.Cut, n int) error {
 	return nil
 }
 
-// Dropped is the error for offset, which lies below the first one held.
+// Dropped returns the error for an offset whose row retention has deleted. first is the oldest offset that is still
+// available.
 func Dropped(topic string, p int, offset, first int64) error {
-	return fmt.Errorf("topic %q partition %d: rows from offset %d on were dropped, the first one held is %d: %w", topic, p, offset, first, tidemill.ErrNotFound)
+	return fmt.Errorf("topic %q partition %d: rows from offset %d on were dropped; the first available offset is %d: %w", topic, p, offset, first, tidemill.ErrNotFound)
 }

@@ -6,14 +6,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// SpecOpener is a Stream that also reaches topics elsewhere, where a job's spec says so.
+// SpecOpener is a Stream that can also open external topics, such as a Kafka topic that a job's spec names.
 type SpecOpener interface {
-	// OpenSpec opens the topic of a spec, wherever it is. The errors are Open's; what is wrong
-	// with how the spec says to get there is tidemill.ErrInvalid.
+	// OpenSpec opens the topic that spec names, whether local or external. It returns the same errors as Open, and
+	// tidemill.ErrInvalid for invalid connection settings.
 	OpenSpec(ctx context.Context, spec *tidemill.StreamSpec) (Topic, error)
 }
 
-// OpenSpec opens the topic that a job reads: in s, unless the spec says that it is elsewhere.
+// OpenSpec opens the topic that a job reads. The topic is in s unless the spec places it in Kafka.
 func OpenSpec(ctx context.Context, s Stream, spec *tidemill.StreamSpec) (Topic, error) {
 	if spec.Kafka == nil {
 		return s.Open(ctx, spec.Topic)
@@ -21,18 +21,20 @@ func OpenSpec(ctx context.Context, s Stream, spec *tidemill.StreamSpec) (Topic, 
 	if o, ok := s.(SpecOpener); ok {
 		return o.OpenSpec(ctx, spec)
 	}
-	return nil, tidemill.Invalid("topic %q is in Kafka, which this stream does not reach", "leave out stream.kafka", spec.Topic)
+	return nil, tidemill.Invalid("topic %q is in Kafka, but this stream has no Kafka support", "leave out stream.kafka", spec.Topic)
 }
 
 // A Completer is a Stream that can inspect a topic in Kafka before a job starts.
 type Completer interface {
-	// Complete returns job.Stream.Kafka with its columns and defaults filled in, and notes for the job's author: fields that are left
-	// out, columns without values, records that cannot be read. The result belongs into the stored spec, so that the job keeps its
-	// columns when the records' schema changes. If a large sample has no usable row, the error is tidemill.ErrInvalid.
+	// Complete returns job.Stream.Kafka with its columns and defaults filled in. It also returns notes for the user
+	// about omitted fields, columns without values and unreadable records. The caller should store the result in the
+	// spec, so that the job keeps its columns when the records' schema changes. If a large sample has no usable row,
+	// the error is tidemill.ErrInvalid.
 	Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error)
 }
 
-// Complete is Completer.Complete for any stream and job. It returns job.Stream.Kafka if there is nothing to complete.
+// Complete calls s.Complete if s is a Completer and the job reads from Kafka. Otherwise it returns job.Stream.Kafka
+// unchanged.
 func Complete(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
 	if c, ok := s.(Completer); ok && job.Stream.Kafka != nil {
 		return c.Complete(ctx, job)
@@ -40,8 +42,8 @@ func Complete(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.Kafk
 	return job.Stream.Kafka, nil, nil
 }
 
-// OpenLog opens a topic that a job reads by name: the one of its spec, wherever that is, or else
-// one of s, such as the job's dead letters.
+// OpenLog opens one of a job's topics by name. The topic of the spec may be external. Any other topic, such as the
+// dead-letter topic, is opened in s.
 func OpenLog(ctx context.Context, s Stream, spec *tidemill.StreamSpec, topic string) (Topic, error) {
 	if topic == spec.Topic {
 		return OpenSpec(ctx, s, spec)

@@ -8,16 +8,17 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Picker reads single rows of a partition, in increasing order of offset. One goroutine at a time uses it.
+// Picker reads single rows of a partition, in increasing order of offset. It is not safe for concurrent use.
 type Picker struct {
-	Info   Info // of the topic when it was opened
+	Info   Info // state of the topic when the Picker was opened
 	topic  Topic
 	part   int
 	reader Reader
-	have   tidemill.Batch // Rows nil: none
+	batch  tidemill.Batch // batch that was read last; its Rows is nil if there is none
 }
 
-// OpenPicker opens the partition that o names, of a topic that OpenLog finds. The caller closes the picker.
+// OpenPicker returns a Picker for the topic and partition in o. It opens the topic with OpenLog. The caller closes the
+// Picker.
 func OpenPicker(ctx context.Context, s Stream, spec *tidemill.StreamSpec, o tidemill.Origin) (*Picker, error) {
 	topic, err := OpenLog(ctx, s, spec, o.Topic)
 	if err != nil {
@@ -31,7 +32,7 @@ func OpenPicker(ctx context.Context, s Stream, spec *tidemill.StreamSpec, o tide
 	return &Picker{Info: info, topic: topic, part: o.Partition}, nil
 }
 
-// Close ends the picker.
+// Close releases the current batch and closes the reader and the topic.
 func (p *Picker) Close() {
 	p.drop()
 	if p.reader != nil {
@@ -41,24 +42,24 @@ func (p *Picker) Close() {
 }
 
 func (p *Picker) drop() {
-	if p.have.Rows != nil {
-		p.have.Rows.Release()
-		p.have = tidemill.Batch{}
+	if p.batch.Rows != nil {
+		p.batch.Rows.Release()
+		p.batch = tidemill.Batch{}
 	}
 }
 
-// near is how far a reader reads on rather than being opened anew.
-const near = 4096
+// maxSkipRows is the largest gap that a Picker reads through. For a larger gap it opens a new reader.
+const maxSkipRows = 4096
 
-// Row returns the row at an offset, which the caller releases, or the bytes of what cannot be
-// decoded there; neither where the stream no longer has it.
+// Row returns the row at offset, which the caller releases. If the record there cannot be decoded, Row returns its raw
+// bytes instead. Both results are nil if the stream no longer has the row.
 func (p *Picker) Row(ctx context.Context, offset int64) (arrow.RecordBatch, []byte, error) {
 	if p.part >= len(p.Info.Next) || offset < p.Info.First[p.part] || offset >= p.Info.Next[p.part] {
 		return nil, nil, nil
 	}
-	for p.have.Rows == nil || offset >= p.have.Range.Next {
+	for p.batch.Rows == nil || offset >= p.batch.Range.Next {
 		p.drop()
-		if p.reader == nil || offset < p.reader.Position() || offset > p.reader.Position()+near {
+		if p.reader == nil || offset < p.reader.Position() || offset > p.reader.Position()+maxSkipRows {
 			if p.reader != nil {
 				p.reader.Close()
 				p.reader = nil
@@ -70,14 +71,14 @@ func (p *Picker) Row(ctx context.Context, offset int64) (arrow.RecordBatch, []by
 			p.reader = r
 		}
 		var err error
-		if p.have, err = p.reader.Next(ctx, 256); err != nil {
+		if p.batch, err = p.reader.Next(ctx, 256); err != nil {
 			return nil, nil, err
 		}
 	}
-	if offset < p.have.Range.First {
+	if offset < p.batch.Range.First {
 		return nil, nil, nil
 	}
-	at := p.have.Slice(tidemill.Range{First: offset, Next: offset + 1})
+	at := p.batch.Slice(tidemill.Range{First: offset, Next: offset + 1})
 	for _, b := range at.Bad {
 		at.Rows.Release()
 		return nil, b.Raw, nil

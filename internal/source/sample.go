@@ -9,11 +9,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// places is in how many places of a topic Sample reads.
+// places is the number of positions in a topic at which Sample reads rows.
 const places = 8
 
-// Sample calls f with up to most rows of a topic, the same number from each partition and from several places of each, in the
-// order of their offsets. f keeps no record without retaining it.
+// Sample calls f with a sample of a topic's rows, in offset order. most limits the size of the sample. Each partition
+// contributes the same number of rows, read at several positions. f must retain any record that it keeps.
 func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(partition int, rec arrow.RecordBatch)) error {
 	left, partitions := most, int64(info.Partitions)
 	for p := range info.Partitions {
@@ -28,10 +28,10 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 			places = 1
 		}
 		for k := range places {
-			// Of equal parts of the partition the first rows.
+			// Divide the partition into equal parts and read the first rows of each.
 			from := first + (next-first)*k/places
 			err := ReadRange(ctx, topic, p, tidemill.Range{First: from, Next: from + want/places}, f)
-			if err != nil && !errors.Is(err, tidemill.ErrNotFound) { // those dropped meanwhile are nobody's sample
+			if err != nil && !errors.Is(err, tidemill.ErrNotFound) { // skip rows that retention has deleted meanwhile
 				return err
 			}
 		}
@@ -39,7 +39,7 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 	return nil
 }
 
-// ReadRange calls f with the rows of a partition in a range, as Sample does.
+// ReadRange calls f with the rows of partition p in rng. f must retain any record that it keeps.
 func ReadRange(ctx context.Context, topic Topic, p int, rng tidemill.Range, f func(partition int, rec arrow.RecordBatch)) error {
 	r, err := topic.Reader(ctx, p, rng.First)
 	if err != nil {

@@ -1,9 +1,9 @@
-// Package source reads and writes streams: topics of P partitions, each a replayable log of
-// rows addressed by offset. Drivers live below it (mem, file, nats, kafka) and all pass
-// sourcetest.
+// Package source reads and writes streams. A stream holds topics, and each partition of a topic is a replayable log of
+// rows addressed by offset. The drivers are in subpackages (mem, nats, kafka), and all pass the conformance suite in
+// sourcetest. Package file reads data files.
 //
-// Positions are the reader's business: a driver keeps no consumer state, so a job's offsets
-// live in its snapshots alone.
+// Readers track their own positions. A driver keeps no consumer state, so a job's offsets are stored only in its
+// snapshots.
 package source
 
 import (
@@ -15,12 +15,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Stream is a place that holds topics. It is safe for concurrent use.
+// Stream is a collection of topics. It is safe for concurrent use.
 type Stream interface {
-	// Create makes a topic, or returns the existing one when it has the same number of
-	// partitions and a compatible schema. partitions 0 means 1, or whatever exists.
+	// Create makes a topic, or returns the existing one if it has the same number of partitions and a compatible
+	// schema. If partitions is 0, a new topic gets one partition and an existing topic may have any number.
 	Create(ctx context.Context, topic string, partitions int, schema *arrow.Schema) (Topic, error)
-	// Open returns an existing topic, or tidemill.ErrNotFound naming the nearest ones.
+	// Open returns an existing topic. If there is none, the error is tidemill.ErrNotFound and suggests similar names.
 	Open(ctx context.Context, topic string) (Topic, error)
 	// Topics lists the names of all topics, sorted.
 	Topics(ctx context.Context) ([]string, error)
@@ -36,60 +36,59 @@ type Info struct {
 	// Former holds the numbers of partitions that the topic had before it grew, oldest first;
 	// nil when it never did.
 	Former []int
-	// Identity changes when the topic is deleted and made again; a restore compares it.
+	// Identity changes when the topic is deleted and recreated. Restoring a snapshot compares it to detect that case.
 	Identity string
 	Schema   *arrow.Schema
-	// First and Next bound the offsets held per partition: [First, Next).
+	// First and Next give the range of stored offsets in each partition: [First, Next).
 	First, Next tidemill.Cut
 }
 
 // Topic is an open topic. It is safe for concurrent use.
 type Topic interface {
 	Info(ctx context.Context) (Info, error)
-	// Evolve adds nullable columns at the end, and gives others wider types (rows.Widens). Anything else is refused with ErrInvalid.
+	// Evolve appends nullable columns to the schema and widens the types of existing columns (see rows.Widens). It
+	// refuses any other change with ErrInvalid.
 	Evolve(ctx context.Context, schema *arrow.Schema) error
-	// Grow raises the number of partitions; the new ones begin at offset 0. The present number
-	// changes nothing, a lower one is refused with ErrInvalid, and ErrDenied says that this
-	// topic cannot grow. Other open topics, of this process or another, know of the new
-	// partitions once their Info has said so.
+	// Grow raises the number of partitions. New partitions begin at offset 0. Passing the current number has no effect,
+	// and a lower number is refused with ErrInvalid. ErrDenied means that this topic cannot grow. Other handles of the
+	// topic, in any process, can use the new partitions once their Info has reported them.
 	Grow(ctx context.Context, partitions int) error
-	// Append adds rows to a partition and returns their offsets once they are durable. A row
-	// set is appended whole or not at all. key, when not empty, makes the append idempotent:
-	// appending the same key again, at any time, adds nothing and returns the first call's
-	// range. Keys of one prefix (up to the last '/') must be appended in order, their last
-	// part being an increasing decimal number. A key that ends in AFTER..NUMBER counts as one that
-	// ends in NUMBER, and is appended only where AFTER is the number of the prefix's last key, 0
-	// also where there is none; else the append is refused with ErrConflict. So of producers that
-	// cut one input differently none appends what another has. A full store refuses with ErrFull.
-	// Keys under RequestPrefix are remembered only for a while.
+	// Append atomically adds rows to a partition and returns their offsets once they are durable. If the storage is
+	// full, it returns ErrFull.
+	//
+	// A non-empty key makes the append idempotent: repeating the key, at any time, adds nothing and returns the first
+	// call's range. A key has the form PREFIX/NUMBER, split at the last '/'. The decimal numbers must increase within a
+	// prefix. Keys under RequestPrefix are remembered only for a limited time.
+	//
+	// The form PREFIX/AFTER..NUMBER is the same key as PREFIX/NUMBER, but makes the append conditional. It fails with
+	// ErrConflict unless the prefix's last key has the number AFTER; a prefix without keys counts as 0. This prevents
+	// duplicates when several producers split the same input into different batches.
 	Append(ctx context.Context, partition int, rows arrow.RecordBatch, key string) (tidemill.Range, error)
 	// LastKey returns the last key appended to a partition under prefix, or "".
 	LastKey(ctx context.Context, partition int, prefix string) (string, error)
-	// Reader starts at offset, which must lie in [First, Next] of Info.
+	// Reader returns a reader of the partition that starts at offset. The offset must lie in [Info.First, Info.Next].
 	Reader(ctx context.Context, partition int, offset int64) (Reader, error)
 	// OffsetAt returns the first offset appended at or after t.
 	OffsetAt(ctx context.Context, partition int, t time.Time) (int64, error)
-	// Retain promises that rows below the cut are no longer needed by the named holder (a
-	// job); rows that some holder still needs are never dropped. A nil cut releases the holder;
-	// one that is shorter than the topic has partitions needs every row of the others.
+	// Retain records that the named holder, such as a job, no longer needs the rows below cut. Rows that any holder
+	// still needs are never dropped. A nil cut removes the holder. If cut has fewer entries than the topic has
+	// partitions, the holder needs all rows of the remaining partitions.
 	Retain(ctx context.Context, holder string, cut tidemill.Cut) error
 	Close() error
 }
 
-// Reader reads one partition in order. It belongs to one goroutine.
+// Reader reads one partition in order. It is not safe for concurrent use.
 type Reader interface {
-	// Next returns the next rows, at most max of them and at least one. With none at hand it
-	// waits until ctx ends or some arrive. Batches follow on each other: each begins where the
-	// one before ended. Where offsets have gaps or records that are no rows, a batch may hold no
-	// row: its range, which is never empty, is then passed without one. The batch's record
-	// carries the topic's newest schema known when it is read; columns added later are null in
-	// older rows.
+	// Next returns the next batch, with at most max rows. If no rows are available, it waits until some arrive or ctx
+	// ends. Each batch begins where the previous one ended, and its range is never empty. A batch has no rows only if
+	// its range consists of offset gaps or records that are not rows. The batch has the newest schema known at the time
+	// of reading; columns that were added later are null in older rows.
 	Next(ctx context.Context, max int) (tidemill.Batch, error)
-	// Buffered reports how many rows Next can return without waiting, as far as is known
-	// locally, and the partition's end as last heard: the offset that the next appended row
-	// will get. At the end of the log, Position() == end.
+	// Buffered returns the number of rows that Next can return without waiting, and the last known end of the
+	// partition. Both values come from local state. The end is the offset that the next appended row will get, so
+	// Position() == end at the end of the log.
 	Buffered() (rows int, end int64)
-	// Position is the offset of the next row that Next returns.
+	// Position returns the offset of the next row that Next will return.
 	Position() int64
 	Close() error
 }

@@ -18,7 +18,7 @@ import (
 // WriteHeader is the name of the NATS header, and of the Kafka record header, that holds a Write.
 const WriteHeader = "Tidemill-Write"
 
-// MaxWriteRows is the number of rows up to which the Write of an append always fits into its header.
+// MaxWriteRows is the largest number of rows in an append whose Write is guaranteed to fit in its header.
 const MaxWriteRows = 8192
 
 const (
@@ -28,7 +28,8 @@ const (
 	maxWriteBytes = 60 << 10
 )
 
-// AppendWrite appends rows as a part of w. If w is the zero Write, or t is no WriteAppender, it appends the rows alone.
+// AppendWrite appends rows as part of w. If w is the zero Write, or t is not a WriteAppender, it appends the rows
+// without a Write.
 func AppendWrite(ctx context.Context, t Topic, partition int, rows arrow.RecordBatch, key string, w Write) (tidemill.Range, error) {
 	if a, ok := t.(WriteAppender); ok && w.Of != 0 {
 		return a.AppendWrite(ctx, partition, rows, key, w)
@@ -40,7 +41,7 @@ func AppendWrite(ctx context.Context, t Topic, partition int, rows arrow.RecordB
 // too large; the rows are then stored without a Write. A Write that does not describe n rows is tidemill.ErrInvalid.
 func EncodeWrite(w Write, n int64) (string, error) {
 	if int64(len(w.Index)) != n {
-		return "", fmt.Errorf("%w: a write numbers %d rows of an append of %d", tidemill.ErrInvalid, len(w.Index), n)
+		return "", fmt.Errorf("%w: the write has %d row numbers, but the append has %d rows", tidemill.ErrInvalid, len(w.Index), n)
 	}
 	if n == 0 {
 		return "", nil
@@ -48,7 +49,7 @@ func EncodeWrite(w Write, n int64) (string, error) {
 	strided := true
 	for i, at := range w.Index {
 		if at < 0 || at >= w.Of || i > 0 && at <= w.Index[i-1] {
-			return "", fmt.Errorf("%w: the row numbers of a write must rise within [0,%d), and row %d has %d", tidemill.ErrInvalid, w.Of, i, at)
+			return "", fmt.Errorf("%w: the row numbers of a write must increase within [0,%d), but row %d has %d", tidemill.ErrInvalid, w.Of, i, at)
 		}
 		strided = strided && (i < 2 || at-w.Index[i-1] == w.Index[1]-w.Index[0])
 	}

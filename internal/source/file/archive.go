@@ -20,13 +20,15 @@ type WorkbookReader func(name string, r io.Reader, sheet string, limit int64) (i
 type Sheet interface {
 	io.Reader
 	Name() string
-	// Notices are remarks on how the sheet was chosen and read.
+	// Notices returns remarks for the user on how the sheet was chosen and read.
 	Notices() []string
-	// Cell returns the row and the name, such as C7, of a field of the record that begins in line. All count from 1.
+	// Cell maps a field of the CSV record that begins in line to its row in the sheet and its cell name, such as C7.
+	// Lines, fields and rows count from 1.
 	Cell(line, field int) (row int, name string)
 }
 
-// placeInSheet makes err, the error of a fault in the csv record raw that began in line, name the cell.
+// placeInSheet rewrites err so that it names the sheet and the cell. f is the fault in the CSV record raw, which began
+// in line.
 func placeInSheet(err *tidemill.InputError, s Sheet, f *fault, raw []byte, line int) {
 	field, quoted := 1, false
 	for _, c := range raw[:min(f.at, len(raw))] {
@@ -43,10 +45,10 @@ func unzstd(name string, r io.Reader) (io.Reader, error) {
 	if err != nil {
 		return nil, damagedError(name, "zstd", err)
 	}
-	return &reworded{name: name, kind: "zstd", r: z}, nil
+	return &decompressor{name: name, kind: "zstd", r: z}, nil
 }
 
-// unzip returns the one file of a zip archive, or the sheet of a workbook, which is such an archive.
+// unzip returns the only file in a zip archive. If the archive is an Excel workbook, it returns a sheet as CSV.
 func unzip(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	data, err := io.ReadAll(io.LimitReader(r, opts.MaxMemory+1))
 	if err != nil {
@@ -66,11 +68,11 @@ func unzip(name string, r io.Reader, opts *Options) (io.Reader, error) {
 		switch f.Name {
 		case "xl/workbook.xml", "xl/workbook.bin":
 			if opts.Workbook == nil || strings.HasSuffix(f.Name, ".bin") {
-				return nil, refuse("save it as .xlsx, or export the sheet as csv", "the file is an Excel workbook that is not read here")
+				return nil, refuse("save it as .xlsx, or export the sheet as csv", "the file is an Excel workbook in an unsupported format")
 			}
 			return opts.Workbook(name, bytes.NewReader(data), opts.Sheet, opts.MaxMemory)
 		case "mimetype":
-			return nil, refuse("save it as .xlsx, or export the sheet as csv", "the file is a workbook of LibreOffice, or another document")
+			return nil, refuse("save it as .xlsx, or export the sheet as csv", "the file is a LibreOffice workbook or another kind of document")
 		}
 	}
 	file, names := onlyFile(z.File)
@@ -81,10 +83,11 @@ func unzip(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	if err != nil {
 		return nil, damagedError(name, "zip", err)
 	}
-	return &reworded{name: name, kind: "zip", r: in}, nil
+	return &decompressor{name: name, kind: "zip", r: in}, nil
 }
 
-// onlyFile returns the file of an archive that has one beside what systems add, else nil and the names of all.
+// onlyFile returns the single file in an archive, ignoring directories and operating system metadata. If there is not
+// exactly one, it returns nil and the names of all files.
 func onlyFile(all []*zip.File) (only *zip.File, names []string) {
 	for _, f := range all {
 		base := path.Base(f.Name)
@@ -99,7 +102,7 @@ func onlyFile(all []*zip.File) (only *zip.File, names []string) {
 	return only, names
 }
 
-// formatInZip tells the format of an archive's one file by its name.
+// formatInZip infers the format from the name of the single file in an archive. It returns "" if that fails.
 func formatInZip(name string) Format {
 	z, err := zip.OpenReader(name)
 	if err != nil {
@@ -112,13 +115,13 @@ func formatInZip(name string) Format {
 	return ""
 }
 
-// reworded words the errors of a damaged file.
-type reworded struct {
+// decompressor wraps a decompressing reader and turns its errors into messages about a damaged file.
+type decompressor struct {
 	name, kind string
 	r          io.Reader
 }
 
-func (w *reworded) Read(p []byte) (int, error) {
+func (w *decompressor) Read(p []byte) (int, error) {
 	n, err := w.r.Read(p)
 	if err != nil && err != io.EOF {
 		err = damagedError(w.name, w.kind, err)

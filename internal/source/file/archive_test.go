@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// archived makes an archive of files, whose names come before their texts.
+// archived returns a zip archive. The arguments alternate between file names and contents.
 func archived(t *testing.T, files ...string) []byte {
 	t.Helper()
 	var b bytes.Buffer

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A plain csv, as programs write it.
+// BenchmarkCSV reads a plain, machine-written CSV file.
 func BenchmarkCSV(b *testing.B) {
 	var text bytes.Buffer
 	text.WriteString("ts,user,item,price,qty,clicked\n")

@@ -11,14 +11,14 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// cell is one parsed value on its way into a builder. Slices are valid until the next record.
+// cell holds one parsed value until it is appended to a builder. Its slices are valid until the next record is read.
 type cell struct {
 	null   bool
 	i      int64
 	u      uint64
 	f      float64
 	s      []byte
-	list   bool // the value was a list; ints, floats or texts hold it
+	list   bool // whether the value is a list, stored in ints, floats or texts
 	ints   []int64
 	floats []float64
 	texts  [][]byte
@@ -29,13 +29,13 @@ func (c *cell) reset() {
 	c.ints, c.floats, c.texts = c.ints[:0], c.floats[:0], c.texts[:0]
 }
 
-// parseFunc parses the text of one value that is not null; it returns what is wrong, or "".
+// parseFunc parses the text of one non-null value into c. It returns a description of the problem, or "" on success.
 type parseFunc func(text []byte, c *cell) string
 
-// str views b as a string for parsers that keep nothing.
+// str returns b as a string without copying. It is only for parsers that do not retain the string.
 func str(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// clip shortens a value for a message.
+// clip quotes a value for an error message, and truncates it if it is long.
 func clip(b []byte) string {
 	const most = 40
 	if len(b) > most {
@@ -44,8 +44,8 @@ func clip(b []byte) string {
 	return strconv.Quote(string(b))
 }
 
-// numeric reports whether b has only the characters of a decimal number: Go's parser also
-// takes hexadecimal, underscores, NaN and infinities.
+// numeric reports whether b has only the characters of a decimal number. The check is needed because Go's parser also
+// accepts hexadecimal, underscores, NaN and infinities.
 func numeric(b []byte) bool {
 	for _, c := range b {
 		switch {
@@ -57,9 +57,10 @@ func numeric(b []byte) bool {
 	return len(b) > 0
 }
 
-// noValue reports whether b stands for a missing number or time: what R, Python, databases and spreadsheets write.
+// noValue reports whether b is one of the markers that R, Python, databases and spreadsheets write for a missing number
+// or time.
 func noValue(b []byte) bool {
-	if len(b) >= 10 && string(b[:10]) == "0000-00-00" { // MySQL's
+	if len(b) >= 10 && string(b[:10]) == "0000-00-00" { // MySQL's zero date
 		return true
 	}
 	switch lower(b) {
@@ -69,7 +70,7 @@ func noValue(b []byte) bool {
 	return false
 }
 
-// decimalComma reports whether b is a number but for its comma, as in 12,5.
+// decimalComma reports whether b is a number with a decimal comma, such as 12,5.
 func decimalComma(b []byte) bool {
 	_, _, ok := plainNumber(nil, b, ',')
 	return ok && bytes.IndexByte(b, ',') >= 0
@@ -89,8 +90,9 @@ func lower(b []byte) string {
 	return string(out[:len(b)])
 }
 
-// people returns b, a number as people write it, as programs do; a whole one without its zero fraction.
-func (r reading) people(b []byte, buf *[64]byte) ([]byte, bool) {
+// normalize converts a formatted number, such as $1,234.50, to the plain form that strconv parses. It reports whether b
+// is such a number.
+func (r reading) normalize(b []byte, buf *[64]byte) ([]byte, bool) {
 	out, _, ok := plainNumber(buf[:0], b, r.mark)
 	return out, ok
 }
@@ -101,13 +103,13 @@ func parseInt(bits int, r reading) parseFunc {
 			c.i = v
 			return ""
 		}
-		if r.kept && len(b) > 1 && (b[0] == '0' || b[0] == '+') && codeLike(b) {
-			return fmt.Sprintf("%s is more than its number", clip(b))
+		if r.lossless && len(b) > 1 && (b[0] == '0' || b[0] == '+') && codeLike(b) {
+			return fmt.Sprintf("%s would lose its leading zero or plus as a number", clip(b))
 		}
 		v, err := strconv.ParseInt(str(b), 10, bits)
 		if err != nil && !errors.Is(err, strconv.ErrRange) {
 			var buf [64]byte
-			if p, ok := r.people(b, &buf); ok {
+			if p, ok := r.normalize(b, &buf); ok {
 				if whole, fraction, _ := bytes.Cut(p, []byte{'.'}); len(bytes.TrimRight(fraction, "0")) == 0 {
 					v, err = strconv.ParseInt(str(whole), 10, bits)
 				}
@@ -131,7 +133,7 @@ func parseUint(bits int) parseFunc {
 			if errors.Is(err, strconv.ErrRange) {
 				return fmt.Sprintf("%s does not fit into %d bits", clip(b), bits)
 			}
-			return fmt.Sprintf("whole number from 0 on expected, found %s", clip(b))
+			return fmt.Sprintf("non-negative whole number expected, found %s", clip(b))
 		}
 		c.u = v
 		return ""
@@ -150,14 +152,14 @@ func parseFloat(bits int, r reading) parseFunc {
 		if !numeric(b) || r.mark == ',' && bytes.IndexByte(b, '.') >= 0 {
 			var buf [64]byte
 			var ok bool
-			if text, ok = r.people(b, &buf); !ok {
+			if text, ok = r.normalize(b, &buf); !ok {
 				return fmt.Sprintf("number expected, found %s", clip(b))
 			}
 		}
 		v, err := strconv.ParseFloat(str(text), bits)
-		if err != nil && !errors.Is(err, strconv.ErrRange) { // 12.5- has the characters of a number, too
+		if err != nil && !errors.Is(err, strconv.ErrRange) { // a value such as 12.5- passes numeric, but still needs normalizing
 			var buf [64]byte
-			if p, ok := r.people(b, &buf); ok {
+			if p, ok := r.normalize(b, &buf); ok {
 				text = p
 				v, err = strconv.ParseFloat(str(text), bits)
 			}
@@ -168,7 +170,7 @@ func parseFloat(bits int, r reading) parseFunc {
 			}
 			return fmt.Sprintf("number expected, found %s", clip(b))
 		}
-		if r.kept && !exact(text, v) {
+		if r.lossless && !exact(text, v) {
 			return fmt.Sprintf("%s would lose digits as a number with a fraction", clip(b))
 		}
 		c.f = v
@@ -226,8 +228,8 @@ func parseDate(order Order) parseFunc {
 
 func parseNoList([]byte, *cell) string { return "list expected" }
 
-// parserOf returns how text becomes a value of type t, or nil when it cannot. Lists are
-// filled by the formats that have them.
+// parserOf returns the function that parses text as type t, or nil if t is not supported. The parser for a list type
+// always fails, because formats with lists fill those cells themselves.
 func parserOf(t arrow.DataType, r reading) parseFunc {
 	if r.exact {
 		return exactParser(t, r)
@@ -262,7 +264,7 @@ func parserOf(t arrow.DataType, r reading) parseFunc {
 	return nil
 }
 
-// adder returns what appends a cell to b, whose type parserOf knows.
+// adder returns a function that appends a cell to b. b's type must be one that parserOf supports.
 func adder(b array.Builder) func(*cell) {
 	var add func(*cell)
 	switch b := b.(type) {

@@ -14,39 +14,39 @@ import (
 	"golang.org/x/text/encoding/traditionalchinese"
 )
 
-// codePage is an encoding of before Unicode, which a file may be in.
+// codePage is a legacy (pre-Unicode) encoding that a file may use.
 type codePage struct {
 	name string
 	enc  encoding.Encoding
-	// letters outside ASCII that texts in it have, the languages apart. In alphabets of their own, whole words
-	// are of them, and the usual ones come first.
-	letters []string
-	own     bool
-	word    string // one of the file, as this page reads it
+	// letters holds the non-ASCII letters of each language that uses the encoding. If nonLatin is set, whole words
+	// consist of these letters, and they are listed by decreasing frequency.
+	letters  []string
+	nonLatin bool
+	word     string // a sample word from the file, decoded with this code page
 }
 
 var codePageList = []codePage{
-	{name: "windows-1251", enc: charmap.Windows1251, own: true, letters: []string{"оеаинтсрвлкмдпуяызьбгчйхжшюцщэфъё", "оанівитерсклдупмзяьбгйчхжцїюєфшщґ"}},
-	{name: "koi8-r", enc: charmap.KOI8R, own: true, letters: []string{"оеаинтсрвлкмдпуяызьбгчйхжшюцщэфъё"}},
-	{name: "ibm866", enc: charmap.CodePage866, own: true, letters: []string{"оеаинтсрвлкмдпуяызьбгчйхжшюцщэфъё"}},
-	{name: "windows-1253", enc: charmap.Windows1253, own: true, letters: []string{"αοιετσνηυρπκμλςωάίόέήύγδώχθφβξζψϊΐϋΰ"}},
-	{name: "windows-1255", enc: charmap.Windows1255, own: true, letters: []string{"יוהלאמרתבשנכדחקעםפטגןזסצךףץ"}},
-	{name: "windows-1256", enc: charmap.Windows1256, own: true, letters: []string{"اليمونرتبةعدسفهكقأحجشطصىخإزضغذئءثظؤآپچژگ"}},
+	{name: "windows-1251", enc: charmap.Windows1251, nonLatin: true, letters: []string{"оеаинтсрвлкмдпуяызьбгчйхжшюцщэфъё", "оанівитерсклдупмзяьбгйчхжцїюєфшщґ"}},
+	{name: "koi8-r", enc: charmap.KOI8R, nonLatin: true, letters: []string{"оеаинтсрвлкмдпуяызьбгчйхжшюцщэфъё"}},
+	{name: "ibm866", enc: charmap.CodePage866, nonLatin: true, letters: []string{"оеаинтсрвлкмдпуяызьбгчйхжшюцщэфъё"}},
+	{name: "windows-1253", enc: charmap.Windows1253, nonLatin: true, letters: []string{"αοιετσνηυρπκμλςωάίόέήύγδώχθφβξζψϊΐϋΰ"}},
+	{name: "windows-1255", enc: charmap.Windows1255, nonLatin: true, letters: []string{"יוהלאמרתבשנכדחקעםפטגןזסצךףץ"}},
+	{name: "windows-1256", enc: charmap.Windows1256, nonLatin: true, letters: []string{"اليمونرتبةعدسفهكقأحجشطصىخإزضغذئءثظؤآپچژگ"}},
 	{name: "windows-1250", enc: charmap.Windows1250, letters: []string{"ąćęłńóśźż", "áčďéěíňóřšťúůýž", "áäčďéíĺľňóôŕšťúýž", "áéíóöőúüű", "čćđšž", "ăâîşţ"}},
 	{name: "macintosh", enc: charmap.Macintosh, letters: []string{"äöüß", "éèêàâçùûôîïëœ", "áéíóúñü", "ãõçáéíóúâêôà"}},
 	{name: "windows-1254", enc: charmap.Windows1254, letters: []string{"çğıiöşüâîû"}},
 	{name: "windows-1257", enc: charmap.Windows1257, letters: []string{"ąčęėįšųūž", "āčēģīķļņšūž", "äõöüšž"}},
 }
 
-// codePages returns the encodings of before Unicode that sample may be in: one, if its letters leave no doubt. Texts
-// of western Europe are told before.
+// codePages returns the legacy encodings that sample may be in. It returns a single one if the letters are unambiguous.
+// The caller has already ruled out Western European text.
 func codePages(sample []byte) (pages []codePage) {
 	words := wordsBeyondASCII(sample)
 	if len(words) == 0 {
 		return nil
 	}
 	for _, w := range words {
-		if string(w) == "z\xb3" { // zł, the money of Poland
+		if string(w) == "z\xb3" { // "zł", the Polish currency symbol
 			for _, p := range codePageList {
 				if p.name == "windows-1250" {
 					p.word = p.decode(w)
@@ -58,21 +58,21 @@ func codePages(sample []byte) (pages []codePage) {
 	if pages = eastAsian(words); len(pages) > 0 {
 		return pages
 	}
-	// A letter is about one and a sixth times as usual as the next one of its alphabet. Readings whose places differ by
-	// less than sure in all are within a factor of a hundred of each other.
-	const sure = 42
+	// Each letter is about 7/6 times as frequent as the next one in its alphabet. Encodings whose rank sums differ by
+	// less than margin are treated as equally plausible (within a factor of about a hundred).
+	const margin = 42
 	best := 0
 	for _, p := range codePageList {
 		places := -1
 		for _, letters := range p.letters {
-			if n, ok := p.places(words, letters); ok && (places < 0 || n < places) {
+			if n, ok := p.rankSum(words, letters); ok && (places < 0 || n < places) {
 				places = n
 			}
 		}
-		if places < 0 || len(pages) > 0 && places > best+sure {
+		if places < 0 || len(pages) > 0 && places > best+margin {
 			continue
 		}
-		if len(pages) > 0 && places < best-sure {
+		if len(pages) > 0 && places < best-margin {
 			pages = nil
 		}
 		if len(pages) == 0 || places < best {
@@ -84,7 +84,7 @@ func codePages(sample []byte) (pages []codePage) {
 	return pages
 }
 
-// wordsBeyondASCII returns the words of b that have bytes outside ASCII, a thousand at most and each once.
+// wordsBeyondASCII returns up to a thousand distinct words of b that contain non-ASCII bytes.
 func wordsBeyondASCII(b []byte) (words [][]byte) {
 	seen := map[string]bool{}
 	for _, w := range bytes.FieldsFunc(b, func(r rune) bool {
@@ -110,9 +110,9 @@ func (p *codePage) decode(word []byte) string {
 	return string(s)
 }
 
-// places sums where the letters of words stand in an alphabet that begins with the usual ones; ok is false if these are no
-// words of its language: many have other letters, or capitals within them, or they are of rare letters.
-func (p *codePage) places(words [][]byte, letters string) (sum int, ok bool) {
+// rankSum sums the frequency ranks of the words' letters, which are their positions in letters. ok is false if the
+// words do not fit the language: too many have foreign letters or inner capitals, or their letters are too rare.
+func (p *codePage) rankSum(words [][]byte, letters string) (sum int, ok bool) {
 	all, odd := 0, 0
 	for _, w := range words {
 		n, at := p.count(w, letters)
@@ -121,10 +121,11 @@ func (p *codePage) places(words [][]byte, letters string) (sum int, ok bool) {
 	if all < 3 || 20*odd > len(words) {
 		return 0, false
 	}
-	return sum, !p.own || sum <= 13*all
+	return sum, !p.nonLatin || sum <= 13*all
 }
 
-// count returns how many letters beyond ASCII a word has, and the sum of their places; 0 if it is no word of the language.
+// count returns the number of non-ASCII letters in a word and the sum of their frequency ranks. Both are 0 if the word
+// does not fit the language.
 func (p *codePage) count(word []byte, letters string) (all, places int) {
 	text := []rune(p.decode(word))
 	for i, r := range text {
@@ -133,15 +134,15 @@ func (p *codePage) count(word []byte, letters string) (all, places int) {
 		inside := i > 0 && unicode.IsLetter(text[i-1])
 		last := i == len(text)-1 || !unicode.IsLetter(text[i+1])
 		switch {
-		case r < 0x80 && p.own && unicode.IsLetter(r), at < 0 && r >= 0x80 && (unicode.IsLetter(r) || unicode.IsMark(r) || unicode.IsControl(r)):
+		case r < 0x80 && p.nonLatin && unicode.IsLetter(r), at < 0 && r >= 0x80 && (unicode.IsLetter(r) || unicode.IsMark(r) || unicode.IsControl(r)):
 			return 0, 0
 		case r >= 0x80 && !unicode.IsLetter(r) && inside && !last && r != '’' && r != '–':
-			return 0, 0 // a sign within a word
+			return 0, 0 // a symbol inside a word
 		case inside && r != small && unicode.IsLower(text[i-1]), r == 'ς' && !last, r == 'σ' && last && inside:
 			return 0, 0
 		case at >= 0 && r >= 0x80:
 			all++
-			if p.own {
+			if p.nonLatin {
 				places += utf8.RuneCountInString(letters[:at])
 			}
 		}
@@ -149,8 +150,8 @@ func (p *codePage) count(word []byte, letters string) (all, places int) {
 	return all, places
 }
 
-// eastAsian tells the encodings whose letters take two bytes: by where these bytes lie, for the tables begin with
-// what is used most.
+// eastAsian returns the double-byte East Asian encodings that fit the words. It decides by the byte ranges, because
+// each encoding's table begins with the most common characters.
 func eastAsian(words [][]byte) []codePage {
 	japan := codePage{name: "shift_jis", enc: japanese.ShiftJIS}
 	taiwan := codePage{name: "big5", enc: traditionalchinese.Big5}
@@ -173,26 +174,27 @@ func eastAsian(words [][]byte) []codePage {
 				}
 			}
 		}
-		if latin > all { // letters with accents in words of others
+		if latin > all { // mostly Latin letters, so this is accented text in a single-byte encoding
 			return 0, 0
 		}
 		return float64(hits) / float64(max(1, all)), len(seen)
 	}
 	kana := func(r rune) bool { return r >= 0x3040 && r <= 0x30FF }
 	hangul := func(r rune) bool { return r >= 0xAC00 && r <= 0xD7A3 }
-	// usualIn reports letters of the first level of a table, which has the usual ones.
-	usualIn := func(p *codePage, from, to byte) func(r rune) bool {
+	// commonIn returns a test for characters whose first byte is in [from, to]. It is used for the first level of a
+	// table, which holds the common characters.
+	commonIn := func(p *codePage, from, to byte) func(r rune) bool {
 		return func(r rune) bool {
 			b, err := p.enc.NewEncoder().Bytes([]byte(string(r)))
 			return err == nil && len(b) == 2 && b[0] >= from && b[0] <= to
 		}
 	}
 	hiragana, _ := share(&japan, kana)
-	kanji, _ := share(&japan, usualIn(&japan, 0x81, 0x97))
+	kanji, _ := share(&japan, commonIn(&japan, 0x81, 0x97))
 	korean, different := share(&korea, hangul)
-	chinese, _ := share(&china, usualIn(&china, 0xA1, 0xD7))
-	taiwanese, _ := share(&taiwan, usualIn(&taiwan, 0xA1, 0xC6))
-	old, _ := share(&taiwan, usualIn(&taiwan, 0xA4, 0xAF)) // of few strokes, which are the most usual
+	chinese, _ := share(&china, commonIn(&china, 0xA1, 0xD7))
+	taiwanese, _ := share(&taiwan, commonIn(&taiwan, 0xA1, 0xC6))
+	old, _ := share(&taiwan, commonIn(&taiwan, 0xA4, 0xAF)) // characters with few strokes, which are the most common
 	var pages []codePage
 	add := func(p codePage) {
 		p.word = p.decode(words[0])

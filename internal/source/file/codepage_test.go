@@ -30,7 +30,8 @@ func TestCodePages(t *testing.T) {
 		{"windows-1250", "Łódź,Kraków,Gdańsk", "windows-1250"},
 		{"windows-1250", "Příliš žluťoučký kůň", "windows-1250"},
 		{"windows-1250", "Győr,Kőszeg,Szűcs", "windows-1250"},
-		{"macintosh", "Zürich,München,Lübeck,Nürnberg", "windows-1250 macintosh"}, // ź is rare in Polish, but it is there
+		// these bytes are also plausible Polish, although ź is rare
+		{"macintosh", "Zürich,München,Lübeck,Nürnberg", "windows-1250 macintosh"},
 		{"macintosh", "Köln,Düsseldorf,Gießen,Fürth", "macintosh"},
 		{"macintosh", "Orléans,Besançon,Saint-Étienne,Nîmes", "macintosh"},
 		{"windows-1253", "Αθήνα,Θεσσαλονίκη", "windows-1253"},

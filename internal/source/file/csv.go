@@ -13,42 +13,42 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// csvScanner reads delimited text. Blank lines are passed over.
+// csvScanner reads delimited text. It skips blank lines.
 type csvScanner struct {
 	name      string
 	l         *lines
 	comma     byte
-	quotes    bool // fields may be quoted
-	backslash bool // a quote after a backslash is part of its field
-	spaces    bool // those around fields do not belong to them
-	trim      bool // nor do those around a text without quotes
-	above     int  // lines above the header, or the first row
+	quotes    bool // whether fields may be quoted
+	backslash bool // whether a backslash escapes a quote inside a quoted field
+	spaces    bool // whether spaces around fields are padding, also outside quotes
+	trim      bool // whether spaces around unquoted fields are removed
+	above     int  // number of lines to skip before the header or the first row
 	header    bool
-	units     bool     // the line under the header is no row
-	until     int      // the line that the table ends before; 0: with the text
-	short     bool     // rows may lack their last fields
-	missing   []string // words for no value
+	units     bool     // whether the line below the header holds units and is skipped
+	until     int      // number of the first line after the table; 0 if the table ends with the file
+	short     bool     // whether rows may omit trailing fields
+	missing   []string // words that stand for a missing value
 
-	raw    []byte // the record, without its line end
-	head   []byte // the header's
-	top    int    // the line that it ends in
-	long   []byte // a record of several lines
-	line   int    // where it began
-	fields [][]byte
-	starts []int    // byte offset of each field in raw
-	at     int      // how far raw has been taken apart
-	inside bool     // that is within a quoted field
-	open   int      // offset of the last opening quote
-	from   int      // where its field begins in buf
-	buf    []byte   // fields that were quoted
-	names  []string // of the fields; one without a name is left out
-	of     []int    // field of each bound column, -1: none
-	cols   []column
+	raw        []byte // the current record, without its line ending
+	head       []byte // raw bytes of the header
+	top        int    // number of the line in which the header ends
+	long       []byte // buffer for a record that spans several lines
+	line       int    // number of the line in which the current record begins
+	fields     [][]byte
+	starts     []int    // byte offset of each field in raw
+	at         int      // offset in raw up to which it has been parsed
+	inside     bool     // whether the parser is inside a quoted field
+	open       int      // offset of the last opening quote
+	from       int      // offset in buf at which the current quoted field begins
+	buf        []byte   // unescaped contents of the quoted fields
+	names      []string // name of each field; a field with an empty name is ignored
+	fieldIndex []int    // field index of each bound column; -1 if the file lacks the column
+	cols       []column
 }
 
 func (s *csvScanner) drained() bool { return s.l.r.Buffered() == 0 }
 
-func (s *csvScanner) hollow() bool {
+func (s *csvScanner) allFieldsEmpty() bool {
 	for _, f := range s.fields {
 		if len(f) > 0 {
 			return false
@@ -61,7 +61,7 @@ func (s *csvScanner) columns() []string { return s.names }
 
 func (s *csvScanner) record() ([]byte, int) { return s.raw, s.line }
 
-// skip passes over the lines above the table.
+// skip skips the lines above the table.
 func (s *csvScanner) skip() error {
 	for range s.above {
 		if _, err := s.l.next(); err != nil && !errors.Is(err, errTooLong) {
@@ -88,10 +88,10 @@ func (s *csvScanner) begin() error {
 func (s *csvScanner) bind(cols []column) error {
 	s.cols = cols
 	want := make(map[string]int, len(cols))
-	s.of = make([]int, len(cols))
+	s.fieldIndex = make([]int, len(cols))
 	for i, c := range cols {
 		want[c.name] = i
-		s.of[i] = -1
+		s.fieldIndex[i] = -1
 	}
 	for i, n := range s.names {
 		if n == "" {
@@ -101,12 +101,12 @@ func (s *csvScanner) bind(cols []column) error {
 		if !ok {
 			return &tidemill.InputError{Place: tidemill.Place{File: s.name, Line: 1}, What: fmt.Sprintf("the file has a column %q that the schema lacks", n), Remedy: "add it to the schema, or take it out of the file"}
 		}
-		s.of[at] = i
+		s.fieldIndex[at] = i
 	}
 	return nil
 }
 
-// unread puts bytes back that were read as beginning in line.
+// unread pushes bytes back to be read again. line is the number of the line that they begin in.
 func (s *csvScanner) unread(b []byte, line int) {
 	s.l.r = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(b), s.l.r), s.l.r.Size())
 	s.l.line = line - 1
@@ -132,7 +132,7 @@ func (s *csvScanner) scan() error {
 				continue
 			}
 		}
-		if len(line) == 0 || (line[0] == '#' || line[0] == ' ' || line[0] == '`') && s.aside(line) || len(line) == len(s.head) && s.again(line) {
+		if len(line) == 0 || (line[0] == '#' || line[0] == ' ' || line[0] == '`') && s.ignorable(line) || len(line) == len(s.head) && s.repeatsHeader(line) {
 			continue
 		}
 		s.raw = line
@@ -144,7 +144,8 @@ func (s *csvScanner) scan() error {
 	}
 }
 
-// ruler reports a line that databases print under the names of columns, or around a table, and how many rows there are below it.
+// ruler reports whether line is decoration that a database prints with a table: a rule under the header, a border, or a
+// row count.
 func ruler(line []byte) bool {
 	if n := len(line); n > 6 && line[0] == '(' && (string(line[n-5:]) == " row)" || string(line[n-6:]) == " rows)") {
 		return true
@@ -157,22 +158,23 @@ func ruler(line []byte) bool {
 	return bytes.Contains(line, []byte("--"))
 }
 
-// aside reports a line of spaces, or a comment within a table of several columns, or an end of a block that was copied
-// from a page in Markdown.
-func (s *csvScanner) aside(line []byte) bool {
+// ignorable reports whether line holds only spaces, is a comment in a table of several columns, or is a Markdown code
+// fence.
+func (s *csvScanner) ignorable(line []byte) bool {
 	return bytes.IndexByte(line, s.comma) < 0 && (line[0] == '#' && len(s.names) > 1 || bytes.HasPrefix(line, []byte("```")) || len(trimSpaces(line)) == 0)
 }
 
-// again reports the header of a table of several columns: it comes again where files were joined.
-func (s *csvScanner) again(line []byte) bool {
+// repeatsHeader reports whether line repeats the header of a table of several columns, as happens when files are
+// concatenated.
+func (s *csvScanner) repeatsHeader(line []byte) bool {
 	return len(s.names) > 1 && s.l.line > s.top+1 && bytes.Equal(line, s.head)
 }
 
-// split takes apart a record without quotes.
+// split splits a record without quotes into fields.
 func (s *csvScanner) split(line []byte) {
 	s.fields, s.starts = s.fields[:0], s.starts[:0]
 	at := 0
-	for s.comma == ' ' { // any number of them separates
+	for s.comma == ' ' { // with space as the separator, a run of spaces counts as one
 		for at < len(line) && line[at] == ' ' {
 			at++
 		}
@@ -199,11 +201,11 @@ func (s *csvScanner) split(line []byte) {
 	}
 }
 
-// quoted takes apart a record with quotes, which may go on over several lines. A quote that
-// is never closed costs the line it stands in, not the rest of the file.
+// quoted parses a record with quotes, which may span several lines. An unclosed quote invalidates only its own line,
+// not the rest of the file.
 func (s *csvScanner) quoted(first []byte) error {
 	s.long = append(s.long[:0], first...)
-	for f, more := s.fieldsOf(trim(s.long)); ; f, more = s.goOn(trim(s.long)) {
+	for f, more := s.fieldsOf(trim(s.long)); ; f, more = s.resume(trim(s.long)) {
 		if !more {
 			s.raw = trim(s.long)
 			if f != nil {
@@ -236,15 +238,16 @@ func (s *csvScanner) quoted(first []byte) error {
 	}
 }
 
-// fieldsOf takes apart a record, or reports that it ends inside a quoted field; then goOn does the rest.
+// fieldsOf splits a record into fields. more is true if the record ends inside a quoted field; resume then parses the
+// rest.
 func (s *csvScanner) fieldsOf(rec []byte) (f *fault, more bool) {
 	s.fields, s.starts, s.buf = s.fields[:0], s.starts[:0], s.buf[:0]
 	s.at, s.inside = 0, false
-	return s.goOn(rec)
+	return s.resume(rec)
 }
 
-// goOn is fieldsOf for a record whose beginning it has seen before.
-func (s *csvScanner) goOn(rec []byte) (f *fault, more bool) {
+// resume continues parsing rec at the position where the previous call stopped.
+func (s *csvScanner) resume(rec []byte) (f *fault, more bool) {
 	for {
 		if !s.inside {
 			for s.spaces && s.at < len(rec) && rec[s.at] == ' ' {
@@ -297,7 +300,7 @@ func (s *csvScanner) goOn(rec []byte) (f *fault, more bool) {
 }
 
 func (s *csvScanner) observe(in *inference) *fault {
-	if s.misfit() {
+	if s.wrongFieldCount() {
 		return s.ragged()
 	}
 	in.rows++
@@ -310,13 +313,13 @@ func (s *csvScanner) observe(in *inference) *fault {
 }
 
 func (s *csvScanner) fill(cells []cell) *fault {
-	if s.misfit() {
+	if s.wrongFieldCount() {
 		return s.ragged()
 	}
 	for i := range cells {
 		c := &cells[i]
 		c.null = true
-		at := s.of[i]
+		at := s.fieldIndex[i]
 		if at < 0 || at >= len(s.fields) || s.empty(s.fields[at]) {
 			continue
 		}
@@ -326,14 +329,14 @@ func (s *csvScanner) fill(cells []cell) *fault {
 			field = unformula(field)
 		}
 		if s.spaces || s.trim && (field[0] <= ' ' || field[len(field)-1] <= ' ') && !s.isQuoted(at) {
-			field = bytes.TrimRight(field, "\x00") // which fixed widths are filled with
+			field = bytes.TrimRight(field, "\x00") // fixed-width fields may be padded with NUL bytes
 			if field = trimSpaces(field); len(field) == 0 {
 				c.null = true
 				continue
 			}
 		}
 		what := s.cols[i].parse(field, c)
-		if what != "" { // spaces around a number belong to the file's looks
+		if what != "" { // retry without surrounding spaces, which are only padding
 			if field = trimSpaces(field); len(field) == 0 || noValue(field) {
 				c.null = true
 				continue
@@ -347,7 +350,7 @@ func (s *csvScanner) fill(cells []cell) *fault {
 	return nil
 }
 
-// unformula returns what Excel shows for ="01067", which keeps the zero.
+// unformula unwraps a value of the form ="01067", which Excel uses to preserve leading zeros.
 func unformula(b []byte) []byte {
 	if n := len(b); n > 3 && b[0] == '=' && b[1] == '"' && b[n-1] == '"' {
 		return b[2 : n-1]
@@ -359,18 +362,18 @@ func (s *csvScanner) isQuoted(at int) bool {
 	return s.quotes && s.starts[at] < len(s.raw) && s.raw[s.starts[at]] == '"'
 }
 
-// remedy says what to do about a field that is no value of its column.
+// remedy returns advice for a field that cannot be parsed as its column's type.
 func (s *csvScanner) remedy(col *column, field []byte) string {
 	switch {
 	case codeLike(field):
-		return fmt.Sprintf("keep what it is with a schema that has the line %s: text", col.name)
+		return fmt.Sprintf("keep the value unchanged with a schema that has the line %s: text", col.name)
 	case col.typ.ID() == arrow.INT64 && (numeric(field) || decimalComma(field)):
 		return fmt.Sprintf("make the topic with a schema that has the line %s: float64", col.name)
 	}
-	return fmt.Sprintf("mend the file, name the word with --missing, or read the column as text with a schema that has the line %s: text", col.name)
+	return fmt.Sprintf("correct the file, name the word with --missing, or read the column as text with a schema that has the line %s: text", col.name)
 }
 
-// empty reports a field without a value.
+// empty reports whether a field is empty or is one of the configured words for a missing value.
 func (s *csvScanner) empty(f []byte) bool {
 	if len(f) == 0 {
 		return true
@@ -378,8 +381,9 @@ func (s *csvScanner) empty(f []byte) bool {
 	return len(s.missing) > 0 && slices.Contains(s.missing, string(bytes.TrimSpace(f)))
 }
 
-// misfit reports too few fields, or too many that are not empty: some programs end each line with a separator.
-func (s *csvScanner) misfit() bool {
+// wrongFieldCount reports whether the record has too few fields, or extra fields that are not empty. Empty extra fields
+// are allowed, because some programs end each line with a separator.
+func (s *csvScanner) wrongFieldCount() bool {
 	for _, f := range s.fields[min(len(s.names), len(s.fields)):] {
 		if len(f) > 0 {
 			return true
@@ -389,11 +393,11 @@ func (s *csvScanner) misfit() bool {
 }
 
 func (s *csvScanner) ragged() *fault {
-	at, remedy := len(s.raw), "write empty fields too, or say that rows may be short (--fill-short)"
+	at, remedy := len(s.raw), "write the empty fields too, or allow short rows (--fill-short)"
 	if len(s.fields) > len(s.names) {
 		at, remedy = s.starts[len(s.names)], "quote fields that contain the separator"
 		if !s.quotes {
-			remedy = "values of tsv hold no tab"
+			remedy = "tsv values cannot contain tabs"
 		}
 	}
 	of := "the header"

@@ -16,46 +16,48 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Decision is what a file was taken for. The zero value of a part means that the format has none.
+// Decision describes how a file is read: its detected format, encoding, dialect and columns. A field is zero if it does
+// not apply to the format.
 type Decision struct {
 	Format    Format   `json:"format"`
-	Sheet     string   `json:"sheet,omitempty"` // of a workbook
+	Sheet     string   `json:"sheet,omitempty"` // name of the sheet, if the file is a workbook
 	Encoding  string   `json:"encoding,omitempty"`
 	Separator string   `json:"separator,omitempty"`
 	Dialect   *Dialect `json:"dialect,omitempty"`
 	Columns   []Column `json:"columns"`
-	// Rows that were looked at.
+	// Rows is the number of rows that the decision is based on.
 	Rows int `json:"rows"`
-	// Warnings are decisions that another reader could have taken otherwise, each with what says so.
+	// Warnings describes choices that could have been made differently, each with its reason.
 	Warnings []string `json:"doubts,omitempty"`
 
 	charset  charset
-	readings []reading // of each column
+	readings []reading // parsing settings of each column
 	schema   *arrow.Schema
-	names    []string          // of the fields of a csv or tsv; "" is left out
-	members  map[string]string // by column, the name of its member in JSON where that is spelled differently
+	names    []string          // field names of a CSV or TSV file; a field named "" is ignored
+	members  map[string]string // maps a column name to its JSON member name, if the two are spelled differently
 
-	list      bool   // objects of JSON are not one a line
-	part      bool   // what is decided by is not all
-	beginning uint64 // of the text up to its first row
+	list      bool   // whether the JSON objects are in a list or span lines, instead of one per line
+	part      bool   // whether the sample is only a part of the file
+	beginning uint64 // hash of the text up to and including its first row
 }
 
-// Column of a file, as it is read.
+// Column describes how a column of a file is read.
 type Column struct {
 	Name    string   `json:"name"`
 	Type    string   `json:"type"`
-	Samples []string `json:"samples"`        // its first few values, as they are written
-	Note    string   `json:"note,omitempty"` // on how they are read
+	Samples []string `json:"samples"`        // the column's first few values, as written in the file
+	Note    string   `json:"note,omitempty"` // remark on how the values are interpreted
 }
 
-// ColumnType is a column that somebody has described.
+// ColumnType is a column whose type the user has declared.
 type ColumnType struct {
 	Name  string
-	Type  arrow.DataType // nil leaves the column out
-	Place tidemill.Place // where it is described
+	Type  arrow.DataType // declared type; nil omits the column
+	Place tidemill.Place // position of the declaration, for error messages
 }
 
-// Decide tells what a text file is from its beginning; whole says that this is all of it. It depends on nothing else.
+// Decide detects the encoding, dialect and columns of a text file from a sample of its beginning. whole is true if the
+// sample is the entire file. The result depends only on the arguments.
 func Decide(name string, sample []byte, whole bool, opts Options) (*Decision, error) {
 	if err := opts.validate(name); err != nil {
 		return nil, err
@@ -70,7 +72,7 @@ func Decide(name string, sample []byte, whole bool, opts Options) (*Decision, er
 		text = text[:bytes.LastIndexByte(text, '\n')+1]
 	}
 	if !cs.sure {
-		d.Warnings = append(d.Warnings, fmt.Sprintf("letters are read as %s%s; --encoding names another one", cs.name, cs.like))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("the text is read as %s%s; use --encoding to choose another encoding", cs.name, cs.like))
 	}
 	if len(bytes.TrimSpace(text)) == 0 && whole {
 		return nil, emptyError(name)
@@ -91,7 +93,7 @@ func Decide(name string, sample []byte, whole bool, opts Options) (*Decision, er
 	return d, nil
 }
 
-// begin sums the lines up to the first row.
+// begin hashes the lines up to and including the first row.
 func (d *Decision) begin(text []byte) uint64 {
 	lines := 1
 	if d.Dialect != nil {
@@ -100,7 +102,7 @@ func (d *Decision) begin(text []byte) uint64 {
 	sum := xxh3.New()
 	if d.list {
 		s := &jsonScanner{l: linesOf(text, len(text)), list: true}
-		_ = s.element() // what is wrong with it is told where it is read
+		_ = s.element() // a malformed element is reported later, when the rows are read
 		return max(xxh3.Hash(s.raw), 1)
 	}
 	for rest := text; lines > 0 && len(rest) > 0; {
@@ -115,13 +117,13 @@ func (d *Decision) begin(text []byte) uint64 {
 	return max(sum.Sum64(), 1)
 }
 
-// shortError says that a sample ends within its first row.
+// shortError means that a sample ends before its first row is complete.
 type shortError struct{ err error }
 
 func (e *shortError) Error() string { return e.err.Error() }
 func (e *shortError) Unwrap() error { return e.err }
 
-// table decides on what a csv or tsv has beside other texts: a separator, a header.
+// table detects the dialect and the header of a CSV or TSV file.
 func (d *Decision) table(name string, text []byte, whole bool, opts *Options) error {
 	f := chooseDialect(text, whole, opts.Format, opts.MaxLine)
 	if len(f.recs) == 0 {
@@ -135,27 +137,27 @@ func (d *Decision) table(name string, text []byte, whole bool, opts *Options) er
 		if why != "" && (!sure || len(opts.Types)+len(opts.Columns) > 0 || opts.Schema != nil) {
 			return &tidemill.InputError{
 				Place: tidemill.Place{File: name, Line: head.line}, What: "the first line may be a row or the header: " + why,
-				Remedy: "say --no-header if it is a row, --header if it names the columns",
+				Remedy: "use --no-header if it is a row, --header if it names the columns",
 			}
 		}
 		if why != "" {
 			f.d.Header = false
-			d.Warnings = append(d.Warnings, fmt.Sprintf("the first line is a row, not a header: %s; --header says otherwise", why))
+			d.Warnings = append(d.Warnings, fmt.Sprintf("the first line is a row, not a header: %s; use --header to override", why))
 		}
 	}
 	if f.d.Header && unitsRow(body) {
 		f.d.Units = true
-		d.Warnings = append(d.Warnings, fmt.Sprintf("line %d says what the columns are measured in, and is no row", body[0].line))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("line %d holds the columns' units, and is skipped", body[0].line))
 	}
 	if f.d.Short {
-		d.Warnings = append(d.Warnings, "some rows lack their last fields, which are taken for empty ones")
+		d.Warnings = append(d.Warnings, "some rows lack their last fields, which are read as empty")
 	}
 	d.Dialect, d.Separator = &f.d, string(f.d.Separator)
 	if f.top > 0 {
-		d.Warnings = append(d.Warnings, fmt.Sprintf("what stands above line %d is no part of the table", head.line))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("the lines above line %d are not part of the table, and are skipped", head.line))
 	}
 	if n := len(head.fields); n > rows.MaxColumns {
-		return manyColumns(name, n) // before anybody looks at each of them
+		return manyColumns(name, n) // fail early, before the costly per-column work
 	}
 	var err error
 	d.names, err = d.header(name, text, body, opts)
@@ -192,7 +194,7 @@ func (d *Decision) header(name string, text []byte, body []record, opts *Options
 	for i, f := range s.fields {
 		names[i] = string(trimSpaces(f))
 	}
-	names, warnings := unique(names, func(i int) bool { return hollow(body, i) })
+	names, warnings := unique(names, func(i int) bool { return emptyColumn(body, i) })
 	d.Warnings = append(append(d.Warnings, warnings...), respell(names, opts)...)
 	for len(names) > 1 && names[len(names)-1] == "" {
 		names = names[:len(names)-1]
@@ -200,8 +202,8 @@ func (d *Decision) header(name string, text []byte, body []record, opts *Options
 	return names, nil
 }
 
-// unitsRow reports that the first line under the header names units, or has dashes for them: it holds nothing where
-// the other rows have texts, and no number or time where they have these.
+// unitsRow reports whether the first line below the header holds units, or dashes in their place. Such a line has no
+// numbers or times, and has no plain words in text columns.
 func unitsRow(body []record) bool {
 	if len(body) < 2 {
 		return false
@@ -232,8 +234,8 @@ func unitsRow(body []record) bool {
 	return units > 0 || dashes > 0 && units+dashes == body[0].filled
 }
 
-// hollow reports a column without values.
-func hollow(body []record, i int) bool {
+// emptyColumn reports whether column i has no values in the records.
+func emptyColumn(body []record, i int) bool {
 	for _, r := range body {
 		if i < len(r.fields) && strings.TrimSpace(r.fields[i]) != "" {
 			return false
@@ -242,7 +244,7 @@ func hollow(body []record, i int) bool {
 	return len(body) > 0
 }
 
-// knownNames reports that all fields name columns that were described or that the topic has.
+// knownNames reports whether every field is the name of a declared column or of a column of the topic.
 func knownNames(fields []string, opts *Options) bool {
 	known := opts.known()
 	for _, f := range fields {
@@ -256,10 +258,11 @@ func knownNames(fields []string, opts *Options) bool {
 	return len(fields) > 0
 }
 
-// rowLike says why a first line is a row and no header, or "". Without sure, a person would have to look.
+// rowLike returns the reason why the first line looks like a row instead of a header, or "" if it looks like a header.
+// If sure is false, the user has to decide.
 func rowLike(head record, body []record) (why string, sure bool) {
-	values, plain := 0, 0 // of head, where the column has values
-	numbers := true       // 0, 1, 2, … as programs name columns that have no name
+	values, plain := 0, 0 // numbers of first-line cells that match, and do not match, the non-text type of their column
+	numbers := true       // whether the cells count 0, 1, 2, …, as generated column names do
 	steps := map[float64]int{}
 	last, before := 0.0, false
 	for i, cell := range head.fields {
@@ -296,11 +299,11 @@ func rowLike(head record, body []record) (why string, sure bool) {
 	}
 	switch {
 	case len(body) == 0 && slices.ContainsFunc(head.fields, valueLike):
-		return "it is the only one, and has numbers or times", true
+		return "it is the only line, and has numbers or times", true
 	case len(body) == 0 || plain > 0 || numbers && len(head.fields) > 1:
 		return "", true
 	case values > 0 && len(steps) == 1 && equal > 1 && len(head.fields) > 3:
-		return "its numbers have equal steps, as years above columns do", false
+		return "its numbers increase in equal steps, as years in a header do", false
 	case values > 0:
 		return fmt.Sprintf("it has numbers or times where the rows have them (%s)", shorten(strings.Join(head.fields, ", "))), true
 	}
@@ -314,7 +317,7 @@ func rowLike(head record, body []record) (why string, sure bool) {
 		}
 	}
 	if 2*again > len(head.fields) {
-		return fmt.Sprintf("its values come again in later rows (%s)", shorten(strings.Join(head.fields, ", "))), len(body) > 9
+		return fmt.Sprintf("its values recur in later rows (%s)", shorten(strings.Join(head.fields, ", "))), len(body) > 9
 	}
 	return "", true
 }
@@ -327,7 +330,7 @@ func shorten(s string) string {
 	return s
 }
 
-// csv returns a scanner of what was decided on.
+// csv returns a CSV scanner for the detected dialect.
 func (d *Decision) csv(name string, l *lines, opts *Options) *csvScanner {
 	return &csvScanner{
 		name: name, l: l, comma: d.Dialect.Separator, quotes: d.Dialect.Quotes, backslash: d.Dialect.Backslash, spaces: d.Dialect.Spaces,
@@ -335,7 +338,7 @@ func (d *Decision) csv(name string, l *lines, opts *Options) *csvScanner {
 	}
 }
 
-// scanner returns what takes the file apart.
+// scanner returns a scanner for the file's format.
 func (d *Decision) scanner(name string, l *lines, opts *Options) scanner {
 	switch d.Format {
 	case JSONL:
@@ -352,7 +355,7 @@ func (d *Decision) scanner(name string, l *lines, opts *Options) scanner {
 	return d.csv(name, l, opts)
 }
 
-// types decides on the columns and how each is read.
+// types infers the columns and their parsing settings from the sample.
 func (d *Decision) types(name string, text []byte, opts *Options) error {
 	sc := d.scanner(name, linesOf(text, opts.MaxLine), opts)
 	if err := sc.begin(); err != nil {
@@ -398,9 +401,9 @@ func (d *Decision) types(name string, text []byte, opts *Options) error {
 			d.Warnings = append(d.Warnings, "the file has a header and no rows")
 			return d.columns(name, in, opts)
 		}
-		what := "the file has no rows to tell its columns from"
+		what := "the file has no rows from which to infer its columns"
 		if len(sc.columns()) > 0 {
-			what = "the file has a header and no rows to tell its types from"
+			what = "the file has a header and no rows from which to infer its types"
 		}
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: what, Remedy: "give a schema"}
 	}
@@ -422,7 +425,7 @@ func (d *Decision) columns(name string, in *inference, opts *Options) error {
 				if c.Type == nil {
 					continue
 				}
-				in.column(c.Name) // it may come in later rows
+				in.column(c.Name) // the member may first appear after the sample
 				continue
 			}
 			return noColumn(name, c, in.names)
@@ -458,7 +461,7 @@ func (d *Decision) columns(name string, in *inference, opts *Options) error {
 			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q: %s", n, ambiguity.what), Remedy: ambiguity.remedy}
 		}
 		if opts.given(n) == nil {
-			r.kept = true
+			r.lossless = true
 			if e.numbers > 0 && e.typ == nil && (t.ID() == arrow.INT64 || t.ID() == arrow.FLOAT64) {
 				t = e.numberType(r.mark)
 			}
@@ -475,43 +478,43 @@ func (d *Decision) columns(name string, in *inference, opts *Options) error {
 	return err
 }
 
-// note says how a column's values are read where they are not written as programs do.
+// note returns a remark on how a column's values are interpreted, if they are not in a standard machine format.
 func (e *evidence) note(t arrow.DataType, r reading, why string) string {
 	if why != "" {
 		return "text, since " + why
 	}
-	var says []string
+	var remarks []string
 	if r.unit != "" {
-		says = append(says, "in "+r.unit)
+		remarks = append(remarks, "in "+r.unit)
 	}
 	switch t.ID() {
 	case arrow.INT64, arrow.FLOAT64, arrow.FLOAT32, arrow.INT32:
 		if r.mark == ',' && e.comma+e.eitherComma > 0 {
-			says = append(says, "decimal comma")
+			remarks = append(remarks, "decimal comma")
 		} else if e.eitherComma > 0 {
-			says = append(says, "commas between thousands")
+			remarks = append(remarks, "commas between thousands")
 		}
 		if e.money > 0 {
-			says = append(says, "amounts of money")
+			remarks = append(remarks, "amounts of money")
 		}
 		if e.percent > 0 {
-			says = append(says, "20% is 20")
+			remarks = append(remarks, "20% is 20")
 		}
 	case arrow.TIMESTAMP, arrow.DATE32:
 		switch {
 		case e.dayFirst+e.eitherOrder > 0 && r.order == DayFirst:
-			says = append(says, "day first")
+			remarks = append(remarks, "day first")
 		case e.monthFirst+e.eitherOrder > 0 && r.order == MonthFirst:
-			says = append(says, "month first")
+			remarks = append(remarks, "month first")
 		}
 	default:
 		return ""
 	}
 	if e.missing > 0 {
-		says = append(says, "words such as NA are missing values")
+		remarks = append(remarks, "words such as NA are missing values")
 	}
 	if n := e.values - e.missing - max(e.numbers, e.times, e.bools); n > 0 && e.typ == nil {
-		says = append(says, fmt.Sprintf("%d of %d values do not fit", n, e.values))
+		remarks = append(remarks, fmt.Sprintf("%d of %d values do not fit", n, e.values))
 	}
-	return strings.Join(says, "; ")
+	return strings.Join(remarks, "; ")
 }

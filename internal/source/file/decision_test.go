@@ -10,14 +10,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Files as people, spreadsheets and databases write them are read as a person would read them.
+// Files written by people, spreadsheets and databases are read as their authors intended.
 func TestReadAsMeant(t *testing.T) {
 	for _, c := range []struct {
 		name, in, schema string
 		opts             Options
 		rows             []string
 	}{
-		// Separators and what stands above a header.
+		// Separators, and lines above the header.
 		{name: "comma-in-header.csv", in: "shop;net, total;guests\nKöln;12,5;3\nBonn;0,99;4\n", schema: "shop:utf8 net, total:float64 guests:int64", rows: []string{"0: Köln|12.5|3", "1: Bonn|0.99|4"}},
 		{name: "sep.csv", in: "sep=;\r\nuser;amount\r\nu1;3\r\n", schema: "user:utf8 amount:int64", rows: []string{"0: u1|3"}},
 		{name: "title.csv", in: "Sales report,,\n,,\nuser,amount,day\nu1,3,x\n", schema: "user:utf8 amount:int64 day:utf8", rows: []string{"0: u1|3|x"}},
@@ -34,13 +34,13 @@ func TestReadAsMeant(t *testing.T) {
 		{name: "quoted.tsv", in: "\"user\"\t\"note\"\n\"u1\"\t\"said \"\"ok\"\"\"\n", schema: "user:utf8 note:utf8", rows: []string{`0: u1|said "ok"`}},
 		{name: "one-quoted.tsv", in: "user\tnote\nu1\t\"two\nlines\"\nu2\tx\n", schema: "user:utf8 note:utf8", rows: []string{"0: u1|two\nlines", "1: u2|x"}},
 
-		// Header or row.
+		// Detection of whether the first line is a header or a row.
 		{name: "rows.csv", in: "u1,3,2026-01-02\nu2,4,2026-01-03\n", schema: "c0:utf8 c1:int64 c2:timestamp[us, tz=UTC]", rows: []string{"0: u1|3|2026-01-02T00:00:00Z", "1: u2|4|2026-01-03T00:00:00Z"}},
 		{name: "numbered.csv", in: "0,1,2\n1.5,2.5,3.5\n", schema: "0:float64 1:float64 2:float64", rows: []string{"0: 1.5|2.5|3.5"}},
 		{name: "said.csv", in: "1,7\n2,8\n", opts: Options{Header: true}, schema: "1:int64 7:int64", rows: []string{"0: 2|8"}},
 		{name: "names-above-flags.csv", in: "id,100,200\na,true,false\n", schema: "id:utf8 100:bool 200:bool", rows: []string{"0: a|true|false"}},
 
-		// What a number would lose.
+		// Values that would lose information as numbers.
 		{name: "codes.csv", in: "zip,phone,sku,id\n01067,+4915112345678,1001,18446744073709551615\n10115,+4930123456,10e1,1\n",
 			schema: "zip:utf8 phone:utf8 sku:utf8 id:utf8", rows: []string{"0: 01067|+4915112345678|1001|18446744073709551615", "1: 10115|+4930123456|10e1|1"}},
 		{name: "ids.csv", in: "id,phone\n1234567890123456789,0170 1234567\nNA,0171 7654321\n", schema: "id:int64 phone:utf8", rows: []string{"0: 1234567890123456789|0170 1234567", "1: (null)|0171 7654321"}},
@@ -54,7 +54,7 @@ func TestReadAsMeant(t *testing.T) {
 		{name: "spaces-between.tsv", in: "a\tb\n1\u00a0234,5\tx\n\u22123,25\ty\n", schema: "a:float64 b:utf8", rows: []string{"0: 1234.5|x", "1: -3.25|y"}},
 		{name: "told.csv", in: "a;b\n1.234;x\n", opts: Options{Decimal: ','}, schema: "a:int64 b:utf8", rows: []string{"0: 1234|x"}},
 
-		// Times.
+		// Formats of dates and times.
 		{name: "times.csv", in: "a,b,c,d\n2026-03-01 06:00,01.03.2026 06:00:00,2026-03-01 06:00:00 UTC,2026-03-01T06:00:00+0100\n",
 			schema: "a:timestamp[us, tz=UTC] b:timestamp[us, tz=UTC] c:timestamp[us, tz=UTC] d:timestamp[us, tz=UTC]",
 			rows:   []string{"0: 2026-03-01T06:00:00Z|2026-03-01T06:00:00Z|2026-03-01T06:00:00Z|2026-03-01T05:00:00Z"}},
@@ -64,11 +64,11 @@ func TestReadAsMeant(t *testing.T) {
 		{name: "months.csv", in: "a,b\n15 Jan 2024,x\n1 Feb 2024,y\n", schema: "a:timestamp[us, tz=UTC] b:utf8", rows: []string{"0: 2024-01-15T00:00:00Z|x", "1: 2024-02-01T00:00:00Z|y"}},
 		{name: "told-dates.csv", in: "a\n01/02/2024\n", opts: Options{Dates: MonthFirst}, schema: "a:timestamp[us, tz=UTC]", rows: []string{"0: 2024-01-02T00:00:00Z"}},
 
-		// Words for no value count where numbers and times stand, not in texts.
+		// Missing-value markers apply in columns of numbers and times, but not in text columns.
 		{name: "missing.csv", in: "n,t,s\n1,2026-01-01,NA\nNA,\\N,\\N\n2,NULL,x\n", schema: "n:int64 t:timestamp[us, tz=UTC] s:utf8",
 			rows: []string{"0: 1|2026-01-01T00:00:00Z|NA", `1: (null)|(null)|\N`, "2: 2|(null)|x"}},
 
-		// Below the header, and around the table.
+		// Extra lines below the header and around the table.
 		{name: "units.csv", in: "at,weight,city\n,kg,\n2026-01-01,12.5,Bonn\n2026-01-02,3,Köln\n", schema: "at:timestamp[us, tz=UTC] weight:float64 city:utf8", rows: []string{"0: 2026-01-01T00:00:00Z|12.5|Bonn", "1: 2026-01-02T00:00:00Z|3|Köln"}},
 		{name: "dashes.csv", in: "user,a,b\n,-,-\nu1,1,2\nu2,3,4\n", schema: "user:utf8 a:int64 b:int64", rows: []string{"0: u1|1|2", "1: u2|3|4"}},
 		{name: "first-is-missing.csv", in: "user,a\nu0,-\nu1,1\nu2,3\n", schema: "user:utf8 a:int64", rows: []string{"0: u0|(null)", "1: u1|1", "2: u2|3"}},
@@ -88,14 +88,14 @@ func TestReadAsMeant(t *testing.T) {
 		{name: "one-column.csv", in: "word\nhello\nworld, again\n", schema: "word:utf8", rows: []string{"0: hello", "1: world, again"}},
 		{name: "comma-in-rows-alone.csv", in: "day;sum\n2024-01-05;1,50\n2024-01-06;12,00\n", schema: "day:timestamp[us, tz=UTC] sum:float64", rows: []string{"0: 2024-01-05T00:00:00Z|1.5", "1: 2024-01-06T00:00:00Z|12"}},
 
-		// Databases print tables for people, too.
+		// Tables as database shells print them.
 		{name: "psql.csv", in: " id | name | sum  \n----+------+------\n  1 | Ann  | 12.5\n  2 | Bo   |     \n(2 rows)\n\n", schema: "id:int64 name:utf8 sum:float64", rows: []string{"0: 1|Ann|12.5", "1: 2|Bo|(null)"}},
 		{name: "mysql.csv", in: "+----+------+\n| id | name |\n+----+------+\n|  1 | Ann  |\n|  2 | Bo   |\n+----+------+\n", schema: "id:int64 name:utf8", rows: []string{"0: 1|Ann", "1: 2|Bo"}},
 		{name: "sqlite.csv", in: "id  name  sum\n--  ----  ----\n1   Ann   12.5\n2   Bo    3\n", schema: "id:int64 name:utf8 sum:float64", rows: []string{"0: 1|Ann|12.5", "1: 2|Bo|3"}},
 		{name: "excel.csv", in: "id,zip\n1,=\"01067\"\n2,=\"10115\"\n", schema: "id:int64 zip:utf8", rows: []string{"0: 1|01067", "1: 2|10115"}},
 		{name: "mysql-zero.csv", in: "a\n2024-01-05 10:00:00\n0000-00-00 00:00:00\n", schema: "a:timestamp[us, tz=UTC]", rows: []string{"0: 2024-01-05T10:00:00Z", "1: (null)"}},
 
-		// Times with names in them.
+		// Times with month names.
 		{name: "named-months.csv", in: "a;b;c;d\n5. Januar 2024;17 févr. 2024;05-JAN-24 10.30.00 PM;2024年1月5日\n1. März 2024;5 août 2024;17-MAR-24 01.05.09 AM;2024年3月17日\n",
 			schema: "a:timestamp[us, tz=UTC] b:timestamp[us, tz=UTC] c:timestamp[us, tz=UTC] d:timestamp[us, tz=UTC]",
 			rows:   []string{"0: 2024-01-05T00:00:00Z|2024-02-17T00:00:00Z|2024-01-05T22:30:00Z|2024-01-05T00:00:00Z", "1: 2024-03-01T00:00:00Z|2024-08-05T00:00:00Z|2024-03-17T01:05:09Z|2024-03-17T00:00:00Z"}},
@@ -108,13 +108,13 @@ func TestReadAsMeant(t *testing.T) {
 		{name: "sentences.csv", in: "what he said\nI gave 5\nshe gave 3\nthey gave 4\n", schema: "what he said:utf8", rows: []string{"0: I gave 5", "1: she gave 3", "2: they gave 4"}},
 		{name: "points.csv", in: "at,v\n05.01.2024 10.30,–5\n17.01.2024 11.45.10,3\n", schema: "at:timestamp[us, tz=UTC] v:int64", rows: []string{"0: 2024-01-05T10:30:00Z|-5", "1: 2024-01-17T11:45:10Z|3"}},
 
-		// Numbers as people type them.
+		// Numbers with units or regional formatting.
 		{name: "amounts.csv", in: "weight,load,seat\n12.5 kg,20W,12A\n1 kg,5W,14A\n", schema: "weight:float64 load:utf8 seat:utf8", rows: []string{"0: 12.5|20W|12A", "1: 1|5W|14A"}},
 		{name: "lakh.csv", in: "a,b\n\"12,34,567\",\"₹1,00,000.50\"\n\"1,234\",5\n", schema: "a:int64 b:float64", rows: []string{"0: 1234567|100000.5", "1: 1234|5"}},
 		{name: "behind.csv", in: "a,b\n15.25-,１２\n20,3\n", schema: "a:float64 b:int64", rows: []string{"0: -15.25|12", "1: 20|3"}},
 		{name: "texts-of-numbers.csv", in: "a;b\n1.234;x\nfoo;y\nbar;z\n", schema: "a:utf8 b:utf8", rows: []string{"0: 1.234|x", "1: foo|y", "2: bar|z"}},
 
-		// JSON that is not a line a row.
+		// JSON that does not have one object per line.
 		{name: "list.json", in: "[{\"a\": 1, \"b\": \"x, }\"}, {\"a\": 2}]\n", schema: "a:int64 b:utf8", rows: []string{"0: 1|x, }", "1: 2|(null)"}},
 		{name: "lines.json", in: "[\n  {\n    \"a\": 1,\n    \"b\": [1, 2]\n  },\n  {\n    \"a\": 2\n  }\n]\n", schema: "a:int64 b:list<item: int64, nullable>", rows: []string{"0: 1|[1,2]", "1: 2|(null)"}},
 		{name: "pretty.jsonl", in: "{\n  \"a\": 1\n}\n{\n  \"a\": 2\n}\n", schema: "a:int64", rows: []string{"0: 1", "1: 2"}},
@@ -122,14 +122,14 @@ func TestReadAsMeant(t *testing.T) {
 		{name: "quotes.jsonl", in: "{\"n\": \"1\", \"x\": \"2.5\", \"yes\": \"true\", \"zip\": \"01234\", \"code\": \"7\", \"id\": \"8\"}\n{\"n\": 2, \"x\": \"\", \"yes\": false, \"zip\": \"51234\", \"code\": \"A7\", \"id\": 9.5}\n",
 			schema: "n:int64 x:float64 yes:bool zip:utf8 code:utf8 id:float64", rows: []string{"0: 1|2.5|true|01234|7|8", "1: 2|(null)|false|51234|A7|9.5"}},
 
-		// Vowpal Wabbit's text.
+		// Vowpal Wabbit's text format.
 		{name: "ads.vw", in: "1 2.0 'a1|user u7 |ad shoes red |n price:1.5 age:3\n-1 'a2|user u8 |ad hats |n price:2\n|user u9 |n:2 age:1\n",
 			schema: "label:float64 importance:float64 tag:utf8 n.price:float64 n.age:float64 user:list<item: utf8, nullable> ad:list<item: utf8, nullable>",
 			rows:   []string{`0: 1|2|a1|1.5|3|["u7"]|["shoes","red"]`, `1: -1|1|a2|2|0|["u8"]|["hats"]`, `2: (null)|1|(null)|0|2|["u9"]|[]`}},
 		{name: "words.vw", in: "1 | the:2 cat\n0 | a dog:3\n1 | x:1\n", schema: "label:float64 features:list<item: utf8, nullable> features.values:list<item: float64, nullable>",
 			rows: []string{`0: 1|["the","cat"]|[2,1]`, `1: 0|["a","dog"]|[1,3]`, `2: 1|["x"]|[1]`}},
 
-		// Encodings.
+		// Character encodings other than UTF-8.
 		{name: "cyrillic.csv", in: "a,b\n1,\xcc\xee\xf1\xea\xe2\xe0\n2,\xca\xe0\xe7\xe0\xed\xfc\n", schema: "a:int64 b:utf8", rows: []string{"0: 1|Москва", "1: 2|Казань"}},
 		{name: "latin1.csv", in: "gr\xf6\xdfe,stadt\n12,K\xf6ln\n", schema: "größe:int64 stadt:utf8", rows: []string{"0: 12|Köln"}},
 		{name: "utf16.csv", in: "a\x00,\x00b\x00\n\x001\x00,\x002\x00\n\x00", schema: "a:int64 b:int64", rows: []string{"0: 1|2"}},
@@ -152,11 +152,12 @@ func TestReadAsMeant(t *testing.T) {
 	}
 }
 
-// What can be read in two ways is asked about, with the option that answers; what cannot be read is named.
+// Ambiguous input returns an error that names the option to resolve it. Unreadable input returns an error that names
+// the problem.
 func TestDoubts(t *testing.T) {
 	for _, c := range []struct{ name, in, want string }{
-		{"dates.csv", "a\n01/02/2024\n03/04/2024\n", `"01/02/2024" may be 1 February or 2 January, and no other row tells (say which with --dates`},
-		{"thousands.csv", "a;b\n1.234;x\n", `"1.234" may be 1.234 or 1234, and no other row tells (say which with --decimal`},
+		{"dates.csv", "a\n01/02/2024\n03/04/2024\n", `"01/02/2024" may be 1 February or 2 January, and no other row resolves the ambiguity (choose with --dates`},
+		{"thousands.csv", "a;b\n1.234;x\n", `"1.234" may be 1.234 or 1234, and no other row resolves the ambiguity (choose with --decimal`},
 		{"years.csv", "2019,2020,2021,2022\n1,5,3,8\n", "--no-header if it is a row, --header if"},
 		{"odd.csv", "user,amount\nu1,12.5\nu2,#DIV/0!\nu3,0.99\n", `odd.csv:3:4: column "amount": number expected, found "#DIV/0!"`},
 		{"broken.csv", "a,b,c\n1,x,2\n3,hello\nworld,4\n5,y,6\n", "broken.csv:3:8: 2 fields where the header has 3"},
@@ -167,7 +168,7 @@ func TestDoubts(t *testing.T) {
 		{"units.csv", "a,b\n1,2 kg\n3,4 kg\n" + strings.Repeat("5,6 kg\n", 1100) + "7,8 g\n", `a number of kg expected, found "8 g"`},
 		{"open.json", "[{\"a\": 1},\n {\"a\": 2", "open.json:2:9: the file ends within an object"},
 		{"list.json", "[{\"a\": 1}, {\"a\": 2, \"b\" 3}]", "list.json:1:25: ':' expected"},
-		{"late.csv", "id\n" + strings.Repeat("12345\n", 1100) + "01234\n", `"01234" is more than its number (keep what it is with a schema that has the line id: text)`},
+		{"late.csv", "id\n" + strings.Repeat("12345\n", 1100) + "01234\n", `"01234" would lose its leading zero or plus as a number (keep the value unchanged with a schema that has the line id: text)`},
 		{"wide.csv", "id\n1.5\n" + strings.Repeat("2\n", 1100) + "9007199254740993\n", `"9007199254740993" would lose digits`},
 	} {
 		rs, err := OpenRows(c.name, strings.NewReader(c.in), Options{Mem: checked(t)})
@@ -181,8 +182,7 @@ func TestDoubts(t *testing.T) {
 	}
 }
 
-// FuzzDecide: whatever a file holds, a decision names its columns once each and types all of them, and a second look
-// decides alike.
+// FuzzDecide checks that, for any input, Decide is deterministic and gives every column a unique name and a type.
 func FuzzDecide(f *testing.F) {
 	for _, s := range []string{"a,b\n1,2\n", "sep=;\na;b\n1;2\n", "x\n\na\tb\n1,5\t2\n", "\xff\xfea\x00\n\x00", "a|b\r1|\"\r", "#\n,,\na,b,\n01,1e1,\n"} {
 		f.Add([]byte(s), true)

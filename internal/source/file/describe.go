@@ -6,8 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Describe tells what the file of rs was taken for. Samples of formats that store types are for the caller to
-// read: their rows say more than their texts.
+// Describe returns the Decision by which rs reads its file. For formats that store types, Samples is empty; the caller
+// can take samples from the typed rows.
 func Describe(rs Rows) Decision {
 	switch t := rs.(type) {
 	case *textRows:

@@ -8,43 +8,44 @@ import (
 	"strings"
 )
 
-// Dialect is how a csv or tsv is written.
+// Dialect describes the syntax and layout of a CSV or TSV file.
 type Dialect struct {
 	Separator byte `json:"-"`
-	// Quotes: fields may be quoted, a quote within them being written twice, or after a backslash
-	// with Backslash.
+	// Quotes is true if fields may be quoted. A quote inside a field is doubled or, if Backslash is true, escaped with
+	// a backslash.
 	Quotes    bool `json:"quotes"`
 	Backslash bool `json:"backslash,omitempty"`
-	// Spaces around fields belong to the file's looks.
+	// Spaces is true if spaces around fields are padding.
 	Spaces bool `json:"spaces,omitempty"`
-	// Short: rows may lack their last fields.
+	// Short is true if rows may omit trailing fields.
 	Short bool `json:"short,omitempty"`
-	// Skip is how many lines stand above the header, or above the first row where there is none.
+	// Skip is the number of lines above the header, or above the first row if there is no header.
 	Skip int `json:"skip"`
-	// Header: the first line after them names the columns.
+	// Header is true if the first line after the skipped ones names the columns.
 	Header bool `json:"header"`
-	// Units: the line under the header says what the columns are measured in.
+	// Units is true if the line below the header holds the columns' units.
 	Units bool `json:"units,omitempty"`
-	// Until is the line that the table ends before, where totals stand below it; 0: it has none.
+	// Until is the number of the line with the totals, before which the table ends. It is 0 if there are no totals.
 	Until int `json:"until,omitempty"`
 }
 
-// record is what the choice of a dialect looks at of a record.
+// record holds the properties of a CSV record that dialect detection uses.
 type record struct {
-	line   int // where it begins
-	fields []string
-	filled int  // fields that hold something
-	apart  int  // of those after the first one, how many have a space before them
-	after  int  // how many there are after the first one
-	bad    bool // it cannot be taken apart
-	gap    bool // an empty line stands above it
-	aside  bool // it begins with #
+	line    int // number of the line in which the record begins
+	fields  []string
+	filled  int  // number of fields that are not blank
+	spaced  int  // number of non-empty fields after the first that begin with a space
+	after   int  // number of non-empty fields after the first
+	bad     bool // whether the record is malformed
+	gap     bool // whether a blank line precedes the record
+	comment bool // whether the record begins with #
 }
 
-// surveyed is how many records a dialect is chosen by.
+// surveyed is the maximum number of records that dialect detection examines.
 const surveyed = 300
 
-// survey takes text apart as d says. The last line of a text that goes on elsewhere is left out.
+// survey splits the beginning of text into records, using dialect d. If the text is only a part of the file, its last
+// record is omitted.
 func survey(text []byte, whole bool, d Dialect, maxLine int) []record {
 	s := &csvScanner{l: linesOf(text, maxLine), comma: d.Separator, quotes: d.Quotes, backslash: d.Backslash, spaces: d.Spaces}
 	for range d.Skip {
@@ -63,13 +64,13 @@ func survey(text []byte, whole bool, d Dialect, maxLine int) []record {
 			}
 			return out
 		}
-		r := record{line: s.line, bad: f != nil, gap: s.line > next, aside: len(s.raw) > 0 && s.raw[0] == '#'}
+		r := record{line: s.line, bad: f != nil, gap: s.line > next, comment: len(s.raw) > 0 && s.raw[0] == '#'}
 		for i, field := range s.fields {
 			r.fields = append(r.fields, string(field))
 			r.filled += one(len(bytes.TrimSpace(field)) > 0)
 			if i > 0 && len(field) > 0 && f == nil {
 				r.after++
-				r.apart += one(s.raw[s.starts[i]] == ' ')
+				r.spaced += one(s.raw[s.starts[i]] == ' ')
 			}
 		}
 		next = s.line + 1 + bytes.Count(s.raw, []byte{'\n'})
@@ -78,22 +79,22 @@ func survey(text []byte, whole bool, d Dialect, maxLine int) []record {
 	return out
 }
 
-// fit is how well a dialect takes a text apart.
+// fit measures how well a dialect parses a text.
 type fit struct {
 	d     Dialect
 	recs  []record
-	width int // fields that most records have
-	even  int // records of that many, in thousands of all
-	top   int // record that the header, or the first row, is
+	width int // number of fields in the table
+	even  int // share of the records that have that many fields, in thousandths
+	top   int // index of the record that is the header or the first row
 }
 
 func (f fit) better(than fit) bool {
-	const good = 900 // a few rows may be malformed
+	const good = 900 // threshold in thousandths, which tolerates a few malformed rows
 	if a, b := f.even >= good && f.width > 1, than.even >= good && than.width > 1; a != b {
 		return a
 	}
 	if f.even >= good && than.even >= good && f.width > 1 && than.width > 1 && (f.top == 0) != (than.top == 0) {
-		return f.top == 0 // what separates the rows alone stands within texts
+		return f.top == 0 // a separator that splits the rows but not the first line is probably part of the values
 	}
 	if f.even >= good && than.even >= good && f.width != than.width {
 		return f.width > than.width
@@ -110,7 +111,7 @@ func measure(text []byte, whole bool, d Dialect, maxLine int) fit {
 		}
 	}
 	most := 0
-	for _, r := range f.recs { // of equally many, the width that comes first
+	for _, r := range f.recs { // on a tie, the width that occurs first wins
 		if n := len(r.fields); counts[n] > most && r.filled > 0 {
 			most, f.width = counts[n], n
 		}
@@ -134,7 +135,7 @@ func measure(text []byte, whole bool, d Dialect, maxLine int) fit {
 	return f
 }
 
-// width is the number of fields without the empty ones at the end, which separators at the end of lines make.
+// width returns the number of fields, not counting the empty ones that trailing separators produce.
 func (r record) width() int {
 	for n := len(r.fields); n > 0; n-- {
 		if strings.TrimSpace(r.fields[n-1]) != "" {
@@ -144,14 +145,14 @@ func (r record) width() int {
 	return len(r.fields)
 }
 
-// head returns which record is the header or the first row: above it there may be comments, a
-// title, or a block of other lines that an empty one sets apart.
+// head returns the index of the record that is the header or the first row. It skips comments, a title, or a block of
+// lines that ends with a blank line.
 func (f *fit) head() int {
 	if f.width < 2 {
-		for i, r := range f.recs { // comments above a single column
-			if !r.aside {
+		for i, r := range f.recs { // skip comments above a single column
+			if !r.comment {
 				if i > 0 && valueLike(first(r)) && !strings.HasPrefix(first(f.recs[i-1]), "# ") {
-					return i - 1 // #id is a name
+					return i - 1 // a line such as #id is a column name, not a comment
 				}
 				return i
 			}
@@ -164,9 +165,9 @@ func (f *fit) head() int {
 			break
 		}
 		switch {
-		case r.filled == 0 || r.aside && (len(r.fields) != f.width || f.headed(i+1)) || r.filled == 1 && first(r) != "":
-			continue // a title, if a header follows
-		case i+1 < len(f.recs) && r.filled < f.width && len(r.fields) != f.width && f.apart(i):
+		case r.filled == 0 || r.comment && (len(r.fields) != f.width || f.headerAt(i+1)) || r.filled == 1 && first(r) != "":
+			continue // a blank line, a comment or a title; it is skipped only if a header follows
+		case i+1 < len(f.recs) && r.filled < f.width && len(r.fields) != f.width && f.blankFollows(i):
 			continue
 		case f.groups(i):
 			continue
@@ -178,20 +179,20 @@ func (f *fit) head() int {
 		return 0
 	}
 	for _, r := range f.recs[:top] {
-		if r.aside {
+		if r.comment {
 			return top
 		}
 	}
 	for _, cell := range f.recs[top].fields {
 		if valueLike(cell) {
-			return 0 // it is no header: then what stands above it is a row, if a short one
+			return 0 // this record is not a header, so the lines above it are short rows, not a title
 		}
 	}
 	return top
 }
 
-// valued reports that half of record i's fields or more are numbers or times.
-func (f *fit) valued(i int) bool {
+// mostlyValues reports whether at least half of record i's fields are numbers, times or booleans.
+func (f *fit) mostlyValues(i int) bool {
 	n := 0
 	for _, cell := range f.recs[i].fields {
 		n += one(valueLike(cell))
@@ -199,9 +200,9 @@ func (f *fit) valued(i int) bool {
 	return 2*n >= len(f.recs[i].fields)
 }
 
-// groups reports that record i names groups of columns, and the next one the columns themselves.
+// groups reports whether record i names groups of columns, and the next record names the columns themselves.
 func (f *fit) groups(i int) bool {
-	if i+2 >= len(f.recs) || f.recs[i].filled == f.width || f.recs[i+1].filled != f.width || !f.headed(i+1) {
+	if i+2 >= len(f.recs) || f.recs[i].filled == f.width || f.recs[i+1].filled != f.width || !f.headerAt(i+1) {
 		return false
 	}
 	for k, cell := range f.recs[i+1].fields {
@@ -212,12 +213,13 @@ func (f *fit) groups(i int) bool {
 	return true
 }
 
-// headed reports that the next record without # is a header: it has none of the values that stand below it.
-func (f *fit) headed(i int) bool {
+// headerAt reports whether the first non-comment record from index i on is a header. It is if it has text in a column
+// where the next record has a number, time or boolean.
+func (f *fit) headerAt(i int) bool {
 	var head []string
 	for _, r := range f.recs[i:] {
 		switch {
-		case r.aside:
+		case r.comment:
 		case head == nil:
 			head = r.fields
 		default:
@@ -232,8 +234,8 @@ func (f *fit) headed(i int) bool {
 	return false
 }
 
-// apart reports that an empty line or record follows one of the few records from i on, and the table after it.
-func (f *fit) apart(i int) bool {
+// blankFollows reports whether a blank line or an empty record occurs shortly after record i, before the table begins.
+func (f *fit) blankFollows(i int) bool {
 	for k := i + 1; k < len(f.recs) && k < i+20; k++ {
 		if len(f.recs[k].fields) == f.width && f.recs[k].filled > 1 && !f.recs[k].gap {
 			return false
@@ -252,31 +254,31 @@ func first(r record) string {
 	return r.fields[0]
 }
 
-// valueLike reports a number or a time: a header has none.
+// valueLike reports whether cell is a number, a time or a boolean. Headers contain none of these.
 func valueLike(cell string) bool {
 	var e evidence
 	e.text(bytes.TrimSpace([]byte(cell)))
 	return e.numbers+e.times+e.bools > 0
 }
 
-// separators that are tried, the usual one before them.
+// separators lists the separators to try, after the format's default.
 const separators = ",;\t|"
 
-// chooseDialect returns the dialect that takes text apart best: the one whose separator gives the header and the
-// rows the same number of fields, and the most of them.
+// chooseDialect returns the dialect that parses text best. It prefers a separator that gives the header and the rows
+// the same number of fields, and among those the one with the most fields.
 func chooseDialect(text []byte, whole bool, format Format, maxLine int) fit {
-	usual := Dialect{Separator: ',', Quotes: true}
+	standard := Dialect{Separator: ',', Quotes: true}
 	if format == TSV {
-		usual = Dialect{Separator: '\t'}
+		standard = Dialect{Separator: '\t'}
 	}
 	line, _, _ := bytes.Cut(text, []byte{'\n'})
 	if line = bytes.Trim(line, "\"\r"); len(line) == 5 && strings.EqualFold(string(line[:4]), "sep=") {
-		told := Dialect{Separator: line[4], Quotes: true, Skip: 1} // a line for Excel
-		return refine(text, whole, measure(text, whole, told, maxLine), maxLine)
+		declared := Dialect{Separator: line[4], Quotes: true, Skip: 1} // Excel's sep= line names the separator
+		return refine(text, whole, measure(text, whole, declared, maxLine), maxLine)
 	}
-	best := measure(text, whole, usual, maxLine)
+	best := measure(text, whole, standard, maxLine)
 	for _, sep := range []byte(separators) {
-		if sep == usual.Separator {
+		if sep == standard.Separator {
 			continue
 		}
 		if f := measure(text, whole, Dialect{Separator: sep, Quotes: true}, maxLine); f.better(best) {
@@ -286,8 +288,8 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) fit {
 	if best.width > 1 {
 		return refine(text, whole, best, maxLine)
 	}
-	// Columns of fixed widths, as some databases print them.
-	if f := measure(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.headed(f.top) && (bytes.Contains(text, []byte("  ")) || f.valued(f.top+1)) {
+	// Try space-aligned columns, as some databases print them.
+	if f := measure(text, whole, Dialect{Separator: ' '}, maxLine); f.even == 1000 && f.width > 2 && len(f.recs) > f.top+1 && f.headerAt(f.top) && (bytes.Contains(text, []byte("  ")) || f.mostlyValues(f.top+1)) {
 		return f
 	}
 	for _, sep := range []byte(separators) {
@@ -296,7 +298,7 @@ func chooseDialect(text []byte, whole bool, format Format, maxLine int) fit {
 		}
 	}
 	for _, r := range best.recs {
-		if len(r.fields) > 1 { // the only column may have what separates others
+		if len(r.fields) > 1 { // the file has one column whose values contain the separator, so use no separator
 			best = measure(text, whole, Dialect{Quotes: best.d.Quotes}, maxLine)
 			break
 		}
@@ -312,13 +314,13 @@ func (f *fit) padded() bool {
 	})
 }
 
-// refine tries what goes with the separator that was chosen: quotes in a tsv, spaces after separators,
+// refine detects the remaining options for the chosen separator: quotes in a TSV file, spaces after separators, and
 // backslashes before quotes.
 func refine(text []byte, whole bool, f fit, maxLine int) fit {
 	if !f.d.Quotes && bytes.IndexByte(text, '"') >= 0 {
 		d := f.d
 		d.Quotes = true
-		// Each quote at a field's beginning has to have one at its end; that there are any has to say something.
+		// Enable quotes only if all of them are balanced, and they either improve the fit or enclose whole fields.
 		if g := measure(text, whole, d, maxLine); !anyBad(g.recs) && (g.even > f.even || g.even == f.even && quoted(f.recs)) {
 			f = g
 		}
@@ -339,8 +341,8 @@ func refine(text []byte, whole bool, f fit, maxLine int) fit {
 	return f
 }
 
-// short reports that rows lack their last fields as a habit of the program that wrote them. Two rows that would make one
-// are something else: a line was broken within a field.
+// short reports whether rows regularly omit their trailing fields. It returns false if two adjacent short rows add up
+// to one full row, which indicates a line break inside a field.
 func (f *fit) short() bool {
 	all, short, before := 0, 0, 0
 	for _, r := range f.recs[f.top:] {
@@ -364,7 +366,7 @@ func anyBad(recs []record) bool {
 	return slices.ContainsFunc(recs, func(r record) bool { return r.bad })
 }
 
-// quoted reports that some field stands in quotes, and none has a quote at one end alone.
+// quoted reports whether some field is enclosed in quotes, and no field has an opening quote without a closing one.
 func quoted(recs []record) bool {
 	some := false
 	for _, r := range recs {
@@ -381,11 +383,11 @@ func quoted(recs []record) bool {
 	return some
 }
 
-// spaced reports that each separator has a space after it.
+// spaced reports whether every separator is followed by a space.
 func spaced(recs []record) bool {
 	apart, after := 0, 0
 	for _, r := range recs {
-		apart, after = apart+r.apart, after+r.after
+		apart, after = apart+r.spaced, after+r.after
 	}
 	return after > 0 && apart == after
 }

@@ -1,10 +1,11 @@
-// Package file reads rows from files: csv, tsv, JSON, libsvm, Vowpal Wabbit's text, Arrow IPC and, where the
-// program brings the reader along, Parquet; gzipped or not.
+// Package file reads rows from files: CSV, TSV, JSON, libsvm, Vowpal Wabbit's text format and Arrow IPC. It also reads
+// Parquet files and Excel workbooks if the program supplies those readers. Files may be compressed with gzip, zstd or
+// zip.
 //
 // OpenRows streams one file as record batches.
 //
-// Invariant: a row is read as it stands or named as bad, with file, line and column. A
-// schema that is not given is inferred from the first rows (int64, float64, bool, UTC
-// timestamp, utf8), and a later row that does not fit it is a bad row, not a reason to guess
-// again. An empty field is null, and so are words such as NA and NaN among numbers and times. An infinity is a bad row.
+// Invariant: a row is either read as written or reported as bad, with its file, line and column. If no schema is given,
+// one is inferred from the first rows (int64, float64, bool, UTC timestamp, utf8). A later row that does not fit the
+// schema is a bad row; the schema is not inferred again. An empty field is null, and so are words such as NA and NaN in
+// columns of numbers and times. An infinity makes a row bad.
 package file

@@ -15,16 +15,17 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// charset is how the letters of a text file are written.
+// charset describes the character encoding and the line endings of a text file.
 type charset struct {
 	name string
-	enc  encoding.Encoding // nil: UTF-8
-	cr   bool              // lines end in a carriage return alone
+	enc  encoding.Encoding // the encoding; nil means UTF-8
+	cr   bool              // whether lines end in a carriage return without a line feed
 	sure bool
-	like string // for messages: words as encodings would read them
+	like string // sample words as the candidate encodings decode them, for messages
 }
 
-// chooseCharset decides by the first bytes of a file. named is what the user says, or "".
+// chooseCharset detects the encoding from the first bytes of a file. named is the encoding that the user specified, or
+// "".
 func chooseCharset(sample []byte, named string) (charset, error) {
 	c := charset{name: "utf-8", sure: true}
 	zeros := func(at int) int {
@@ -68,10 +69,10 @@ func chooseCharset(sample []byte, named string) (charset, error) {
 	return c, nil
 }
 
-// decode returns text in UTF-8, without a byte-order mark, its lines ending in \n.
+// decode converts text to UTF-8, removes a byte-order mark, and replaces CR-only line endings with line feeds.
 func (c charset) decode(text []byte) []byte {
 	if c.enc != nil {
-		text, _, _ = transform.Bytes(c.enc.NewDecoder(), text) // what is cut off at the end gives an error, and no text
+		text, _, _ = transform.Bytes(c.enc.NewDecoder(), text) // ignore the error from a character that is cut off at the end of the sample
 	}
 	text = bytes.TrimPrefix(text, []byte("\xEF\xBB\xBF"))
 	if c.cr {
@@ -80,21 +81,21 @@ func (c charset) decode(text []byte) []byte {
 	return text
 }
 
-// reader is decode for a file.
+// reader is the streaming form of decode.
 func (c charset) reader(r io.Reader) io.Reader {
 	if c.enc != nil {
 		r = transform.NewReader(r, c.enc.NewDecoder())
 	}
 	if c.cr {
-		r = returns{r}
+		r = crReader{r}
 	}
 	return r
 }
 
-// returns reads lines that end in a carriage return alone.
-type returns struct{ r io.Reader }
+// crReader replaces carriage returns with line feeds.
+type crReader struct{ r io.Reader }
 
-func (r returns) Read(p []byte) (int, error) {
+func (r crReader) Read(p []byte) (int, error) {
 	n, err := r.r.Read(p)
 	for i, c := range p[:n] {
 		if c == '\r' {
@@ -104,8 +105,8 @@ func (r returns) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// mostlyUTF8 reports that b has no letters outside ASCII, or some that are UTF-8: a byte that is not is then a
-// fault of its row.
+// mostlyUTF8 reports whether b is valid UTF-8, or has more valid multi-byte characters than invalid bytes. An invalid
+// byte then makes only its own row bad.
 func mostlyUTF8(b []byte) bool {
 	good, bad := 0, 0
 	for len(b) > 0 {
@@ -121,9 +122,9 @@ func mostlyUTF8(b []byte) bool {
 	return bad == 0 || good > bad
 }
 
-// western reports that every byte outside ASCII is, in the code page of western Europe, what stands there in the languages
-// that are written in it: a letter with an accent among plain ones, or a sign beside them. Other code pages, read as
-// this one, give signs within words, rows of such letters, or letters that do not go together.
+// western reports whether b is plausible Western European text in Windows-1252. Every non-ASCII byte must be an
+// accented letter next to plain letters, or a symbol outside a word. Text in other code pages would show symbols inside
+// words, runs of accented letters, or letters of different languages.
 func western(b []byte) bool {
 	letter := func(i int) bool { return i >= 0 && i < len(b) && (b[i]|0x20) >= 'a' && (b[i]|0x20) <= 'z' }
 	run, umlaut, eastern := 0, false, false
@@ -138,19 +139,20 @@ func western(b []byte) bool {
 		inside := letter(i-1) && letter(i+1)
 		switch {
 		case bytes.IndexByte([]byte("\x80\x82\x84\x85\x91\x92\x93\x94\x95\x96\x97\x99\xa0\xa3\xa7\xa9\xab\xae\xb0\xb1\xb2\xb3\xb4\xb5\xb7\xb9\xba\xbb\xbd"), c) >= 0:
-			if c == 0xB3 && i > 0 && b[i-1] == 'z' && !letter(i-2) { // zł in Poland's
+			if c == 0xB3 && i > 0 && b[i-1] == 'z' && !letter(i-2) { // these bytes are "zł" in the Polish code page
 				return false
 			}
-			if inside && c != 0x92 && c != 0xa0 && c != 0xb4 && c != 0xb7 && c != 0x96 { // an apostrophe, a space, a dash
+			// only apostrophes, spaces, middle dots and dashes may occur inside a word
+			if inside && c != 0x92 && c != 0xa0 && c != 0xb4 && c != 0xb7 && c != 0x96 {
 				return false
 			}
 		case c < 0xC0 || c == 0xD7 || c == 0xF7 || c == 0xD0 || c == 0xDD || c == 0xDE || c == 0xF0 || c >= 0xFD:
-			return false // signs that few use; letters that are Turkish or Czech ones elsewhere
+			return false // rare symbols, or bytes that are Turkish or Czech letters in other code pages
 		case !letter(i-1) && !letter(i+1):
 			return false
 		default:
 			umlaut = umlaut || bytes.IndexByte([]byte("\xc4\xd6\xdc\xe4\xf6\xfc\xdf"), c) >= 0
-			eastern = eastern || bytes.IndexByte([]byte("\xd5\xdb\xf5\xfb"), c) >= 0 // ő and ű in Hungarian
+			eastern = eastern || bytes.IndexByte([]byte("\xd5\xdb\xf5\xfb"), c) >= 0 // these bytes are the Hungarian ő and ű in Windows-1250
 		}
 	}
 	return !umlaut || !eastern

@@ -8,10 +8,10 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// OpenExact reads JSON or CSV as programs write it, into a known schema. It infers nothing, which makes it many times faster than
-// OpenRows on a short text. The text is UTF-8; CSV has a header in its first line, and commas; numbers have a decimal point, and dates
-// begin with the year. Anything else is an error of OpenExact or Next, as is a column that the schema lacks. OpenRows may then still
-// read the text.
+// OpenExact reads machine-written JSON or CSV into a known schema. It infers nothing, which makes it many times faster
+// than OpenRows on a short text. The text must be UTF-8. CSV must be comma-separated with a header in its first line.
+// Numbers must use a decimal point, and dates must begin with the year. Any other input, or a column that the schema
+// lacks, makes OpenExact or Next fail. OpenRows may still be able to read such a text.
 func OpenExact(name string, text []byte, format Format, schema *arrow.Schema) (Rows, error) {
 	opts := Options{Format: format, Schema: schema}
 	if err := opts.validate(name); err != nil {
@@ -40,7 +40,7 @@ func OpenExact(name string, text []byte, format Format, schema *arrow.Schema) (R
 	return t, nil
 }
 
-// exactParser is parserOf for the numbers and times that have one reading, whatever the other rows hold.
+// exactParser is like parserOf, but accepts only numbers and times that are unambiguous without looking at other rows.
 func exactParser(t arrow.DataType, r reading) parseFunc {
 	r.exact = false
 	parse, plain := parserOf(t, r), numeric
@@ -52,7 +52,7 @@ func exactParser(t arrow.DataType, r reading) parseFunc {
 	}
 	return func(b []byte, c *cell) string {
 		if !plain(b) {
-			return "the value is not written as programs write it"
+			return "the value is not a plain number or an ISO date"
 		}
 		return parse(b, c)
 	}

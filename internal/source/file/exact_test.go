@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// OpenExact reads what programs write. Where it reads a text at all, it gets the rows that OpenRows gets.
+// OpenExact reads machine-written text. Whenever it succeeds, it returns the same rows as OpenRows.
 func TestExactAgreesWithInference(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "n", Type: arrow.PrimitiveTypes.Int64, Nullable: true}, {Name: "x", Type: arrow.PrimitiveTypes.Float64, Nullable: true},

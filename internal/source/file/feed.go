@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// feed reads ahead from a pipe in a goroutine of its own, so that waiting for it can end. The goroutine
-// ends with the pipe, or once it has read after Close.
+// feed reads ahead from a pipe in its own goroutine, so that a read can time out. The goroutine ends at the end of the
+// pipe, or after its first read following Close.
 type feed struct {
 	parts  chan part
 	closed chan struct{}
-	rest   part // of what was received
+	rest   part // unread remainder of the last part received
 }
 
 type part struct {
@@ -38,8 +38,8 @@ func newFeed(r io.Reader) *feed {
 	return f
 }
 
-// within is Read that gives up when late fires: then late is true.
-func (f *feed) within(p []byte, fires <-chan time.Time) (n int, err error, late bool) {
+// readUntil is like Read, but returns with late set to true if the channel fires before data arrives.
+func (f *feed) readUntil(p []byte, fires <-chan time.Time) (n int, err error, late bool) {
 	if len(f.rest.b) == 0 && f.rest.err == nil {
 		select {
 		case f.rest = <-f.parts:
@@ -55,7 +55,7 @@ func (f *feed) within(p []byte, fires <-chan time.Time) (n int, err error, late 
 }
 
 func (f *feed) Read(p []byte) (int, error) {
-	n, err, _ := f.within(p, nil)
+	n, err, _ := f.readUntil(p, nil)
 	return n, err
 }
 

@@ -37,7 +37,7 @@ func checked(t testing.TB) memory.Allocator {
 	return mem
 }
 
-// all reads everything and renders it: "index: value|value".
+// all reads all rows and formats each as "index: value|value".
 func all(rs Rows, limit int) (out []string, err error) {
 	for {
 		c, err := rs.Next(limit)
@@ -74,7 +74,7 @@ func TestText(t *testing.T) {
 		name, in, schema string
 		opts             Options
 		rows             []string
-		bad              []string // "place: what" of each malformed row
+		bad              []string // expected errors of the malformed rows, as "place: message"
 	}{
 		{name: "a.csv", in: "a,b,c,d,e\n1,1.5,true,x,2024-01-02T03:04:05Z\n-2,3,false,,\n",
 			schema: "a:int64 b:float64 c:bool d:utf8 e:timestamp[us, tz=UTC]",
@@ -145,8 +145,8 @@ func TestText(t *testing.T) {
 		{name: "bad.jsonl", in: `{"ab":1}` + "\n" + `{"ac":2}` + "\n" + `{"ab":"x"}` + "\n" + `{"ab":1,"ab":2}` + "\n" + `{"ab":{"c":1}}` + "\n" + `{"ab":01}` + "\n" + `{"ab":1` + "\n" +
 			`[1]` + "\n" + `{"ab":Nan}` + "\n" + `{"ab":1e999}` + "\n" + `{"ab":1} x` + "\n" + `{"ab":"\q"}` + "\n" + `{"ab":1.5}` + "\n" + `{"ab":7}` + "\n",
 			opts: Options{InferRows: 1}, schema: "ab:int64", rows: []string{"0: 1", "13: 7"},
-			bad: []string{`bad.jsonl:2:2: unknown field "ac"`, `bad.jsonl:3:7: field "ab": whole number expected, found "x"`, `bad.jsonl:4:9: field "ab" is there twice`,
-				"bad.jsonl:5:7: an object stands where other rows have a value", "bad.jsonl:6:7: not a JSON number", "bad.jsonl:7:8: the line ends where ',' or '}' was expected",
+			bad: []string{`bad.jsonl:2:2: unknown field "ac"`, `bad.jsonl:3:7: field "ab": whole number expected, found "x"`, `bad.jsonl:4:9: field "ab" appears twice`,
+				"bad.jsonl:5:7: found an object where other rows have a single value", "bad.jsonl:6:7: not a JSON number", "bad.jsonl:7:8: the line ends where ',' or '}' was expected",
 				`bad.jsonl:8:1: an object: { expected, found "[1]"`, `bad.jsonl:9:7: a value expected, found "Nan}"`, `bad.jsonl:10:7: field "ab": whole number expected, found "1e999"`,
 				`bad.jsonl:11:10: the end of the line expected, found "x"`, `bad.jsonl:12:9: bad escape in a string`, `bad.jsonl:13:7: field "ab": whole number expected, found "1.5"`}},
 		{name: "a.libsvm", in: "# comment\n1 3:0.5 7:2 # more\n-1\n\n+1 x:2\n0 1:y\nq\n0 5\n1 2:nan\n", schema: "label:float64 indices:list<item: int64, nullable> values:list<item: float64, nullable>",
@@ -166,7 +166,7 @@ func TestText(t *testing.T) {
 					bad = append(bad, fmt.Sprintf("%s: %s", b.Err.Place, b.Err.What))
 					return nil
 				}
-				// One byte at a time, too: nothing may depend on how reads fall.
+				// Also read one byte at a time: the result must not depend on read boundaries.
 				for _, r := range []io.Reader{strings.NewReader(c.in), iotest.OneByteReader(strings.NewReader(c.in))} {
 					bad = nil
 					rs, err := OpenRows(c.name, r, opts)
@@ -192,7 +192,7 @@ func TestText(t *testing.T) {
 			if len(c.bad) == 0 {
 				return
 			}
-			// Without anywhere to put bad rows, the first one is the error, after the rows before it.
+			// Without Options.Bad, the reader returns the rows before the first bad row, and then that row's error.
 			opts := c.opts
 			opts.Mem = checked(t)
 			rs, err := OpenRows(c.name, strings.NewReader(c.in), opts)
@@ -214,7 +214,7 @@ func TestText(t *testing.T) {
 	}
 }
 
-// What a value is not tells what to do about it.
+// The remedy in the error depends on the kind of invalid value.
 func TestRemedies(t *testing.T) {
 	for value, want := range map[string]string{
 		"#REF!": "name the word with --missing", `"2,5"`: "has the line a: float64", "007": "has the line a: text",
@@ -244,7 +244,7 @@ func TestRefusals(t *testing.T) {
 		{"a.csv", "\n\n", "a.csv: the file is empty", Options{}},
 		{"a.jsonl", "\n\n", "the file is empty", Options{}},
 		{"a.jsonl", "[1,\n{\"a\":2}]\n", `a.jsonl:1:2: an object: { expected, found "1,"`, Options{}},
-		{"a.jsonl", "{\"a\":[{\"b\":1}]}\n", "a.jsonl:1:7: a list of lists or objects is no value", Options{}},
+		{"a.jsonl", "{\"a\":[{\"b\":1}]}\n", "a.jsonl:1:7: a list of lists or objects is not supported", Options{}},
 		{"a.arrow", "this is not Arrow at all, not even close", "damaged or of another format", Options{}},
 		{"a.arrow", "ARROW1 and nothing that follows from it, nor at the end", "damaged or of another format", Options{}},
 		{"a.xyz", "1", "format", Options{}},
@@ -316,7 +316,7 @@ func TestCSVProperty(t *testing.T) {
 		text := rapid.StringOfN(rapid.RuneFrom([]rune("ab,\"\n ü0")), 0, 8, -1)
 		table := rapid.SliceOfN(rapid.SliceOfN(text, cols, cols), 1, 20).Draw(rt, "table")
 		for len(table) > 0 && strings.Join(table[len(table)-1], "") == "" {
-			table = table[:len(table)-1] // rows of separators below a table are none
+			table = table[:len(table)-1] // trailing rows that hold only separators are dropped
 		}
 		if len(table) == 0 {
 			return
@@ -346,7 +346,8 @@ func TestCSVProperty(t *testing.T) {
 				for k := range cols {
 					col := c.Rows.Column(k).(*array.String)
 					want := table[n][k]
-					if !strings.ContainsAny(want, ",\"\n") && !strings.HasPrefix(want, " ") { // it stands without quotes
+					// the writer leaves this value unquoted, so the reader trims it
+					if !strings.ContainsAny(want, ",\"\n") && !strings.HasPrefix(want, " ") {
 						want = strings.TrimRight(want, " ")
 					}
 					if (want == "") != col.IsNull(i) || want != "" && col.Value(i) != want {
@@ -362,7 +363,7 @@ func TestCSVProperty(t *testing.T) {
 	})
 }
 
-// A quoted text of many lines is looked at once, not once for each line: this one took minutes.
+// A quoted field of many lines is parsed in linear time, not rescanned for each line.
 func TestLongText(t *testing.T) {
 	text := strings.Repeat("say \"hi\" to them\n", 50_000)
 	in := "a,b\n\"" + strings.ReplaceAll(text, `"`, `""`) + "\",7\n"
@@ -463,7 +464,7 @@ func TestArrow(t *testing.T) {
 	}
 }
 
-// TestSharedData reads real files whole, where they are at hand.
+// TestSharedData reads entire real data files, if they are available.
 func TestSharedData(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -504,14 +505,14 @@ func TestSharedData(t *testing.T) {
 	}
 }
 
-// fuzzRows reads whatever it is given to the end: rows, bad rows or an error, nothing else.
+// fuzzRows reads arbitrary input to the end, and checks that it yields only rows, bad rows or an error.
 func fuzzRows(f *testing.F, format Format, seeds ...string) {
 	for _, s := range seeds {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		mem := memory.DefaultAllocator
-		if format != Arrow { // whose reader forgets what it took when it gives up
+		if format != Arrow { // the Arrow reader leaks its allocations when it fails
 			mem = checked(t)
 		}
 		next := int64(0)
@@ -576,7 +577,7 @@ func FuzzArrow(f *testing.F) {
 	fuzzRows(f, Arrow, stream.String(), file.String())
 }
 
-// TestWholeRecords: programs that know floats alone write whole numbers with a fraction.
+// TestWholeRecords checks integers written with a zero fraction, as programs that have only floats write them.
 func TestWholeRecords(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{{Name: "a", Type: arrow.PrimitiveTypes.Int64, Nullable: true}}, nil)
 	for format, record := range map[Format]string{JSONL: `{"a": %s}`, CSV: "%s"} {
@@ -601,8 +602,8 @@ func TestWholeRecords(t *testing.T) {
 	}
 }
 
-// FuzzRecords: a record that is taken is an object to encoding/json too, with the same values, whatever
-// its other members hold.
+// FuzzRecords checks that encoding/json parses every accepted record as an object with the same values, regardless of
+// its other members.
 func FuzzRecords(f *testing.F) {
 	for _, s := range []string{`{"a":1,"b":"x","c":{"d":[1,{"e":"}"}]},"f":null}`, `{"c" : {} ,"a":-0}`, `{"c":"x\"","d":true }`, `{"z":1.5e3,"y":[[1],[2]]}`} {
 		f.Add([]byte(s))
@@ -624,7 +625,7 @@ func FuzzRecords(f *testing.F) {
 			t.Fatalf("%d rows of %q, %v", rows.NumRows(), record, err)
 		}
 		n, text := int64(0), ""
-		if whole, ok := new(big.Rat).SetString(string(want["a"])); ok { // null, or not there: it stays as it is
+		if whole, ok := new(big.Rat).SetString(string(want["a"])); ok { // if the member is null or absent, n keeps its value
 			if n = whole.Num().Int64(); !whole.IsInt() {
 				t.Fatalf("%q is taken for a whole number", want["a"])
 			}

@@ -12,10 +12,11 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// timestamps of text are microseconds in UTC: nanoseconds end in the year 2262.
+// timestampType is the type of times parsed from text. It uses microseconds in UTC, because nanosecond timestamps end
+// in the year 2262.
 var timestampType = &arrow.TimestampType{Unit: arrow.Microsecond, TimeZone: "UTC"}
 
-// inference gathers what the first rows say about each column.
+// inference collects evidence about each column's type from the first rows.
 type inference struct {
 	names []string
 	at    map[string]int
@@ -24,50 +25,51 @@ type inference struct {
 	rows  int
 }
 
-// reading says how the texts of a column are read as its type.
+// reading holds the settings for parsing a column's text values.
 type reading struct {
 	mark  byte  // decimal mark; 0 means a point
-	order Order // of dates
-	// kept refuses what a number would change (007, 9007199254740993 as a float64): the type was
-	// inferred from other rows, nobody has asked for it.
-	kept  bool
-	unit  string // that stands beside the numbers
-	exact bool   // see OpenExact
+	order Order // order of day and month in dates
+	// lossless rejects values that the numeric type would alter, such as 007, or 9007199254740993 as a float64. It is
+	// set if the type was inferred, not declared.
+	lossless bool
+	unit     string // unit that follows the numbers, such as kg; "" if there is none
+	exact    bool   // accept only unambiguous machine formats; see OpenExact
 }
 
-// evidence counts what a column's values could be.
+// evidence counts how many of a column's values fit each candidate type.
 type evidence struct {
-	values  int // that are not empty
-	missing int // words for no value, such as NaN and NA
-	faults  int // errors of spreadsheets, such as #DIV/0!
+	values  int // number of non-empty values
+	missing int // number of missing-value markers, such as NaN and NA
+	faults  int // number of infinities and spreadsheet errors, such as #DIV/0!
 	bools   int
 
-	numbers                         int // of any writing
-	floats                          int // with a fraction or an exponent
-	point, comma                    int // that are numbers with this decimal mark only
-	eitherPoint, eitherComma        int // 1.234 and 1,234, which are numbers with both
+	numbers                         int // number of values that are numbers in any notation
+	floats                          int // count of numbers with a fraction or an exponent
+	point, comma                    int // counts of values that are numbers only with a decimal point, or only with a decimal comma
+	eitherPoint, eitherComma        int // counts of values such as 1.234 and 1,234, which are numbers with either decimal mark
 	money, percent, grouped, spaced int
-	codes, powers, huge, wide       int // what a number would not keep
+	codes, powers, huge, wide       int // counts of values that a numeric type would alter: 007, 10e1, beyond int64, beyond 2⁵³
 	times, dayFirst, monthFirst     int
-	eitherOrder                     int // 01/02/2024
-	zoned                           int // times that say their offset from UTC
-	odd                             int // that are none of these
-	oddCodes                        int // of letters and digits, as in 12A
+	eitherOrder                     int // number of dates that fit both orders, such as 01/02/2024
+	zoned                           int // number of times that state their offset from UTC
+	odd                             int // number of values that are not numbers, booleans or times
+	oddCodes                        int // number of odd values that contain digits and no space, such as 12A
 
 	samples   []string
 	ambiguous string // the first value that can be read in two ways
 
-	unit    string    // that numbers have beside them
-	amounts *evidence // of these numbers without it; nil where units differ
-	united  int       // how many have it
+	unit     string    // unit that follows the numbers, such as kg
+	amounts  *evidence // evidence for the numbers without their unit; nil if no value has a unit
+	withUnit int       // count of numbers that have that unit
 
-	typ   arrow.DataType // set by formats that know it
-	empty bool           // there was a list without elements, which says nothing of their type
-	words int            // texts of a format that tells them from numbers
-	first bool           // the first value was such a text
+	typ   arrow.DataType // type that the format itself states, as JSON does; nil otherwise
+	empty bool           // whether an empty list was seen, whose element type is unknown
+	words int            // number of string values, in a format that distinguishes strings from numbers
+	first bool           // whether a string value came before any typed value
 }
 
-// newInference returns one with a column for each of names, in their order. Several may be "": fields that are left out.
+// newInference returns an inference with one column for each of names, in order. Several names may be "", for fields
+// that are ignored.
 func newInference(names []string, given map[string]arrow.DataType) *inference {
 	in := &inference{at: make(map[string]int), given: given, names: slices.Clone(names), cols: make([]evidence, len(names))}
 	for i, n := range names {
@@ -76,7 +78,7 @@ func newInference(names []string, given map[string]arrow.DataType) *inference {
 	return in
 }
 
-// column returns the index of the column called name, added when it is new.
+// column returns the index of the named column, and adds the column if it is new.
 func (in *inference) column(name string) int {
 	i, ok := in.at[name]
 	if !ok {
@@ -88,7 +90,7 @@ func (in *inference) column(name string) int {
 	return i
 }
 
-// text shows a value as text; an empty one says nothing.
+// text adds a text value to the evidence. Empty values are ignored.
 func (e *evidence) text(b []byte) {
 	if len(b) == 0 {
 		return
@@ -106,7 +108,7 @@ func (e *evidence) text(b []byte) {
 	if e.number(b) {
 		return
 	}
-	if e.odd == e.united {
+	if e.odd == e.withUnit {
 		e.amount(b)
 	}
 	switch lower(b) {
@@ -123,7 +125,7 @@ func (e *evidence) text(b []byte) {
 	case isDay && isMonth:
 		e.times++
 		e.eitherOrder++
-		e.unsure(b)
+		e.noteAmbiguous(b)
 	case isDay:
 		e.times++
 		e.dayFirst++
@@ -138,7 +140,7 @@ func (e *evidence) text(b []byte) {
 	}
 }
 
-// amount shows a number that has a unit beside it, as long as all values do.
+// amount counts b if it is a number followed by the same unit as the earlier values.
 func (e *evidence) amount(b []byte) {
 	rest, unit := cutUnit(b)
 	if unit == "" || e.unit != "" && e.unit != unit {
@@ -149,13 +151,13 @@ func (e *evidence) amount(b []byte) {
 	}
 	if e.amounts.number(rest) {
 		e.amounts.values++
-		e.united++
+		e.withUnit++
 	}
 }
 
-// settle takes the numbers of a column for it where all have the same unit beside them.
+// settle treats the column as numeric if all its values are numbers with the same unit.
 func (e *evidence) settle() {
-	if e.words > 0 || e.united < 2 || e.united != e.values-e.missing || e.typ != nil {
+	if e.words > 0 || e.withUnit < 2 || e.withUnit != e.values-e.missing || e.typ != nil {
 		return
 	}
 	a := e.amounts
@@ -163,7 +165,7 @@ func (e *evidence) settle() {
 	*e = *a
 }
 
-// sample keeps the first few different values.
+// sample records b if it is among the column's first few distinct values.
 func (e *evidence) sample(b []byte) {
 	const most = 3
 	if len(e.samples) == most {
@@ -177,13 +179,13 @@ func (e *evidence) sample(b []byte) {
 	e.samples = append(e.samples, string(b))
 }
 
-func (e *evidence) unsure(b []byte) {
+func (e *evidence) noteAmbiguous(b []byte) {
 	if e.ambiguous == "" {
 		e.ambiguous = string(b)
 	}
 }
 
-// number counts b if it is one in some writing.
+// number counts b if it is a number in any notation, and reports whether it is.
 func (e *evidence) number(b []byte) bool {
 	var with, other [48]byte
 	p, fig, isPoint := plainNumber(with[:0], b, '.')
@@ -197,7 +199,7 @@ func (e *evidence) number(b []byte) bool {
 		} else {
 			e.eitherPoint++
 		}
-		e.unsure(b)
+		e.noteAmbiguous(b)
 	case !isPoint:
 		e.comma++
 		p, fig = c, figC
@@ -228,7 +230,8 @@ func one(is bool) int {
 	return 0
 }
 
-// noNumber reports an infinity, and what spreadsheets write where a formula failed: among numbers it is a fault of its row.
+// noNumber reports whether b is an infinity or a spreadsheet's formula error. In a numeric column, such a value makes
+// its row bad.
 func noNumber(b []byte) bool {
 	switch lower(bytes.TrimLeft(b, "+-")) {
 	case "inf", "infinity":
@@ -241,7 +244,7 @@ func noNumber(b []byte) bool {
 	return false
 }
 
-// wholeNumber reports digits alone, after a sign or none.
+// wholeNumber reports whether b consists only of digits, after an optional sign.
 func wholeNumber(b []byte) bool {
 	for i, c := range b {
 		if (c < '0' || c > '9') && !(i == 0 && (c == '-' || c == '+')) {
@@ -251,8 +254,8 @@ func wholeNumber(b []byte) bool {
 	return true
 }
 
-// typed shows that column i has values of type t; int64 gives way to float64, and any other
-// contradiction leaves the first type standing.
+// typed records that column i has a value of type t. int64 is widened to float64. For any other conflict, the first
+// type is kept.
 func (in *inference) typed(i int, t arrow.DataType) {
 	e := &in.cols[i]
 	if e.typ == nil || widens(e.typ, t) {
@@ -260,7 +263,7 @@ func (in *inference) typed(i int, t arrow.DataType) {
 	}
 }
 
-// word shows a text of a format that tells texts from numbers.
+// word records a string value of column i, for a format that distinguishes strings from numbers.
 func (in *inference) word(i int, b []byte) {
 	if len(b) == 0 {
 		return
@@ -271,9 +274,10 @@ func (in *inference) word(i int, b []byte) {
 	e.text(b)
 }
 
-// ofWords is decide for a column with such texts. Many programs write numbers and booleans in quotes, but a text may be one on purpose, and
-// no other row is to be lost by a guess: all values have to fit, in one writing.
-func (e *evidence) ofWords() (t arrow.DataType, why string) {
+// decideQuoted is like decide, but for a column with string values. Many programs quote numbers and booleans, but a
+// string may also be intentional. A wrong guess would lose rows, so the column gets another type only if all values fit
+// it in one notation.
+func (e *evidence) decideQuoted() (t arrow.DataType, why string) {
 	text := arrow.BinaryTypes.String
 	plain := e.values - e.missing
 	number := e.typ == nil || e.typ.ID() == arrow.INT64 || e.typ.ID() == arrow.FLOAT64
@@ -291,7 +295,7 @@ func (e *evidence) ofWords() (t arrow.DataType, why string) {
 		fraction := e.floats+e.money+e.percent > 0 || e.typ != nil && e.typ.ID() == arrow.FLOAT64
 		switch {
 		case e.codes > 0:
-			return text, "zeros or a plus in front would be lost in numbers"
+			return text, "leading zeros or a leading plus would be lost in numbers"
 		case e.huge > 0 || e.wide > 0 && fraction:
 			return text, "digits would be lost in numbers"
 		case e.powers > 0 && e.floats == 0:
@@ -299,14 +303,14 @@ func (e *evidence) ofWords() (t arrow.DataType, why string) {
 		case e.spaced > 0:
 			return text, "digits in groups may be telephone numbers"
 		case e.eitherComma > 0 || e.comma > 0 && (e.point+e.eitherPoint > 0 || e.typ != nil):
-			return text, "nothing tells whether a comma is before the fraction"
+			return text, "a comma could be a decimal mark or a thousands separator"
 		}
 		return numberType(!fraction), ""
 	case e.bools == plain && (e.typ == nil || e.typ.ID() == arrow.BOOL):
 		return arrow.FixedWidthTypes.Boolean, ""
 	case e.times == plain && e.typ == nil:
 		if (e.dayFirst > 0) == (e.monthFirst > 0) && e.dayFirst+e.eitherOrder > 0 {
-			return text, "nothing tells whether dates have the day first"
+			return text, "dates could have the day or the month first"
 		}
 		return timestampType, ""
 	}
@@ -322,8 +326,9 @@ func widens(from, to arrow.DataType) bool {
 	return ok && ok2 && widens(l.Elem(), m.Elem())
 }
 
-// mostly reports that n of all values make the column what they are, and the others odd cells in it:
-// one among a few, or two in a hundred. Whole numbers are also what codes begin with.
+// mostly reports whether n matching values out of all are enough to give the column their type. It tolerates one
+// outlier, or 2 % of the values, if n is at least atLeast. It tolerates none if some values look like codes, because
+// codes often begin as plain integers.
 func mostly(n, all int, e *evidence, atLeast int) bool {
 	if n == all {
 		return n > 0
@@ -331,18 +336,19 @@ func mostly(n, all int, e *evidence, atLeast int) bool {
 	return n >= atLeast && e.oddCodes == 0 && (all-n == 1 || 50*(all-n) <= all)
 }
 
-// decide returns the column's type and a word on why it is none that its values suggest.
+// decide returns the column's type. If the values look like numbers or times but the type is text, why gives the
+// reason.
 func (e *evidence) decide() (t arrow.DataType, why string) {
 	text := arrow.BinaryTypes.String
 	plain := e.values - e.missing - e.faults
 	fraction := e.floats+e.money+e.percent > 0
-	few := 5 // numbers that one odd cell may stand among
+	few := 5 // minimum count of numbers for one outlier to be tolerated
 	if fraction {
 		few = 2
 	}
 	switch {
 	case e.words > 0:
-		return e.ofWords()
+		return e.decideQuoted()
 	case e.typ != nil:
 		return e.typ, ""
 	case e.empty:
@@ -352,7 +358,7 @@ func (e *evidence) decide() (t arrow.DataType, why string) {
 	case mostly(e.numbers, plain, e, few):
 		switch {
 		case e.codes > 0:
-			return text, "zeros or a plus in front would be lost in numbers"
+			return text, "leading zeros or a leading plus would be lost in numbers"
 		case e.huge > 0 || e.wide > 0 && fraction:
 			return text, "digits would be lost in numbers"
 		case e.powers > 0 && e.floats == 0:
@@ -376,14 +382,14 @@ func (e *evidence) decide() (t arrow.DataType, why string) {
 	return text, ""
 }
 
-// hints are what the other columns and the options say about writing.
+// hints holds the notation of numbers and dates as implied by the options and the other columns.
 type hints struct {
-	mark      byte // decimal mark, 0: not known
+	mark      byte // decimal mark; 0 if it is unknown
 	order     Order
 	separator byte
 }
 
-// hints gathers what the columns that leave no doubt say about those that do.
+// hints derives the decimal mark and the date order from the unambiguous columns, for use in the ambiguous ones.
 func (in *inference) hints(opts *Options, separator byte) hints {
 	h := hints{mark: opts.Decimal, order: opts.Dates, separator: separator}
 	var point, comma, day, month int
@@ -412,7 +418,8 @@ func (in *inference) hints(opts *Options, separator byte) hints {
 	return h
 }
 
-// reading decides how the column's texts become values of type t. ambiguity says why that cannot be told.
+// reading returns the settings for parsing the column's text as type t. If the notation cannot be determined, ambiguity
+// describes the problem.
 func (e *evidence) reading(t arrow.DataType, h hints) (r reading, ambiguity *fault) {
 	r = reading{mark: '.', order: h.order}
 	isNumber := arrow.IsInteger(t.ID()) || arrow.IsFloating(t.ID())
@@ -429,7 +436,7 @@ func (e *evidence) reading(t arrow.DataType, h hints) (r reading, ambiguity *fau
 		case e.eitherOrder > 0 && h.order == "":
 			day, _ := parseMoment([]byte(e.ambiguous), DayFirst)
 			month, _ := parseMoment([]byte(e.ambiguous), MonthFirst)
-			return r, &fault{what: fmt.Sprintf("%q may be %s or %s, and no other row tells", e.ambiguous, day.Format("2 January"), month.Format("2 January")), remedy: "say which with --dates dmy or --dates mdy"}
+			return r, &fault{what: fmt.Sprintf("%q may be %s or %s, and no other row resolves the ambiguity", e.ambiguous, day.Format("2 January"), month.Format("2 January")), remedy: "choose with --dates dmy or --dates mdy"}
 		}
 	case e.numbers == 0 || !isNumber:
 	case e.comma > e.point:
@@ -440,12 +447,12 @@ func (e *evidence) reading(t arrow.DataType, h hints) (r reading, ambiguity *fau
 	case e.eitherComma > 0 && h.separator != ',', e.eitherPoint > 0 && h.separator == ';':
 		p, _, _ := plainNumber(nil, []byte(e.ambiguous), '.')
 		c, _, _ := plainNumber(nil, []byte(e.ambiguous), ',')
-		return r, &fault{what: fmt.Sprintf("%q may be %s or %s, and no other row tells", e.ambiguous, p, c), remedy: "say which with --decimal point or --decimal comma"}
+		return r, &fault{what: fmt.Sprintf("%q may be %s or %s, and no other row resolves the ambiguity", e.ambiguous, p, c), remedy: "choose with --decimal point or --decimal comma"}
 	}
 	return r, nil
 }
 
-// numberType returns the type of a column of numbers, once it is known what marks their fractions.
+// numberType returns the type of a numeric column, given its decimal mark.
 func (e *evidence) numberType(mark byte) arrow.DataType {
 	fractions := e.floats + e.money + e.percent
 	if mark == ',' {
@@ -454,7 +461,7 @@ func (e *evidence) numberType(mark byte) arrow.DataType {
 	return numberType(fractions == 0)
 }
 
-// schema returns that of the columns; local says which have times without a zone.
+// schema returns the schema of the columns with the given types. local marks the columns whose times have no zone.
 func (in *inference) schema(types []arrow.DataType, local []bool) (*arrow.Schema, error) {
 	if len(in.names) == 0 {
 		return nil, tidemill.Invalid("the rows have no columns", "")

@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// inflate returns r, decompressed if it begins as gzip, zstd and zip do, and the sheet of a workbook as csv. Other compressions are refused.
+// inflate returns r, decompressed if it begins with the signature of gzip, zstd or zip. For a workbook it returns a
+// sheet as CSV. Other compression formats are refused.
 func inflate(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	if opts.Plain {
 		return r, nil
@@ -28,7 +29,7 @@ func inflate(name string, r io.Reader, opts *Options) (io.Reader, error) {
 		case begins(br, "PK\x03\x04"), begins(br, "PK\x05\x06"):
 			return unzip(name, br, opts)
 		}
-		if err := otherwisePacked(name, br); err != nil {
+		if err := checkUnsupported(name, br); err != nil {
 			return nil, err
 		}
 		return br, nil
@@ -37,28 +38,30 @@ func inflate(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	if err != nil {
 		return nil, damagedError(name, "gzip", err)
 	}
-	return &reworded{name: name, kind: "gzip", r: z}, nil
+	return &decompressor{name: name, kind: "gzip", r: z}, nil
 }
 
-// packings are what compressed files begin with that are not read. A text may begin like the first letters of some.
-var packings = []struct{ magic, what, remedy string }{
-	{"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "a workbook of Excel before 2007, or one with a password", "save it as .xlsx without a password, or export the sheet as csv"},
+// unsupportedFormats lists the signatures of compressed and binary formats that are not supported. A text file may
+// begin with the first few bytes of some signatures.
+var unsupportedFormats = []struct{ magic, what, remedy string }{
+	{"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "an Excel workbook from before 2007, or one with a password", "save it as .xlsx without a password, or export the sheet as csv"},
 	{"\xfd7zXZ\x00", "xz data", "decompress it with xz -d"},
 	{"BZh91AY&SY", "bzip2 data", "decompress it with bzip2 -d"},
 	{"\x04\x22\x4d\x18", "lz4 data", "decompress it with lz4 -d"},
 }
 
-// otherwisePacked says what br is compressed by, if it is.
-func otherwisePacked(name string, br *bufio.Reader) error {
-	for _, p := range packings {
+// checkUnsupported returns an error if br begins with the signature of an unsupported format.
+func checkUnsupported(name string, br *bufio.Reader) error {
+	for _, p := range unsupportedFormats {
 		if begins(br, p.magic) {
-			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is " + p.what, Remedy: p.remedy + "; gzip, zstd and zip are read as they are"}
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is " + p.what, Remedy: p.remedy + "; gzip, zstd and zip are read directly"}
 		}
 	}
 	return nil
 }
 
-// begins waits for no more bytes than it takes to tell: a program may write the rest much later.
+// begins reports whether br starts with the given bytes. It reads no more bytes than needed, because a pipe may deliver
+// the rest much later.
 func begins(br *bufio.Reader, with string) bool {
 	for n := 2; n <= len(with); n++ {
 		if head, err := br.Peek(n); err != nil || string(head) != with[:n] {
@@ -72,7 +75,8 @@ func emptyError(name string) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: name}, What: "the file is empty"}
 }
 
-// seekable returns r as something to seek in: itself when it can be, else its bytes.
+// seekable returns random access to the contents of r. It uses r itself if r is seekable and uncompressed, and
+// otherwise reads the contents into memory.
 func seekable(name string, r io.Reader, opts *Options) (io.ReaderAt, int64, error) {
 	if f, ok := r.(interface {
 		io.ReaderAt
@@ -102,7 +106,7 @@ func seekable(name string, r io.Reader, opts *Options) (io.ReaderAt, int64, erro
 		return nil, 0, fmt.Errorf("read %s: %w", name, err)
 	}
 	if int64(len(b)) > opts.MaxMemory {
-		return nil, 0, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the file has more than %d bytes and cannot be sought in", opts.MaxMemory), Remedy: "give it uncompressed, as a file"}
+		return nil, 0, &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the file has more than %d bytes, and is compressed or not seekable", opts.MaxMemory), Remedy: "give it uncompressed, as a file"}
 	}
 	if len(b) == 0 {
 		return nil, 0, emptyError(name)
@@ -110,10 +114,10 @@ func seekable(name string, r io.Reader, opts *Options) (io.ReaderAt, int64, erro
 	return bytes.NewReader(b), int64(len(b)), nil
 }
 
-// lines reads a text in UTF-8 line by line.
+// lines reads UTF-8 text line by line.
 type lines struct {
 	r    *bufio.Reader
-	long []byte // a line longer than r's buffer
+	long []byte // buffer for a line that is longer than r's buffer
 	line int    // number of the last line read, from 1
 	max  int
 }
@@ -128,13 +132,13 @@ func newLines(r io.Reader, limit int) *lines {
 	return l
 }
 
-// linesOf reads a text that is at hand.
+// linesOf returns a line reader for a text in memory.
 func linesOf(text []byte, limit int) *lines {
 	return &lines{r: bufio.NewReaderSize(bytes.NewReader(text), min(256<<10, len(text)+16)), max: limit}
 }
 
-// next returns the next line with its line end, valid until the next call; io.EOF when there
-// is none. A line of more than max bytes is skipped with errTooLong and its beginning.
+// next returns the next line with its line ending, valid until the next call, or io.EOF. For a line longer than max
+// bytes, it returns errTooLong and only the beginning of the line.
 func (l *lines) next() ([]byte, error) {
 	b, err := l.r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
@@ -154,7 +158,7 @@ func (l *lines) next() ([]byte, error) {
 		return nil, io.EOF
 	}
 	l.line++
-	if b[0] == 0xEF && l.line > 1 { // files were joined
+	if b[0] == 0xEF && l.line > 1 { // a byte-order mark inside the file comes from concatenating files
 		b = bytes.TrimPrefix(b, []byte("\xEF\xBB\xBF"))
 	}
 	if len(b) > l.max {
@@ -163,7 +167,7 @@ func (l *lines) next() ([]byte, error) {
 	return b, nil
 }
 
-// trim drops a line end.
+// trim removes a trailing line ending.
 func trim(b []byte) []byte {
 	if n := len(b); n > 0 && b[n-1] == '\n' {
 		b = b[:n-1]

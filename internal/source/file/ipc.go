@@ -14,16 +14,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Batches gives record batches one at a time, io.EOF after the last. The caller releases
-// them.
+// Batches returns record batches one at a time, and io.EOF after the last. The caller releases them.
 type Batches interface {
 	Schema() *arrow.Schema
 	Read() (arrow.RecordBatch, error)
 	Close() error
 }
 
-// FromBatches implements Rows over whole batches. With opts.Schema, they are fitted to it. Values of types that topics do not have
-// become what they stand for (categories their names, decimals numbers); a column that cannot is left out, and Describe says so.
+// FromBatches adapts a source of record batches to Rows. If opts.Schema is set, the batches are fitted to it. Types
+// that topics do not support are converted: for example, dictionaries to their values and decimals to floats. A column
+// that cannot be converted is omitted, and Describe reports that.
 func FromBatches(name string, src Batches, opts Options) (Rows, error) {
 	cols, warnings, err := plainColumns(name, src.Schema(), &opts)
 	if err != nil {
@@ -56,13 +56,13 @@ type batchRows struct {
 	warnings []string // columns that were left out or changed, and why
 	src      Batches
 	cols     []sourceColumn
-	plain    *arrow.Schema // of the file's rows with the types that topics have
+	plain    *arrow.Schema // the file's schema after conversion to types that topics support
 	schema   *arrow.Schema
 	fit      *rows.Fitter
 	mem      memory.Allocator
 	cur      arrow.RecordBatch
-	at       int64 // next row of cur
-	index    int64 // next row of the file
+	at       int64 // index of the next row in cur
+	index    int64 // index of the next row in the file
 }
 
 func (b *batchRows) Schema() *arrow.Schema { return b.schema }
@@ -110,7 +110,7 @@ func (b *batchRows) Close() error {
 	return b.src.Close()
 }
 
-// plainBatch returns rec, which it takes over, with the columns and types that are wanted.
+// plainBatch converts rec to the selected columns and their target types. It releases rec.
 func (b *batchRows) plainBatch(rec arrow.RecordBatch) (arrow.RecordBatch, error) {
 	defer rec.Release()
 	cols := make([]arrow.Array, len(b.cols))
@@ -124,11 +124,11 @@ func (b *batchRows) plainBatch(rec arrow.RecordBatch) (arrow.RecordBatch, error)
 	return array.NewRecordBatch(b.plain, cols, rec.NumRows()), nil
 }
 
-// guard turns a panic of a reader over damaged bytes into an error.
+// guard calls f and converts a panic, which a reader may raise on damaged data, to an error.
 func guard[T any](f func() (T, error)) (v T, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("it does not hold together: %v", p)
+			err = fmt.Errorf("malformed data: %v", p)
 		}
 	}()
 	return f()
@@ -162,28 +162,28 @@ func openArrow(name string, r io.Reader, opts Options) (Rows, error) {
 	return nil, damaged(name, 0, err)
 }
 
-// footed reads an Arrow file by its footer.
-type footed struct {
+// footerReader reads an Arrow file through its footer.
+type footerReader struct {
 	r    *ipc.FileReader
 	next int
 }
 
-func openFooter(r io.ReaderAt, size int64, mem memory.Allocator) (*footed, error) {
+func openFooter(r io.ReaderAt, size int64, mem memory.Allocator) (*footerReader, error) {
 	if err := rows.VerifyFooter(r, size); err != nil {
 		return nil, err
 	}
-	return guard(func() (*footed, error) {
+	return guard(func() (*footerReader, error) {
 		f, err := ipc.NewFileReader(io.NewSectionReader(r, 0, size), ipc.WithAllocator(mem))
 		if err != nil {
 			return nil, err
 		}
-		return &footed{r: f}, nil
+		return &footerReader{r: f}, nil
 	})
 }
 
-func (f *footed) Schema() *arrow.Schema { return f.r.Schema() }
+func (f *footerReader) Schema() *arrow.Schema { return f.r.Schema() }
 
-func (f *footed) Read() (arrow.RecordBatch, error) {
+func (f *footerReader) Read() (arrow.RecordBatch, error) {
 	if f.next == f.r.NumRecords() {
 		return nil, io.EOF
 	}
@@ -191,4 +191,4 @@ func (f *footed) Read() (arrow.RecordBatch, error) {
 	return f.r.RecordBatchAt(f.next - 1)
 }
 
-func (f *footed) Close() error { return f.r.Close() }
+func (f *footerReader) Close() error { return f.r.Close() }

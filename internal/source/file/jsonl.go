@@ -12,30 +12,30 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// jsonScanner reads a JSON object per line, or those of a list: values are numbers, strings, booleans,
-// null, or lists of numbers or of strings. Blank lines are passed over.
+// jsonScanner reads JSON objects, one per line or as the elements of a list. Values may be numbers, strings, booleans,
+// null, or lists of numbers or strings. Blank lines are skipped.
 type jsonScanner struct {
-	name  string
-	l     *lines
-	raw   []byte
-	line  int
-	cols  []column
-	at    map[string]int
-	set   []bool          // which columns the record has named
-	next  int             // the column that its next member has, if it is like the one before
-	rest  bool            // members that are no columns are passed over, whatever they hold
-	text  []byte          // strings whose escapes were undone
-	skip  map[string]bool // members that are left out, whatever they hold
-	inner map[string]bool // members that hold columns: a, if there is a column a.b
-	layer Layer           // of a record in an envelope, the object that is being read
-	nulls int             // lines that were null, as the tombstones in a dump of a Kafka topic are
-	outer bool            // another layer follows
+	name        string
+	l           *lines
+	raw         []byte
+	line        int
+	cols        []column
+	at          map[string]int
+	set         []bool          // whether the current record has a member for each column
+	next        int             // predicted column of the next member, assuming that members are in column order
+	skipUnknown bool            // whether members that are not columns are skipped; set for the records of a message broker
+	text        []byte          // buffer for unescaped strings
+	skip        map[string]bool // names of members that are skipped, regardless of their value
+	inner       map[string]bool // names of objects that contain columns, such as a for the column a.b
+	layer       Layer           // the object being read, if the record is in an envelope
+	nulls       int             // number of lines that were null, such as tombstones in a dump of a Kafka topic
+	outer       bool            // whether another layer follows the current one
 
-	list   bool // the objects are not one a line
-	part   bool // of a text, which goes on elsewhere
-	inside bool // the list has begun
-	column int  // of the next letter in its line, from 0
-	before int  // letters that stand before the object in its line
+	list   bool // whether the objects are in a list or span lines, instead of one per line
+	part   bool // whether the text is only the first part of a file
+	inside bool // whether the opening bracket of the list has been read
+	column int  // position of the next character in its line, from 0
+	before int  // number of characters before the current object in its line
 }
 
 func (s *jsonScanner) begin() error {
@@ -50,7 +50,7 @@ func (s *jsonScanner) begin() error {
 
 func (s *jsonScanner) drained() bool { return s.l.r.Buffered() == 0 }
 
-func (s *jsonScanner) hollow() bool { return false }
+func (s *jsonScanner) allFieldsEmpty() bool { return false }
 
 func (s *jsonScanner) columns() []string { return nil }
 
@@ -141,7 +141,7 @@ func (s *jsonScanner) fill(cells []cell) *fault {
 	return s.fillMissing(cells)
 }
 
-// fillMissing reads the record into those cells that are still null.
+// fillMissing reads the record into the cells that are still null.
 func (s *jsonScanner) fillMissing(cells []cell) *fault {
 	clear(s.set)
 	s.next = 0
@@ -162,18 +162,18 @@ func (s *jsonScanner) fillMissing(cells []cell) *fault {
 			for k, c := range s.cols {
 				names[k] = c.name
 			}
-			remedy := "add it to the schema, or look at more rows to infer from"
+			remedy := "add it to the schema, or infer the schema from more rows"
 			if near := tidemill.Nearest(string(name), names); near != "" {
 				remedy = fmt.Sprintf("did you mean %q?", near)
 			}
 			return &fault{at: at, what: fmt.Sprintf("unknown field %s", clip(name)), remedy: remedy}
 		}
 		if s.set[i] {
-			return &fault{at: at, what: fmt.Sprintf("field %s is there twice", clip(name))}
+			return &fault{at: at, what: fmt.Sprintf("field %s appears twice", clip(name))}
 		}
 		s.set[i] = true
-		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && !s.rest && (len(v.text) == 0 || !isText(s.cols[i].typ) && noValue(v.text)) {
-			return nil // an empty text in a file is no value, as in a csv, nor is NA among numbers
+		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && !s.skipUnknown && (len(v.text) == 0 || !isText(s.cols[i].typ) && noValue(v.text)) {
+			return nil // in a file, an empty string is null as in CSV, and so is NA in a non-text column
 		}
 		if what := s.value(&s.cols[i], v, &cells[i]); what != "" {
 			return &fault{at: v.at, what: fmt.Sprintf("field %q: %s", s.cols[i].name, what), column: i + 1}
@@ -183,7 +183,7 @@ func (s *jsonScanner) fillMissing(cells []cell) *fault {
 	})
 }
 
-// value converts v to the type of col; it returns what is wrong, or "".
+// value converts v to the type of col. It returns a description of the problem, or "" on success.
 func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 	if l, ok := col.typ.(*arrow.ListType); ok {
 		if v.kind != jsonNumbers && v.kind != jsonStrings {
@@ -216,14 +216,14 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 		want = jsonBool
 	}
 	if isText(col.typ) && (v.kind == jsonNumber || v.kind == jsonBool) {
-		return col.parse(v.text, c) // an id is one, with quotes or without
+		return col.parse(v.text, c) // a text column accepts an unquoted value, such as a numeric id
 	}
-	if v.kind == jsonString && want != jsonString && (!s.rest || want == jsonBool || numeric(v.text)) {
-		return col.parse(v.text, c) // so is a number, or a boolean
+	if v.kind == jsonString && want != jsonString && (!s.skipUnknown || want == jsonBool || numeric(v.text)) {
+		return col.parse(v.text, c) // a number or a boolean may be quoted
 	}
 	if t, ok := col.typ.(*arrow.TimestampType); ok && v.kind == jsonNumber {
-		if s.rest {
-			return col.parse(v.text, c) // it knows the column's unit
+		if s.skipUnknown {
+			return col.parse(v.text, c) // the column's parser applies the column's time unit
 		}
 		return parseUnix(v.text, 0, t.Unit, c)
 	}
@@ -250,12 +250,12 @@ func (k jsonKind) String() string {
 	return [...]string{"null", "number", "string", "true or false", "list of numbers", "list of strings"}[k]
 }
 
-// jsonValue is a value as the scanner found it.
+// jsonValue is a JSON value as parsed, before conversion to a column type.
 type jsonValue struct {
 	kind  jsonKind
 	at    int    // byte offset in the record
-	text  []byte // of a number, string (unescaped) or bool
-	whole bool   // a number, or every number of a list, is whole
+	text  []byte // text of a number, an unescaped string or a boolean
+	whole bool   // whether the number, or every number in the list, is an integer
 	items []jsonValue
 }
 
@@ -263,9 +263,9 @@ type jsonValue struct {
 func (s *jsonScanner) object(f func(name []byte, at int, v jsonValue) *fault) *fault {
 	s.text = s.text[:0]
 	if cap(s.text) < len(s.raw) {
-		s.text = make([]byte, 0, 2*len(s.raw)) // values keep slices of it
+		s.text = make([]byte, 0, 2*len(s.raw)) // allocate up front, because parsed values keep slices of this buffer
 	}
-	p := jsonParser{b: s.raw, text: &s.text, loose: !s.rest}
+	p := jsonParser{b: s.raw, text: &s.text, loose: !s.skipUnknown}
 	bad := s.parse(&p, f)
 	if bad != nil {
 		bad.before = s.before
@@ -288,8 +288,8 @@ func (s *jsonScanner) parse(p *jsonParser, f func(name []byte, at int, v jsonVal
 	return nil
 }
 
-// members calls f with each member of the object that p stands in. Those of an object within are called
-// by both names, with a point between them.
+// members calls f with each member of the object that p is inside. Members of a nested object get dotted names, such as
+// a.b.
 func (s *jsonScanner) members(p *jsonParser, within []byte, f func(name []byte, at int, v jsonValue) *fault) *fault {
 	p.space()
 	if p.take('}') {
@@ -317,9 +317,9 @@ func (s *jsonScanner) members(p *jsonParser, within []byte, f func(name []byte, 
 		}
 		p.space()
 		switch object := p.i < len(p.b) && p.b[p.i] == '{'; {
-		case len(s.skip) > 0 && s.skip[str(name)] || s.rest && !s.known(name) && !s.inner[str(name)]:
+		case len(s.skip) > 0 && s.skip[str(name)] || s.skipUnknown && !s.known(name) && !s.inner[str(name)]:
 			bad = p.skip()
-		case !s.rest && str(name) == "schema.fields" && s.connectFields(p):
+		case !s.skipUnknown && str(name) == "schema.fields" && s.connectFields(p):
 			bad = p.skip()
 		case s.layer.Convert[str(name)] != nil:
 			bad = s.converted(p, name, at, f)
@@ -355,22 +355,22 @@ func (s *jsonScanner) known(name []byte) bool {
 	return ok
 }
 
-// deeper bounds how deep objects lie within each other.
+// deeper enters a nested object, and fails if the nesting is too deep.
 func (s *jsonScanner) deeper(p *jsonParser) *fault {
 	const most = 32
 	if p.depth++; p.depth > most {
-		return &fault{at: p.i, what: fmt.Sprintf("objects lie more than %d deep", most)}
+		return &fault{at: p.i, what: fmt.Sprintf("objects are nested more than %d levels deep", most)}
 	}
 	return nil
 }
 
-// jsonParser reads one object. What it takes, encoding/json takes, unless it is loose.
+// jsonParser parses one JSON object. Unless loose is set, it accepts only input that encoding/json also accepts.
 type jsonParser struct {
 	b     []byte
 	i     int
 	depth int
 	text  *[]byte
-	loose bool // files may have a comma behind the last member, and NaN, as Python writes it
+	loose bool // allow a trailing comma after the last member, and NaN as Python writes it
 }
 
 func (p *jsonParser) space() {
@@ -410,9 +410,9 @@ func (p *jsonParser) value(lists bool) (jsonValue, *fault) {
 	case c == '[' && lists:
 		return p.list()
 	case c == '{' && lists:
-		return v, &fault{at: p.i, what: "an object stands where other rows have a value", remedy: "name its members as columns, such as a.b; if the other rows have null, look at more rows to infer from"}
+		return v, &fault{at: p.i, what: "found an object where other rows have a single value", remedy: "name its members as columns, such as a.b; if the other rows have null, infer the schema from more rows"}
 	case c == '[' || c == '{':
-		return v, &fault{at: p.i, what: "a list of lists or objects is no value", remedy: "write it as a string, or leave it out with a schema that has its name and skip"}
+		return v, &fault{at: p.i, what: "a list of lists or objects is not supported", remedy: "write it as a string, or leave it out by marking it as skip in a schema"}
 	}
 	for _, w := range []struct {
 		word string
@@ -431,7 +431,7 @@ func (p *jsonParser) value(lists bool) (jsonValue, *fault) {
 	return v, p.want("a value")
 }
 
-// skip passes over a value of any kind.
+// skip skips a JSON value of any kind.
 func (p *jsonParser) skip() *fault {
 	from, depth := p.i, 0
 	for p.i < len(p.b) {
@@ -469,7 +469,7 @@ func (p *jsonParser) skip() *fault {
 	return nil
 }
 
-// number reads a number by JSON's grammar: no leading zero, plus sign or bare point.
+// number parses a number according to JSON's grammar, which forbids a leading zero, a plus sign and a bare point.
 func (p *jsonParser) number() (jsonValue, *fault) {
 	v := jsonValue{kind: jsonNumber, at: p.i, whole: true}
 	p.take('-')
@@ -524,7 +524,7 @@ func (p *jsonParser) list() (jsonValue, *fault) {
 		case item.kind == jsonNumber && v.kind == jsonNumbers:
 			v.whole = v.whole && item.whole
 		default:
-			return v, &fault{at: item.at, what: "a list holds numbers or strings, not " + item.kind.String() + " beside them"}
+			return v, &fault{at: item.at, what: "a list must hold only numbers or only strings, found " + item.kind.String() + " in it"}
 		}
 		v.items = append(v.items, item)
 		p.space()

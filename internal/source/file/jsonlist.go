@@ -6,8 +6,7 @@ import (
 	"io"
 )
 
-// listed reports a JSON text whose objects are not one a line: they are elements of a list, or have lines of their own for
-// their members.
+// listed reports whether a JSON text is a list of objects or is pretty-printed, instead of having one object per line.
 func listed(text []byte) bool {
 	for len(text) > 0 {
 		var line []byte
@@ -19,13 +18,12 @@ func listed(text []byte) bool {
 	return false
 }
 
-// remark reports a line that is no JSON and does not try to be: a comment, or the ends of a block that was copied from a
-// page in Markdown.
+// remark reports whether line is a comment or a Markdown code fence rather than JSON.
 func remark(line []byte) bool {
 	return line[0] == '#' || bytes.HasPrefix(line, []byte("//")) || bytes.HasPrefix(line, []byte("```"))
 }
 
-// element reads the next object of a text that is listed.
+// element reads the next object from a list of objects or from pretty-printed JSON.
 func (s *jsonScanner) element() error {
 	s.raw = s.raw[:0]
 	depth, size := 0, 0
@@ -42,7 +40,7 @@ func (s *jsonScanner) element() error {
 		if s.column++; c == '\n' {
 			s.l.line++
 			s.column, aside = 0, false
-		} else if c&0xC0 == 0x80 { // within a letter
+		} else if c&0xC0 == 0x80 { // a UTF-8 continuation byte does not start a new character
 			s.column--
 		}
 		if aside {

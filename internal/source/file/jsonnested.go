@@ -7,17 +7,19 @@ import (
 	"strings"
 )
 
-// This file handles JSON objects within objects: those that are sometimes null, and the envelopes of Kafka Connect and Debezium.
+// This file handles nested JSON objects: objects that are sometimes null, and the envelopes of Kafka Connect and
+// Debezium.
 
 // A Layer is an object within a JSON record whose members are columns.
 type Layer struct {
 	Object []byte
-	// Convert has, by column name, functions that replace the JSON text of a value before it is read. They are not called for null.
+	// Convert maps column names to functions that rewrite a value's JSON text before it is parsed. They are not called
+	// for null.
 	Convert map[string]func(value []byte) ([]byte, error)
 }
 
-// Members calls f with the name and the JSON text of each member of an object, in order. It reports whether object is one.
-// The slices must not be changed.
+// Members calls f with the name and the JSON text of each member of an object, in order. It reports whether the input
+// is a valid JSON object. f must not change the slices.
 func Members(object []byte, f func(name, value []byte)) bool {
 	var unescaped []byte
 	p := jsonParser{b: object, text: &unescaped}
@@ -70,7 +72,7 @@ func (s *jsonScanner) converted(p *jsonParser, name []byte, at int, f func(name 
 	return f(name, at, v)
 }
 
-// connectFields reports whether p stands at the list of field descriptions that Kafka Connect writes beside each payload.
+// connectFields reports whether p is at the list of field descriptions that Kafka Connect writes with each payload.
 func (s *jsonScanner) connectFields(p *jsonParser) bool {
 	ahead := *p
 	list := ahead.take('[')

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// Dumps of change records load, whichever record comes first and however few are looked at.
+// Dumps of change records load regardless of which record comes first and of how few rows are sampled.
 func TestObjectsThatAreSometimesNull(t *testing.T) {
 	const (
 		insert = `{"op":"c","before":null,"after":{"n":1}}` + "\n"

@@ -10,15 +10,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Columns of libsvm files.
+// svmSchema is the fixed schema of libsvm files.
 var svmSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "label", Type: arrow.PrimitiveTypes.Float64, Nullable: true},
 	{Name: "indices", Type: arrow.ListOf(arrow.PrimitiveTypes.Int64), Nullable: true},
 	{Name: "values", Type: arrow.ListOf(arrow.PrimitiveTypes.Float64), Nullable: true},
 }, nil)
 
-// svmScanner reads "label index:value … # comment" lines. Blank lines and lines that are
-// comments are passed over.
+// svmScanner reads "label index:value … # comment" lines. It skips blank lines and comment lines.
 type svmScanner struct {
 	name string
 	l    *lines
@@ -35,7 +34,7 @@ func (s *svmScanner) begin() error {
 
 func (s *svmScanner) drained() bool { return s.l.r.Buffered() == 0 }
 
-func (s *svmScanner) hollow() bool { return false }
+func (s *svmScanner) allFieldsEmpty() bool { return false }
 
 func (s *svmScanner) columns() []string { return nil }
 

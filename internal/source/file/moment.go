@@ -9,23 +9,24 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Order says which of the two numbers of a date such as 01/02/2024 is the day.
+// Order specifies whether the day or the month comes first in a date such as 01/02/2024.
 type Order string
 
-// Orders of dates. The zero value: as the column shows.
+// Date orders. With the zero value, the order is inferred from the column's values.
 const (
 	DayFirst   Order = "dmy"
 	MonthFirst Order = "mdy"
 )
 
-// layouts of times that programs write with names in them. Go's parser takes any fraction of a second after them.
+// layouts lists common machine formats of times that contain month names. Go's parser also accepts fractional seconds
+// with them.
 var layouts = []string{"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 Jan 2006 15:04:05 GMT", "Mon Jan _2 15:04:05 2006"}
 
-// eastern writes 2024年1月5日 as 2024-1-5-.
+// eastern rewrites East Asian dates in numeric form: 2024年1月5日 becomes 2024-1-5-.
 var eastern = strings.NewReplacer("年", "-", "月", "-", "日", "-", "년 ", "-", "월 ", "-", "일", "-", "- ", " ")
 
-// parseMoment reads a date or time as tables have it. order decides on 01/02/2024; a date whose year is in
-// front, or whose numbers have dots between them, needs no decision. What says no offset is in UTC.
+// parseMoment parses a date or time in any format common in tables. order resolves dates such as 01/02/2024. It does
+// not apply to dates that begin with the year or use dots as separators. A time without an offset is in UTC.
 func parseMoment(b []byte, order Order) (time.Time, bool) {
 	if len(b) < 6 || len(b) > 40 {
 		return time.Time{}, false
@@ -44,7 +45,7 @@ func parseMoment(b []byte, order Order) (time.Time, bool) {
 	if bytes.IndexFunc(b, unicode.IsLetter) < 0 {
 		return time.Time{}, false
 	}
-	if t, ok := worded(b); ok {
+	if t, ok := parseNamedMonth(b); ok {
 		return t, true
 	}
 	for _, l := range layouts {
@@ -55,7 +56,7 @@ func parseMoment(b []byte, order Order) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// numericMoment reads dates of three numbers, with a time of day after them or not.
+// numericMoment parses a date of three numbers, optionally followed by a time of day.
 func numericMoment(b []byte, order Order) (time.Time, bool) {
 	var n [3]int
 	var long [3]int
@@ -118,7 +119,8 @@ func days(y, m int) int {
 	return [...]int{31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31}[m-1]
 }
 
-// clock reads what follows a date: T or a space, hours and minutes, perhaps seconds with a fraction, AM or PM, an offset.
+// clock parses the time of day after a date: T or a space, hours and minutes, and optionally seconds with a fraction,
+// AM or PM, or an offset.
 func clock(y, m, d int, b []byte) (time.Time, bool) {
 	no := time.Time{}
 	if b[0] == ',' && len(b) > 1 {
@@ -127,7 +129,7 @@ func clock(y, m, d int, b []byte) (time.Time, bool) {
 	if b[0] != 'T' && b[0] != ' ' || len(b) < 5 {
 		return no, false
 	}
-	if len(b) > 5 && b[3] == '.' && b[4] >= '0' && b[4] <= '9' { // 10.30
+	if len(b) > 5 && b[3] == '.' && b[4] >= '0' && b[4] <= '9' { // a time with dots, such as 10.30
 		b = append([]byte(nil), b...)
 		if b[3] = ':'; len(b) > 8 && b[6] == '.' {
 			b[6] = ':'
@@ -171,7 +173,7 @@ func clock(y, m, d int, b []byte) (time.Time, bool) {
 	if len(b) > 1 {
 		rest = bytes.TrimSpace(b)
 	}
-	if len(rest) == 4 && rest[1] == '.' && rest[3] == '.' { // p.m.
+	if len(rest) == 4 && rest[1] == '.' && rest[3] == '.' { // "a.m." or "p.m." with dots
 		rest = []byte{rest[0], rest[2]}
 	}
 	if len(rest) == 2 && (rest[1]|0x20) == 'm' && ((rest[0]|0x20) == 'a' || (rest[0]|0x20) == 'p') {
@@ -195,7 +197,7 @@ func clock(y, m, d int, b []byte) (time.Time, bool) {
 	return t, true
 }
 
-// HasOffset reports whether a time says where its clock stood: 2024-01-31T12:00:00Z, 12:00 +0100, 12:00 CET.
+// HasOffset reports whether a time states its zone or UTC offset, as in 2024-01-31T12:00:00Z, 12:00 +0100 or 12:00 CET.
 func HasOffset(b []byte) bool {
 	b = bytes.TrimSpace(b)
 	at := bytes.LastIndexFunc(b, func(r rune) bool { return !unicode.IsLetter(r) }) + 1
@@ -207,7 +209,7 @@ func HasOffset(b []byte) bool {
 	return sign > 0 && bytes.IndexByte(b[:sign], ':') > 0
 }
 
-// offsetOf reads Z, UTC, GMT, +01, +0100 and +01:00; nothing means UTC.
+// offsetOf parses a UTC offset: Z, a common zone abbreviation, +01, +0100 or +01:00. An empty input means UTC.
 func offsetOf(b []byte) (time.Duration, bool) {
 	switch string(b) {
 	case "", "Z", "z", "UTC", "GMT", "WET":

@@ -8,14 +8,15 @@ import (
 	"github.com/tidemill/tidemill/internal/colname"
 )
 
-// unique gives names that come again a number (id, id_1), and columns without a name the one that they would have without a
-// header (c3). "" stays where out says that the column is left out. warnings tell of it.
+// unique makes column names unique. A repeated name gets a number (id, id_1), and an unnamed column gets its positional
+// name (c3). An empty name is kept if out reports that the column is omitted. Each renaming produces a warning.
 func unique(names []string, out func(i int) bool) (renamed, warnings []string) {
-	taken, given := make(map[string]bool, len(names)), make(map[string]bool, len(names)) // given: to a column before
+	// taken holds all names in use; given holds those assigned to earlier columns
+	taken, given := make(map[string]bool, len(names)), make(map[string]bool, len(names))
 	for _, n := range names {
 		taken[n] = true
 	}
-	next := map[string]int{} // the number that a name's next column may get
+	next := map[string]int{} // last numeric suffix used for each name
 	free := func(name string) bool { return !taken[name] }
 	for i, n := range names {
 		switch {
@@ -40,7 +41,7 @@ func unique(names []string, out func(i int) bool) (renamed, warnings []string) {
 	return renamed, warnings
 }
 
-// known returns the names of the columns that the reader's caller knows.
+// known returns the column names that the caller has supplied in Names, Types and Schema.
 func (o *Options) known() colname.Set {
 	names := slices.AppendSeq(slices.Clone(o.Names), maps.Keys(o.Types))
 	if o.Schema != nil {
@@ -49,7 +50,7 @@ func (o *Options) known() colname.Set {
 	return colname.NewSet(names...)
 }
 
-// respell replaces each name that means a known column, by the rule of package colname, with that column's name.
+// respell replaces each name that matches a known column, by the rule of package colname, with that column's name.
 func respell(names []string, opts *Options) (warnings []string) {
 	known := opts.known()
 	for i, n := range names {
@@ -65,8 +66,8 @@ func respell(names []string, opts *Options) (warnings []string) {
 	return warnings
 }
 
-// respellMembers is respell for the members of JSON objects, which are still found by their own names. A member that
-// Options.Columns describes keeps its name.
+// respellMembers is like respell, but for the members of JSON objects, which are still looked up by their original
+// names. A member that Options.Columns declares keeps its name.
 func (d *Decision) respellMembers(names []string, opts *Options) {
 	with := *opts
 	with.Names = slices.Clone(opts.Names)

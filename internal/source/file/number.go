@@ -7,20 +7,20 @@ import (
 	"strings"
 )
 
-// currencies are what stands beside amounts of money.
+// currencies lists the symbols and codes that may precede or follow an amount of money.
 var currencies = []string{"US$", "A$", "C$", "R$", "$", "€", "£", "¥", "₹", "₽", "₺", "₩", "₴", "฿", "₫", "円", "元", "원", "Ft", "zł", "Kč", "kr.", "kr", "Kr", "Fr.", "EUR", "USD", "GBP", "CHF", "JPY", "CNY", "SEK", "NOK", "DKK", "PLN", "CZK", "INR", "CAD", "AUD", "BRL"}
 
-// figure is what stands around and between the digits of a number.
-type figure struct {
+// notation describes the formatting around and between the digits of a number.
+type notation struct {
 	money, percent bool
-	spaced         bool // digits are grouped by plain spaces, as telephone numbers are, too
+	spaced         bool // digits are grouped by plain spaces, as in a telephone number
 	grouped        bool
-	power          bool // digits, an e and digits, as codes have them, too
+	power          bool // the form is digits, e, digits (such as 10e1), which could also be a code
 }
 
-// plainNumber appends to dst, as programs write it (-1234.5), the number that people write as b where
-// mark is the decimal mark: $1,234.50, 1.234,50 €, 12 %, (12.5), 12-, 1 234. ok is false for anything else.
-func plainNumber(dst, b []byte, mark byte) (out []byte, fig figure, ok bool) {
+// plainNumber converts the formatted number b to plain notation (-1234.5) and appends it to dst. mark is b's decimal
+// mark. It accepts forms such as $1,234.50, 1.234,50 €, 12 %, (12.5), 12- and 1 234. ok is false for anything else.
+func plainNumber(dst, b []byte, mark byte) (out []byte, fig notation, ok bool) {
 	b = trimSpaces(b)
 	if bytes.IndexByte(b, 0xEF) >= 0 {
 		var wide [48]byte
@@ -52,8 +52,8 @@ func plainNumber(dst, b []byte, mark byte) (out []byte, fig figure, ok bool) {
 	if negative {
 		dst = append(dst, '-')
 	}
-	digits, group := 0, -1 // of digits since the last separator of thousands; -1: there was none
-	pairs := false         // groups before the last one have two digits, as in India
+	digits, group := 0, -1 // group counts the digits since the last thousands separator; -1 before the first one
+	pairs := false         // whether the groups before the last have two digits, as in Indian notation
 	var by string
 	i := 0
 	for i < len(b) {
@@ -116,7 +116,7 @@ func plainNumber(dst, b []byte, mark byte) (out []byte, fig figure, ok bool) {
 	return dst, fig, i == len(b)
 }
 
-// narrow appends b to dst with the full-width signs that Asian keyboards type as those of ASCII.
+// narrow appends b to dst, with full-width characters replaced by their ASCII equivalents.
 func narrow(dst, b []byte) []byte {
 	for i := 0; i < len(b); i++ {
 		if b[i] == 0xEF && i+2 < len(b) {
@@ -131,7 +131,8 @@ func narrow(dst, b []byte) []byte {
 	return dst
 }
 
-// separatorOfThousands returns what b begins with, if it stands between groups of digits where mark is the decimal mark.
+// separatorOfThousands returns the thousands separator at the start of b, or "". The decimal mark is never a thousands
+// separator.
 func separatorOfThousands(b []byte, mark byte) string {
 	for _, s := range [...]string{",", ".", "'", "’", " ", "\u00a0", "\u202f"} {
 		if s[0] != mark && len(b) >= len(s) && string(b[:len(s)]) == s {
@@ -151,7 +152,7 @@ func cutSign(b []byte) (rest []byte, minus, found bool) {
 	return b, false, false
 }
 
-// cutCurrency cuts a currency off the beginning or the end of b.
+// cutCurrency removes a currency symbol from the beginning of b, or from its end if end is true.
 func cutCurrency(b []byte, end bool) (rest []byte, found bool) {
 	if len(b) < 2 {
 		return b, false
@@ -174,7 +175,7 @@ func cutCurrency(b []byte, end bool) (rest []byte, found bool) {
 	return b, false
 }
 
-// trimSpaces also takes away the spaces that do not break a line.
+// trimSpaces removes surrounding white space, including non-breaking spaces.
 func trimSpaces(b []byte) []byte {
 	if n := len(b); n == 0 || b[0] > ' ' && b[0] < 0x80 && b[n-1] > ' ' && b[n-1] < 0x80 {
 		return b
@@ -182,8 +183,8 @@ func trimSpaces(b []byte) []byte {
 	return bytes.TrimSpace(b)
 }
 
-// codeLike reports whole numbers that are more than their value: with zeros in front, with the plus
-// of a telephone number.
+// codeLike reports whether b is a string of digits that would lose information as an integer: one with leading zeros,
+// or a telephone number with a plus.
 func codeLike(b []byte) bool {
 	plus := len(b) > 0 && b[0] == '+'
 	if plus {
@@ -201,7 +202,8 @@ func codeLike(b []byte) bool {
 	return digits > 1 && b[0] == '0' || plus && digits >= 7
 }
 
-// exact reports whether a float64 keeps every digit of the whole number b; anything else is measured, not counted.
+// exact reports whether v, a float64, preserves every digit of the integer b. It returns true if b is not an integer,
+// because rounding is acceptable for measurements.
 func exact(b []byte, v float64) bool {
 	if math.Abs(v) < 1<<53 || !wholeNumber(b) {
 		return true

@@ -15,16 +15,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Format is how a file is written.
+// Format identifies a file format.
 type Format string
 
-// Formats of files.
+// Supported file formats.
 const (
-	CSV     Format = "csv"     // comma separated, or as its header is; quoted as in RFC 4180
-	TSV     Format = "tsv"     // tab separated, nothing quoted
+	CSV     Format = "csv"     // separated by commas or another detected separator; quoted as in RFC 4180
+	TSV     Format = "tsv"     // separated by tabs; unquoted by default
 	JSONL   Format = "jsonl"   // one flat JSON object per line
 	LibSVM  Format = "libsvm"  // "label index:value …" per line
-	VW      Format = "vw"      // Vowpal Wabbit's text, an example with one label a line
+	VW      Format = "vw"      // Vowpal Wabbit's text format, with one single-label example per line
 	Arrow   Format = "arrow"   // Arrow IPC, file or stream
 	Parquet Format = "parquet" // needs Options.Parquet
 )
@@ -36,8 +36,8 @@ var extensions = map[string]Format{
 	".arrow": Arrow, ".arrows": Arrow, ".ipc": Arrow, ".feather": Arrow, ".parquet": Parquet, ".pq": Parquet,
 }
 
-// FormatOf tells the format from a file's name; a final .gz, .zst or .zip does not count. Of an archive whose name does not tell, that of the
-// file in it does.
+// FormatOf infers the format from a file's extension, ignoring a final .gz, .zst or .zip. For a zip archive without an
+// inner extension, it uses the name of the file in the archive.
 func FormatOf(name string) (Format, error) {
 	base := strings.ToLower(path.Base(strings.ReplaceAll(name, "\\", "/")))
 	packed := path.Ext(base)
@@ -52,107 +52,107 @@ func FormatOf(name string) (Format, error) {
 			return f, nil
 		}
 	}
-	return "", tidemill.Invalid("the name %q does not tell the file's format", "name one of csv, tsv, jsonl, libsvm, vw, arrow, parquet", name)
+	return "", tidemill.Invalid("the file's format cannot be inferred from the name %q", "name one of csv, tsv, jsonl, libsvm, vw, arrow, parquet", name)
 }
 
-// Options of reading. The zero value infers everything.
+// Options controls how a file is read. With the zero value, everything is inferred.
 type Options struct {
-	// Format; "" means by the file's name.
+	// Format is the file's format; "" infers it from the file's name.
 	Format Format
-	// NoHeader: the first line of csv and tsv is a row, and columns are c0, c1, …
+	// NoHeader treats the first line of a CSV or TSV file as a row. The columns are then named c0, c1, …
 	NoHeader bool
-	// Header: the first line of csv and tsv names the columns, whatever it looks like. Without either
-	// the rows decide.
+	// Header treats the first line of a CSV or TSV file as the header, regardless of its contents. If neither Header
+	// nor NoHeader is set, the header is detected from the rows.
 	Header bool
-	// Encoding of a text by its usual name, such as iso-8859-2; "" means by what it holds.
+	// Encoding is the name of a text file's encoding, such as iso-8859-2; "" detects it from the contents.
 	Encoding string
-	// Decimal is the mark before the fraction of numbers in csv and tsv, a point or a comma; 0 means by
-	// what each column holds.
+	// Decimal is the decimal mark in CSV and TSV files, a point or a comma; 0 infers it for each column.
 	Decimal byte
-	// Dates says what 01/02/2024 is in csv and tsv; "" means by what each column holds.
+	// Dates is the order of day and month in CSV and TSV files; "" infers it for each column.
 	Dates Order
-	// FillShort: a row of csv or tsv with fewer fields than columns has null in the last ones,
-	// as some programs drop trailing separators. Without it such a row is malformed.
+	// FillShort fills the missing trailing fields of a CSV or TSV row with nulls, because some programs drop trailing
+	// separators. Without it, such a row is malformed.
 	FillShort bool
-	// Empty: a csv or tsv with a header alone has no rows, if Types say what its columns are. Without it such a file is an
-	// error.
+	// Empty accepts a CSV or TSV file that has only a header, provided that Types gives the types of its columns.
+	// Without it, such a file is an error.
 	Empty bool
-	// Plain: the input is not decompressed or unpacked, whatever it begins with.
+	// Plain disables decompression and unpacking, regardless of the input's first bytes.
 	Plain bool
-	// Sums fills Chunk.Sums.
+	// Sums enables the computation of Chunk.Sums.
 	Sums bool
-	// Missing are words of csv and tsv that stand for no value, such as NA; an empty field always does.
+	// Missing lists words that stand for a missing value in CSV and TSV files, such as NA. An empty field is always a
+	// missing value.
 	Missing []string
-	// Schema, when given, is the rows' schema: columns are found by name, one that the file
-	// lacks is null, and one that the schema lacks is an error. nil means inferred.
+	// Schema is the schema of the rows; nil infers it. Columns are matched by name. A column that the file lacks is
+	// null, and one that the schema lacks is an error.
 	Schema *arrow.Schema
-	// Types of columns by name, where inference should not decide; columns that the file
-	// lacks are ignored.
+	// Types overrides the inferred types of columns, by name. Columns that the file lacks are ignored.
 	Types map[string]arrow.DataType
-	// Names of columns that are known to whoever reads, beside those of Types and Schema: a column that the file spells
-	// differently, as in Amount for amount, is renamed (package colname).
+	// Names lists known column names, in addition to those in Types and Schema. A column that the file spells
+	// differently, such as Amount for amount, is renamed (see package colname).
 	Names []string
-	// Columns that somebody has described: each has to be there, but for those of jsonl, which may
-	// come late. They go before Types.
+	// Columns lists the columns that the user has declared. They take precedence over Types. Each must exist in the
+	// file, except in JSON, where a column may first appear in later rows.
 	Columns []ColumnType
-	// Widen: where a text has a decimal in a column of whole numbers that nobody has described, the column is of float64 from that row on. Its
-	// schema then changes between two chunks. Key names a column that does not.
+	// Widen changes an integer column to float64 when a text file has a decimal in it, from that row on. The schema
+	// then changes between two chunks. Columns declared in Columns, and the column named by Key, are never widened.
 	Widen bool
 	Key   string
-	// InferRows is how many rows are looked at; 0 means 1000.
+	// InferRows is the number of rows used to infer the schema; 0 means 1000.
 	InferRows int
-	// Wait is how long a text that comes down a pipe is waited for once it has a row, to infer from
-	// more; 0 means until there are InferRows or the end.
+	// Wait limits how long inference waits for more rows from a pipe after the first row has arrived. With 0, it waits
+	// for InferRows rows or the end of the input.
 	Wait time.Duration
-	// Bad, when given, receives each malformed row, and reading goes on; an error from it
-	// ends reading. Without it a malformed row ends reading with its *tidemill.InputError.
+	// Bad, if set, is called with each malformed row, and reading continues unless it returns an error. If Bad is nil,
+	// a malformed row ends reading with a *tidemill.InputError.
 	Bad func(BadRow) error
-	// MaxLine bounds one line, or one quoted record, in bytes; 0 means 1 MiB.
+	// MaxLine is the maximum size of one line or one quoted record, in bytes; 0 means 1 MiB.
 	MaxLine int
-	// MaxMemory bounds, in bytes, one Arrow record batch, and a Parquet file that has to be
-	// read whole because it comes down a pipe or gzipped; 0 means 1 GiB.
+	// MaxMemory is the maximum size, in bytes, of one Arrow record batch, and of a file that must be read into memory,
+	// such as a piped or compressed Parquet file. 0 means 1 GiB.
 	MaxMemory int64
 	// Parquet opens Parquet files; nil means that this program does not read them. See
 	// package file/parquet.
 	Parquet Opener
-	// Workbook reads Excel workbooks; nil means that this program does not. Sheet is the name of the sheet; "" means the first one with a table.
+	// Workbook reads Excel workbooks; nil means that this program does not support them. Sheet names the sheet to read;
+	// "" selects the first one that contains a table.
 	Workbook WorkbookReader
 	Sheet    string
-	// Mem serves the arrays; nil means Go's heap.
+	// Mem allocates the arrays; nil means the Go heap.
 	Mem memory.Allocator
 }
 
-// Opener opens a format that is sought in. name is for messages.
+// Opener opens a file in a format that needs random access. name is used in messages.
 type Opener func(name string, r io.ReaderAt, size int64, opts Options) (Rows, error)
 
-// BadRow is a row that was left out.
+// BadRow is a malformed row that was skipped.
 type BadRow struct {
-	Index int64 // its number among all rows of the file, good and bad, from 0
+	Index int64 // index of the row among all rows of the file, good and bad, from 0
 	Err   *tidemill.InputError
-	Raw   []byte // its bytes without the line end; valid during the call
+	Raw   []byte // the row's bytes without the line ending; valid only during the callback
 }
 
-// Chunk is contiguous rows of a file.
+// Chunk holds consecutive rows of a file.
 type Chunk struct {
-	First int64 // number of row 0 among all rows of the file, good and bad
+	First int64 // index of the first row among all rows of the file, good and bad
 	Rows  arrow.RecordBatch
-	// Sums has, for each row, the sum of the records up to it and with it, as they are written: files that
-	// begin alike have the same ones. nil for formats without records.
+	// Sums holds, for each row, a running hash of the raw records up to and including that row. Files that begin with
+	// the same records have the same hashes. It is nil for formats without text records.
 	Sums []uint64
 }
 
-// Rows streams the rows of one file in order. It belongs to one goroutine.
+// Rows streams the rows of one file in order. It is not safe for concurrent use.
 type Rows interface {
-	// Schema of the next chunk: that of all, unless Options.Widen lets it change.
+	// Schema returns the schema of the next chunk. It changes only if Options.Widen is set.
 	Schema() *arrow.Schema
 	// Next returns at most max rows and at least one, or io.EOF after the last. A chunk ends
 	// before a bad row, so that its rows are numbered without gaps. The caller releases it.
 	Next(max int) (Chunk, error)
-	// Close frees the reader; it does not close what it reads from.
+	// Close frees the reader's memory. It does not close the underlying input.
 	Close() error
 }
 
-// given returns the type that the column called name is to have, or nil.
+// given returns the type that the options specify for the named column, or nil.
 func (o *Options) given(name string) arrow.DataType {
 	for _, c := range o.Columns {
 		if c.Name == name && c.Type != nil {
@@ -180,11 +180,11 @@ func (o *Options) validate(name string) error {
 	}
 	switch {
 	case o.NoHeader && o.Header:
-		return tidemill.Invalid("a header and none", "say one or the other")
+		return tidemill.Invalid("the options specify both a header and no header", "choose one or the other")
 	case o.Decimal != 0 && o.Decimal != '.' && o.Decimal != ',':
-		return tidemill.Invalid("%q is no decimal mark", "use a point or a comma", o.Decimal)
+		return tidemill.Invalid("%q is not a decimal mark", "use a point or a comma", o.Decimal)
 	case o.Dates != "" && o.Dates != DayFirst && o.Dates != MonthFirst:
-		return tidemill.Invalid("%q is no order of dates", "use dmy or mdy", o.Dates)
+		return tidemill.Invalid("%q is not a valid order of dates", "use dmy or mdy", o.Dates)
 	}
 	o.InferRows = cmp.Or(o.InferRows, 1000)
 	o.MaxLine = cmp.Or(o.MaxLine, 1<<20)
@@ -202,9 +202,8 @@ func (o *Options) validate(name string) error {
 	return nil
 }
 
-// OpenRows begins to read the file called name from r: a schema is inferred from its first
-// rows if none was given. An empty file is a *tidemill.InputError, as is a wrong header.
-// OpenRows does not close r.
+// OpenRows starts reading the file called name from r. If opts has no schema, one is inferred from the first rows. An
+// empty file or an invalid header is a *tidemill.InputError. OpenRows does not close r.
 func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
 	if err := opts.validate(name); err != nil {
 		return nil, err

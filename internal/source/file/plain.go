@@ -15,13 +15,13 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// plainType returns the type that values of t are stored as: those of dictionaries, views, decimals and extensions become
-// what they stand for. nil: there is none for them.
+// plainType returns the type that a topic uses to store values of type t, or nil if there is none. Dictionaries, views,
+// decimals and extension types are converted to plain types.
 func plainType(t arrow.DataType) arrow.DataType {
 	switch t := t.(type) {
 	case *arrow.DictionaryType:
 		if t.ValueType.ID() == arrow.LARGE_STRING {
-			return arrow.BinaryTypes.String // names of categories are short
+			return arrow.BinaryTypes.String // category names are short, so they do not need 64-bit offsets
 		}
 		return plainType(t.ValueType)
 	case *arrow.RunEndEncodedType:
@@ -66,13 +66,14 @@ func plainType(t arrow.DataType) arrow.DataType {
 			fields[i].Type = p
 		}
 		if !same {
-			return carried(arrow.StructOf(fields...))
+			return storable(arrow.StructOf(fields...))
 		}
 	}
-	return carried(t)
+	return storable(t)
 }
 
-// oldList returns the list that a struct stands for: Parquet files of old have one around each list within a list.
+// oldList returns the list that t wraps, or nil. Old Parquet files wrap each nested list in a struct with one field
+// named "array".
 func oldList(t *arrow.StructType) arrow.DataType {
 	if t.NumFields() == 1 && t.Field(0).Name == "array" {
 		if l, ok := t.Field(0).Type.(arrow.ListLikeType); ok {
@@ -82,34 +83,36 @@ func oldList(t *arrow.StructType) arrow.DataType {
 	return nil
 }
 
-// plainList is a list of what elem is stored as: was, if that is elem itself.
+// plainList returns a list type whose element is plainType(elem). If the element type does not change, it returns the
+// original list type was, unless that is nil.
 func plainList(elem, was arrow.DataType) arrow.DataType {
 	p := plainType(elem)
 	switch {
 	case p == nil:
 		return nil
 	case was != nil && p == elem:
-		return carried(was)
+		return storable(was)
 	}
-	return carried(arrow.ListOf(p))
+	return storable(arrow.ListOf(p))
 }
 
-// carried returns t if a topic can have a column of it.
-func carried(t arrow.DataType) arrow.DataType {
+// storable returns t if a topic can have a column of that type, and nil otherwise.
+func storable(t arrow.DataType) arrow.DataType {
 	if _, err := rows.Check(arrow.NewSchema([]arrow.Field{{Name: "c", Type: t}}, nil)); err != nil {
 		return nil
 	}
 	return t
 }
 
-// source is a column of a file that stores types, and what becomes of it.
+// sourceColumn maps a column of a typed file, such as Arrow or Parquet, to its output field.
 type sourceColumn struct {
-	at    int // in the file
+	at    int // index of the column in the file
 	field arrow.Field
 	from  arrow.DataType
 }
 
-// plainColumns decides on the columns of schema, and says which are left out, and why.
+// plainColumns chooses the output name and type of each column in schema. The warnings report renamed and omitted
+// columns.
 func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sourceColumn, warnings []string, err error) {
 	described := map[string]ColumnType{}
 	names := make([]string, schema.NumFields())
@@ -136,9 +139,9 @@ func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sour
 		case given != nil && (arrow.TypeEqual(given, f.Type) || convertible(c.field.Type, given, isDescribed)):
 			c.field.Type, c.field.Nullable = given, f.Nullable || isDescribed
 		case isDescribed:
-			return nil, nil, &tidemill.InputError{Place: d.Place, What: fmt.Sprintf("column %q of %s holds %s, which is not read as %s", f.Name, name, f.Type, rows.TypeName(given)), Remedy: "leave the line out, or write skip"}
+			return nil, nil, &tidemill.InputError{Place: d.Place, What: fmt.Sprintf("column %q of %s holds %s, which cannot be read as %s", f.Name, name, f.Type, rows.TypeName(given)), Remedy: "leave the line out, or write skip"}
 		case c.field.Type == nil:
-			warnings = append(warnings, fmt.Sprintf("column %q is left out: topics have no %s", f.Name, shorten(f.Type.String())))
+			warnings = append(warnings, fmt.Sprintf("column %q is left out: topics do not support %s", f.Name, shorten(f.Type.String())))
 			continue
 		}
 		cols = append(cols, c)
@@ -149,8 +152,10 @@ func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sour
 	return cols, warnings, nil
 }
 
-// convertible reports that values of from are read as to: any as a schema file says, others where nothing can be lost.
-func convertible(from, to arrow.DataType, asked bool) bool {
+// convertible reports whether values of type from may be converted to type to. If the user declared the type, any
+// conversion between simple types is allowed. Otherwise only conversions within one class of types, and from integers
+// to floats, are allowed.
+func convertible(from, to arrow.DataType, declared bool) bool {
 	if from == nil || parserOf(to, reading{}) == nil || to.ID() == arrow.LIST {
 		return false
 	}
@@ -170,7 +175,7 @@ func convertible(from, to arrow.DataType, asked bool) bool {
 		return 0
 	}
 	a, b := class(from), class(to)
-	return a > 0 && b > 0 && (asked || a == b || a == 2 && b == 3)
+	return a > 0 && b > 0 && (declared || a == b || a == 2 && b == 3)
 }
 
 func noColumn(name string, c ColumnType, names []string) error {
@@ -181,7 +186,8 @@ func noColumn(name string, c ColumnType, names []string) error {
 	return &tidemill.InputError{Place: c.Place, What: fmt.Sprintf("%s has no column %q", name, c.Name), Remedy: remedy}
 }
 
-// convert returns a as an array of type to, a itself if it is one. The caller releases the result.
+// convert returns the array converted to type to, or the array itself if it already has that type. The caller releases
+// the result.
 func convert(a arrow.Array, to arrow.DataType, mem memory.Allocator) (arrow.Array, error) {
 	if arrow.TypeEqual(a.DataType(), to) {
 		a.Retain()
@@ -202,7 +208,7 @@ func convert(a arrow.Array, to arrow.DataType, mem memory.Allocator) (arrow.Arra
 	return b.NewArray(), nil
 }
 
-// putter returns what appends value i of a to b.
+// putter returns a function that appends value i of a to b.
 func putter(a arrow.Array, b array.Builder) (func(i int) error, error) {
 	var put func(i int) error
 	list := func(values arrow.Array, lb array.ListLikeBuilder, begin func(), bounds func(i int) (int64, int64)) error {
@@ -282,7 +288,8 @@ func appendList(b array.ListLikeBuilder) {
 	}
 }
 
-// scalar returns what appends a value without parts: as it is, or by its text, which says the same in every type.
+// scalar returns a function that appends the scalar value i of a to b. It copies the value directly if possible, and
+// otherwise converts it through its text form.
 func scalar(a arrow.Array, b array.Builder) func(i int) error {
 	if arrow.TypeEqual(a.DataType(), b.Type()) {
 		switch a := a.(type) {
@@ -322,7 +329,7 @@ func scalar(a arrow.Array, b array.Builder) func(i int) error {
 	add := adder(b)
 	var c cell
 	write := a.ValueStr
-	switch a := a.(type) { // theirs are rounded
+	switch a := a.(type) { // ValueStr rounds decimals, so format them exactly
 	case *array.Decimal32:
 		write = func(i int) string { return a.Value(i).ToString(a.DataType().(arrow.DecimalType).GetScale()) }
 	case *array.Decimal64:
@@ -337,7 +344,7 @@ func scalar(a arrow.Array, b array.Builder) func(i int) error {
 		if a.DataType().ID() == arrow.FLOAT64 || a.DataType().ID() == arrow.FLOAT32 {
 			var v float64
 			if json.Unmarshal([]byte(text), &v) != nil || math.IsNaN(v) {
-				b.AppendNull() // none is known
+				b.AppendNull() // NaN and infinities become null
 				return nil
 			}
 		}

@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// foreign writes two rows, the second of nulls, with columns as other programs have them.
+// foreign returns an Arrow file with column types that other programs use. It has two rows, and the second is all
+// nulls.
 func foreign(t *testing.T) []byte {
 	t.Helper()
 	fields := []arrow.Field{
@@ -64,7 +65,8 @@ func foreign(t *testing.T) []byte {
 	return w.Bytes()
 }
 
-// Values of types that topics do not have become what they stand for; a column that cannot is left out by name.
+// Types that topics do not support are converted. A column that cannot be converted is omitted, with a warning that
+// names it.
 func TestForeignTypes(t *testing.T) {
 	rs, err := OpenRows("x.arrow", bytes.NewReader(foreign(t)), Options{Mem: checked(t)})
 	if err != nil {
@@ -84,7 +86,7 @@ func TestForeignTypes(t *testing.T) {
 	}
 }
 
-// A description of columns holds for formats that store types, too.
+// Declared column types also apply to formats that store their own types.
 func TestDescribedTypes(t *testing.T) {
 	described := []ColumnType{{Name: "price", Type: arrow.BinaryTypes.String}, {Name: "n", Type: arrow.PrimitiveTypes.Float64}, {Name: "map"}, {Name: "view", Type: arrow.BinaryTypes.String}}
 	rs, err := OpenRows("x.arrow", bytes.NewReader(foreign(t)), Options{Mem: checked(t), Columns: described})

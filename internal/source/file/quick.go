@@ -2,9 +2,10 @@ package file
 
 import "github.com/apache/arrow-go/v18/arrow"
 
-// Values as programs write them most are read here, with the same results as by the readers of all others.
+// This file has fast paths for the most common machine formats of values. They give the same results as the general
+// parsers.
 
-// quickInt reads a whole number of up to 18 digits without zeros in front.
+// quickInt parses an integer of up to 18 digits without leading zeros.
 func quickInt(b []byte) (v int64, ok bool) {
 	minus := len(b) > 0 && b[0] == '-'
 	if minus {
@@ -27,8 +28,8 @@ func quickInt(b []byte) (v int64, ok bool) {
 
 var tens = [...]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
 
-// quickFloat reads a number of up to 15 digits with a decimal point or without one. These digits and the power of ten are
-// exact in a float64, so that their quotient is the nearest one to the number.
+// quickFloat parses a number of up to 15 digits with an optional decimal point. Both the digits and the power of ten
+// are exact in a float64, so their quotient is correctly rounded.
 func quickFloat(b []byte) (v float64, ok bool) {
 	minus := len(b) > 0 && b[0] == '-'
 	if minus {
@@ -58,7 +59,7 @@ func quickFloat(b []byte) (v float64, ok bool) {
 	return v, true
 }
 
-// quickMoment reads 2006-01-02T15:04:05Z, also with a space and without the Z, as seconds since 1970.
+// quickMoment parses 2006-01-02T15:04:05Z as Unix seconds. It also accepts a space for the T, and a missing Z.
 func quickMoment(b []byte) (seconds int64, ok bool) {
 	if n := len(b); n != 20 && n != 19 || n == 20 && b[19] != 'Z' || b[4] != '-' || b[7] != '-' || b[10] != 'T' && b[10] != ' ' || b[13] != ':' || b[16] != ':' {
 		return 0, false
@@ -76,14 +77,14 @@ func quickMoment(b []byte) (seconds int64, ok bool) {
 	if bad != 0 || m < 1 || m > 12 || d < 1 || d > 28 && d > days(y, m) || h > 23 || min > 59 || s > 59 {
 		return 0, false
 	}
-	if m < 3 { // years that begin in March have their odd day at the end
+	if m < 3 { // count years from March, so that the leap day comes last
 		y, m = y-1, m+12
 	}
 	day := 365*y + floor(y, 4) - floor(y, 100) + floor(y, 400) + (153*(m-3)+2)/5 + d - 719_469
 	return int64(day)*86_400 + int64(3600*h+60*min+s), true
 }
 
-// floor divides, down also below 0: January of the year 0 counts to the one before.
+// floor returns a/b rounded down. The only negative input is -1, which occurs for January and February of the year 0.
 func floor(a, b int) int {
 	if a < 0 {
 		return -1
@@ -91,7 +92,7 @@ func floor(a, b int) int {
 	return a / b
 }
 
-// perSecond is how many units a second has; 0 for nanoseconds, which do not reach all years.
+// perSecond returns the number of units in a second. It returns 0 for nanoseconds, which cannot represent all years.
 func perSecond(u arrow.TimeUnit) int64 {
 	return map[arrow.TimeUnit]int64{arrow.Second: 1, arrow.Millisecond: 1000, arrow.Microsecond: 1_000_000}[u]
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// What is read quickly is read as strconv and time read it.
+// The fast parsers return the same results as strconv and time.
 func TestQuick(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 1))

@@ -14,20 +14,19 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Records makes rows of records that come one by one, as a message broker has them: CSV lines
-// without a header, whose fields are the schema's columns in order, or JSON objects, whose other
-// members are passed over. It belongs to one goroutine.
+// Records converts individual records, such as a broker's messages, to rows. A record is a CSV line whose fields are
+// the schema's columns in order, or a JSON object, whose other members are ignored. It is not safe for concurrent use.
 type Records struct {
-	js     *jsonScanner // format JSONL
-	cs     *csvScanner  // format CSV
+	js     *jsonScanner // scanner for the JSONL format; nil otherwise
+	cs     *csvScanner  // scanner for the CSV format; nil otherwise
 	schema *arrow.Schema
-	units  []time.Duration // by column: of numbers that are times; 0 lets their size decide
+	units  []time.Duration // unit of numeric times in each column; 0 infers the unit from the magnitude
 	cells  []cell
 	build  *array.RecordBuilder
 	add    []func(*cell)
 }
 
-// NewRecords returns Records of format CSV or JSONL. mem nil means Go's heap.
+// NewRecords returns a Records for the CSV or JSONL format. If mem is nil, arrays are allocated on the Go heap.
 func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Records, error) {
 	if mem == nil {
 		mem = memory.DefaultAllocator
@@ -42,11 +41,11 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 	for i, f := range schema.Fields() {
 		var r reading
 		if arrow.IsInteger(f.Type.ID()) {
-			r.mark = '.' // a whole number may be written 4.0, as programs do that know floats alone
+			r.mark = '.' // accept 4.0 as an integer, because some programs have only floats
 		}
 		parse := parserOf(f.Type, r)
 		if parse == nil {
-			return nil, tidemill.Invalid("column %q has type %s, which text cannot be read as", "use a number, bool, text or timestamp", f.Name, f.Type)
+			return nil, tidemill.Invalid("column %q has type %s, which cannot be parsed from text", "use a number, bool, text or timestamp", f.Name, f.Type)
 		}
 		if t, ok := f.Type.(*arrow.TimestampType); ok {
 			written := parse
@@ -61,7 +60,7 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 	}
 	switch format {
 	case JSONL:
-		d.js = &jsonScanner{rest: true}
+		d.js = &jsonScanner{skipUnknown: true}
 		err = d.js.bind(cols)
 	case CSV:
 		d.cs = &csvScanner{comma: ',', quotes: true, header: true, names: names}
@@ -82,9 +81,9 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 // SetUnit sets the unit of the numbers in a timestamp column.
 func (d *Records) SetUnit(column int, unit time.Duration) { d.units[column] = unit }
 
-// Add adds a record's row. A *tidemill.InputError says what is wrong with it, and where; then
-// nothing is added. If layers of a JSON record are given, only they are read, and a column takes
-// its value from the first one that has a value for it.
+// Add parses a record and adds its row. If the record is malformed, Add returns a *tidemill.InputError with the
+// position and adds nothing. If layers of a JSON record are given, only they are read, and each column takes its value
+// from the first layer that has one.
 func (d *Records) Add(record []byte, layers ...Layer) error {
 	record = trim(record)
 	if f := d.fill(record, layers); f != nil {
@@ -138,5 +137,5 @@ func (d *Records) fill(record []byte, layers []Layer) *fault {
 // Take returns the rows added since the last call; the caller releases them.
 func (d *Records) Take() arrow.RecordBatch { return d.build.NewRecordBatch() }
 
-// Release frees what Records keeps. It is not used again.
+// Release frees the builder's memory. The Records must not be used afterwards.
 func (d *Records) Release() { d.build.Release() }

@@ -20,39 +20,39 @@ import (
 
 // scanner reads the records of a text format, one at a time.
 type scanner interface {
-	// begin reads what comes before the rows. It is called once.
+	// begin reads everything before the first row. It is called once.
 	begin() error
-	// columns names the columns, if the format does before its rows.
+	// columns returns the column names, if the format states them before its rows.
 	columns() []string
-	// scan reads the next record: io.EOF at the end, a *fault for one that cannot be taken
-	// apart, which is a row all the same, or what reading failed with.
+	// scan reads the next record. It returns io.EOF at the end, a *fault for a malformed record, which still counts as
+	// a row, or a read error.
 	scan() error
-	// drained reports that the next scan may wait for input.
+	// drained reports whether the buffer is empty, so that the next scan may block.
 	drained() bool
 	// record returns the bytes of the last record and the line it began in.
 	record() (raw []byte, line int)
-	// observe shows the last record to the inference, or says why it tells nothing.
+	// observe adds the last record to the inference, or returns a fault if the record is malformed.
 	observe(in *inference) *fault
-	// bind tells which columns fill fills.
+	// bind sets the columns that fill parses.
 	bind(cols []column) error
-	// hollow reports that the last record has several fields and nothing in any.
-	hollow() bool
+	// allFieldsEmpty reports whether the last record has several fields, all of them empty.
+	allFieldsEmpty() bool
 	// fill parses the last record into one cell per bound column.
 	fill(cells []cell) *fault
 }
 
-// fault is what is wrong with a record, and where in it.
+// fault describes an error in a record and its position.
 type fault struct {
 	at     int // byte offset in the record
-	before int // letters that stand before the record in its line
+	before int // number of characters before the record in its line
 	what   string
 	remedy string
-	column int // whose value is wrong, counted from 1; 0: none
+	column int // number of the column with the invalid value, from 1; 0 if no column is at fault
 }
 
 func (f *fault) Error() string { return f.what }
 
-// column is a column to be filled from text.
+// column is an output column with its text parser.
 type column struct {
 	name  string
 	typ   arrow.DataType
@@ -61,23 +61,23 @@ type column struct {
 
 // textRows implements Rows over a scanner.
 type textRows struct {
-	name     string
-	opts     Options
-	sc       scanner
-	decision *Decision
-	live     *feed // nil unless the file is a pipe
-	sheet    Sheet // nil unless the file is a workbook
-	schema   *arrow.Schema
-	cols     []column
-	how      map[string]reading
-	cells    []cell
-	build    *array.RecordBuilder
-	add      []func(*cell)
-	index    int64  // of the next row
-	ready    bool   // the last record was looked at and is still to be counted: cells hold it, or held is
-	held     *fault // what is wrong with it
-	sum      uint64 // of the records up to the next row
-	hollow   int    // rows before it that hold nothing: spreadsheets write such ones below a table
+	name      string
+	opts      Options
+	sc        scanner
+	decision  *Decision
+	live      *feed // nil unless the file is a pipe
+	sheet     Sheet // nil unless the file is a workbook
+	schema    *arrow.Schema
+	cols      []column
+	how       map[string]reading
+	cells     []cell
+	build     *array.RecordBuilder
+	add       []func(*cell)
+	index     int64  // index of the next row in the file
+	ready     bool   // whether a parsed record is waiting to be emitted, either in cells or as the fault in held
+	held      *fault // fault of the waiting record; nil if it is valid
+	sum       uint64 // running hash of the records before the next row
+	emptyRows int    // number of pending rows with only empty fields; spreadsheets write such rows below a table
 }
 
 func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
@@ -101,12 +101,12 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		whole  bool
 		d      *Decision
 	)
-	least := 2 // lines to decide by: a header and a row
+	least := 2 // minimum number of lines needed for detection: a header and a row
 	if opts.NoHeader || opts.Format != CSV && opts.Format != TSV {
 		least = 1
 	}
-	for lines := opts.InferRows + 50; ; lines *= 8 { // some may stand above the rows
-		if sample, whole, err = beginning(in, sample, opts.Format, least, lines, opts.Wait); err != nil {
+	for lines := opts.InferRows + 50; ; lines *= 8 { // allow for extra lines above the table
+		if sample, whole, err = readSample(in, sample, opts.Format, least, lines, opts.Wait); err != nil {
 			return nil, readError(name, err)
 		}
 		d, err = Decide(name, sample, whole, opts)
@@ -117,7 +117,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 		if !errors.As(err, &short) {
 			return nil, err
 		}
-		if whole || len(sample) > mostSample {
+		if whole || len(sample) > maxSampleBytes {
 			return nil, short.err
 		}
 		least = bytes.Count(sample, []byte{rowEnd(opts.Format, sample)}) + 1
@@ -154,7 +154,7 @@ func (t *textRows) begin() (err error) {
 	for i, f := range t.schema.Fields() {
 		parse := parserOf(f.Type, t.how[f.Name])
 		if parse == nil {
-			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q has type %s, which text cannot be read as", f.Name, f.Type), Remedy: "use a number, bool, utf8, timestamp, date or list of them"}
+			return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("column %q has type %s, which cannot be parsed from text", f.Name, f.Type), Remedy: "use a number, bool, utf8, timestamp, date or list of them"}
 		}
 		cols[i] = column{cmp.Or(d.members[f.Name], f.Name), f.Type, parse}
 	}
@@ -162,12 +162,12 @@ func (t *textRows) begin() (err error) {
 		return err
 	}
 	t.cols, t.cells = cols, make([]cell, len(cols))
-	t.builders()
+	t.resetBuilders()
 	return nil
 }
 
-// builders begins rows of the schema.
-func (t *textRows) builders() {
+// resetBuilders creates new builders for the current schema.
+func (t *textRows) resetBuilders() {
 	t.build = array.NewRecordBuilder(t.opts.Mem, t.schema)
 	t.add = make([]func(*cell), len(t.cols))
 	for i := range t.cols {
@@ -175,8 +175,8 @@ func (t *textRows) builders() {
 	}
 }
 
-// widen gives the column whose value does not fit a wider type, if the value is one of that, and takes the record apart again. Rows that were
-// built have to be gone.
+// widen changes the integer column that f refers to into float64 and parses the record again. It reports whether the
+// value fits the new type, and undoes the change otherwise. The builders must be empty.
 func (t *textRows) widen(f *fault) bool {
 	i := f.column - 1
 	if !t.opts.Widen || i < 0 || t.cols[i].typ.ID() != arrow.INT64 {
@@ -187,7 +187,7 @@ func (t *textRows) widen(f *fault) bool {
 		return false
 	}
 	was, how := t.cols[i], t.how[name]
-	how.kept = true // whoever wrote whole numbers before may have meant codes
+	how.lossless = true // the earlier integers may be codes, so refuse values that would lose digits
 	t.cols[i].typ, t.cols[i].parse = arrow.PrimitiveTypes.Float64, parserOf(arrow.PrimitiveTypes.Float64, how)
 	again := t.sc.bind(t.cols)
 	if t.held = t.check(); again != nil || t.held != nil && t.held.column == f.column {
@@ -199,14 +199,14 @@ func (t *textRows) widen(f *fault) bool {
 	fields[i].Type = t.cols[i].typ
 	t.schema = arrow.NewSchema(fields, nil)
 	t.build.Release()
-	t.builders()
+	t.resetBuilders()
 	return true
 }
 
-// mostSample bounds the bytes that a file is decided on by.
-const mostSample = 16 << 20
+// maxSampleBytes limits the size of the sample used to detect a file's dialect and schema.
+const maxSampleBytes = 16 << 20
 
-// rowEnd is what rows end with, or most of them.
+// rowEnd returns the byte that usually ends a row in the sample's format.
 func rowEnd(format Format, sample []byte) byte {
 	if format == JSONL && listed(sample) {
 		return '}'
@@ -214,14 +214,14 @@ func rowEnd(format Format, sample []byte) byte {
 	return '\n'
 }
 
-// beginning reads on from r until sample has as many lines, and reports whether it is all there is. From a feed, once it
-// has the least number, it waits for more no longer than wait.
-func beginning(r io.Reader, sample []byte, format Format, least, lines int, wait time.Duration) (all []byte, whole bool, err error) {
+// readSample extends sample from r until it has the given number of lines, and reports whether it reached the end of
+// the input. If r is a feed, it waits at most wait once it has minLines lines.
+func readSample(r io.Reader, sample []byte, format Format, minLines, lines int, wait time.Duration) (all []byte, whole bool, err error) {
 	var fires <-chan time.Time
 	live, _ := r.(*feed)
 	end := []byte{rowEnd(format, sample)}
-	for have := bytes.Count(sample, end); have < lines && len(sample) <= mostSample; {
-		if live != nil && fires == nil && have >= least {
+	for have := bytes.Count(sample, end); have < lines && len(sample) <= maxSampleBytes; {
+		if live != nil && fires == nil && have >= minLines {
 			t := time.NewTimer(wait)
 			defer t.Stop()
 			fires = t.C
@@ -231,7 +231,7 @@ func beginning(r io.Reader, sample []byte, format Format, least, lines int, wait
 		var n int
 		if live != nil {
 			var late bool
-			if n, err, late = live.within(free, fires); late {
+			if n, err, late = live.readUntil(free, fires); late {
 				return sample, false, nil
 			}
 		} else {
@@ -252,7 +252,7 @@ func beginning(r io.Reader, sample []byte, format Format, least, lines int, wait
 	return sample, false, nil
 }
 
-// beginError words what went wrong before the first row.
+// beginError converts an error that occurred before the first row into an error for the user.
 func beginError(name string, sc scanner, err error) error {
 	var f *fault
 	switch {
@@ -273,7 +273,7 @@ func readError(name string, err error) error {
 	return fmt.Errorf("read %s: %w", name, err)
 }
 
-// place makes an error of a fault in the record raw that began in line.
+// place converts the fault to an error with file, line and column. raw is the record, which began in line.
 func (f *fault) place(name string, raw []byte, line int) *tidemill.InputError {
 	at := min(f.at, len(raw))
 	line += bytes.Count(raw[:at], []byte{'\n'})
@@ -289,13 +289,13 @@ func (f *fault) place(name string, raw []byte, line int) *tidemill.InputError {
 	}
 }
 
-// HasHeader reports that a csv or tsv names its columns, in its own first line; other formats have no such line to lack.
+// HasHeader reports whether a CSV or TSV file has a header line. It returns true for all other formats.
 func HasHeader(rs Rows) bool {
 	t, ok := rs.(*textRows)
 	return !ok || t.decision.Dialect == nil || t.decision.Dialect.Header
 }
 
-// Empty reports a table with a header and no rows; the types of its columns mean nothing.
+// Empty reports whether the file has a header but no rows. The inferred column types are then meaningless.
 func Empty(rs Rows) bool {
 	t, ok := rs.(*textRows)
 	return ok && t.decision.Rows == 0 && t.opts.Schema == nil
@@ -322,8 +322,8 @@ func (t *textRows) Next(limit int) (Chunk, error) {
 				t.discard(n)
 				return Chunk{}, readError(t.name, err)
 			}
-			if t.held == nil && t.sc.hollow() {
-				t.hollow++ // a row if another one follows
+			if t.held == nil && t.sc.allFieldsEmpty() {
+				t.emptyRows++ // an empty record counts as a row only if another row follows
 				continue
 			}
 			if t.held == nil {
@@ -332,21 +332,21 @@ func (t *textRows) Next(limit int) (Chunk, error) {
 			t.ready = true
 		}
 		switch {
-		case t.hollow > 0:
-			t.hollow--
-			t.summed(nil)
+		case t.emptyRows > 0:
+			t.emptyRows--
+			t.addToSum(nil)
 			for i := range t.cells {
 				t.build.Field(i).AppendNull()
 			}
 		case t.held == nil:
 			t.ready = false
 			raw, _ := t.sc.record()
-			t.summed(raw)
+			t.addToSum(raw)
 			for i := range t.cells {
 				t.add[i](&t.cells[i])
 			}
 		case n > 0:
-			return Chunk{First: first, Rows: t.build.NewRecordBatch(), Sums: sums}, nil // what came before it
+			return Chunk{First: first, Rows: t.build.NewRecordBatch(), Sums: sums}, nil // first return the rows before the bad record
 		case t.widen(t.held):
 			continue
 		default:
@@ -363,20 +363,21 @@ func (t *textRows) Next(limit int) (Chunk, error) {
 		n++
 		t.index++
 		if !t.ready && t.sc.drained() {
-			break // rows at hand do not wait for more to come down a pipe
+			break // return the available rows instead of waiting for more from a pipe
 		}
 	}
 	return Chunk{First: first, Rows: t.build.NewRecordBatch(), Sums: sums}, nil
 }
 
-// summed adds a record to the sum.
-func (t *textRows) summed(record []byte) {
+// addToSum adds a record to the running hash, if Options.Sums is set.
+func (t *textRows) addToSum(record []byte) {
 	if t.opts.Sums {
 		t.sum = xxh3.HashSeed(record, t.sum)
 	}
 }
 
-// Beginning identifies how a text begins, its first row included; 0 for formats without records.
+// Beginning returns a hash of a text file's beginning, up to and including its first row. It returns 0 for formats
+// without text records.
 func Beginning(rs Rows) uint64 {
 	if t, ok := rs.(*textRows); ok {
 		return t.decision.beginning
@@ -401,14 +402,14 @@ func (t *textRows) check() *fault {
 	return t.sc.fill(t.cells)
 }
 
-// bad counts a bad row and hands it on, or returns its error.
+// bad counts a bad row and passes it to Options.Bad. If that is nil, it returns the row's error.
 func (t *textRows) bad(f *fault) error {
 	raw, line := t.sc.record()
 	err := f.place(t.name, raw, line)
 	if t.sheet != nil {
 		placeInSheet(err, t.sheet, f, raw, line)
 	}
-	t.summed(raw)
+	t.addToSum(raw)
 	t.index++
 	if t.opts.Bad == nil {
 		return err
@@ -416,7 +417,7 @@ func (t *textRows) bad(f *fault) error {
 	return t.opts.Bad(BadRow{Index: t.index - 1, Err: err, Raw: raw})
 }
 
-// discard drops n rows that were built.
+// discard drops the n rows that are in the builder.
 func (t *textRows) discard(n int) {
 	if n > 0 {
 		t.build.NewRecordBatch().Release()

@@ -12,11 +12,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// totalWords begin the row of totals that spreadsheets and reports have below a table.
+// totalWords lists the words, in several languages, that begin a row of totals below a table.
 const totalWords = "|total|totals|grand total|sum|sums|summe|gesamt|gesamtsumme|insgesamt|totale|totaal|total general|total général|totaux|suma|razem|summa|toplam|yhteensä|итого|всего|合计|总计|合計|総計|합계|총계|"
 
-// totals leaves out the last row of a table that is all there if it adds up the others: it begins with a word for that, has
-// nothing where they have texts and times, and the sum of a column.
+// totals excludes the last row of a table if it is a row of totals. Such a row begins with one of totalWords, is empty
+// in the other text and time columns, and holds the sum of at least one column. text must be the whole file.
 func (d *Decision) totals(name string, text []byte, opts *Options) {
 	body := bytes.TrimRight(text, "\r\n\t ,;|")
 	last := body[bytes.LastIndexByte(body, '\n')+1:]
@@ -31,7 +31,7 @@ func (d *Decision) totals(name string, text []byte, opts *Options) {
 	if sc.begin() != nil {
 		return
 	}
-	var before []string // the row above the one that is looked at
+	var before []string // fields of the previous row
 	line := 0
 	sums := make([]float64, len(d.names))
 	value := func(i int, s string) (float64, bool) {
@@ -40,7 +40,7 @@ func (d *Decision) totals(name string, text []byte, opts *Options) {
 		v, err := strconv.ParseFloat(string(p), 64)
 		return v, ok && err == nil
 	}
-	at := make([]int, len(d.names)) // its column, -1: it is left out
+	at := make([]int, len(d.names)) // column index of each field; -1 if the field is ignored
 	for i, k := 0, 0; i < len(d.names); i++ {
 		if at[i] = -1; d.names[i] != "" {
 			at[i], k = k, k+1
@@ -52,7 +52,7 @@ func (d *Decision) totals(name string, text []byte, opts *Options) {
 			break
 		}
 		var f *fault
-		if errors.As(err, &f) || sc.hollow() {
+		if errors.As(err, &f) || sc.allFieldsEmpty() {
 			continue
 		}
 		for i, s := range before {
@@ -85,6 +85,6 @@ func (d *Decision) totals(name string, text []byte, opts *Options) {
 	if equal > 0 {
 		d.Dialect.Until = line
 		d.Rows--
-		d.Warnings = append(d.Warnings, fmt.Sprintf("line %d has the totals, and is no row", line))
+		d.Warnings = append(d.Warnings, fmt.Sprintf("line %d has the totals, and is skipped", line))
 	}
 }

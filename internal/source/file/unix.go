@@ -9,9 +9,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// UnixMicros converts whole+fraction units since 1970 to microseconds. If unit is 0, the size of the number decides between
-// seconds, milliseconds, microseconds and nanoseconds. The time must then lie between 1973 and 2286, or be 0: any other number may as
-// well be a count of days or a date such as 20260131.
+// UnixMicros converts a Unix time of whole+fraction units to microseconds. If unit is 0, the magnitude selects seconds,
+// milliseconds, microseconds or nanoseconds. The time must then be 0 or lie between 1973 and 2286, because other
+// numbers could be a count of days or a date such as 20260131.
 func UnixMicros(whole int64, fraction float64, unit time.Duration) (int64, error) {
 	if unit == 0 {
 		switch {
@@ -46,20 +46,21 @@ func UnixFloatMicros(x float64, unit time.Duration) (int64, error) {
 	return UnixMicros(int64(whole), fraction, unit)
 }
 
-// isPlainNumber reports whether b is a decimal number as programs write it.
+// isPlainNumber reports whether b is a decimal number without any formatting.
 func isPlainNumber(b []byte) bool {
 	_, err := strconv.ParseFloat(str(b), 64)
 	return err == nil && numeric(b)
 }
 
-// parseUnix reads a number as a Unix time into a timestamp of the unit to. It returns the problem, or "".
+// parseUnix parses a number as a Unix time and stores it in c, in the time unit to. It returns a description of the
+// problem, or "" on success.
 func parseUnix(b []byte, unit time.Duration, to arrow.TimeUnit, c *cell) string {
 	var micros int64
 	whole, err := strconv.ParseInt(str(b), 10, 64)
 	if err == nil {
 		micros, err = UnixMicros(whole, 0, unit)
 	} else {
-		x, _ := strconv.ParseFloat(str(b), 64) // too large a number is infinite
+		x, _ := strconv.ParseFloat(str(b), 64) // an overflow gives an infinity, which UnixFloatMicros refuses
 		micros, err = UnixFloatMicros(x, unit)
 	}
 	if err != nil {

@@ -6,20 +6,20 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// Value is a number, a boolean or a time that was written as text.
+// Value is a number, a boolean or a time that was parsed from text.
 type Value struct {
-	Null  bool    // the text stands for a missing value
-	Int   int64   // signed integers; booleans as 0 and 1; times and dates in the unit of the column
-	Uint  uint64  // unsigned integers
-	Float float64 // floating-point numbers
+	Null  bool    // whether the text stands for a missing value
+	Int   int64   // value of a signed integer, a boolean (0 or 1), or a time or date in the column's unit
+	Uint  uint64  // value of an unsigned integer
+	Float float64 // value of a floating-point number
 }
 
-// ValueParser returns a function that parses one value of a column of type t by the rules for files: spaces around it, NA, 1,234.50 and
-// 5 January 2026 are understood. A file shows by its other rows whether 01/02/2026 is in January; here there are none, so a text with two
-// meanings is a problem. The problem is "" where the text was parsed. Columns of text and lists have no parser: the result is nil.
+// ValueParser returns a function that parses one value of type t by the rules for files. It accepts surrounding spaces,
+// NA, 1,234.50 and 5 January 2026. Without other rows to resolve it, an ambiguous text such as 01/02/2026 is refused.
+// The function returns problem "" on success. ValueParser returns nil for text and list types.
 func ValueParser(t arrow.DataType) func(text []byte) (v Value, problem string) {
 	per := int64(1)
-	if t.ID() == arrow.DATE64 { // milliseconds of a day
+	if t.ID() == arrow.DATE64 { // DATE64 counts milliseconds, so parse days and scale them
 		t, per = arrow.FixedWidthTypes.Date32, 24*60*60*1000
 	}
 	if t.ID() == arrow.LIST || isText(t) {
@@ -36,7 +36,7 @@ func ValueParser(t arrow.DataType) func(text []byte) (v Value, problem string) {
 		}
 		var c, d cell
 		problem := parse(text, &c)
-		if !numeric(text) { // a program's number has a decimal point
+		if !numeric(text) { // a plain number always uses a decimal point; only other text can be ambiguous
 			switch second := other(text, &d); {
 			case second != "":
 			case problem != "":

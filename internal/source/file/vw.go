@@ -11,10 +11,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// vwScanner reads the text of Vowpal Wabbit: LABEL [IMPORTANCE [BASE]] ['TAG] |NAMESPACE[:WEIGHT] FEATURE[:VALUE] … |….
-// A feature that has a value wherever its namespace comes is a column of numbers, NAMESPACE.FEATURE, or FEATURE where the
-// namespace has no name; absent, it is 0, as there. The others are a list of texts, the column NAMESPACE, or features.
-// Beside it NAMESPACE.values has their values, if some are not 1.
+// vwScanner reads Vowpal Wabbit's text format: LABEL [IMPORTANCE [BASE]] ['TAG] |NAMESPACE[:WEIGHT] FEATURE[:VALUE] …
+// |….
+//
+// A feature that always has a value, and occurs in at least half of its namespace's rows, becomes a numeric column. The
+// column is named NAMESPACE.FEATURE, or FEATURE in the default namespace. If the feature is absent, its value is 0, as
+// in Vowpal Wabbit.
+//
+// The other features of a namespace form a list of texts in the column NAMESPACE, or "features" for the default
+// namespace. If some of them have values, those go in the column NAMESPACE.values.
 type vwScanner struct {
 	name string
 	l    *lines
@@ -22,20 +27,20 @@ type vwScanner struct {
 	line int
 
 	cols    []column
-	numbers map[string]int // columns of numbers, by name
-	lists   map[string]int // columns of lists, by namespace
-	values  map[string]int // columns of their values
+	numbers map[string]int // indexes of the numeric columns, by name
+	lists   map[string]int // indexes of the columns with feature lists, by namespace
+	values  map[string]int // indexes of the columns with feature values, by namespace
 	key     []byte
-	seen    map[string]*vwColumn // by name: what observe has counted
+	seen    map[string]*vwColumn // counts collected by observe, keyed by namespace and feature
 	order   []string
-	spaces  map[string]int // how often each namespace came
+	spaces  map[string]int // number of rows in which each namespace occurred
 	rows    int
 }
 
-// vwColumn is a feature, or a namespace's list.
+// vwColumn counts the occurrences of one feature in the sample.
 type vwColumn struct {
 	space        string
-	valued, rows int // how often it came with a value, and at all
+	valued, rows int // number of occurrences with a value, and in total
 }
 
 const vwNoName = "features"
@@ -49,7 +54,7 @@ func (s *vwScanner) begin() error {
 
 func (s *vwScanner) drained() bool { return s.l.r.Buffered() == 0 }
 
-func (s *vwScanner) hollow() bool { return false }
+func (s *vwScanner) allFieldsEmpty() bool { return false }
 
 func (s *vwScanner) columns() []string { return nil }
 
@@ -57,25 +62,25 @@ func (s *vwScanner) record() ([]byte, int) { return s.raw, s.line }
 
 func (s *vwScanner) scan() error { return scanLine(s.l, &s.raw, &s.line, 0) }
 
-// example is what stands before the features.
+// example holds the part of a line before the features.
 type example struct {
 	label, importance float64
 	labelled, weighed bool
 	tag               []byte
 }
 
-// parse takes the record apart and calls f with each feature.
+// parse parses the current record and calls f with each feature.
 func (s *vwScanner) parse(f func(space, feature []byte, value float64, valued bool, at int) *fault) (e example, bad *fault) {
 	bar := bytes.IndexByte(s.raw, '|')
 	if bar < 0 {
-		return e, &fault{at: len(s.raw), what: "there is no |, which features begin with"}
+		return e, &fault{at: len(s.raw), what: "the line has no | before its features"}
 	}
 	var v cell
 	number := parseFloat(64, reading{})
 	for i, w := range bytes.Fields(s.raw[:bar]) {
 		at := bytes.Index(s.raw, w)
 		switch {
-		case w[0] == '\'' || i > 0 && at+len(w) == bar: // a tag has a quote before it, or the | behind it
+		case w[0] == '\'' || i > 0 && at+len(w) == bar: // a tag begins with a quote or directly precedes the |
 			e.tag = bytes.TrimPrefix(w, []byte("'"))
 			continue
 		case bytes.IndexByte(w, ':') >= 0 || string(w) == "shared":
@@ -172,9 +177,9 @@ func (s *vwScanner) observe(in *inference) *fault {
 	return nil
 }
 
-// settle adds the columns of features to in, once all rows that there are to decide by were shown.
+// settle adds the feature columns to the inference. It is called after observe has seen all sample rows.
 func (s *vwScanner) settle(in *inference) {
-	lists := map[string]bool{} // true: with values
+	lists := map[string]bool{} // namespaces that need a list column; true if their features have values
 	var spaces []string
 	for _, name := range s.order {
 		c := s.seen[name]
@@ -196,7 +201,7 @@ func (s *vwScanner) settle(in *inference) {
 	}
 }
 
-// vwName is the column of a feature, or of a namespace's list.
+// vwName returns the column name for a feature, or for a namespace's list if feature is "".
 func vwName(space, feature string) string {
 	switch {
 	case feature == "" && space == "":
@@ -221,7 +226,7 @@ func (s *vwScanner) bind(cols []column) error {
 		case list.Elem().ID() == arrow.FLOAT64:
 			s.values[strings.TrimSuffix(c.name, ".values")] = i
 		default:
-			return &tidemill.InputError{Place: tidemill.Place{File: s.name}, What: fmt.Sprintf("column %q has type %s, which text of Vowpal Wabbit is not read as", c.name, c.typ), Remedy: "leave its type out"}
+			return &tidemill.InputError{Place: tidemill.Place{File: s.name}, What: fmt.Sprintf("column %q has type %s, which is not supported for Vowpal Wabbit files", c.name, c.typ), Remedy: "leave its type out"}
 		}
 	}
 	return nil
@@ -248,13 +253,13 @@ func (s *vwScanner) fill(cells []cell) *fault {
 		}
 		i, ok := s.lists[str(space)]
 		if !ok {
-			return &fault{at: at, what: fmt.Sprintf("feature %s has no column", clip(s.key)), remedy: "give more rows of its kind at the beginning"}
+			return &fault{at: at, what: fmt.Sprintf("feature %s has no column", clip(s.key)), remedy: "include rows with this namespace near the beginning of the file"}
 		}
 		cells[i].texts = append(cells[i].texts, feature)
 		if k, ok := s.values[str(space)]; ok {
 			cells[k].floats = append(cells[k].floats, value)
 		} else if value != 1 {
-			return &fault{at: at, what: fmt.Sprintf("feature %s has a value, which those of the first rows had not", clip(s.key)), remedy: "give some with values at the beginning"}
+			return &fault{at: at, what: fmt.Sprintf("feature %s has a value, but this namespace's features had none in the first rows", clip(s.key)), remedy: "include features with values near the beginning of the file"}
 		}
 		return nil
 	})

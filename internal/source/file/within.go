@@ -9,8 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Within calls fits with the rows of c, in order and in pieces without gaps, but for single rows that take more than limit bytes in a stream:
-// refuse gets each of these, as a malformed one. An error of either ends it. The pieces are valid during the call.
+// Within separates the rows of c that are too large to append. It calls refuse with each row whose encoded size exceeds
+// limit bytes, and calls fits with each run of consecutive other rows, in order. It stops at the first error from
+// either function. A chunk passed to fits is valid only during the call.
 func Within(name string, c Chunk, limit int, fits func(Chunk) error, refuse func(BadRow) error) error {
 	n := c.Rows.NumRows()
 	if n == 0 || rows.Size(c.Rows) <= limit {
@@ -32,7 +33,7 @@ func Within(name string, c Chunk, limit int, fits func(Chunk) error, refuse func
 		if large < n {
 			bad := &tidemill.InputError{
 				Place: tidemill.Place{File: name, Offset: -1}, What: fmt.Sprintf("row %d takes %d bytes, more than %d", c.First+large, size, limit),
-				Remedy: "shorten its texts, or leave their column out with a schema that has its name and skip",
+				Remedy: "shorten its texts, or leave their column out by marking it as skip in a schema",
 			}
 			if err := refuse(BadRow{Index: c.First + large, Err: bad, Raw: rows.AppendJSON(nil, c.Rows, int(large))}); err != nil {
 				return err
@@ -43,7 +44,8 @@ func Within(name string, c Chunk, limit int, fits func(Chunk) error, refuse func
 	return nil
 }
 
-// nextLarge returns the first row from lo on that takes more than limit bytes, hi if none does, and its size.
+// nextLarge returns the first row in [lo, hi) that takes more than limit bytes, and its size. It returns hi if there is
+// none.
 func nextLarge(c Chunk, lo, hi int64, limit int) (row int64, size int, err error) {
 	part := c.Rows.NewSlice(lo, hi)
 	defer part.Release()
@@ -57,7 +59,7 @@ func nextLarge(c Chunk, lo, hi int64, limit int) (row int64, size int, err error
 		}
 		return nextLarge(c, mid, hi, limit)
 	}
-	if size = rows.Size(part); size > 64*limit { // an estimate may say too much, but not this much
+	if size = rows.Size(part); size > 64*limit { // rows.Size may overestimate, but never by this factor
 		return lo, size, nil
 	}
 	b, err := rows.AppendEncoded(nil, part, memory.DefaultAllocator)
@@ -67,7 +69,7 @@ func nextLarge(c Chunk, lo, hi int64, limit int) (row int64, size int, err error
 	return lo, len(b), nil
 }
 
-// slice returns rows of a chunk, which the caller releases.
+// slice returns the rows [from, to) of the chunk. The caller releases them.
 func (c Chunk) slice(from, to int64) Chunk {
 	out := Chunk{First: c.First + from, Rows: c.Rows.NewSlice(from, to)}
 	if c.Sums != nil {

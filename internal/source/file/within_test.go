@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Rows that no append has room for are found, and the others go through in order and without gaps in a piece.
+// Rows that are too large to append are refused. The other rows are passed on in order, in contiguous chunks.
 func TestWithin(t *testing.T) {
 	const limit = 64 << 10
 	long := strings.Repeat("x", limit)
@@ -55,7 +55,7 @@ func TestWithin(t *testing.T) {
 	}
 }
 
-// Thousands of columns are refused before each is looked at, and those of one name get numbers in no time.
+// A file with thousands of columns is refused before any per-column work, and duplicate names are numbered quickly.
 func TestManyColumns(t *testing.T) {
 	line := strings.Repeat("c,", 50_000) + "c\n"
 	if _, err := OpenRows("t.csv", strings.NewReader(line+line), Options{Header: true}); err == nil || !strings.Contains(err.Error(), "more than 4096") {

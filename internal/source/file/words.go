@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// months by the first letters of their names, in the languages that tables come in most: English, German, French, Spanish,
-// Italian, Portuguese, Dutch. Longer beginnings go first.
+// months maps prefixes of month names to months, in English, German, French, Spanish, Italian, Portuguese and Dutch.
+// Longer prefixes come first.
 var months = []struct {
 	begins string
 	month  time.Month
@@ -27,11 +27,12 @@ var months = []struct {
 	{"dic", 12}, {"dez", 12}, {"déc", 12}, {"dec", 12},
 }
 
-// beside are words that stand in dates and say nothing more: days of the week are told by their beginnings.
-const beside = " de of den le at um, the "
+// fillerWords lists words that are ignored in dates. The function weekday recognizes day names, which are also ignored.
+const fillerWords = " de of den le at um, the "
 
-// worded reads dates whose month has a name: 5. Januar 2024, Mar 17, 2024 6:00 PM, 05-JAN-24 10.30.00 AM.
-func worded(b []byte) (time.Time, bool) {
+// parseNamedMonth parses a date with a month name, such as 5. Januar 2024, Mar 17, 2024 6:00 PM or 05-JAN-24 10.30.00
+// AM.
+func parseNamedMonth(b []byte) (time.Time, bool) {
 	no := time.Time{}
 	var y, m, d int
 	for len(b) > 0 {
@@ -44,7 +45,7 @@ func worded(b []byte) (time.Time, bool) {
 				}
 				digits++
 			}
-			if m > 0 && d > 0 && y > 0 { // the time of day
+			if m > 0 && d > 0 && y > 0 { // the date is complete, so the rest is the time of day
 				return timeOfDay(y, m, d, b)
 			}
 			switch {
@@ -68,7 +69,7 @@ func worded(b []byte) (time.Time, bool) {
 				n++
 			}
 			word := strings.ToLower(string(b[:n]))
-			if n == 0 || !isMonth(word, &m) && !strings.Contains(beside, " "+word+" ") && !weekday(word) {
+			if n == 0 || !isMonth(word, &m) && !strings.Contains(fillerWords, " "+word+" ") && !weekday(word) {
 				return no, false
 			}
 			b = b[n:]
@@ -80,7 +81,7 @@ func worded(b []byte) (time.Time, bool) {
 	return time.Date(y, time.Month(m), d, 0, 0, 0, 0, time.UTC), true
 }
 
-// isMonth takes word for a month, if there is none yet.
+// isMonth reports whether word names a month, and stores the month in *m. It returns false if *m is already set.
 func isMonth(word string, m *int) bool {
 	for _, n := range months {
 		if *m == 0 && strings.HasPrefix(word, n.begins) && len(word) <= 10 {
@@ -105,7 +106,7 @@ func weekday(word string) bool {
 	return false
 }
 
-// timeOfDay reads what follows a date whose month has a name; Oracle has points where others have colons.
+// timeOfDay parses the time after a date with a month name. It accepts dots in place of colons, as Oracle writes them.
 func timeOfDay(y, m, d int, b []byte) (time.Time, bool) {
 	if d > days(y, m) {
 		return time.Time{}, false

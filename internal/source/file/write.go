@@ -14,13 +14,14 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Writer writes a table. Close finishes it, and leaves what it writes to open.
+// Writer writes a table. Close finishes the table but does not close the underlying io.Writer.
 type Writer interface {
 	Write(rows arrow.RecordBatch) error
 	Close() error
 }
 
-// NewWriter begins a table of the given schema in w. newParquet makes one in Parquet; see package file/parquet.
+// NewWriter returns a Writer for a table with the given schema and format. newParquet creates the writer for Parquet;
+// see package file/parquet.
 func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.Writer, *arrow.Schema) (Writer, error)) (Writer, error) {
 	switch {
 	case f == CSV:
@@ -34,11 +35,11 @@ func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.W
 	case f == Parquet && newParquet != nil:
 		return newParquet(w, schema)
 	}
-	return nil, tidemill.Invalid("tables are not written as %q", "use parquet, arrow or csv", f)
+	return nil, tidemill.Invalid("tables cannot be written as %q", "use parquet, arrow or csv", f)
 }
 
-// csvWriter writes what reading a csv takes for the same values: nothing for a null, times as RFC 3339. The exception is text
-// that a spreadsheet would evaluate; see inert.
+// csvWriter writes CSV that reads back as the same values: a null is an empty field, and times are RFC 3339. The
+// exception is text that a spreadsheet would evaluate; see inert.
 type csvWriter struct {
 	w    *csv.Writer
 	line []string
@@ -48,7 +49,7 @@ type csvWriter struct {
 func (c *csvWriter) Write(rec arrow.RecordBatch) error {
 	for i := range int(rec.NumRows()) {
 		for k, col := range rec.Columns() {
-			if c.line[k] = c.text(col, i); !arrow.IsFloating(col.DataType().ID()) { // -Inf stays a number
+			if c.line[k] = c.text(col, i); !arrow.IsFloating(col.DataType().ID()) { // floats are not escaped, so that -Inf stays a number
 				c.line[k] = inert(c.line[k])
 			}
 		}

@@ -11,41 +11,43 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Decoders decode the frames of one topic, which may have several schemas. They belong to one goroutine.
+// Decoders decodes the frames of one topic, with one decoder for each of its schemas. It is not safe for concurrent
+// use.
 type Decoders struct {
-	schema func(ctx context.Context, fingerprint uint64) (*arrow.Schema, error)
-	mem    memory.Allocator
-	by     map[uint64]*rows.Decoder // by fingerprint
+	schema        func(ctx context.Context, fingerprint uint64) (*arrow.Schema, error)
+	mem           memory.Allocator
+	byFingerprint map[uint64]*rows.Decoder // decoders, keyed by schema fingerprint
 }
 
-// NewDecoders returns the decoders of a topic whose schemas are asked for when the first frame comes that has them.
-// mem nil means Go's heap.
+// NewDecoders returns the Decoders for a topic. It calls schema when it first sees a frame with a new fingerprint. If
+// mem is nil, arrays are allocated on the Go heap.
 func NewDecoders(schema func(ctx context.Context, fingerprint uint64) (*arrow.Schema, error), mem memory.Allocator) Decoders {
-	return Decoders{schema: schema, mem: mem, by: map[uint64]*rows.Decoder{}}
+	return Decoders{schema: schema, mem: mem, byFingerprint: map[uint64]*rows.Decoder{}}
 }
 
-// Rows returns the rows of f, which the caller releases. With tidemill.ErrCorrupt they never can be read.
+// Rows decodes the rows of f, which the caller releases. The error tidemill.ErrCorrupt is permanent: the rows can never
+// be read.
 func (d Decoders) Rows(ctx context.Context, f Frame) (arrow.RecordBatch, error) {
-	dec := d.by[f.Fingerprint]
+	dec := d.byFingerprint[f.Fingerprint]
 	if dec == nil {
 		schema, err := d.schema(ctx, f.Fingerprint)
 		if err != nil {
 			return nil, err
 		}
 		dec = rows.NewDecoder(schema, d.mem)
-		d.by[f.Fingerprint] = dec
+		d.byFingerprint[f.Fingerprint] = dec
 	}
 	rec, err := dec.Decode(f.Body)
 	if err == nil && rec.NumRows() != f.Rows {
 		rec.Release()
-		return nil, fmt.Errorf("%d rows where %d were promised: %w", rec.NumRows(), f.Rows, tidemill.ErrCorrupt)
+		return nil, fmt.Errorf("the message has %d rows, but its header states %d: %w", rec.NumRows(), f.Rows, tidemill.ErrCorrupt)
 	}
 	return rec, err
 }
 
-// Release frees what they keep.
+// Release frees the memory that the decoders hold.
 func (d Decoders) Release() {
-	for _, dec := range d.by {
+	for _, dec := range d.byFingerprint {
 		dec.Release()
 	}
 }

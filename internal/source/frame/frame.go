@@ -1,8 +1,8 @@
-// Package frame is one message of a topic whose messages are Tidemill's own: the rows of one
-// append as an Arrow record batch, with the offset of the first row, so that offsets count rows
-// whatever the broker counts. The nats and kafka drivers store it.
+// Package frame encodes the messages that the nats and kafka drivers store. A frame holds the rows of one append as an
+// Arrow record batch. It also holds the offset of the first row, so that offsets count rows even though the broker
+// counts messages.
 //
-// The bytes are described in docs/format/stream-message.md.
+// The format is described in docs/format/stream-message.md.
 package frame
 
 import (
@@ -16,13 +16,13 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Frame is a message of a partition, but for the rows, which stay encoded in Body.
+// Frame is a parsed message of a partition. Its rows remain encoded in Body.
 type Frame struct {
 	First       int64  // offset of the first row
-	Rows        int64  // 1 to 2^32-1
-	Fingerprint uint64 // of the schema that Body is encoded with
-	Mark        uint64 // random; by which an append knows its own message again
-	Key         string // "" or PREFIX/NUMBER
+	Rows        int64  // number of rows, from 1 to 2^32-1
+	Fingerprint uint64 // fingerprint of the schema that Body is encoded with
+	Mark        uint64 // random number that lets an append recognize its own message
+	Key         string // append key as PREFIX/NUMBER; "" if there is none
 	Body        []byte // one encapsulated Arrow record batch message
 }
 
@@ -35,8 +35,8 @@ const (
 	headerSize = 40
 )
 
-// New returns f as bytes; Seal completes it. The offset is not known yet when rows are
-// encoded, and may change when an append is tried again.
+// New encodes f without its first offset and checksum, which Seal adds. The offset is not yet known when rows are
+// encoded, and may change when an append is retried.
 func New(f Frame) []byte {
 	pad := -len(f.Key) & 7
 	b := make([]byte, headerSize, headerSize+len(f.Key)+pad+len(f.Body))
@@ -56,12 +56,12 @@ func Seal(b []byte, first int64) {
 	binary.LittleEndian.PutUint64(b[8:], checksum(b))
 }
 
-// checksum covers everything but itself: the first 8 bytes are its seed.
+// checksum hashes the whole frame except the checksum field. The first 8 bytes serve as the seed.
 func checksum(b []byte) uint64 {
 	return xxh3.HashSeed(b[16:], binary.LittleEndian.Uint64(b))
 }
 
-// Parse reads what New and Seal wrote; the result shares b. Anything else is
+// Parse decodes a frame written by New and Seal. The result shares memory with b. Any other input returns
 // tidemill.ErrCorrupt.
 func Parse(b []byte) (Frame, error) {
 	f, err := parse(b)
@@ -76,7 +76,7 @@ func parse(b []byte) (f Frame, err error) {
 		return f, fmt.Errorf("has %d bytes, fewer than its header", len(b))
 	}
 	if b[0] != magic || b[1] != version {
-		return f, fmt.Errorf("is of kind %#x version %d", b[0], b[1])
+		return f, fmt.Errorf("has an unknown format (kind %#x, version %d)", b[0], b[1])
 	}
 	if checksum(b) != binary.LittleEndian.Uint64(b[8:]) {
 		return f, errors.New("does not match its checksum")
@@ -105,13 +105,13 @@ func parse(b []byte) (f Frame, err error) {
 	return f, nil
 }
 
-// Torn returns which rows b was to hold that begins as a message of ours and does not match its
-// checksum; false where that is no more than a guess. What was appended behind it decides.
+// Torn returns the offset range stated in the header of a frame whose checksum does not match. ok is false if the
+// header is implausible. If a later frame exists, its offset takes precedence over this range.
 func Torn(b []byte) (first, next int64, ok bool) {
 	if len(b) < headerSize || b[0] != magic || b[1] != version {
 		return 0, 0, false
 	}
 	first, n := int64(binary.LittleEndian.Uint64(b[16:])), int64(binary.LittleEndian.Uint32(b[4:]))
-	// No column takes less than a bit a row.
+	// Every column takes at least one bit per row.
 	return first, first + n, n > 0 && first >= 0 && first < 1<<62 && n <= 8*int64(len(b))
 }

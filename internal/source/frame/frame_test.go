@@ -32,7 +32,7 @@ func TestFrameRoundTrip(t *testing.T) {
 		if (len(b)-len(f.Body))%8 != 0 {
 			rt.Fatalf("the body begins at byte %d", len(b)-len(f.Body))
 		}
-		// Any flipped bit and any cut is noticed.
+		// Parse detects any flipped bit and any truncation.
 		i := rapid.IntRange(0, len(b)*8-1).Draw(rt, "bit")
 		flipped := bytes.Clone(b)
 		flipped[i/8] ^= 1 << (i % 8)
@@ -53,7 +53,7 @@ func FuzzFrame(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= headerSize {
-			// Past the checksum, or nothing would be tried.
+			// Fix the checksum, so that the input reaches the rest of the parser.
 			Seal(b, int64(b[16]))
 		}
 		got, err := Parse(b)

@@ -12,57 +12,57 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// ahead decodes ahead of a reader, within Config.PrefetchBytes, what comes by requests that it shares with other readers
-// (polls). One goroutine does it. It asks by itself where nothing came yet, and starts over where it was whenever a
-// broker or a leader is lost.
-type ahead struct {
-	name   string // what is read, for messages
+// prefetcher fetches and decodes a partition's records in one goroutine, up to Config.PrefetchBytes ahead of the
+// reader. It normally gets its records from fetch requests shared with other readers (see polls), and otherwise sends
+// its own. If a broker or a leader is lost, it resumes at the same offset.
+type prefetcher struct {
+	name   string // topic and partition, for messages
 	cfg    *Config
 	fetch  *fetcher
 	polls  *polls
-	place  *place
+	sub    *subscription
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the goroutine has ended
 
-	// decode makes batches of records of [from, next), in order. It belongs to the goroutine.
+	// decode converts the records in [from, got.next) to batches, in order. Only the fetching goroutine calls it.
 	decode func(ctx context.Context, got fetched, from int64) ([]decoded, error)
-	// free releases what decode keeps, once the goroutine has ended.
+	// free releases the state of decode. It is called when the goroutine ends.
 	free func()
 
-	wake chan struct{} // holds one: something was queued, or err was set
-	room chan struct{} // holds one: something was taken
+	wake     chan struct{} // signaled when a batch is queued or err is set; capacity 1
+	consumed chan struct{} // signaled when the reader takes a batch; capacity 1
 
 	mu    sync.Mutex
 	queue []decoded // guarded by mu
-	sizes []int     // guarded by mu; bytes of each in queue
+	sizes []int     // guarded by mu; size in bytes of each batch in queue
 	bytes int       // guarded by mu; sum of sizes
-	nrows int       // guarded by mu; of queue
-	end   int64     // guarded by mu; the log's end as heard, in the offsets of the batches
-	err   error     // guarded by mu; why there will be no more
+	nrows int       // guarded by mu; number of rows in queue
+	end   int64     // guarded by mu; last known end of the log, in the same offsets as the batches
+	err   error     // guarded by mu; the error that stopped the prefetcher
 
-	at int64 // Kafka's offset to go on from; the goroutine's
+	at int64 // next Kafka offset to fetch; used only by the fetching goroutine
 }
 
-// decoded is a batch with the data that its stamps are made of.
+// decoded is a batch together with the data needed to compute its stamps.
 type decoded struct {
 	tidemill.Batch
 	write string  // for a frame, the value of its source.WriteHeader, or "" if it has none
 	times []int64 // for plain records, the timestamp of each row in Unix nanoseconds
 }
 
-func (s *Stream) newAhead(topic string, id topicID, p int, holes bool, at, end int64) *ahead {
+func (s *Stream) newPrefetcher(topic string, id topicID, p int, holes bool, at, end int64) *prefetcher {
 	s.polls.register(1)
-	return &ahead{
+	return &prefetcher{
 		name: fmt.Sprintf("topic %q partition %d", topic, p), cfg: &s.cfg, at: at, end: end,
 		fetch: newFetcher(s.c, topic, id, p, holes), done: make(chan struct{}),
-		polls: s.polls, place: &place{topic: topic, id: id, p: int32(p), wake: make(chan struct{}, 1)},
-		wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
+		polls: s.polls, sub: &subscription{topic: topic, id: id, p: int32(p), wake: make(chan struct{}, 1)},
+		wake: make(chan struct{}, 1), consumed: make(chan struct{}, 1),
 	}
 }
 
-// start begins to read; decode and free are set.
-func (a *ahead) start() {
-	// The reader lives until Close, longer than the call that made it.
+// start starts the fetching goroutine. decode and free must be set first.
+func (a *prefetcher) start() {
+	// The reader lives until Close, so it cannot use the context of the call that created it.
 	ctx, cancel := context.WithCancel(context.Background())
 	a.cancel = cancel
 	go a.run(ctx)
@@ -75,10 +75,10 @@ func signal(ch chan struct{}) {
 	}
 }
 
-func (a *ahead) run(ctx context.Context) {
+func (a *prefetcher) run(ctx context.Context) {
 	defer close(a.done)
 	defer a.free()
-	wait, refused := retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}, 0 // times, one after the other
+	wait, refused := retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}, 0 // refused counts consecutive failures
 	for {
 		err := a.step(ctx)
 		if ctx.Err() != nil {
@@ -89,8 +89,8 @@ func (a *ahead) run(ctx context.Context) {
 			wait.Reset()
 			continue
 		}
-		a.polls.leave(a.place) // which may be further than a.at
-		if !passing(err) {
+		a.polls.leave(a.sub) // the subscription may have advanced beyond a.at
+		if !isTransient(err) {
 			a.mu.Lock()
 			a.err = err
 			a.mu.Unlock()
@@ -101,44 +101,44 @@ func (a *ahead) run(ctx context.Context) {
 		if !wait.Wait(ctx) {
 			return
 		}
-		if refused++; refused == 6 { // for more than a second; once for each time that it lasts
-			a.cfg.Logger.Warn("cannot read on; trying until it works", "what", a.name, "offset", a.at, "err", err)
+		if refused++; refused == 6 { // warn once per outage, after about a second of failures
+			a.cfg.Logger.Warn("a partition cannot be read; retrying", "what", a.name, "offset", a.at, "err", err)
 		}
 	}
 }
 
-// next returns what follows a.at, or nothing where it has to be asked again.
-func (a *ahead) next(ctx context.Context) (fetched, error) {
+// next returns the records from a.at on. An empty result means that the caller should try again.
+func (a *prefetcher) next(ctx context.Context) (fetched, error) {
 	none := fetched{next: a.at}
-	ans, ok, on := a.polls.take(a.place)
+	ans, ok, on := a.polls.take(a.sub)
 	switch {
 	case ok && ans.from == a.at:
 		if got, err := a.fetch.read(ans.part, a.at); err == nil && got.next > a.at {
 			return got, nil
 		}
-		a.polls.leave(a.place)
+		a.polls.leave(a.sub)
 	case ok:
-		a.polls.leave(a.place)
+		a.polls.leave(a.sub)
 	case on:
 		t := time.NewTimer(shortPoll)
 		defer t.Stop()
 		select {
-		case <-a.place.wake:
+		case <-a.sub.wake:
 			return none, nil
 		case <-ctx.Done():
 			return none, ctx.Err()
 		case <-t.C:
 		}
-		if !a.polls.late(a.place) {
+		if !a.polls.leaveIfUnrequested(a.sub) {
 			select {
-			case <-a.place.wake:
+			case <-a.sub.wake:
 				return none, nil
 			case <-ctx.Done():
 				return none, ctx.Err()
 			}
 		}
 	}
-	_, most := a.polls.room()
+	_, most := a.polls.limits()
 	a.fetch.maxBytes = int32(most)
 	got, err := a.fetch.fetch(ctx, a.at)
 	if err != nil {
@@ -146,17 +146,17 @@ func (a *ahead) next(ctx context.Context) (fetched, error) {
 	}
 	if a.fetch.gaps.seen > 0 {
 		retry.Sleep(ctx, longPoll)
-		return got, ctx.Err() // whether there is a gap shows in a while, to who asks for nothing else
+		return got, ctx.Err() // only repeated direct fetches can confirm a gap, so do not join the shared requests yet
 	}
-	a.place.fences = a.fetch.fences
-	a.polls.join(a.place, a.fetch.leader, got.next)
+	a.sub.hidesOffsets = a.fetch.hidesOffsets
+	a.polls.join(a.sub, a.fetch.leader, got.next)
 	return got, nil
 }
 
-// step waits for room and fetches once.
-func (a *ahead) step(ctx context.Context) error {
+// step waits for free buffer space, and then fetches and queues one set of records.
+func (a *prefetcher) step(ctx context.Context) error {
 	for {
-		most, _ := a.polls.room()
+		most, _ := a.polls.limits()
 		a.mu.Lock()
 		full := a.bytes >= most/2
 		a.mu.Unlock()
@@ -164,7 +164,7 @@ func (a *ahead) step(ctx context.Context) error {
 			break
 		}
 		select {
-		case <-a.room:
+		case <-a.consumed:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -202,7 +202,7 @@ func (a *ahead) step(ctx context.Context) error {
 }
 
 // take removes the queue's first batch.
-func (a *ahead) take() (decoded, bool) {
+func (a *prefetcher) take() (decoded, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.queue) == 0 {
@@ -213,12 +213,13 @@ func (a *ahead) take() (decoded, bool) {
 	a.bytes -= a.sizes[0]
 	a.nrows -= int(b.Rows.NumRows())
 	a.queue, a.sizes = a.queue[1:], a.sizes[1:]
-	signal(a.room)
+	signal(a.consumed)
 	return b, true
 }
 
-// wait waits until there is something to take, or never will be.
-func (a *ahead) wait(ctx context.Context) error {
+// wait blocks until a batch may be available. It returns the prefetcher's error if it has stopped and the queue is
+// empty.
+func (a *prefetcher) wait(ctx context.Context) error {
 	a.mu.Lock()
 	err, empty := a.err, len(a.queue) == 0
 	a.mu.Unlock()
@@ -236,17 +237,17 @@ func (a *ahead) wait(ctx context.Context) error {
 	}
 }
 
-// buffered returns the rows that are queued and the log's end as heard.
-func (a *ahead) buffered() (rows int, end int64) {
+// buffered returns the number of queued rows and the last known end of the log.
+func (a *prefetcher) buffered() (rows int, end int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.nrows, a.end
 }
 
-func (a *ahead) close() {
+func (a *prefetcher) close() {
 	a.cancel()
 	<-a.done
-	a.polls.leave(a.place)
+	a.polls.leave(a.sub)
 	a.polls.register(-1)
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -265,5 +266,5 @@ func release(batches []decoded, err error) ([]decoded, error) {
 	return nil, err
 }
 
-// hollow reports whether r is a tombstone: a record without a value, which says that its key was deleted.
-func hollow(r *kgo.Record) bool { return r.Value == nil }
+// isTombstone reports whether r has no value, which marks its key as deleted.
+func isTombstone(r *kgo.Record) bool { return r.Value == nil }

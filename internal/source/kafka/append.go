@@ -19,10 +19,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// hold returns the producer that holds the partition's transactional id. Taking it over ends a
-// transaction that a former holder left open, and fences that holder: what it sends from then on
-// is refused. fresh says that it was taken over just now, so that nothing known before counts.
-func (p *partition) hold(ctx context.Context) (prod *kgo.Client, fresh bool, err error) {
+// acquireProducer returns the producer that holds the partition's transactional id, and creates it if necessary. Taking
+// over the id ends any transaction that the previous holder left open, and fences that holder. fresh reports that the
+// id was just taken over, so cached index state may be stale.
+func (p *partition) acquireProducer(ctx context.Context) (prod *kgo.Client, fresh bool, err error) {
 	p.mu.Lock()
 	prod = p.prod
 	p.mu.Unlock()
@@ -60,8 +60,8 @@ func (p *partition) hold(ctx context.Context) (prod *kgo.Client, fresh bool, err
 	return c.Client, true, nil
 }
 
-// letGo closes the producer: prod, or whichever there is when prod is nil.
-func (p *partition) letGo(prod *kgo.Client) {
+// closeProducer closes prod, or the partition's current producer if prod is nil.
+func (p *partition) closeProducer(prod *kgo.Client) {
 	p.mu.Lock()
 	if prod == nil {
 		prod = p.prod
@@ -75,10 +75,11 @@ func (p *partition) letGo(prod *kgo.Client) {
 	}
 }
 
-// transact writes records in one transaction. After an error the transaction may or may not have
-// been committed, unless the error is of kind tidemill.ErrInvalid or ErrDenied: then it was not.
+// transact writes records in one transaction. After an error of class tidemill.ErrInvalid or ErrDenied, the transaction
+// was not committed. After any other error, its outcome is unknown.
 func (p *partition) transact(ctx context.Context, prod *kgo.Client, records ...*kgo.Record) error {
-	// A client waits for the answer to what it has sent, whatever its context says.
+	// The client waits for replies to requests in flight even after its context ends, so close it to interrupt the
+	// wait.
 	stop := context.AfterFunc(ctx, prod.Close)
 	defer stop()
 	if err := prod.BeginTransaction(); err != nil {
@@ -89,7 +90,7 @@ func (p *partition) transact(ctx context.Context, prod *kgo.Client, records ...*
 	}
 	if err := prod.EndTransaction(ctx, kgo.TryCommit); err != nil {
 		if kind := kindOf(err); errors.Is(kind, tidemill.ErrInvalid) || errors.Is(kind, tidemill.ErrDenied) {
-			// The records are with the brokers: say no more than is known.
+			// The brokers already have the records, so report the outcome as unknown.
 			return fmt.Errorf("%w: %w", tidemill.ErrUnavailable, err)
 		}
 		return err
@@ -97,9 +98,8 @@ func (p *partition) transact(ctx context.Context, prod *kgo.Client, records ...*
 	return nil
 }
 
-// lead takes the partition's turn and its producer, brings the index up to date, and calls f until
-// it returns an error that does not pass, or none. f runs again whenever another producer took
-// over meanwhile, or an answer was lost.
+// lead calls f as the partition's only writer. It takes the append lock, acquires the producer and brings the index up
+// to date. It retries f after transient errors, such as a lost reply or a takeover by another producer.
 func (p *partition) lead(ctx context.Context, f func(prod *kgo.Client) error) error {
 	select {
 	case <-p.turn:
@@ -112,7 +112,7 @@ func (p *partition) lead(ctx context.Context, f func(prod *kgo.Client) error) er
 		if err == nil {
 			err = p.tryLead(ctx, f)
 		}
-		if err == nil || ctx.Err() == nil && !passing(err) && !isFenced(err) {
+		if err == nil || ctx.Err() == nil && !isTransient(err) && !isFenced(err) {
 			return err
 		}
 		if !wait.Wait(ctx) {
@@ -122,31 +122,31 @@ func (p *partition) lead(ctx context.Context, f func(prod *kgo.Client) error) er
 }
 
 func (p *partition) tryLead(ctx context.Context, f func(prod *kgo.Client) error) error {
-	prod, fresh, err := p.hold(ctx)
+	prod, fresh, err := p.acquireProducer(ctx)
 	if err != nil {
 		return err
 	}
 	if fresh {
 		if err := p.index.read(ctx, func() {}); err != nil {
-			p.letGo(prod)
+			p.closeProducer(prod)
 			return err
 		}
 	}
 	if err := f(prod); err != nil {
-		// Whatever state it is in, the next one starts from what is stored.
+		// The producer's state is unknown. Close it, so that the next try starts from the stored index.
 		if !errors.Is(err, errUntouched) {
-			p.letGo(prod)
+			p.closeProducer(prod)
 		}
 		return err
 	}
 	return nil
 }
 
-// errUntouched marks errors before which nothing was sent.
+// errUntouched marks errors that occurred before anything was sent to the brokers.
 var errUntouched = errors.New("nothing was written")
 
-// isFenced reports that another producer has taken over the transactional id, or that the brokers
-// have ended the transaction.
+// isFenced reports whether another producer has taken over the transactional id, or the brokers have ended the
+// transaction.
 func isFenced(err error) bool {
 	for _, e := range []error{
 		kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.UnknownProducerID, kerr.InvalidTxnState,
@@ -159,9 +159,9 @@ func isFenced(err error) bool {
 	return false
 }
 
-// own calls f with the index; the caller leads the partition, so that nobody else changes what it
-// says.
-func (x *index) own(ctx context.Context, f func() error) error {
+// withLock calls f while holding the index's lock, without refreshing the index. The caller must be the partition's
+// only writer (see lead), so the index is already current.
+func (x *index) withLock(ctx context.Context, f func() error) error {
 	select {
 	case <-x.busy:
 		defer func() { x.busy <- struct{}{} }()
@@ -171,18 +171,18 @@ func (x *index) own(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// Append implements source.Topic. No rows add nothing, whatever the key. Rows of more than
-// MaxAppendBytes are refused with ErrInvalid.
+// Append implements source.Topic. An empty batch stores nothing, not even its key. Rows larger than MaxAppendBytes in
+// total are refused with ErrInvalid.
 //
-// The rows and what the index says of them are one transaction of the producer that holds the
-// partition's transactional id, so that of two producers one is refused, and neither takes an
-// offset that the other has taken. When an answer is lost, the id is taken anew, which settles
-// whether the transaction counts, and the rows are looked for where they would be.
+// The rows and their index entry are written in one transaction, by the producer that holds the partition's
+// transactional id. If two producers compete, one is fenced, so they never take the same offset. If a reply is lost,
+// Append takes the id again, which completes or aborts the transaction. It then looks for its rows at the expected
+// offset.
 func (t *arrowTopic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key string) (tidemill.Range, error) {
 	return t.append(ctx, p, rs, key, "")
 }
 
-// AppendWrite implements source.WriteAppender. If the message is too large with w, it is stored without.
+// AppendWrite implements source.WriteAppender. If w would make the message too large, the rows are stored without w.
 func (t *arrowTopic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
 	write, err := source.EncodeWrite(w, rs.NumRows())
 	if err != nil {
@@ -191,7 +191,7 @@ func (t *arrowTopic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatc
 	return t.append(ctx, p, rs, key, write)
 }
 
-// append stores rows with write, an encoded source.Write or "".
+// append stores rows together with write, which is an encoded source.Write or "".
 func (t *arrowTopic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, write string) (tidemill.Range, error) {
 	part, err := t.partition(p)
 	if err != nil {
@@ -223,15 +223,15 @@ func (t *arrowTopic) append(ctx context.Context, p int, rs arrow.RecordBatch, ke
 	return got, nil
 }
 
-// attempt is one Append under way.
+// attempt holds the state of one Append call across its retries.
 type attempt struct {
-	p      *partition
-	key    source.Key
-	mark   uint64
-	rows   int64
-	write  string  // value of source.WriteHeader, or "" for none
-	data   []byte  // the frame, sealed anew for each try; nil: no rows
-	unsure []int64 // offsets at which the rows may have been stored
+	p              *partition
+	key            source.Key
+	mark           uint64
+	rows           int64
+	write          string  // value of source.WriteHeader, or "" for none
+	data           []byte  // the encoded frame, sealed again for each try; nil if there are no rows
+	unacknowledged []int64 // offsets at which unacknowledged tries may have stored the rows
 }
 
 func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
@@ -259,13 +259,13 @@ func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	return nil
 }
 
-// run tries once; the caller leads the partition.
+// run makes one try of the append. The caller is the partition's only writer (see lead).
 func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, error) {
 	x := a.p.index
 	var next int64
 	var last lastKey
 	var keyed bool
-	err := x.own(ctx, func() error {
+	err := x.withLock(ctx, func() error {
 		next = x.next
 		last, keyed = x.keys[a.key.Prefix]
 		return nil
@@ -283,7 +283,7 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 		}
 		return r, err
 	}
-	if r, ok, err := a.landed(ctx, next); ok || err != nil {
+	if r, ok, err := a.findStored(ctx, next); ok || err != nil {
 		return r, err
 	}
 	if err := a.key.Follows(a.p.t.name, a.p.p, last.Number); err != nil {
@@ -293,7 +293,7 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 	if a.data == nil {
 		return r, nil
 	}
-	// Each try has bytes of its own: a former one's may still be in a client's hands.
+	// Each try gets its own copy, because the client of an earlier try may still use its bytes.
 	data := slices.Clone(a.data)
 	frame.Seal(data, r.First)
 	entry, err := x.entry(a.key.Prefix, a.key.Number, r)
@@ -305,20 +305,20 @@ func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, er
 		record.Headers = []kgo.RecordHeader{{Key: source.WriteHeader, Value: []byte(a.write)}}
 	}
 	if err := a.p.transact(ctx, prod, record, entry); err != nil {
-		if !slices.Contains(a.unsure, r.First) {
-			a.unsure = append(a.unsure, r.First)
+		if !slices.Contains(a.unacknowledged, r.First) {
+			a.unacknowledged = append(a.unacknowledged, r.First)
 		}
 		return r, err
 	}
-	return r, x.own(context.WithoutCancel(ctx), func() error { return x.apply(entry) })
+	return r, x.withLock(context.WithoutCancel(ctx), func() error { return x.apply(entry) })
 }
 
-// landed looks for the rows of this append where a try, whose answer was lost, would have put
-// them. Since then the id was taken anew, so that no earlier try can still come to count.
-func (a *attempt) landed(ctx context.Context, next int64) (tidemill.Range, bool, error) {
-	for _, at := range a.unsure {
+// findStored checks whether an unacknowledged try of this append was committed. The transactional id has been taken
+// again since, so no earlier try can still commit.
+func (a *attempt) findStored(ctx context.Context, next int64) (tidemill.Range, bool, error) {
+	for _, at := range a.unacknowledged {
 		if at >= next {
-			continue // nothing was stored since
+			continue // nothing was stored at that offset
 		}
 		from, err := a.p.find(ctx, at)
 		if err != nil {
@@ -333,19 +333,19 @@ func (a *attempt) landed(ctx context.Context, next int64) (tidemill.Range, bool,
 			return tidemill.Range{}, false, err
 		}
 		if !found || f.Next() <= at {
-			// The index says that they are there; a marker is still under way.
-			return tidemill.Range{}, false, fmt.Errorf("%v: offset %d is not at hand: %w", a.p, at, tidemill.ErrUnavailable)
+			// The index has the rows, but their commit marker has not arrived yet.
+			return tidemill.Range{}, false, fmt.Errorf("%v: offset %d is not available yet: %w", a.p, at, tidemill.ErrUnavailable)
 		}
 		if f.First == at && f.Mark == a.mark {
 			return tidemill.Range{First: f.First, Next: f.Next()}, true, nil
 		}
 	}
-	a.unsure = slices.DeleteFunc(a.unsure, func(at int64) bool { return at < next })
+	a.unacknowledged = slices.DeleteFunc(a.unacknowledged, func(at int64) bool { return at < next })
 	return tidemill.Range{}, false, nil
 }
 
-// rangeOf returns the rows that were appended under a key whose number is not above the last one of
-// its prefix. An older one is looked for in the log from its beginning on.
+// rangeOf returns the offsets of the earlier append with this key. The key's number must not exceed that of last, the
+// prefix's last key. For an older key, it scans the log from the beginning.
 func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.Number {
 		return last.Rows, nil
@@ -377,18 +377,18 @@ func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (
 	case err != nil || found:
 		return got, err
 	case first != 0 && !older:
-		return got, fmt.Errorf("%v: key %q was appended before %q, and what was older has been dropped: %w", p, key.Stored(), source.FormatKey(key.Prefix, last.Number), tidemill.ErrExists)
+		return got, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w", p, key.Stored(), source.FormatKey(key.Prefix, last.Number), tidemill.ErrExists)
 	}
 	return got, key.OutOfOrder(p.t.name, p.p, last.Number)
 }
 
-// edit replaces the topic's record by what f makes of it, under the leadership of partition 0. f
-// may be called several times.
+// edit replaces the topic's record with the result of f, as the only writer of partition 0. f may be called several
+// times.
 func (t *arrowTopic) edit(ctx context.Context, f func(old *record) (*record, error)) error {
 	p, x := t.zero, t.zero.index
 	return p.lead(ctx, func(prod *kgo.Client) error {
 		var old *record
-		if err := x.own(ctx, func() error { old = x.topicRec; return nil }); err != nil {
+		if err := x.withLock(ctx, func() error { old = x.topicRec; return nil }); err != nil {
 			return errors.Join(err, errUntouched)
 		}
 		next, err := f(old)
@@ -404,19 +404,19 @@ func (t *arrowTopic) edit(ctx context.Context, f func(old *record) (*record, err
 			if err := p.transact(ctx, prod, r); err != nil {
 				return wrap(err, "write the record of topic %q", t.name)
 			}
-			if err := x.own(context.WithoutCancel(ctx), func() error { return x.apply(r) }); err != nil {
+			if err := x.withLock(context.WithoutCancel(ctx), func() error { return x.apply(r) }); err != nil {
 				return err
 			}
 		}
 		if !t.owns(next) {
 			return nil
 		}
-		return t.learn(next)
+		return t.applyRecord(next)
 	})
 }
 
-// begin writes a new topic's record, unless there is one. stale reports that the index is an
-// earlier topic's.
+// begin writes the record of a new topic, unless there already is one. stale reports that the index belongs to an
+// earlier topic of the same name.
 func (t *arrowTopic) begin(ctx context.Context, data, ix meta, schema schemaEdit) (stale bool, err error) {
 	err = t.edit(ctx, func(old *record) (*record, error) {
 		switch {
@@ -433,20 +433,20 @@ func (t *arrowTopic) begin(ctx context.Context, data, ix meta, schema schemaEdit
 	return stale, err
 }
 
-var errStale = fmt.Errorf("the index is an earlier topic's: %w", tidemill.ErrConflict)
+var errStale = fmt.Errorf("the index belongs to an earlier topic: %w", tidemill.ErrConflict)
 
-// mine returns tidemill.ErrNotFound unless r is this topic's.
-func (t *arrowTopic) mine(r *record) error {
+// adoptRecord updates the handle from r. It returns tidemill.ErrNotFound if r belongs to another topic.
+func (t *arrowTopic) adoptRecord(r *record) error {
 	if !t.owns(r) {
 		return gone(t.name)
 	}
-	return t.learn(r)
+	return t.applyRecord(r)
 }
 
 // Evolve implements source.Topic.
 func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 	return t.edit(ctx, func(old *record) (*record, error) {
-		if err := t.mine(old); err != nil {
+		if err := t.adoptRecord(old); err != nil {
 			return nil, err
 		}
 		current := t.schema()
@@ -467,11 +467,11 @@ func (t *arrowTopic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 	})
 }
 
-// Grow implements source.Topic. The record counts the new partitions last, so that what a crash
-// leaves unfinished is used by nobody and finished by the next call.
+// Grow implements source.Topic. It updates the topic's record last. Partitions added before a crash therefore stay
+// unused, and the next call completes the operation.
 func (t *arrowTopic) Grow(ctx context.Context, partitions int) error {
 	return t.edit(ctx, func(old *record) (*record, error) {
-		if err := t.mine(old); err != nil {
+		if err := t.adoptRecord(old); err != nil {
 			return nil, err
 		}
 		if err := source.CheckGrow(t.name, old.Partitions, partitions); err != nil || partitions == old.Partitions {

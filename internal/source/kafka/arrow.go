@@ -27,17 +27,17 @@ type arrowTopic struct {
 	cluster string
 	id      topicID
 	index   topicID
-	zero    *partition // whose index has the topic's record
+	zero    *partition // partition 0, whose index holds the topic's record
 
-	mu      sync.Mutex
-	parts   []*partition             // guarded by mu; replaced, never changed
-	former  []int                    // guarded by mu; numbers of partitions before it grew
-	over    bool                     // guarded by mu; the topic was deleted
-	own     string                   // guarded by mu; the topic's name in its record, "" until it is known
-	known   map[uint64]*arrow.Schema // guarded by mu; every version known
-	current *arrow.Schema            // guarded by mu; the newest known
-	print   uint64                   // guarded by mu; its fingerprint
-	fitter  *rows.Fitter             // guarded by mu; to current
+	mu         sync.Mutex
+	parts      []*partition             // guarded by mu; the slice is replaced when the topic grows, and never modified
+	former     []int                    // guarded by mu; earlier partition counts of the topic, oldest first
+	deleted    bool                     // guarded by mu; whether the topic was deleted
+	recordName string                   // guarded by mu; record.Topic of this topic if the brokers assign no ids; "" until it is known
+	known      map[uint64]*arrow.Schema // guarded by mu; all known schema versions, by fingerprint
+	current    *arrow.Schema            // guarded by mu; newest known schema
+	print      uint64                   // guarded by mu; fingerprint of the current schema
+	fitter     *rows.Fitter             // guarded by mu; converts rows to the current schema
 }
 
 // partition is one log of frames, and its index.
@@ -45,12 +45,12 @@ type partition struct {
 	t     *arrowTopic
 	p     int
 	index *index
-	turn  chan struct{} // holds one token: whose turn it is to append
+	turn  chan struct{} // append lock; holds one token, which a goroutine takes before it appends
 
 	mu    sync.Mutex
-	prod  *kgo.Client // guarded by mu; holds the transactional id, nil: not held
-	start int64       // guarded by mu; a log start whose first row is known, -1: none
-	first int64       // guarded by mu
+	prod  *kgo.Client // guarded by mu; producer that holds the transactional id; nil if there is none
+	start int64       // guarded by mu; Kafka log start offset for which first is valid; -1 if there is none
+	first int64       // guarded by mu; offset of the first row at start
 }
 
 func newArrowTopic(s *Stream, name string, data, ix meta) *arrowTopic {
@@ -66,17 +66,17 @@ func (t *arrowTopic) newPartition(p int) *partition {
 	return part
 }
 
-// all returns the partitions that are known of.
+// all returns the partitions that this handle has seen so far.
 func (t *arrowTopic) all() []*partition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.parts
 }
 
-// release ends what appends hold.
+// release closes the producers of all partitions.
 func (t *arrowTopic) release() {
 	for _, p := range t.all() {
-		p.letGo(nil)
+		p.closeProducer(nil)
 	}
 }
 
@@ -87,8 +87,8 @@ func newSchemaEdit(s *arrow.Schema) (schemaEdit, error) {
 	return schemaEdit{Fingerprint: fmt.Sprintf("%016x", rows.Fingerprint(s)), Schema: b}, err
 }
 
-// learn takes over what the index says of the topic.
-func (t *arrowTopic) learn(r *record) error {
+// applyRecord updates the handle's partitions and schemas from the topic's record.
+func (t *arrowTopic) applyRecord(r *record) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r.Partitions > len(t.parts) {
@@ -102,7 +102,7 @@ func (t *arrowTopic) learn(r *record) error {
 	for _, e := range versions {
 		fp, err := strconv.ParseUint(e.Fingerprint, 16, 64)
 		if err == nil && t.known[fp] != nil {
-			continue // keep the pointers that readers and appenders compare
+			continue // keep the existing pointer, because readers and appenders compare schemas by pointer
 		}
 		s, derr := rows.DecodeSchema(e.Schema)
 		if err != nil || derr != nil || fp != rows.Fingerprint(s) {
@@ -128,7 +128,7 @@ func (t *arrowTopic) fit() (*rows.Fitter, uint64) {
 	return t.fitter, t.print
 }
 
-// schemaOf returns the schema of a fingerprint, reading the index again when it is new.
+// schemaOf returns the schema with a fingerprint. It reloads the index if the fingerprint is unknown.
 func (t *arrowTopic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema, error) {
 	for again := false; ; again = true {
 		t.mu.Lock()
@@ -146,7 +146,8 @@ func (t *arrowTopic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema,
 	}
 }
 
-// refresh reads the topic's record again. tidemill.ErrNotFound: the topic is being made, or is another.
+// refresh reloads the topic's record. It returns tidemill.ErrNotFound if the topic is still being created, or was
+// deleted or recreated.
 func (t *arrowTopic) refresh(ctx context.Context) error {
 	if err := t.alive(ctx); err != nil {
 		return err
@@ -156,42 +157,42 @@ func (t *arrowTopic) refresh(ctx context.Context) error {
 		return err
 	}
 	if !t.owns(found) {
-		return fmt.Errorf("topic %q is being made: %w", t.name, tidemill.ErrNotFound)
+		return fmt.Errorf("topic %q is still being created: %w", t.name, tidemill.ErrNotFound)
 	}
-	return t.learn(found)
+	return t.applyRecord(found)
 }
 
-// alive returns tidemill.ErrNotFound unless the topic is still this one.
+// alive returns tidemill.ErrNotFound if the topic was deleted or recreated.
 func (t *arrowTopic) alive(ctx context.Context) error {
 	if err := t.s.check(); err != nil {
 		return err
 	}
 	t.mu.Lock()
-	over := t.over
+	over := t.deleted
 	t.mu.Unlock()
 	if over {
 		return gone(t.name)
 	}
 	m, err := t.s.c.one(ctx, t.name)
 	if errors.Is(err, tidemill.ErrNotFound) || err == nil && m.id != t.id {
-		t.end()
+		t.markDeleted()
 		return gone(t.name)
 	}
 	return err
 }
 
-// end notes that the topic was deleted, so that the next one of its name, which may have no id to tell
-// it by, is not taken for it.
-func (t *arrowTopic) end() {
+// markDeleted records that the topic was deleted. If the brokers assign no topic ids, this keeps the handle from using
+// a new topic of the same name.
+func (t *arrowTopic) markDeleted() {
 	t.mu.Lock()
-	t.over = true
+	t.deleted = true
 	t.mu.Unlock()
 }
 
 func identity(cluster, id string) string { return "kafka/" + cluster + "/" + id }
 
-// newName is what the record of a topic that is being made calls it: its id, or where the brokers give
-// none, a number of our own.
+// newName returns the value of record.Topic for a new topic. It is the topic's id, or a random number if the brokers
+// assign no ids.
 func (t *arrowTopic) newName() string {
 	if t.id != (topicID{}) {
 		return t.id.String()
@@ -199,7 +200,7 @@ func (t *arrowTopic) newName() string {
 	return fmt.Sprintf("%016x%016x", t.s.cfg.Rand(), t.s.cfg.Rand())
 }
 
-// owns reports whether r is this topic's record. Without an id the first one that is found is.
+// owns reports whether r is this topic's record. If the topic has no id, the first record seen is accepted.
 func (t *arrowTopic) owns(r *record) bool {
 	if r == nil {
 		return false
@@ -209,24 +210,24 @@ func (t *arrowTopic) owns(r *record) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.own == "" {
-		t.own = r.Topic
+	if t.recordName == "" {
+		t.recordName = r.Topic
 	}
-	return r.Topic == t.own
+	return r.Topic == t.recordName
 }
 
-// identity is the topic's, for those who compare it later.
+// identity returns the value of source.Info.Identity for the topic.
 func (t *arrowTopic) identity() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.id == (topicID{}) {
-		return identity(t.cluster, t.own)
+		return identity(t.cluster, t.recordName)
 	}
 	return identity(t.cluster, t.id.String())
 }
 
-// orphaned reports whether the index is that of a topic which was deleted without it, where no id says
-// so: it tells of rows in a log that never had one. What an append writes to both is in the log first.
+// orphaned reports whether the index was left behind by a deleted topic. The check is needed only for topics without
+// ids. An append reaches the log before the index, so an index that lists rows of a never-written log must be stale.
 func (t *arrowTopic) orphaned(ctx context.Context) (bool, error) {
 	if t.id != (topicID{}) {
 		return false, nil
@@ -282,7 +283,7 @@ func (t *arrowTopic) Info(ctx context.Context) (source.Info, error) {
 
 // bounds returns the offsets that the partition holds: [first, next).
 func (p *partition) bounds(ctx context.Context) (first, next int64, err error) {
-	// In this order: what the index counts was decided before it is looked for.
+	// Read the index first: every append that it lists has been committed by the time the log is read.
 	if err := p.index.read(ctx, func() { next = p.index.next }); err != nil {
 		return 0, 0, err
 	}
@@ -306,8 +307,8 @@ func (p *partition) bounds(ctx context.Context) (first, next int64, err error) {
 	return f.First, max(next, f.Next()), nil
 }
 
-// scan calls f for the committed messages from Kafka's offset at on, below end, until it returns
-// false. Messages that are no frames are passed over.
+// scan calls f for each committed frame at the Kafka offsets [at, end), until f returns false. It skips messages that
+// are not frames.
 func (p *partition) scan(ctx context.Context, at, end int64, maxBytes int32, f func(r *kgo.Record, m frame.Frame) bool) error {
 	fetch := newFetcher(p.t.s.c, p.t.name, p.t.id, p.p, false)
 	fetch.maxBytes = maxBytes
@@ -315,10 +316,10 @@ func (p *partition) scan(ctx context.Context, at, end int64, maxBytes int32, f f
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 500 * time.Millisecond}); at < end; {
 		got, err := fetch.fetch(ctx, at)
 		if err == nil && got.next == at {
-			err = fmt.Errorf("%v: offset %d is not at hand: %w", p, at, tidemill.ErrUnavailable)
+			err = fmt.Errorf("%v: offset %d is not available yet: %w", p, at, tidemill.ErrUnavailable)
 		}
 		if err != nil {
-			if !passing(err) || time.Now().After(deadline) || !wait.Wait(ctx) {
+			if !isTransient(err) || time.Now().After(deadline) || !wait.Wait(ctx) {
 				return err
 			}
 			continue
@@ -337,7 +338,7 @@ func (p *partition) scan(ctx context.Context, at, end int64, maxBytes int32, f f
 	return nil
 }
 
-// probe returns the first message from Kafka's offset at on, below end.
+// probe returns the first committed frame at the Kafka offsets [at, end).
 func (p *partition) probe(ctx context.Context, at, end int64) (r *kgo.Record, f frame.Frame, found bool, err error) {
 	err = p.scan(ctx, at, end, 1, func(got *kgo.Record, m frame.Frame) bool {
 		r, f, found = got, m, true
@@ -346,8 +347,8 @@ func (p *partition) probe(ctx context.Context, at, end int64) (r *kgo.Record, f 
 	return r, f, found, err
 }
 
-// find returns where in Kafka's offsets to read for a row's offset: no message before it holds
-// that row or a later one.
+// find returns the Kafka offset at which to start reading for a row offset. No earlier message holds that row or a
+// later one.
 func (p *partition) find(ctx context.Context, offset int64) (int64, error) {
 	lo, end, err := p.t.s.c.settled(ctx, p.t.name, p.p)
 	if err != nil {
@@ -394,7 +395,7 @@ func (t *arrowTopic) LastKey(ctx context.Context, p int, prefix string) (string,
 	return source.FormatKey(prefix, last.Number), nil
 }
 
-// OffsetAt implements source.Topic. Kafka knows times to the millisecond.
+// OffsetAt implements source.Topic. Kafka's timestamps have millisecond precision.
 func (t *arrowTopic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, error) {
 	part, err := t.partition(p)
 	if err != nil {
@@ -422,7 +423,7 @@ func (t *arrowTopic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, 
 	return f.First, nil
 }
 
-// millis is the first millisecond not before at; before 1970 there is none.
+// millis returns at in Unix milliseconds, rounded up. Times before 1970 give 0.
 func millis(at time.Time) int64 {
 	ms := at.UnixMilli()
 	if at.After(time.UnixMilli(ms)) {
@@ -457,9 +458,9 @@ func (t *arrowTopic) Reader(ctx context.Context, p int, offset int64) (source.Re
 	return newArrowReader(part, offset, at, next), nil
 }
 
-// Retain implements source.Topic. What Kafka drops is decided by the topic's own settings, which
-// `tidemill produce` makes "never": a holder only learns here whether its rows are still there,
-// and the spec's group, if there is one, how far the holder is.
+// Retain implements source.Topic. Kafka's retention depends only on the topic's settings, and `tidemill produce`
+// creates topics with unlimited retention. Retain therefore only checks that the holder's rows still exist, and commits
+// the cut to the spec's consumer group, if there is one.
 func (t *arrowTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut) error {
 	if err := errors.Join(source.CheckName("holder", holder), t.s.check()); err != nil {
 		return err
@@ -489,20 +490,20 @@ func (t *arrowTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut
 			}
 		}
 	}
-	t.s.tellGroup(ctx, t.name, t.id, at)
+	t.s.reportProgress(ctx, t.name, t.id, at)
 	return nil
 }
 
-// tellGroup writes where a job is to the spec's group. That it cannot only shows in a log: nothing
-// reads it but dashboards.
-func (s *Stream) tellGroup(ctx context.Context, topic string, id topicID, offsets []int64) {
+// reportProgress commits a job's offsets to the spec's consumer group. A failure is only logged, because only
+// dashboards read these offsets.
+func (s *Stream) reportProgress(ctx context.Context, topic string, id topicID, offsets []int64) {
 	if s.cfg.Spec.Group == "" {
 		return
 	}
 	if err := s.c.commitGroup(ctx, s.cfg.Spec.Group, topic, id, offsets); err != nil && ctx.Err() == nil {
-		s.cfg.Logger.Warn("the consumer group was not told how far the job is", "group", s.cfg.Spec.Group, "topic", topic, "err", err)
+		s.cfg.Logger.Warn("could not commit the job's offsets to the consumer group", "group", s.cfg.Spec.Group, "topic", topic, "err", err)
 	}
 }
 
-// Close implements source.Topic. Handles are shared and hold nothing of their own.
+// Close implements source.Topic. It does nothing, because handles are shared and the Stream owns their resources.
 func (t *arrowTopic) Close() error { return nil }

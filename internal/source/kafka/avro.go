@@ -10,18 +10,18 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// avroType is a type of Avro's specification (1.12), as far as its binary encoding goes.
+// avroType describes a type of the Avro 1.12 specification, in as much detail as binary decoding needs.
 type avroType struct {
 	kind    string // null, boolean, int, long, float, double, bytes, string, enum, fixed, array, map, record, union
 	logical string
 	connect string      // the name of Kafka Connect's or Debezium's logical type
-	scale   int         // of a decimal
-	size    int64       // fixed
-	symbols []string    // enum
-	elem    *avroType   // array, map
-	fields  []avroField // record
-	of      []*avroType // union
-	shape   *shape      // set by describe
+	scale   int         // number of digits after the point, for a decimal
+	size    int64       // size in bytes, for a fixed
+	symbols []string    // symbols, for an enum
+	elem    *avroType   // element type, for an array or a map
+	fields  []avroField // fields, for a record
+	of      []*avroType // branches, for a union
+	shape   *shape      // cached result of describe
 }
 
 type avroField struct {
@@ -36,20 +36,20 @@ type avroSchema struct{ root *avroType }
 func (s *avroSchema) pick([]byte) (recordType, int, error) { return s, 0, nil }
 func (s *avroSchema) describe() *shape                     { return s.root.shape }
 
-// Bounds on a schema, far above any that people write.
+// Limits on the size of a schema, far above those of any realistic schema.
 const (
 	maxAvroBytes = 256 << 10
 	maxAvroTypes = 4096
 	maxAvroDepth = 32
 )
 
-// avroParser reads a schema. A named type is known from its definition on, also within itself.
+// avroParser parses an Avro schema. A named type can be referenced after its definition begins, including recursively.
 type avroParser struct {
 	names map[string]*avroType
 	types int
 }
 
-// parseAvro reads an Avro schema, which has to be a record's.
+// parseAvro parses an Avro schema whose top-level type must be a record.
 func parseAvro(text string) (*avroSchema, error) {
 	const remedy = "give the record schema that the producers use, as JSON"
 	if text == "" {
@@ -69,21 +69,21 @@ func newAvroParser() *avroParser {
 	return &avroParser{names: map[string]*avroType{}}
 }
 
-// record reads the schema of a record.
+// record parses a schema whose top-level type must be a record.
 func (p *avroParser) record(text string) (*avroSchema, error) {
 	t, err := p.text(text)
 	if err != nil {
 		return nil, err
 	}
 	if t.kind != "record" {
-		return nil, fmt.Errorf("it is that of a %s, not of a record", t.kind)
+		return nil, fmt.Errorf("its top-level type is %s, not a record", t.kind)
 	}
 	t.describe()
 	return &avroSchema{t}, nil
 }
 
-// know reads a schema whose types others name.
-func (p *avroParser) know(text string) error {
+// define parses a referenced schema, so that later schemas can use its named types.
+func (p *avroParser) define(text string) error {
 	_, err := p.text(text)
 	return err
 }
@@ -123,13 +123,13 @@ func (p *avroParser) parse(v any, space string, depth int) (*avroType, error) {
 			t.of = append(t.of, bt)
 		}
 		if len(t.of) == 0 {
-			return nil, fmt.Errorf("a union of nothing")
+			return nil, fmt.Errorf("a union has no branches")
 		}
 		return t, nil
 	case map[string]any:
 		return p.complex(v, space, depth)
 	}
-	return nil, fmt.Errorf("%v is no type", v)
+	return nil, fmt.Errorf("%v is not a type", v)
 }
 
 func text(m map[string]any, key string) string {
@@ -181,7 +181,7 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 			fm, _ := f.(map[string]any)
 			name := text(fm, "name")
 			if name == "" || seen[name] {
-				return nil, fmt.Errorf("record %q has a field without a name of its own", full)
+				return nil, fmt.Errorf("record %q has a field with a missing or duplicate name", full)
 			}
 			seen[name] = true
 			ft, err := p.parse(fm["type"], space, depth+1)
@@ -189,7 +189,7 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 				return nil, fmt.Errorf("field %q: %w", name, err)
 			}
 			if ft == t {
-				return nil, fmt.Errorf("type %q holds itself", full)
+				return nil, fmt.Errorf("type %q contains itself", full)
 			}
 			field := avroField{name: name, t: ft}
 			aliases, _ := fm["aliases"].([]any)
@@ -205,7 +205,7 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 		for _, s := range list {
 			sym, ok := s.(string)
 			if !ok {
-				return nil, fmt.Errorf("enum %q has a symbol that is no text", full)
+				return nil, fmt.Errorf("enum %q has a symbol that is not a string", full)
 			}
 			t.symbols = append(t.symbols, sym)
 		}
@@ -231,7 +231,7 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 			return nil, err
 		}
 		if slices.Contains(avroPrimitives, kind) {
-			return t, nil // with its logical type
+			return t, nil // return t, which has the logical type, instead of the bare primitive
 		}
 		return named, nil
 	}
@@ -251,7 +251,7 @@ var avroKinds = map[string]kind{
 	"bytes": kindBytes, "fixed": kindBytes, "record": kindRecord,
 }
 
-// describe returns the shape of t. The first call makes it, with those of the types within t.
+// describe returns the shape of t. The first call computes and caches it, along with the shapes of nested types.
 func (t *avroType) describe() *shape {
 	if t.shape != nil {
 		return t.shape
@@ -273,7 +273,7 @@ func (t *avroType) describe() *shape {
 		if t.elem.kind == "string" {
 			s.kind = kindTexts
 		}
-		if t.elem.kind == "int" || t.elem.kind == "long" { // times too, as their numbers
+		if t.elem.kind == "int" || t.elem.kind == "long" { // this includes time types, which are read as their raw numbers
 			s.kind = kindInts
 		}
 	case t.isVariableDecimal() || t.kind == "bytes" && t.logical == "big-decimal":
@@ -300,7 +300,7 @@ func (t *avroType) isVariableDecimal() bool {
 	return t.connect == variableDecimal && len(t.fields) == 2 && t.fields[0].t.kind == "int" && t.fields[1].t.kind == "bytes"
 }
 
-// numberKind returns the kind that holds the values of all types if they are plain numbers, and kindNone otherwise.
+// numberKind returns the kind that can hold the values of all the types, or kindNone if any type is not a plain number.
 func numberKind(types []*avroType) (k kind) {
 	for _, t := range types {
 		switch t.describe().kind {

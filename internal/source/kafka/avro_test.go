@@ -23,20 +23,20 @@ const avroWide = `{"type": "record", "name": "org.x.Event", "fields": [
   {"name": "inner", "type": {"type": "record", "name": "Inner", "fields": [{"name": "c", "type": "org.x.Color"}, {"name": "m", "type": {"type": "map", "values": "double"}}]}},
   {"name": "x", "type": {"type": "fixed", "name": "F", "size": 3}}]}`
 
-// wideRecord is an Event, byte for byte by the specification.
+// wideRecord returns an Event record, encoded by hand according to the Avro specification.
 func wideRecord() []byte {
-	b := []byte{1}                                    // b: true
-	b = append(b, 0x03)                               // i: -2
-	b = append(b, 0x02, 0x80, 0x01)                   // l: branch 1, 64
-	b = append(b, 0x00, 0x00, 0xc0, 0x3f)             // f: 1.5
-	b = append(b, 0x00, 0, 0, 0, 0, 0, 0, 0, 0x80)    // d: branch 0, -0
-	b = append(b, 0x06, 'a', 0xc3, 0xa9)              // s: "aé"
-	b = append(b, 0x02)                               // e: BLUE
-	b = append(b, 0xd0, 0x0f)                         // t: 1000 ms
-	b = append(b, 0x03, 0x04, 0x02, 0x04, 0x00)       // a: a block of 2 in 2 bytes: 1, 2
-	b = append(b, 0x00, 0x02, 0x02, 'k')              // inner: RED, {k:
-	b = append(b, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f, 0x00) // 1.0}
-	return append(b, 'x', 'y', 'z')                   // x
+	b := []byte{1}                                    // field b: true
+	b = append(b, 0x03)                               // field i: -2
+	b = append(b, 0x02, 0x80, 0x01)                   // field l: union branch 1, value 64
+	b = append(b, 0x00, 0x00, 0xc0, 0x3f)             // field f: 1.5
+	b = append(b, 0x00, 0, 0, 0, 0, 0, 0, 0, 0x80)    // field d: union branch 0, value -0
+	b = append(b, 0x06, 'a', 0xc3, 0xa9)              // field s: "aé"
+	b = append(b, 0x02)                               // field e: BLUE
+	b = append(b, 0xd0, 0x0f)                         // field t: 1000 ms
+	b = append(b, 0x03, 0x04, 0x02, 0x04, 0x00)       // field a: one block of 2 items in 2 bytes, with the values 1 and 2
+	b = append(b, 0x00, 0x02, 0x02, 'k')              // field inner: RED, and a map with the key "k"
+	b = append(b, 0, 0, 0, 0, 0, 0, 0xf0, 0x3f, 0x00) // the map's value 1.0, and the end of the map
+	return append(b, 'x', 'y', 'z')                   // field x: "xyz"
 }
 
 func TestAvro(t *testing.T) {
@@ -49,7 +49,7 @@ func TestAvro(t *testing.T) {
 		if err := d.Add(&kgo.Record{Value: rec}); err != nil {
 			t.Fatal(err)
 		}
-		// Cut anywhere, or with something behind it, it is no record, and adds nothing.
+		// A truncated record, or one with trailing bytes, is an error and adds no row.
 		for n := range rec {
 			if err := d.Add(&kgo.Record{Value: rec[:n]}); err == nil {
 				t.Fatalf("cut to %d bytes it is a record", n)
@@ -71,10 +71,10 @@ func TestAvro(t *testing.T) {
 		rows.Release()
 	}
 	for _, tc := range []struct{ schema, want string }{
-		{"", "needs a schema"}, {"{", "not JSON"}, {`"long"`, "not of a record"}, {`["null"]`, "not of a record"},
-		{`{"type": "record", "name": "r", "fields": [{"name": "x", "type": "r"}]}`, "holds itself"},
+		{"", "needs a schema"}, {"{", "not JSON"}, {`"long"`, "not a record"}, {`["null"]`, "not a record"},
+		{`{"type": "record", "name": "r", "fields": [{"name": "x", "type": "r"}]}`, "contains itself"},
 		{`{"type": "record", "name": "r", "fields": [{"name": "x", "type": "nope"}]}`, `unknown type "nope"`},
-		{`{"type": "record", "name": "r", "fields": [{"type": "int"}]}`, "without a name"},
+		{`{"type": "record", "name": "r", "fields": [{"type": "int"}]}`, "missing or duplicate name"},
 		{`{"type": "record", "name": "r", "fields": [{"name": "x", "type": ` + strings.Repeat(`{"type": "array", "items": `, 99) + `"int"` + strings.Repeat("}", 99) + `}]}`, "nests too deeply"},
 	} {
 		if _, err := parseAvro(tc.schema); err == nil || !strings.Contains(err.Error(), tc.want) {
@@ -86,9 +86,9 @@ func TestAvro(t *testing.T) {
 			t.Errorf("%s: %v, want %q", column, err, want)
 		}
 	}
-	// A moment is its own number in a column of numbers: time.column takes whole milliseconds.
+	// A timestamp read into an integer column keeps its raw value, because time.column accepts whole milliseconds.
 	expect(t, tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: avroWide, Schema: columnList("t:int64 inner.c:text")}, wideRecord(), "1000|RED")
-	// Whole numbers that a float cannot hold are refused, not rounded.
+	// Integers that a float cannot represent exactly are refused, not rounded.
 	expect(t, tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: avroRecord("r", `"n"`, `"long"`), Schema: columnList("n:float64")}, long(1<<53+1), "error: not exact")
 }
 
@@ -104,7 +104,7 @@ func avroRecord(name string, fields ...string) string {
 func long(v int64) []byte      { return binary.AppendVarint(nil, v) }
 func sized(text string) []byte { return append(long(int64(len(text))), text...) }
 
-// Each type gives the column and the value that its specification says.
+// Each Avro type decodes to the column type and value that its specification defines.
 func TestAvroTypes(t *testing.T) {
 	logical := func(of, name string) string { return fmt.Sprintf(`{"type": %q, "logicalType": %q}`, of, name) }
 	connect := func(of, name string) string { return fmt.Sprintf(`{"type": %q, "connect.name": %q}`, of, name) }
@@ -113,7 +113,7 @@ func TestAvroTypes(t *testing.T) {
 		noon  = "2024-01-31T12:00:00Z"
 	)
 	for _, c := range []struct {
-		typ, column string // column "" is the one that submit chooses
+		typ, column string // Avro type and column type; an empty column type lets submit choose
 		record      []byte
 		want        string
 	}{
@@ -151,7 +151,7 @@ func TestAvroTypes(t *testing.T) {
 	}
 }
 
-// A stored spec without columns keeps those that it has always had.
+// A stored spec that lists no columns keeps getting the same default columns.
 func TestFlatColumnsOfAvro(t *testing.T) {
 	s, err := parseAvro(avroRecord("r", `"day"`, `{"type": "int", "logicalType": "date"}`, `"ns"`, `{"type": "long", "logicalType": "timestamp-nanos"}`,
 		`"amount"`, `{"type": "bytes", "logicalType": "decimal", "scale": 2}`, `"n"`, `["int", "long"]`, `"in"`, avroRecord("i", `"a"`, `"int"`),
@@ -190,7 +190,7 @@ func FuzzAvro(f *testing.F) {
 	})
 }
 
-// FuzzHole: whatever a broker sends, looking for holes in it ends.
+// FuzzHole checks that hole terminates and returns a valid range for any bytes from a broker.
 func FuzzHole(f *testing.F) {
 	f.Add(make([]byte, 2*batchHeader), int64(3))
 	f.Fuzz(func(t *testing.T, b []byte, offset int64) {

@@ -25,9 +25,9 @@ func (s *avroSchema) read(record []byte, b *binding, values []value) error {
 type avroReader struct {
 	b      []byte
 	at     int
-	values int     // read so far
+	values int     // number of values read so far
 	unused value   // receives the values that are skipped; its kind stays kindNone
-	slots  []value // the targets of bindings
+	slots  []value // destination values, indexed by binding.slots
 }
 
 var errShort = errors.New("the record is cut short, or was written with another schema")
@@ -68,7 +68,8 @@ func (r *avroReader) field(t *avroType, b *binding, depth int) error {
 	return err
 }
 
-// value reads a value into c, or skips it if c is nil. within binds the fields of a record, or is nil.
+// value reads a value into c, or skips it if c is nil. For a record, within holds the bindings of its fields; it may be
+// nil.
 func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) error {
 	if depth > 2*maxAvroDepth {
 		return errors.New("it nests too deeply")
@@ -79,9 +80,9 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 	} else if t.kind != "union" && t.shape != nil { // only a null branch has no shape
 		c.kind, c.unit, c.scale = t.shape.kind, t.shape.unit, t.shape.scale
 	}
-	// Types without bytes can be nested to a number of values that no record's size bounds.
+	// Types such as null take no bytes, so a small record could otherwise expand to an unlimited number of values.
 	if r.values++; r.values > maxAvroTypes+16*len(r.b) {
-		return errors.New("it holds more values than its bytes can")
+		return errors.New("it has too many values for its size")
 	}
 	var err error
 	switch t.kind {
@@ -91,7 +92,7 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 		var b []byte
 		if b, err = r.take(1); err == nil {
 			if c.i = int64(b[0]); b[0] > 1 {
-				err = fmt.Errorf("%d is no boolean", b[0])
+				err = fmt.Errorf("%d is not a boolean", b[0])
 			}
 		}
 	case "int", "long":
@@ -127,7 +128,7 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 		var n int64
 		if n, err = r.long(); err == nil {
 			if n < 0 || n >= int64(len(t.symbols)) {
-				return fmt.Errorf("symbol %d of %d", n, len(t.symbols))
+				return fmt.Errorf("enum index %d is out of range for %d symbols", n, len(t.symbols))
 			}
 			c.b = []byte(t.symbols[n])
 		}
@@ -135,7 +136,7 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 		var n int64
 		if n, err = r.long(); err == nil {
 			if n < 0 || n >= int64(len(t.of)) {
-				return fmt.Errorf("branch %d of a union of %d", n, len(t.of))
+				return fmt.Errorf("union index %d is out of range for %d branches", n, len(t.of))
 			}
 			return r.value(t.of[n], target, within, depth+1)
 		}
@@ -162,14 +163,14 @@ func (r *avroReader) scale() (int, error) {
 	return int(max(-maxDecimal-1, min(n, maxDecimal+1))), err
 }
 
-// blocks reads an array's or a map's items.
+// blocks reads the items of an array or a map, which Avro stores in blocks.
 func (r *avroReader) blocks(t *avroType, c *value, depth int) error {
 	for {
 		n, err := r.long()
 		if err != nil || n == 0 {
 			return err
 		}
-		if n < 0 { // the block's size in bytes follows
+		if n < 0 { // a negative count is followed by the block's size in bytes
 			if n = -n; n < 0 {
 				return errShort
 			}

@@ -11,12 +11,12 @@ import (
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
 )
 
-// The suite on a real broker: what the fake is lenient about shows here.
+// Run the conformance suite on a real broker, which is stricter than the fake.
 func TestBrokerConformance(t *testing.T) {
 	b := brokertest.Start(t)
 	open := func(t *testing.T, mem memory.Allocator) source.Stream {
 		s := stream(t, kafka.Config{Spec: arrowSpec([]string{b.Addr}), Mem: mem})
-		// The suite expects a stream of its own.
+		// The suite expects an empty stream, so delete the topics of earlier tests.
 		ctx := within(t)
 		names, err := s.Topics(ctx)
 		if err != nil {

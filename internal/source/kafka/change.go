@@ -7,10 +7,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file has the rules for change records as Debezium writes them: an envelope whose "op" says what happened to a row of a table,
-// and whose "before" and "after" hold that row. Debezium can also flatten the envelope, and then adds "__op" and "__deleted" to the row.
+// This file has the rules for Debezium's change records. A change record is an envelope in which "op" names the
+// operation on a table row, and "before" and "after" hold that row. Debezium can also flatten the envelope, and then
+// adds "__op" and "__deleted" to the row.
 
-// skippedError is returned for a record that is no row on purpose. Its text is the cause: tidemill.Deleted or tidemill.Updated.
+// skippedError is returned for a record that is deliberately not turned into a row. Its text is the cause:
+// tidemill.Deleted or tidemill.Updated.
 type skippedError string
 
 func (e skippedError) Error() string { return string(e) }
@@ -18,7 +20,8 @@ func (e skippedError) Error() string { return string(e) }
 // changePolicy holds KafkaSpec.Updates and KafkaSpec.Deletes.
 type changePolicy struct{ updates, deletes string }
 
-// check returns a skippedError if a record with this operation is no row. readsRow says that the job reads a column from "after".
+// check returns a skippedError if the policy skips records with this operation. readsRow is true if the job reads a
+// column from "after".
 func (p changePolicy) check(op []byte, readsRow bool) error {
 	applies := p.deletes != "" || readsRow
 	switch string(op) {
@@ -30,7 +33,7 @@ func (p changePolicy) check(op []byte, readsRow bool) error {
 		if applies && p.deletes != tidemill.ChangeKeep {
 			return skippedError(tidemill.Deleted)
 		}
-	case "t", "m": // a truncation or a message has no row at all
+	case "t", "m": // truncate and message events contain no row
 		if applies {
 			return skippedError(tidemill.Deleted)
 		}
@@ -62,7 +65,8 @@ func (s *shape) isChange() bool {
 		(s.member("before") != nil || s.member("source") != nil)
 }
 
-// locate is find for a column. In a change record, a name that is not a value of the envelope is that of a field of the row: inRow.
+// locate returns the field for a column, like find. In a change record, a name that is not a value of the envelope is
+// looked up in the changed row ("after"), and inRow is then true.
 func (s *shape) locate(column string, reader *shape) (path []int, found *shape, inRow bool) {
 	path, found = s.find(column, reader)
 	if (found == nil || found.kind == kindRecord) && s.isChange() {

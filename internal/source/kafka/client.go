@@ -26,45 +26,46 @@ type client struct {
 	cfg  *Config
 	opts []kgo.Opt
 
-	mu   sync.Mutex
-	past *kgo.Client // guarded by mu; see of
+	mu     sync.Mutex
+	legacy *kgo.Client // guarded by mu; client for topics without ids, created on demand by forTopic
 }
 
-// beforeIDs says what brokers could do before topics had ids.
+// beforeIDs limits a client to the protocol versions of Kafka 2.7, which has no topic ids.
 func beforeIDs() kgo.Opt { return kgo.MaxVersions(kversion.V2_7_0()) }
 
-// of returns who asks about a topic by its id. Where it has none, requests have to name it, as they
-// did before there were ids: newer brokers whose inter.broker.protocol.version is old offer requests
-// that need one, and cannot answer them.
-func (c *client) of(id topicID) (*kgo.Client, error) {
+// forTopic returns the client to use for a topic with this id. A topic without an id needs a client that sends old
+// request versions, which identify topics by name. A newer broker with an old inter.broker.protocol.version advertises
+// requests that need ids, but cannot serve them.
+func (c *client) forTopic(id topicID) (*kgo.Client, error) {
 	if id != (topicID{}) {
 		return c.Client, nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.past == nil {
-		past, err := kgo.NewClient(append(slices.Clone(c.opts), beforeIDs())...)
+	if c.legacy == nil {
+		legacy, err := kgo.NewClient(append(slices.Clone(c.opts), beforeIDs())...)
 		if err != nil {
 			return nil, fmt.Errorf("stream.kafka: %w: %w", tidemill.ErrInvalid, err)
 		}
-		c.past = past
+		c.legacy = legacy
 	}
-	return c.past, nil
+	return c.legacy, nil
 }
 
-// Close ends the connections.
+// Close closes the client's connections.
 func (c *client) Close() {
 	c.Client.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.past != nil {
-		c.past.Close()
+	if c.legacy != nil {
+		c.legacy.Close()
 	}
 }
 
-// newClient returns a client that has not dialled yet. Each one has connections of its own: a broker answers the
-// requests of one connection in turn, and a fetch may wait. So a stream has two for all its readers, one that asks and
-// one that waits (polls); each producer has one, since a transactional id is a client's.
+// newClient returns a client that has not connected yet. Each client has its own connections. A broker serves the
+// requests on one connection in order, so a waiting fetch would block the others. A Stream therefore has two clients
+// for all its readers: one for ordinary requests and one for long polls. Each producer also has its own client, because
+// a transactional id belongs to a client.
 func newClient(cfg *Config, secure []kgo.Opt, more ...kgo.Opt) (*client, error) {
 	opts := append([]kgo.Opt{
 		kgo.SeedBrokers(cfg.Spec.Brokers...),
@@ -75,7 +76,8 @@ func newClient(cfg *Config, secure []kgo.Opt, more ...kgo.Opt) (*client, error) 
 		kgo.RetryBackoffFn(func(n int) time.Duration { return min(10*time.Millisecond<<min(n, 7), time.Second) }),
 		kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.DisableClientMetrics(),
-		// Requests that are made here say what they mean up to then. Some brokers hang up on the first one of a later version.
+		// The requests built in this package are valid up to Kafka 4.0. Some brokers close the connection on a request
+		// of a later version.
 		kgo.MaxVersions(kversion.V4_0_0()),
 	}, secure...)
 	opts = append(opts, more...)
@@ -86,20 +88,20 @@ func newClient(cfg *Config, secure []kgo.Opt, more ...kgo.Opt) (*client, error) 
 	return &client{Client: cl, cfg: cfg, opts: opts}, nil
 }
 
-// topicID names one incarnation of a topic. It is zero where the brokers give none: before Kafka 2.8,
-// or with an inter.broker.protocol.version of then.
+// topicID identifies one incarnation of a topic. It is zero if the brokers assign no ids, which is the case before
+// Kafka 2.8 or with an inter.broker.protocol.version below 2.8.
 type topicID [16]byte
 
 func (id topicID) String() string { return hex.EncodeToString(id[:]) }
 
-// leader is who serves a partition.
+// leader identifies the broker that leads a partition, and its leader epoch.
 type leader struct{ node, epoch int32 }
 
-// meta is what the brokers say about a topic.
+// meta is the brokers' metadata for a topic.
 type meta struct {
 	cluster string
 	id      topicID
-	leaders []leader // by partition; node -1 while there is none
+	leaders []leader // leader of each partition; node is -1 while a partition has none
 }
 
 // settled reports whether every partition has a leader.
@@ -107,7 +109,7 @@ func (m meta) settled() bool {
 	return len(m.leaders) > 0 && !slices.ContainsFunc(m.leaders, func(l leader) bool { return l.node < 0 })
 }
 
-// request sends req to whom it concerns and returns its answer.
+// request sends req to the appropriate broker and returns the response.
 func request[R kmsg.Response](ctx context.Context, c *client, req kmsg.Request) (R, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.AttemptTimeout)
 	defer cancel()
@@ -119,7 +121,7 @@ func request[R kmsg.Response](ctx context.Context, c *client, req kmsg.Request) 
 	return resp.(R), nil
 }
 
-// all reads what the brokers know: of the named topics, or of every one.
+// all fetches the metadata of the named topics, or of all topics if no names are given.
 func (c *client) all(ctx context.Context, names ...string) (cluster string, topics map[string]meta, err error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = false
@@ -130,7 +132,7 @@ func (c *client) all(ctx context.Context, names ...string) (cluster string, topi
 	}
 	resp, err := request[*kmsg.MetadataResponse](ctx, c, req)
 	if err != nil {
-		return "", nil, wrap(err, "ask Kafka for its topics")
+		return "", nil, wrap(err, "list Kafka's topics")
 	}
 	if resp.ClusterID != nil {
 		cluster = *resp.ClusterID
@@ -144,7 +146,7 @@ func (c *client) all(ctx context.Context, names ...string) (cluster string, topi
 		case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
 			continue
 		case err != nil && !errors.Is(err, kerr.LeaderNotAvailable):
-			return "", nil, wrap(err, "ask Kafka for topic %q", *t.Topic)
+			return "", nil, wrap(err, "read the metadata of Kafka topic %q", *t.Topic)
 		}
 		m := meta{cluster: cluster, id: t.TopicID, leaders: make([]leader, len(t.Partitions))}
 		for i := range m.leaders {
@@ -160,7 +162,7 @@ func (c *client) all(ctx context.Context, names ...string) (cluster string, topi
 	return cluster, topics, nil
 }
 
-// one reads what the brokers know of a topic; tidemill.ErrNotFound when there is none.
+// one fetches the metadata of one topic. It returns tidemill.ErrNotFound if the topic does not exist.
 func (c *client) one(ctx context.Context, name string) (meta, error) {
 	_, topics, err := c.all(ctx, name)
 	if err != nil {
@@ -173,14 +175,15 @@ func (c *client) one(ctx context.Context, name string) (meta, error) {
 	return m, nil
 }
 
-// Timestamps of list that are no times.
+// Special timestamps for list, which select the end and the start of the log.
 const (
 	latest   = -1
 	earliest = -2
 )
 
-// list returns an offset of each partition in [0, n): the log's start, its end for those who
-// read committed rows, or the first one of a time in milliseconds, -1 where there is none.
+// list returns one offset for each of the partitions. The argument at selects the log's start (earliest), its end
+// (latest), or the first record at or after a time in Unix milliseconds. The offset is -1 if there is no such record.
+// If committed is true, only committed records count.
 func (c *client) list(ctx context.Context, topic string, partitions []int, at int64, committed bool) ([]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.ReplicaID = -1
@@ -203,9 +206,9 @@ func (c *client) list(ctx context.Context, topic string, partitions []int, at in
 		if err == nil {
 			return out, nil
 		}
-		again := passing(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.exists(ctx, topic, partitions)
+		again := isTransient(err) || errors.Is(err, kerr.UnknownTopicOrPartition) && c.exists(ctx, topic, partitions)
 		if !again || time.Now().After(deadline) || !wait.Wait(ctx) {
-			return nil, wrap(err, "ask for the offsets of topic %q", topic)
+			return nil, wrap(err, "read the offsets of topic %q", topic)
 		}
 	}
 }
@@ -243,7 +246,7 @@ func (c *client) tryList(ctx context.Context, req *kmsg.ListOffsetsRequest, part
 	return nil
 }
 
-// bounds returns what a partition holds of Kafka's offsets: [start, end), of committed rows.
+// bounds returns the range [start, end) of a partition's committed records, in Kafka offsets.
 func (c *client) bounds(ctx context.Context, topic string, p int) (start, end int64, err error) {
 	s, err := c.list(ctx, topic, []int{p}, earliest, true)
 	if err != nil {
@@ -256,8 +259,8 @@ func (c *client) bounds(ctx context.Context, topic string, p int) (start, end in
 	return s[0], e[0], nil
 }
 
-// settled is bounds once whatever is being written to the partition when it is called has been
-// committed or aborted: an append is acknowledged a little before its rows can be read.
+// settled is like bounds, but first waits until the transactions that are open at the time of the call have ended. An
+// append is acknowledged shortly before its rows become readable.
 func (c *client) settled(ctx context.Context, topic string, p int) (start, end int64, err error) {
 	written, err := c.list(ctx, topic, []int{p}, latest, false)
 	if err != nil {
@@ -274,7 +277,7 @@ func (c *client) settled(ctx context.Context, topic string, p int) (start, end i
 	}
 }
 
-// configs reads settings of a topic; those that the brokers do not tell are left out.
+// configs reads the named settings of a topic. Settings that the brokers do not return are omitted.
 func (c *client) configs(ctx context.Context, topic string, names ...string) (map[string]string, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	r := kmsg.NewDescribeConfigsRequestResource()
@@ -284,12 +287,12 @@ func (c *client) configs(ctx context.Context, topic string, names ...string) (ma
 	req.Resources = append(req.Resources, r)
 	resp, err := request[*kmsg.DescribeConfigsResponse](ctx, c, req)
 	if err != nil {
-		return nil, wrap(err, "ask for the settings of topic %q", topic)
+		return nil, wrap(err, "read the settings of topic %q", topic)
 	}
 	out := map[string]string{}
 	for _, r := range resp.Resources {
 		if err := kerr.ErrorForCode(r.ErrorCode); err != nil {
-			return nil, wrap(err, "ask for the settings of topic %q", topic)
+			return nil, wrap(err, "read the settings of topic %q", topic)
 		}
 		for _, e := range r.Configs {
 			if e.Value != nil && slices.Contains(names, e.Name) {
@@ -300,8 +303,8 @@ func (c *client) configs(ctx context.Context, topic string, names ...string) (ma
 	return out, nil
 }
 
-// compacted reports whether a topic's rows may vanish from the middle of its log. Where the
-// brokers do not tell, reading finds out.
+// compacted reports whether a topic's cleanup.policy includes compaction. If access to the setting is denied, it
+// returns false, and readers detect compaction by the gaps.
 func (c *client) compacted(ctx context.Context, topic string) (bool, error) {
 	got, err := c.configs(ctx, topic, "cleanup.policy")
 	if errors.Is(err, tidemill.ErrDenied) {
@@ -310,14 +313,14 @@ func (c *client) compacted(ctx context.Context, topic string) (bool, error) {
 	return strings.Contains(got["cleanup.policy"], "compact"), err
 }
 
-// create makes a topic; that it is there already is no error. Brokers that are rented take some settings
-// within limits of theirs, and some not at all: those of spare are left out where they are refused.
-func (c *client) create(ctx context.Context, topic string, partitions int, configs map[string]string, spare ...string) error {
+// create creates a topic, and succeeds if it already exists. Managed Kafka services restrict some settings. If the
+// brokers refuse the configuration, create retries without the settings named in optional.
+func (c *client) create(ctx context.Context, topic string, partitions int, configs map[string]string, optional ...string) error {
 	err := c.tryCreate(ctx, topic, partitions, configs)
 	if errors.Is(err, kerr.InvalidConfig) || errors.Is(err, kerr.PolicyViolation) || errors.Is(err, kerr.InvalidRequest) {
-		c.cfg.Logger.Info("the brokers refuse a topic's settings; trying without some", "topic", topic, "without", spare, "err", err)
+		c.cfg.Logger.Info("the brokers refused the topic's settings; retrying without the optional ones", "topic", topic, "without", optional, "err", err)
 		fewer := maps.Clone(configs)
-		maps.DeleteFunc(fewer, func(k, _ string) bool { return slices.Contains(spare, k) })
+		maps.DeleteFunc(fewer, func(k, _ string) bool { return slices.Contains(optional, k) })
 		err = c.tryCreate(ctx, topic, partitions, fewer)
 	}
 	return err
@@ -347,7 +350,7 @@ func (c *client) tryCreate(ctx context.Context, topic string, partitions int, co
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		return nil
 	}
-	return wrap(err, "make topic %q", topic)
+	return wrap(err, "create topic %q", topic)
 }
 
 // grow gives a topic n partitions, if it has fewer, and waits until they can be used.
@@ -374,7 +377,7 @@ func (c *client) grow(ctx context.Context, topic string, n int) error {
 	return err
 }
 
-// remove deletes a topic; that there is none is no error.
+// remove deletes a topic, and succeeds if it does not exist.
 func (c *client) remove(ctx context.Context, topic string) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames = []string{topic}
@@ -392,8 +395,8 @@ func (c *client) remove(ctx context.Context, topic string) error {
 	return wrap(err, "delete topic %q", topic)
 }
 
-// until asks about a topic until it is as ok says; brokers hear of changes one after the other.
-// m.leaders is nil while there is no such topic.
+// until polls a topic's metadata until ok returns true, because changes reach the brokers at different times. m.leaders
+// is nil while the topic does not exist.
 func (c *client) until(ctx context.Context, topic string, ok func(m meta) bool) (meta, error) {
 	for wait := (retry.Backoff{First: 2 * time.Millisecond, Most: 200 * time.Millisecond}); ; {
 		m, err := c.one(ctx, topic)
@@ -409,7 +412,7 @@ func (c *client) until(ctx context.Context, topic string, ok func(m meta) bool) 
 	}
 }
 
-// commitGroup writes a group's offsets, for dashboards; nobody reads them.
+// commitGroup commits a consumer group's offsets. They are only for dashboards; Tidemill never reads them.
 func (c *client) commitGroup(ctx context.Context, group, topic string, id topicID, offsets []int64) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Generation = group, -1
@@ -421,7 +424,7 @@ func (c *client) commitGroup(ctx context.Context, group, topic string, id topicI
 		t.Partitions = append(t.Partitions, rp)
 	}
 	req.Topics = append(req.Topics, t)
-	cl, err := c.of(id)
+	cl, err := c.forTopic(id)
 	if err != nil {
 		return err
 	}

@@ -18,10 +18,10 @@ import (
 // This file completes and checks a spec on a sample of its topic, before a job starts.
 
 const (
-	sampleRecords    = 500 // from the start of a topic, and as many from its end
+	sampleRecords    = 500 // number of records sampled from the start of a topic, and also from its end
 	samplePartitions = 8
 	sampleTime       = 10 * time.Second
-	// enoughToRefuse is the number of sampled records without a row for which a job is refused.
+	// enoughToRefuse is the smallest sample on which a job is refused if no record gives a usable row.
 	enoughToRefuse = 100
 )
 
@@ -82,7 +82,8 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 	return &k, append(notes, tr.notes(f, records)...), nil
 }
 
-// sample returns the first and the last records of a few partitions, without tombstones, and has the registry learn their schemas.
+// sample returns the first and the last records of a few partitions, without tombstones. It also fetches their schemas
+// from the registry.
 func (t *plainTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTime)
 	defer cancel()
@@ -107,7 +108,7 @@ func (t *plainTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
 					return nil, err
 				}
 				for _, rec := range got.records {
-					if rec.Offset < r.Next && !hollow(rec) {
+					if rec.Offset < r.Next && !isTombstone(rec) {
 						records = append(records, rec)
 					}
 				}
@@ -116,15 +117,15 @@ func (t *plainTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
 		}
 	}
 	slices.SortStableFunc(records, func(a, b *kgo.Record) int { return a.Timestamp.Compare(b.Timestamp) })
-	if g := t.s.plain.names; g != nil {
-		g.patience = 0
-		return records, g.learn(ctx, records)
+	if g := t.s.plain.registry; g != nil {
+		g.maxWait = 0
+		return records, g.fetchSchemas(ctx, records)
 	}
 	return records, nil
 }
 
-// shapeOf returns the shape of a topic's records. It is that of the spec's own schema, or else of the newest record, or else of the
-// topic's subject in the registry.
+// shapeOf returns the shape of a topic's records. In order of preference, it uses the schema in the spec, the sampled
+// records, or the topic's subject in the registry.
 func (f *recordFormat) shapeOf(ctx context.Context, topic string, records []*kgo.Record) (*shape, error) {
 	const remedy = "list the columns under stream.kafka.schema"
 	s, why := f.sampleShape(records)
@@ -132,13 +133,13 @@ func (f *recordFormat) shapeOf(ctx context.Context, topic string, records []*kgo
 	case s != nil:
 		return s, nil
 	case why != nil:
-		return nil, tidemill.Invalid("the columns of topic %q cannot be told from its records: %v", remedy, topic, why)
-	case f.names == nil:
-		return nil, tidemill.Invalid("topic %q has no record to tell its columns from", remedy, topic)
+		return nil, tidemill.Invalid("the columns of topic %q cannot be inferred from its records: %v", remedy, topic, why)
+	case f.registry == nil:
+		return nil, tidemill.Invalid("topic %q has no records from which to infer its columns", remedy, topic)
 	}
-	schema, err := f.names.latest(ctx, topic+"-value")
+	schema, err := f.registry.latest(ctx, topic+"-value")
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return nil, tidemill.Invalid("topic %q has no record, and the registry no subject %s-value", remedy, topic, topic)
+		return nil, tidemill.Invalid("topic %q has no records, and the registry has no subject %s-value", remedy, topic, topic)
 	}
 	if err != nil {
 		return nil, err
@@ -150,7 +151,7 @@ func (f *recordFormat) shapeOf(ctx context.Context, topic string, records []*kgo
 	return t.describe(), nil
 }
 
-// sampleShape is shapeOf without the registry's subject. Both results are nil if there is no record.
+// sampleShape is like shapeOf, but does not consult the registry's subject. Both results are nil if there is no record.
 func (f *recordFormat) sampleShape(records []*kgo.Record) (s *shape, why error) {
 	switch {
 	case f.ownType != nil:
@@ -176,7 +177,7 @@ func (f *recordFormat) sampleShape(records []*kgo.Record) (s *shape, why error) 
 	return nil, why
 }
 
-// namesIn lists the columns that a job names.
+// namesIn lists the columns that a job's spec refers to.
 func namesIn(job *tidemill.Spec) []string {
 	names := append(expr.Names(job.Where), job.Label.Column, job.Time.Column, job.Weight)
 	for i := range job.Features {
@@ -188,8 +189,9 @@ func namesIn(job *tidemill.Spec) []string {
 	return names
 }
 
-// columnsOf returns the columns of records of shape s, and the fields that were considered. Of a change record these are the fields of
-// the changed row, and those parts of the envelope that the job names. The row's fields are called after.NAME if the job calls one so.
+// columnsOf returns the columns for records of shape s, and the fields that were considered. For a change record, these
+// are the fields of the changed row and the envelope fields that the job refers to. The row's fields are named
+// after.NAME if the job uses that form for any of them.
 func columnsOf(s *shape, named []string) (columns []tidemill.ColumnSpec, leaves []leaf) {
 	leaves = s.leaves()
 	if s.isChange() {
@@ -210,7 +212,7 @@ func columnsOf(s *shape, named []string) (columns []tidemill.ColumnSpec, leaves 
 	return columns, leaves
 }
 
-// leftOut returns notes that name the fields that are not among the columns.
+// leftOut returns notes for the user about the fields that did not become columns.
 func leftOut(leaves []leaf, columns []tidemill.ColumnSpec) (notes []string) {
 	var unusable, unlisted []string
 	for _, l := range leaves {
@@ -225,16 +227,16 @@ func leftOut(leaves []leaf, columns []tidemill.ColumnSpec) (notes []string) {
 		notes = append(notes, "these fields of the records cannot be columns and are left out: "+strings.Join(unusable, ", "))
 	}
 	if len(unlisted) > 0 {
-		notes = append(notes, "these fields of the records are columns only if stream.kafka.schema lists them: "+some(unlisted))
+		notes = append(notes, "these fields of the records are columns only if stream.kafka.schema lists them: "+abbreviate(unlisted))
 	}
 	return notes
 }
 
 // trial is the result of decoding a sample.
 type trial struct {
-	rows, usable, bad int      // usable rows have a value in some column
-	updates           int      // records that stream.kafka.updates: skip would skip
-	firstBad          error    // the reason of the first bad record
+	rows, usable, bad int      // counts of decoded rows, rows with a value in the fullest column, and unreadable records
+	updates           int      // number of records that stream.kafka.updates: skip would skip
+	firstBad          error    // error of the first unreadable record
 	empty             []string // columns without a value in any row
 }
 
@@ -272,7 +274,7 @@ func (f *recordFormat) try(records []*kgo.Record) (tr trial, err error) {
 	return tr, nil
 }
 
-// reason says why no record of the sample is a usable row.
+// reason explains why no record of the sample gives a usable row.
 func (tr *trial) reason(f *recordFormat, records []*kgo.Record) string {
 	if tr.bad >= tr.rows {
 		return tr.firstBad.Error()
@@ -280,7 +282,7 @@ func (tr *trial) reason(f *recordFormat, records []*kgo.Record) string {
 	return "they have no value in any of the columns, such as " + f.missing(tr.empty[0], records)
 }
 
-// missing names a column without values, with a hint from the fields that the records have.
+// missing returns the quoted name of a column without values, with a suggestion based on the records' fields.
 func (f *recordFormat) missing(column string, records []*kgo.Record) string {
 	if s, _ := f.sampleShape(records); s != nil {
 		if _, found, _ := s.locate(strings.TrimPrefix(column, "payload."), nil); found == nil {
@@ -299,7 +301,7 @@ func (tr *trial) notes(f *recordFormat, records []*kgo.Record) (notes []string) 
 		for i := range min(len(names), 3) {
 			names[i] = f.missing(names[i], records)
 		}
-		notes = append(notes, fmt.Sprintf("these columns have no value in any of %d sampled records: %s", tr.rows, some(names)))
+		notes = append(notes, fmt.Sprintf("these columns have no value in any of %d sampled records: %s", tr.rows, abbreviate(names)))
 	}
 	if tr.updates > 0 {
 		notes = append(notes, fmt.Sprintf("%d of %d sampled records are updates. Each counts as a new row; stream.kafka.updates: skip leaves them out", tr.updates, len(records)))
@@ -312,7 +314,7 @@ func (tr *trial) notes(f *recordFormat, records []*kgo.Record) (notes []string) 
 func Detect(ctx context.Context, cfg Config, topic string) (string, error) {
 	k := *cfg.Spec
 	if cfg.Spec, k.Format, k.Compacted = &k, tidemill.KafkaJSON, true; k.Registry != "" {
-		k.Format = tidemill.KafkaAvro // so that the registry is asked
+		k.Format = tidemill.KafkaAvro // any registry format makes the stream fetch schemas from the registry
 	}
 	s, err := newStream(cfg)
 	if err != nil {
@@ -331,8 +333,8 @@ func Detect(ctx context.Context, cfg Config, topic string) (string, error) {
 		return "", err
 	}
 	for _, r := range slices.Backward(records) {
-		if name, _, _, ok := named(r); ok && s.plain.names != nil {
-			if format := s.plain.names.formatOf(name); format != "" {
+		if name, _, _, ok := named(r); ok && s.plain.registry != nil {
+			if format := s.plain.registry.formatOf(name); format != "" {
 				return format, nil
 			}
 		}
@@ -340,5 +342,5 @@ func Detect(ctx context.Context, cfg Config, topic string) (string, error) {
 			return tidemill.KafkaJSON, nil
 		}
 	}
-	return "", tidemill.Invalid("the format of topic %q cannot be told from its %d sampled records", "name its schema registry with --registry, or a job file that describes it with --job", topic, len(records))
+	return "", tidemill.Invalid("the format of topic %q cannot be inferred from its %d sampled records", "name its schema registry with --registry, or a job file that describes it with --job", topic, len(records))
 }

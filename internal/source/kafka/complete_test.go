@@ -61,9 +61,9 @@ func TestComplete(t *testing.T) {
 		topic string
 		k     tidemill.KafkaSpec
 		rules int
-		want  string // the columns and the setting for deletes, or "refused"
-		says  string // part of a note or of the error
-		read  string // counts by cause; "" is for rows
+		want  string // expected columns and setting for deletes, or "refused"
+		says  string // expected substring of a note or of the error
+		read  string // expected record counts by skip cause; the key "" counts rows
 	}{
 		{"changes", tidemill.KafkaSpec{Format: "json"}, 3, "[{id int64 }] skip", "100 of 300 sampled records are updates", "map[:200 deleted:200]"},
 		{"changes", tidemill.KafkaSpec{Format: "json", Updates: "skip", Schema: id}, 2, "[{id int64 }] ", "", "map[:100 deleted:200 updated:100]"},
@@ -72,7 +72,7 @@ func TestComplete(t *testing.T) {
 		{"sales", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, 3, "[{price.cents int64 }] skip", "left out: m (map)", "map[:120]"},
 		{"sales", tidemill.KafkaSpec{Format: "avro", Registry: registry.URL, Schema: id}, 3, "refused", "it is a schema for protobuf", ""},
 		{"empty", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, 3, "[{cents int64 }] skip", "", "map[]"},
-		{"empty", tidemill.KafkaSpec{Format: "json"}, 3, "refused", "no record to tell its columns from", ""},
+		{"empty", tidemill.KafkaSpec{Format: "json"}, 3, "refused", "no records from which to infer its columns", ""},
 		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, 3, "[{id int64 } {amount float64 }] skip", "", "map[]"},
 		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, 2, "[] ", "lists them: amount", "map[]"},
 	} {

@@ -14,35 +14,33 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// MaxAppendBytes bounds the encoded rows of one append, so that a message fits Kafka's default
-// limit of 1 MiB. Split larger row sets with rows.Split.
+// MaxAppendBytes is the maximum encoded size of the rows of one append, so that a message fits Kafka's default limit of
+// 1 MiB. Split larger batches with rows.Split.
 const MaxAppendBytes = rows.MaxAppend
 
-// Config of a Stream. Spec is required; otherwise the zero value is usable.
+// Config configures a Stream. Spec is required; all other fields have usable zero values.
 type Config struct {
-	// Spec says where the brokers are, how to talk to them and what a topic's messages are.
-	// Files that it names are read by New.
+	// Spec gives the broker addresses, the security settings and the message format. New reads the files that it names.
 	Spec *tidemill.KafkaSpec
-	// PrefetchBytes bounds what a reader asks for ahead of its caller; 0 means 8 MiB.
+	// PrefetchBytes limits how many bytes a reader fetches ahead of its caller; 0 means 8 MiB.
 	PrefetchBytes int
 	// AttemptTimeout is how long a request is tried before it fails with
 	// tidemill.ErrUnavailable; readers and appends then try again. 0 means 10 s.
 	AttemptTimeout time.Duration
-	// TransactionTimeout is how long an append that was begun by a process that died may keep
-	// readers waiting, unless another append ends it before; 0 means 15 s.
+	// TransactionTimeout is the longest time that the open transaction of a dead process can block readers. Another
+	// append to the partition ends it sooner. 0 means 15 s.
 	TransactionTimeout time.Duration
-	// Replicas of a topic that has to be made; 0 means the brokers' default.
+	// Replicas is the replication factor of new topics; 0 means the brokers' default.
 	Replicas int
-	// Registry is the URL of the schema registry for a spec that names none; "": there is none.
+	// Registry is the URL of the schema registry to use if the spec names none. It may be empty.
 	Registry string
-	// Dial connects to a broker; nil means TCP, with TLS where the spec says so.
+	// Dial connects to a broker. If it is nil, TCP is used, with TLS if the spec configures it.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Rand gives the marks by which an append knows its own message again; nil means
-	// math/rand/v2's seeded one.
+	// Rand generates the marks by which an append recognizes its own message. nil means rand.Uint64 of math/rand/v2.
 	Rand func() uint64
-	// Mem serves the arrays that reading makes; nil means Go's heap.
+	// Mem allocates the arrays that readers create; nil means the Go heap.
 	Mem memory.Allocator
-	// Logger; nil discards.
+	// Logger receives log messages; nil discards them.
 	Logger *slog.Logger
 }
 
@@ -68,7 +66,7 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// format returns what the topics' messages are.
+// format returns the message format of the topics, which defaults to arrow.
 func (c *Config) format() string {
 	if c.Spec.Format == "" {
 		return tidemill.KafkaArrow

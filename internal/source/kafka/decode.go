@@ -16,19 +16,20 @@ import (
 
 // A writerSchema is the Avro or Protobuf schema that records were written with. It is safe for concurrent use.
 type writerSchema interface {
-	// pick returns the type of a record. b follows the schema's id in the registry's prefix, and n of its bytes belong to the prefix.
-	// b is empty if the record has no prefix.
+	// pick returns the type of a record. b holds the bytes after the schema id in the registry's prefix, and is empty
+	// if the record has no prefix. n is the number of bytes of b that still belong to the prefix.
 	pick(b []byte) (t recordType, n int, err error)
 }
 
-// A recordType reads records of one Avro record type or Protobuf message type. Values of it can be compared.
+// A recordType reads records of one Avro record type or Protobuf message type. Implementations must be comparable,
+// because they are used as map keys.
 type recordType interface {
 	describe() *shape
 	// read decodes a record, and stores the fields that b names in values.
 	read(record []byte, b *binding, values []value) error
 }
 
-// A binding says where the value of a field goes. It is nil for a field that is not read.
+// A binding maps a field to the decoder slots that receive its value. It is nil for a field that is not read.
 type binding struct {
 	slots  []int      // positions in the decoder's values
 	fields []*binding // the bindings of a record's fields, by position; trailing nils are omitted
@@ -65,13 +66,13 @@ func (b *binding) share(values []value) {
 // before a change, slot 2n is the operation, and slot 2n+1 is the field __deleted.
 type layout struct {
 	root     binding
-	before   []int    // the columns that a delete takes from "before"
-	readsRow bool     // a column is a field of "after"
-	missing  []string // the columns that the type lacks
-	err      error    // why its records are no rows
+	before   []int    // indexes of the columns that are read from "before" in a delete record
+	readsRow bool     // whether any column is a field of "after"
+	missing  []string // names of the columns that the record type lacks
+	err      error    // reason why records of this type cannot become rows; nil if they can
 }
 
-// newLayout finds the fields of the columns. reader is the shape of the spec's own schema, or nil.
+// newLayout maps each column to its field in s. reader is the shape of the spec's own schema, or nil.
 func (f *recordFormat) newLayout(s, reader *shape) *layout {
 	l, n := &layout{}, f.schema.NumFields()
 	for i, c := range f.schema.Fields() {
@@ -81,7 +82,7 @@ func (f *recordFormat) newLayout(s, reader *shape) *layout {
 			continue
 		}
 		if !found.fits(c.Type) {
-			l.err = misfit(c, found)
+			l.err = typeMismatch(c, found)
 			return l
 		}
 		l.root.add(path, i)
@@ -108,8 +109,8 @@ func (f *recordFormat) newLayout(s, reader *shape) *layout {
 	return l
 }
 
-// misfit is the error for a field that cannot be read into its column.
-func misfit(c arrow.Field, found *shape) error {
+// typeMismatch returns the error for a field whose type does not fit its column.
+func typeMismatch(c arrow.Field, found *shape) error {
 	remedy := "leave it out"
 	if t := found.columnType(); t != "" {
 		remedy = "declare it as " + t
@@ -129,9 +130,9 @@ func (f *recordFormat) typeOf(r *kgo.Record) (recordType, []byte, error) {
 		return nil, nil, errors.New("it does not begin with a schema registry's header; write confluent: false, and no registry")
 	}
 	schema := f.own
-	if f.names != nil {
+	if f.registry != nil {
 		var err error
-		if schema, err = f.names.of(name); err != nil {
+		if schema, err = f.registry.schema(name); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -146,9 +147,9 @@ func (f *recordFormat) typeOf(r *kgo.Record) (recordType, []byte, error) {
 type schemaDecoder struct {
 	f       *recordFormat
 	build   *array.RecordBuilder
-	types   []arrow.DataType // by column
+	types   []arrow.DataType // data type of each column
 	layouts map[recordType]*layout
-	values  []value // by slot
+	values  []value // values of the current record, indexed by slot; see layout
 }
 
 func newSchemaDecoder(f *recordFormat, mem memory.Allocator) *schemaDecoder {
@@ -178,7 +179,7 @@ func (d *schemaDecoder) Add(r *kgo.Record) error {
 			reader = d.f.ownType.describe()
 		}
 		l = d.f.newLayout(t.describe(), reader)
-		if name, _, _, ok := named(r); ok && l.err != nil && d.f.names != nil {
+		if name, _, _, ok := named(r); ok && l.err != nil && d.f.registry != nil {
 			l.err = fmt.Errorf("%s: %w", name, l.err)
 		}
 		d.layouts[t] = l

@@ -47,7 +47,7 @@ func decoderOf(t *testing.T, k tidemill.KafkaSpec) recordDecoder {
 	return d
 }
 
-// chosen returns the columns that submit gives a spec with its own schema.
+// chosen returns the columns that submit chooses for a spec that contains the records' schema.
 func chosen(t *testing.T, k tidemill.KafkaSpec, named ...string) []tidemill.ColumnSpec {
 	t.Helper()
 	f, err := newRecordFormat(&k, "")
@@ -58,7 +58,8 @@ func chosen(t *testing.T, k tidemill.KafkaSpec, named ...string) []tidemill.Colu
 	return columns
 }
 
-// expect decodes a record. want is its values with | between them, the cause for which it is skipped, or "error: " and a part of the message.
+// expect decodes a record and compares the result with want. want is the values separated by |, or the cause for
+// skipping the record, or "error: " and a part of the message.
 func expect(t *testing.T, k tidemill.KafkaSpec, record []byte, want string) {
 	t.Helper()
 	d := decoderOf(t, k)
@@ -86,7 +87,8 @@ func expect(t *testing.T, k tidemill.KafkaSpec, record []byte, want string) {
 	}
 }
 
-// fuzzDecoder checks that a record adds one row or an error, and the same each time, with the columns that submit would choose.
+// fuzzDecoder checks that decoding a record deterministically adds one row or returns an error. It uses the columns
+// that submit would choose.
 func fuzzDecoder(t *testing.T, k tidemill.KafkaSpec, record []byte) {
 	f, err := newRecordFormat(&k, "")
 	if err != nil {
@@ -122,7 +124,8 @@ func fuzzDecoder(t *testing.T, k tidemill.KafkaSpec, record []byte) {
 	}
 }
 
-// The schemas of a change record whose row has the fields n and source. The envelope has a field source too.
+// avroChange and protoChange are the schemas of a change record whose row has the fields n and source. The envelope
+// also has a field named source.
 var avroChange = avroRecord("Envelope", `"before"`, `["null", `+avroRecord("Value", `"n"`, `"long"`, `"source"`, `"string"`)+`]`, `"after"`, `["null", "Value"]`,
 	`"source"`, avroRecord("Source", `"db"`, `"string"`), `"op"`, `"string"`)
 
@@ -133,8 +136,8 @@ const protoChange = `syntax = "proto3";
 		message Source { string db = 1; }
 	}`
 
-// changeRecord writes a change of n from before to after, which are below 128. 0 stands for no row. The format "connect" is JSON with
-// Kafka Connect's envelope.
+// changeRecord encodes a change of the field n from before to after. Both must be below 128, and 0 means no row. The
+// format "connect" is JSON with Kafka Connect's envelope.
 func changeRecord(format, op string, before, after int64) []byte {
 	row := func(number byte, n int64) []byte {
 		switch {
@@ -180,7 +183,7 @@ func TestChangeRecords(t *testing.T) {
 			{all, "", keep, "d", 1, 0, "1|web|(null)|1|db|d"},
 			{all, "", keep, "t", 0, 0, tidemill.Deleted},
 			{"op:text", "", skip, "d", 1, 0, tidemill.Deleted},
-			{"op:text", "", "", "d", 1, 0, "d"}, // a stored job that has always trained on deletes
+			{"op:text", "", "", "d", 1, 0, "d"}, // a stored job that reads only the envelope keeps training on deletes
 		} {
 			k := tidemill.KafkaSpec{Format: strings.Replace(format, "connect", "json", 1), Avro: avroChange, Proto: protoChange, Schema: columnList(c.columns), Updates: c.updates, Deletes: c.deletes}
 			expect(t, k, changeRecord(format, c.op, c.before, c.after), c.want)
@@ -226,7 +229,7 @@ func TestJSONRecords(t *testing.T) {
 		{"payload.amount:float64 day:int64 amount:text", connectRecord, "12.34|19753|BNI="},
 		{"amount:float64", strings.Replace(connectRecord, `"BNI="`, "12.5", 1), "12.5"},
 		{"amount:float64", strings.Replace(connectRecord, `"BNI="`, "null", 1), "(null)"},
-		{"amount:float64", strings.Replace(connectRecord, `"BNI="`, `"!"`, 1), "error: not written as its schema says"},
+		{"amount:float64", strings.Replace(connectRecord, `"BNI="`, `"!"`, 1), "error: does not match its schema"},
 		{"payload.after.n:int64", string(changeRecord("connect", "d", 1, 0)), tidemill.Deleted},
 		{"n:int64", `{"schema": null, "payload": null}`, tidemill.Deleted},
 		{"n:int64", "null", tidemill.Deleted},
@@ -251,7 +254,7 @@ func TestColumnsOfJSON(t *testing.T) {
 	for _, c := range []struct{ records, want, note string }{
 		{connectRecord, "amount:float64 rate:float64 day:timestamp", "m (map)"},
 		{`{"a": 1, "b": null, "c": [], "d": 1, "e": [{}], "f": null}#{"a": 1.5, "b": {"t": "2024-01-31"}, "c": ["x"], "d": "x"}#junk`,
-			"a:float64 b.t:timestamp c:text_list d:text", "e (a list of other than numbers or texts), f (always null or empty)"},
+			"a:float64 b.t:timestamp c:text_list d:text", "e (a list of values other than numbers or texts), f (always null or empty)"},
 	} {
 		var records [][]byte
 		for r := range strings.SplitSeq(c.records, "#") {

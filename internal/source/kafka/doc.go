@@ -1,25 +1,24 @@
-// Package kafka is the stream on Apache Kafka: topics whose messages are Tidemill's own (format
-// arrow), and topics of plain JSON, CSV, Avro or Protobuf records that other programs produce.
+// Package kafka implements a stream on Apache Kafka. It supports topics that Tidemill writes (format arrow), and topics
+// of plain JSON, CSV, Avro or Protobuf records that other programs produce.
 //
-// A topic of format arrow is a Kafka topic whose messages are frames (package frame), and a
-// second, compacted one beside it, its index, with the topic's schemas and the last append under
-// each key prefix. Offsets count rows, as everywhere: a frame says which ones it holds, so what
-// Kafka puts between them (commit markers, aborted transactions) does not matter. An append is a
-// transaction over both topics by the one producer that holds the partition's transactional id;
-// whoever takes that id over fences the former holder. So no two appends get the same offsets,
-// and an append is known by its key for ever.
+// A topic of format arrow consists of two Kafka topics. One holds frames (package frame). The other is a compacted
+// index with the topic's schemas and the last append under each key prefix. Offsets count rows. Each frame states its
+// own offsets, so Kafka's commit markers and aborted transactions do not affect them. An append is a transaction over
+// both topics, by the one producer that holds the partition's transactional id. A producer that takes over the id
+// fences the previous holder. Therefore no two appends get the same offsets, and append keys are remembered
+// permanently.
 //
-// A topic of plain records is only read. A record is a row and its offset is Kafka's, so offsets
-// have gaps where Kafka has markers. A record that cannot be decoded is a bad record of its
-// batch. Rows that vanish from the middle of the log, by compaction, are an error unless the
-// configuration accepts them.
+// A topic of plain records is read-only. Each record is a row with Kafka's own offset, so offsets have gaps at
+// transaction markers. A record that cannot be decoded is listed as a bad record of its batch. Rows that compaction
+// removes from the middle of the log are an error unless the configuration allows that.
 //
-// Each schema of Avro, Protobuf or Kafka Connect is reduced to a shape (shape.go), in which columns are found by name. The rules for
-// Debezium's change records are in change.go. Router.Complete fills in a spec's columns and tries them on a sample of the topic.
+// Each Avro, Protobuf or Kafka Connect schema is reduced to a shape (shape.go), in which columns are found by name. The
+// rules for Debezium's change records are in change.go. Router.Complete fills in a spec's columns and tests them on a
+// sample of the topic.
 //
-// Positions are the reader's: partitions are assigned by hand, reading is read-committed, an
-// offset that the log no longer holds is an error, never a reset. A consumer group's offsets are
-// written where asked for, for dashboards alone, and never read.
+// Readers track their own positions. Partitions are assigned manually and read with read-committed isolation. An offset
+// that the log no longer holds is an error, and is never reset. If the spec names a consumer group, its offsets are
+// committed for dashboards, but never read.
 //
-// The bytes are described in docs/format/stream-message.md.
+// The message format is described in docs/format/stream-message.md.
 package kafka

@@ -12,14 +12,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// kindOf returns the kind of a broker's or the client's error.
+// kindOf returns the tidemill error class for an error from a broker or the client. It returns nil if err already has a
+// class or is a cancellation.
 func kindOf(err error) error {
 	for _, k := range []error{
 		tidemill.ErrInvalid, tidemill.ErrNotFound, tidemill.ErrExists, tidemill.ErrCorrupt, tidemill.ErrDenied,
 		tidemill.ErrFull, tidemill.ErrConflict, tidemill.ErrUnavailable,
 	} {
 		if errors.Is(err, k) {
-			return nil // it has one
+			return nil // err already has a class
 		}
 	}
 	is := func(codes ...*kerr.Error) bool {
@@ -45,7 +46,7 @@ func kindOf(err error) error {
 	return tidemill.ErrUnavailable
 }
 
-// wrap names the operation and the kind of an error that nothing more precise is known about.
+// wrap adds the operation and the matching tidemill error class to an error. It returns nil if err is nil.
 func wrap(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
@@ -57,21 +58,21 @@ func wrap(err error, format string, args ...any) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
-// passing reports that trying again may help.
-func passing(err error) bool {
+// isTransient reports whether a retry may succeed.
+func isTransient(err error) bool {
 	return err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, kgo.ErrClientClosed) &&
 		(errors.Is(err, tidemill.ErrUnavailable) || kindOf(err) == tidemill.ErrUnavailable)
 }
 
-// expired is the error for an offset that the log no longer holds.
+// expired returns the error for an offset that retention has deleted.
 func expired(topic string, p int, offset, first int64) error {
 	return tidemill.Invalid("topic %q partition %d: offset %d has expired, the first one available is %d",
-		"rows between them are lost to this reader: raise the topic's retention.ms and retention.bytes; a job goes on without them, from its last snapshot, by \"tidemill submit JOB.yaml --from JOB/NUMBER --yes\"",
+		"the rows in between are lost: raise the topic's retention.ms and retention.bytes; to continue a job from its last snapshot without them, run \"tidemill submit JOB.yaml --from JOB/NUMBER --yes\"",
 		topic, p, offset, first)
 }
 
-// truncated is the error for an offset beyond the log's end, where there were rows before.
+// truncated returns the error for a log that now ends before an offset that was already read.
 func truncated(topic string, p int, offset, next int64) error {
-	return fmt.Errorf("topic %q partition %d ends at %d, before offset %d that was read up to: rows were lost (an unclean leader election, or the topic was made again); submit the job again from offsets that the topic holds: %w",
+	return fmt.Errorf("topic %q partition %d ends at %d, but was already read up to offset %d: rows were lost (an unclean leader election, or the topic was recreated); submit the job again from offsets that the topic holds: %w",
 		topic, p, next, offset, tidemill.ErrCorrupt)
 }

@@ -30,8 +30,7 @@ import (
 
 var idSchema = arrow.NewSchema([]arrow.Field{{Name: "id", Type: arrow.PrimitiveTypes.Int64}}, nil)
 
-// frames opens the topic "t" of format arrow, made when there is none, on a stream of its own, as
-// another process would.
+// frames opens or creates the topic "t" of format arrow on a new stream, as another process would.
 func frames(t *testing.T, brokers []string) source.Topic {
 	t.Helper()
 	top, err := stream(t, kafka.Config{Spec: arrowSpec(brokers)}).Create(within(t), "t", 1, idSchema)
@@ -76,8 +75,8 @@ func readAll(t *testing.T, top source.Topic) []int64 {
 	return out
 }
 
-// Producers of several processes share a partition: offsets are dense, each key counts once, and
-// every append is whole.
+// Producers in several processes share a partition. Offsets have no gaps, each key is stored once, and every append is
+// atomic.
 func TestProducersOfSeveralProcesses(t *testing.T) {
 	c := cluster(t)
 	const processes, appends = 3, 6
@@ -90,7 +89,7 @@ func TestProducersOfSeveralProcesses(t *testing.T) {
 			defer wg.Done()
 			for k := range appends {
 				rec := ids(idSchema, int64(1000*i+10*k), 1+k%3)
-				for range 2 { // the second time adds nothing
+				for range 2 { // the repeated append adds nothing
 					r, err := top.Append(within(t), 0, rec, fmt.Sprintf("p%d/%d", i, k))
 					if err != nil {
 						t.Error(err)
@@ -134,8 +133,8 @@ func TestProducersOfSeveralProcesses(t *testing.T) {
 	}
 }
 
-// Answers that are lost, before or after the brokers did what was asked, with a key or without:
-// the rows are there once.
+// Rows are stored exactly once if a response is lost, whether or not the brokers executed the request, and with or
+// without a key.
 func TestLostAnswers(t *testing.T) {
 	c := cluster(t)
 	top := frames(t, c.ListenAddrs())
@@ -171,7 +170,7 @@ func TestLostAnswers(t *testing.T) {
 	}
 }
 
-// Leaders move, coordinators too, and connections break, while rows are appended and read.
+// Appending and reading continue while leaders and coordinators move and connections break.
 func TestLeadersMove(t *testing.T) {
 	c := cluster(t)
 	top := frames(t, c.ListenAddrs())
@@ -213,7 +212,8 @@ func TestLeadersMove(t *testing.T) {
 	}
 }
 
-// What a process that died left half done: an index without its topic, a topic without its index.
+// The driver recovers from the leftovers of a crashed process: an index without its topic, or a topic without its
+// index.
 func TestHalfMade(t *testing.T) {
 	t.Run("ids", func(t *testing.T) { halfMade(t, cluster(t)) })
 	t.Run("no ids", func(t *testing.T) { halfMade(t, cluster(t, kfake.MaxVersions(kversion.V2_7_0()))) })
@@ -226,7 +226,7 @@ func halfMade(t *testing.T, c *kfake.Cluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.DeleteTopic("t"); err != nil { // and not its index, which has the key
+	if err := c.DeleteTopic("t"); err != nil { // delete the topic but not its index, which still has the key
 		t.Fatal(err)
 	}
 	again := frames(t, c.ListenAddrs())
@@ -252,7 +252,7 @@ func halfMade(t *testing.T, c *kfake.Cluster) {
 	}
 }
 
-// A record that somebody else put into a topic of frames stops neither readers nor producers.
+// A record from another program in a topic of frames stops neither readers nor producers.
 func TestForeignRecord(t *testing.T) {
 	c := cluster(t)
 	top := frames(t, c.ListenAddrs())
@@ -270,7 +270,7 @@ func TestForeignRecord(t *testing.T) {
 		t.Fatalf("appended as %v", r)
 	}
 	foreign()
-	again := frames(t, c.ListenAddrs()) // which knows nothing yet
+	again := frames(t, c.ListenAddrs()) // a new handle, without cached state
 	if got, want := readAll(t, again), []int64{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}; !slices.Equal(got, want) {
 		t.Fatalf("read %v", got)
 	}
@@ -291,7 +291,7 @@ func TestForeignRecord(t *testing.T) {
 	}
 }
 
-// Rows that are missing from the middle of a log are put aside, each by its offset, and reading goes on.
+// Rows that are missing from the middle of a log are reported as bad records, one per offset, and reading continues.
 func TestMissingRows(t *testing.T) {
 	c := cluster(t)
 	top := frames(t, c.ListenAddrs())
@@ -326,7 +326,7 @@ func TestMissingRows(t *testing.T) {
 	}
 }
 
-// Who may read shows a password from a file; without it, or with another one, nothing is read.
+// A client authenticates with a password from a file. With no password or a wrong one, it can read nothing.
 func TestSASL(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {
@@ -347,7 +347,8 @@ func TestSASL(t *testing.T) {
 		wrong := *spec.SASL
 		wrong.PasswordFile = file("wrong", "other")
 		spec.SASL = &wrong
-		// The fake hangs up where a broker says why, which is then tried again for a while.
+		// The fake closes the connection instead of returning an authentication error, so the client retries until its
+		// timeout.
 		if _, err := stream(t, kafka.Config{Spec: spec, AttemptTimeout: 300 * time.Millisecond}).Topics(within(t)); err == nil {
 			t.Errorf("%s: a wrong password opens", m)
 		}
@@ -358,7 +359,7 @@ func TestSASL(t *testing.T) {
 	says(t, err, tidemill.ErrInvalid, "stream.kafka.sasl.password_file")
 }
 
-// TLS, with and without a certificate of this side's own, from files.
+// TestTLS connects with certificates from files, with and without a client certificate.
 func TestTLS(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	for _, d := range []string{dir, other} {

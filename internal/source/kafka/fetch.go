@@ -16,43 +16,43 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// fetcher reads one partition by offset. It belongs to one goroutine. Requests are its own, not
-// a consumer's, so that it knows exactly how far it has come, over markers and aborted
-// transactions too, and that nothing was skipped.
+// fetcher reads one partition by offset. It sends fetch requests itself instead of using a consumer. It therefore knows
+// its exact position, even across markers and aborted transactions, and can detect skipped offsets. It is not safe for
+// concurrent use.
 type fetcher struct {
-	c        *client
-	topic    string
-	id       topicID
-	p        int
-	holes    bool // rows may be missing from the middle of the log
-	leader   leader
-	known    bool // leader is
-	fences   bool // the brokers are Redpanda's: see gaps
-	gaps     gaps
-	maxBytes int32
-	wait     time.Duration
-	unpack   kgo.Decompressor
+	c            *client
+	topic        string
+	id           topicID
+	p            int
+	holes        bool // whether rows may be missing from the middle of the log, as after compaction
+	leader       leader
+	leaderKnown  bool // whether leader is valid
+	hidesOffsets bool // whether the brokers are Redpanda, which hides some offsets; see gaps
+	gaps         gaps
+	maxBytes     int32
+	wait         time.Duration
+	unpack       kgo.Decompressor
 }
 
 func newFetcher(c *client, topic string, id topicID, p int, holes bool) *fetcher {
-	return &fetcher{c: c, topic: topic, id: id, p: p, holes: holes, maxBytes: 1 << 20, wait: briefly, unpack: kgo.DefaultDecompressor()}
+	return &fetcher{c: c, topic: topic, id: id, p: p, holes: holes, maxBytes: 1 << 20, wait: shortWait, unpack: kgo.DefaultDecompressor()}
 }
 
-// briefly is how long a broker may look for records that ought to be there. Some answer nothing at all to who gives
-// them no time.
-const briefly = 10 * time.Millisecond
+// shortWait is the maximum wait of a fetch for records that should already exist. Some brokers return nothing if the
+// wait is zero.
+const shortWait = 10 * time.Millisecond
 
-// fetched is what one request brought: the committed records of [offset, next).
+// fetched is the result of one fetch request: the committed records from the requested offset up to next.
 type fetched struct {
 	records []*kgo.Record
 	next    int64
-	end     int64 // of what is committed
+	end     int64 // end offset of the committed records (the last stable offset)
 }
 
-// fetch reads from offset on, waiting up to f.wait for the first record. It returns nothing, with
-// next == offset, at the log's end. tidemill.ErrUnavailable may pass; other errors do not.
+// fetch reads records from offset on, waiting up to f.wait for the first one. At the end of the log it returns no
+// records, with next == offset. tidemill.ErrUnavailable is transient; other errors are permanent.
 func (f *fetcher) fetch(ctx context.Context, offset int64) (fetched, error) {
-	if !f.known {
+	if !f.leaderKnown {
 		m, err := f.c.one(ctx, f.topic)
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound), err == nil && m.id != f.id:
@@ -62,12 +62,12 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetched, error) {
 		case f.p >= len(m.leaders) || m.leaders[f.p].node < 0:
 			return fetched{}, fmt.Errorf("topic %q partition %d has no leader: %w", f.topic, f.p, tidemill.ErrUnavailable)
 		}
-		f.leader, f.known, f.fences = m.leaders[f.p], true, strings.HasPrefix(m.cluster, redpanda)
+		f.leader, f.leaderKnown, f.hidesOffsets = m.leaders[f.p], true, strings.HasPrefix(m.cluster, redpanda)
 	}
 	req := kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.IsolationLevel = -1, int32(f.wait.Milliseconds()), 1, 1
 	req.SessionEpoch = -1
-	req.MaxBytes = math.MaxInt32 // there is one partition, which has a bound of its own
+	req.MaxBytes = math.MaxInt32 // the request has one partition, which has its own byte limit
 	rt := kmsg.NewFetchRequestTopic()
 	rt.Topic, rt.TopicID = f.topic, f.id
 	rp := kmsg.NewFetchRequestTopicPartition()
@@ -77,13 +77,13 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetched, error) {
 
 	rctx, cancel := context.WithTimeout(ctx, f.wait+f.c.cfg.AttemptTimeout)
 	defer cancel()
-	cl, err := f.c.of(f.id)
+	cl, err := f.c.forTopic(f.id)
 	if err != nil {
 		return fetched{}, err
 	}
 	kresp, err := cl.Broker(int(f.leader.node)).Request(rctx, req)
 	if err != nil {
-		f.known = false
+		f.leaderKnown = false
 		if ctx.Err() != nil {
 			return fetched{}, ctx.Err()
 		}
@@ -91,11 +91,11 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetched, error) {
 	}
 	resp := kresp.(*kmsg.FetchResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		f.known = false
+		f.leaderKnown = false
 		return fetched{}, wrap(err, "read topic %q partition %d", f.topic, f.p)
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		f.known = false
+		f.leaderKnown = false
 		return fetched{}, fmt.Errorf("read topic %q partition %d: the broker answered about %d topics: %w", f.topic, f.p, len(resp.Topics), tidemill.ErrUnavailable)
 	}
 	part := &resp.Topics[0].Partitions[0]
@@ -104,27 +104,27 @@ func (f *fetcher) fetch(ctx context.Context, offset int64) (fetched, error) {
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		return fetched{}, f.outOfRange(ctx, offset)
 	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.InconsistentTopicID):
-		// A broker that has just become its leader, or just started, may not know of it yet.
-		f.known = false
+		// A broker that has just started or just become the leader may not know the partition yet.
+		f.leaderKnown = false
 		if m, merr := f.c.one(ctx, f.topic); errors.Is(merr, tidemill.ErrNotFound) || merr == nil && m.id != f.id {
 			return fetched{}, gone(f.topic)
 		}
 		return fetched{}, fmt.Errorf("read topic %q partition %d: %w: %w", f.topic, f.p, tidemill.ErrUnavailable, err)
 	default:
-		f.known = false
+		f.leaderKnown = false
 		return fetched{}, wrap(err, "read topic %q partition %d", f.topic, f.p)
 	}
 	got, err := f.read(part, offset)
-	if err == nil && f.fences {
+	if err == nil && f.hidesOffsets {
 		got.next = f.gaps.next(offset, got.next, part.LastStableOffset)
 	}
 	return got, err
 }
 
-// read returns what an answer without an error brought of the log from offset on.
+// read decodes the committed records from offset on in a successful fetch response.
 func (f *fetcher) read(part *kmsg.FetchResponseTopicPartition, offset int64) (fetched, error) {
 	if !f.holes {
-		if from, to, ok := hole(part.RecordBatches, offset, f.fences); ok {
+		if from, to, ok := hole(part.RecordBatches, offset, f.hidesOffsets); ok {
 			return fetched{}, f.compacted(from, to)
 		}
 	}
@@ -136,24 +136,25 @@ func (f *fetcher) read(part *kmsg.FetchResponseTopicPartition, offset int64) (fe
 	return fetched{records: fp.Records, next: next, end: part.LastStableOffset}, nil
 }
 
-// redpanda begins the ids of Redpanda's clusters.
+// redpanda is the prefix of Redpanda's cluster ids.
 const redpanda = "redpanda."
 
-// gaps passes over offsets at a log's end that no fetch will ever bring a record of. Redpanda gives an
-// offset to what begins a transaction, and shows it to nobody: who waits for it waits for ever.
+// gaps detects offsets at the end of a log that no fetch will ever return. Redpanda assigns an offset to the start of a
+// transaction but hides it from clients, so a reader would wait for it forever.
 type gaps struct {
-	at, end int64 // since when nothing came, and how far the log went then
+	at, end int64 // the offset at which fetches return nothing, and the log's end when that was first seen
 	seen    int
 }
 
-// Bounds on what is taken for a gap: a broker may also be late with records that it has.
+// Limits on gap detection: the number of empty fetches to wait for, and the largest gap to skip. They are needed
+// because a broker may also return existing records late.
 const (
-	gapLooks = 3
-	mostGap  = 64
+	gapFetches = 3
+	maxGap     = 64
 )
 
-// next returns where to go on after a fetch from offset that brought records up to next, of a log whose
-// committed records end at end.
+// next returns the offset at which to continue after a fetch from offset that returned records up to next. end is the
+// end of the log's committed records.
 func (g *gaps) next(offset, next, end int64) int64 {
 	if next > offset || end <= offset {
 		g.seen = 0
@@ -162,8 +163,9 @@ func (g *gaps) next(offset, next, end int64) int64 {
 	if g.seen == 0 || g.at != offset {
 		*g = gaps{at: offset, end: end}
 	}
-	// What lay below the end at the first look was there at each one since.
-	if g.seen++; g.seen <= gapLooks || g.end-offset > mostGap {
+	// Skip only up to the end seen by the first empty fetch, because every later fetch could have returned those
+	// offsets.
+	if g.seen++; g.seen <= gapFetches || g.end-offset > maxGap {
 		return next
 	}
 	g.seen = 0
@@ -174,7 +176,7 @@ func gone(topic string) error {
 	return fmt.Errorf("topic %q was deleted: %w", topic, tidemill.ErrNotFound)
 }
 
-// outOfRange says why the log does not hold offset.
+// outOfRange returns an error that explains why the log does not hold offset.
 func (f *fetcher) outOfRange(ctx context.Context, offset int64) error {
 	start, err := f.c.list(ctx, f.topic, []int{f.p}, earliest, true)
 	if err != nil {
@@ -190,17 +192,17 @@ func (f *fetcher) outOfRange(ctx context.Context, offset int64) error {
 	if offset > end[0] {
 		return truncated(f.topic, f.p, offset, end[0])
 	}
-	f.known = false
-	return fmt.Errorf("topic %q partition %d: offset %d is not at hand: %w", f.topic, f.p, offset, tidemill.ErrUnavailable)
+	f.leaderKnown = false
+	return fmt.Errorf("topic %q partition %d: offset %d is not available yet: %w", f.topic, f.p, offset, tidemill.ErrUnavailable)
 }
 
 func (f *fetcher) compacted(from, to int64) error {
 	return tidemill.Invalid("topic %q partition %d: rows of offsets [%d,%d) were compacted away",
-		"set the topic's cleanup.policy to delete and produce them again; or write compacted: true under stream.kafka to train on what is left, which a replay may find to be less",
+		"set the topic's cleanup.policy to delete and produce them again; or write compacted: true under stream.kafka to train on the remaining rows (a replay may then find fewer)",
 		f.topic, f.p, from, to)
 }
 
-// Where things are in a record batch of version 2.
+// Byte positions of fields in a version 2 record batch, and the size of its header.
 const (
 	batchMagic   = 16
 	batchDelta   = 23
@@ -208,20 +210,20 @@ const (
 	batchHeader  = 61
 )
 
-// hole finds offsets from offset on that record batches ought to cover and do not. Brokers give
-// every offset to a record or a marker, so a missing one was taken out later. With fences some are
-// never shown, between batches.
-func hole(in []byte, offset int64, fences bool) (from, to int64, found bool) {
+// hole finds the first range of offsets, at or after offset, that is missing from the record batches. Brokers assign
+// every offset to a record or a marker, so a missing offset was removed later. If hidesOffsets is true (Redpanda), gaps
+// between batches are normal and are ignored.
+func hole(in []byte, offset int64, hidesOffsets bool) (from, to int64, found bool) {
 	at := offset
 	for len(in) >= batchHeader {
 		base := int64(binary.BigEndian.Uint64(in))
 		size := int(int32(binary.BigEndian.Uint32(in[8:]))) + 12
 		if size < batchHeader || size > len(in) || in[batchMagic] != 2 {
-			return 0, 0, false // cut short, which is another fetch's; or a format without counts
+			return 0, 0, false // a truncated batch, which the next fetch returns whole, or an old format without record counts
 		}
 		delta := int64(int32(binary.BigEndian.Uint32(in[batchDelta:])))
 		records := int64(int32(binary.BigEndian.Uint32(in[batchRecords:])))
-		if base > at && !fences {
+		if base > at && !hidesOffsets {
 			return at, base, true
 		}
 		if base+delta >= at && records != delta+1 {

@@ -14,21 +14,22 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// recordFormat says how plain records become rows.
+// recordFormat describes how plain records are decoded into rows.
 type recordFormat struct {
-	name    string          // tidemill.KafkaJSON and so on
-	schema  *arrow.Schema   // nil until setColumns
-	units   []time.Duration // by column: ColumnSpec.Unit
+	name    string          // format name, such as tidemill.KafkaJSON
+	schema  *arrow.Schema   // schema of the rows; nil until setColumns is called
+	units   []time.Duration // ColumnSpec.Unit of each column
 	changes changePolicy
 
-	// For Avro and Protobuf.
+	// The following fields are used only for Avro and Protobuf.
 	own      writerSchema // the schema in the spec, or nil
-	ownType  recordType   // the records' type in own
-	prefixed bool         // records name their schema as a registry's clients do
-	names    *registry    // nil: all records are written with own
+	ownType  recordType   // the type in own that the records have
+	prefixed bool         // whether each record carries a schema id, as clients of a schema registry write it
+	registry *registry    // schema registry; nil if all records use the spec's own schema
 }
 
-// newRecordFormat reads how spec says that records are encoded. address is that of the default schema registry, or "".
+// newRecordFormat returns the record format that spec describes. address is the URL of the default schema registry, or
+// "".
 func newRecordFormat(spec *tidemill.KafkaSpec, address string) (*recordFormat, error) {
 	f := &recordFormat{name: spec.Format, prefixed: spec.Confluent || spec.Registry != "", changes: changePolicy{spec.Updates, spec.Deletes}}
 	key := "avro"
@@ -56,14 +57,15 @@ func newRecordFormat(spec *tidemill.KafkaSpec, address string) (*recordFormat, e
 	}
 	var err error
 	if address = cmp.Or(spec.Registry, address); f.prefixed && address != "" {
-		f.names, err = newRegistry(spec, address)
+		f.registry, err = newRegistry(spec, address)
 	} else if f.own == nil {
 		err = tidemill.Invalid("the schema of the %s records is not known", "name the schema registry with stream.kafka.registry, or give the schema in stream.kafka."+key, spec.Format)
 	}
 	return f, err
 }
 
-// setColumns sets the columns of the rows. Every column may be null. If the spec has a schema of the records, they must be its fields.
+// setColumns sets the columns of the rows. All columns are nullable. If the spec contains the records' schema, each
+// column must be a field of it.
 func (f *recordFormat) setColumns(columns []tidemill.ColumnSpec) (err error) {
 	if s, ok := f.own.(*avroSchema); ok && len(columns) == 0 {
 		if columns = s.flatColumns(); len(columns) == 0 {
@@ -93,9 +95,10 @@ func (f *recordFormat) setColumns(columns []tidemill.ColumnSpec) (err error) {
 	return l.err
 }
 
-// recordDecoder turns records into rows of one schema. It belongs to one goroutine.
+// recordDecoder turns records into rows of one schema. It is not safe for concurrent use.
 type recordDecoder interface {
-	// Add adds the row of a record that is no tombstone. After an error, which may be a skippedError, nothing is added.
+	// Add decodes a record, which must not be a tombstone, and adds its row. If it returns an error, which may be a
+	// skippedError, no row is added.
 	Add(r *kgo.Record) error
 	// Take returns the rows added since the last call; the caller releases them.
 	Take() arrow.RecordBatch

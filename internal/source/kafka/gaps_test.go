@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// batch is the header of a record batch of so many records, all that hole looks at.
+// batch returns the header of a record batch with the given number of records. hole reads only the header.
 func batch(base int64, records int) []byte {
 	b := make([]byte, batchHeader)
 	binary.BigEndian.PutUint64(b, uint64(base))
@@ -16,8 +16,8 @@ func batch(base int64, records int) []byte {
 	return b
 }
 
-// TestFences: offsets that Redpanda never shows are no rows that were compacted away, and do not keep a
-// reader waiting at the log's end; records that are late are not passed over.
+// TestFences checks the offsets that Redpanda hides. They are not reported as compacted rows, and do not block a reader
+// at the end of the log. Records that arrive late are not skipped.
 func TestFences(t *testing.T) {
 	log := append(batch(0, 3), batch(4, 2)...)
 	if from, to, found := hole(log, 0, false); !found || from != 3 || to != 4 {
@@ -27,7 +27,7 @@ func TestFences(t *testing.T) {
 		t.Errorf("a fence is a hole [%d,%d)", from, to)
 	}
 	var g gaps
-	for range gapLooks {
+	for range gapFetches {
 		if next := g.next(6, 6, 7); next != 6 {
 			t.Fatalf("passed over to %d at once", next)
 		}
@@ -38,8 +38,8 @@ func TestFences(t *testing.T) {
 	if next := g.next(7, 9, 9); next != 9 {
 		t.Errorf("records up to 9 lead to %d", next)
 	}
-	for range 2 * gapLooks {
-		if next := g.next(9, 9, 9+2*mostGap); next != 9 {
+	for range 2 * gapFetches {
+		if next := g.next(9, 9, 9+2*maxGap); next != 9 {
 			t.Fatalf("a broker that is late loses records up to %d", next)
 		}
 	}

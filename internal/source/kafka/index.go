@@ -13,51 +13,51 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// indexSuffix makes a topic's name its index's.
+// indexSuffix is appended to a topic's name to form the name of its index topic.
 const indexSuffix = ".tidemill-index"
 
-// Keys of an index's records.
+// Keys of the records in an index topic.
 const (
-	keyAppend = "k:" // and the prefix of the append's key, or nothing when it had none
-	keyTopic  = "t"  // in partition 0 alone
+	keyAppend = "k:" // followed by the prefix of the append's key
+	keyTopic  = "t"  // key of the topic's record, which is only in partition 0
 )
 
-// noKey is the record of appends without a key; a key's prefix may be empty.
+// noKey is the index key for appends without a key. It differs from keyAppend, because a key's prefix may be empty.
 const noKey = "k"
 
-// lastKey is the last append under a prefix. It is a record's value.
+// lastKey describes the last append under a key prefix. It is stored as the value of an index record.
 type lastKey struct {
-	Number int64          `json:"number"` // -1: without a key
+	Number int64          `json:"number"` // number of the key; -1 for an append without a key
 	Rows   tidemill.Range `json:"rows"`
 }
 
-// record is a topic: its partitions and every version of its schema. It is a record's value.
+// record describes a topic: its partitions and all versions of its schema. It is stored in the index under keyTopic.
 type record struct {
-	Topic      string       `json:"topic"` // the topic's id: an index may outlive its topic
+	Topic      string       `json:"topic"` // the topic's id, which detects an index that has outlived its topic
 	Partitions int          `json:"partitions"`
-	Former     []int        `json:"former,omitempty"` // numbers of partitions before it grew
-	Schemas    []schemaEdit `json:"schemas"`          // oldest first; the last one is current
+	Former     []int        `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
+	Schemas    []schemaEdit `json:"schemas"`          // all schema versions, oldest first; the last one is current
 }
 
 type schemaEdit struct {
-	Fingerprint string `json:"fingerprint"` // hexadecimal
+	Fingerprint string `json:"fingerprint"` // the schema's rows.Fingerprint, in hexadecimal
 	Schema      []byte `json:"schema"`      // an Arrow IPC schema message
 }
 
-// index is what is known of one partition of a topic's index: how far the partition's rows go
-// and what was last appended under each prefix.
+// index caches the contents of one partition of a topic's index: the next row offset and the last append under each key
+// prefix.
 type index struct {
 	c     *client
-	topic string // the index's own name
+	topic string // name of the index topic
 	id    topicID
 	p     int
-	busy  chan struct{} // holds one token: whose turn it is to use what follows
+	busy  chan struct{} // lock for the fields below; holds one token while unlocked
 
 	fetch    *fetcher
 	pos      int64
 	next     int64 // the offset that the next row gets
 	keys     map[string]lastKey
-	topicRec *record // nil: none written yet
+	topicRec *record // the topic's record; nil if none has been written yet
 }
 
 func newIndex(c *client, topic string, id topicID, p int) *index {
@@ -68,8 +68,8 @@ func newIndex(c *client, topic string, id topicID, p int) *index {
 	return x
 }
 
-// read calls f with what the index says once it holds everything that was committed before the
-// call. A transaction that is open then is waited for, since it may be committed.
+// read brings the index up to date and calls f while holding its lock. The index then includes everything that was
+// committed before the call. read waits for open transactions, because they may still commit.
 func (x *index) read(ctx context.Context, f func()) error {
 	select {
 	case <-x.busy:
@@ -84,7 +84,7 @@ func (x *index) read(ctx context.Context, f func()) error {
 	return nil
 }
 
-// refresh reads up to the log's present end; the caller holds the token.
+// refresh reads the index topic up to its current end. The caller holds the lock (busy).
 func (x *index) refresh(ctx context.Context) error {
 	end, err := x.c.list(ctx, x.topic, []int{x.p}, latest, false)
 	if err != nil {
@@ -103,7 +103,7 @@ func (x *index) refresh(ctx context.Context) error {
 	for wait := (retry.Backoff{First: 5 * time.Millisecond, Most: 500 * time.Millisecond}); x.pos < end[0]; {
 		got, err := x.fetch.fetch(ctx, x.pos)
 		if err != nil {
-			if !passing(err) {
+			if !isTransient(err) {
 				return err
 			}
 			if !wait.Wait(ctx) {
@@ -122,7 +122,7 @@ func (x *index) refresh(ctx context.Context) error {
 	return nil
 }
 
-// apply takes a record in; the caller holds the token. A record may be applied again.
+// apply updates the index with one record. It is idempotent. The caller holds the lock (busy).
 func (x *index) apply(r *kgo.Record) error {
 	switch key := string(r.Key); {
 	case key == keyTopic:
@@ -152,7 +152,7 @@ func (x *index) apply(r *kgo.Record) error {
 	return nil
 }
 
-// entry returns the record that says of an append of rows under prefix with number, -1 for one
+// entry returns the index record for an append of rows with the given key prefix and number. number is -1 for an append
 // without a key.
 func (x *index) entry(prefix string, number int64, rows tidemill.Range) (*kgo.Record, error) {
 	key := noKey

@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// jsonValue returns the JSON text of a record. A registry's prefix is dropped: no JSON begins with its first byte.
+// jsonValue returns the JSON text of a record, without any schema registry prefix. The prefix is unambiguous, because
+// JSON never begins with its first byte.
 func jsonValue(r *kgo.Record) []byte {
 	if _, n, ok := nameIn(r.Value); ok {
 		return r.Value[n:]
@@ -27,7 +28,8 @@ func jsonValue(r *kgo.Record) []byte {
 func isObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
 func isNull(value []byte) bool   { return string(bytes.TrimSpace(value)) == "null" }
 
-// connectParts returns the members of Kafka Connect's envelope, an object of "schema" and "payload" alone. ok is false for other records.
+// connectParts returns the members of Kafka Connect's envelope, an object with only "schema" and "payload". ok is false
+// for other records.
 func connectParts(record []byte) (schema, payload []byte, ok bool) {
 	if !bytes.Contains(record, []byte(`"payload"`)) {
 		return nil, nil, false
@@ -44,12 +46,12 @@ func connectParts(record []byte) (schema, payload []byte, ok bool) {
 	return schema, payload, ok && members == 2 && (isObject(schema) || isNull(schema)) && (isObject(payload) || isNull(payload))
 }
 
-// jsonChange is a JSON record as far as Debezium wrote it. The zero value stands for an ordinary record.
+// jsonChange holds the Debezium parts of a JSON record. The zero value stands for an ordinary record.
 type jsonChange struct {
 	op            []byte
-	enveloped     bool   // the record is an envelope, and not a flattened row
-	before, after []byte // objects, or nil
-	extended      bool   // the envelope has members that Debezium does not write
+	enveloped     bool   // whether the record is an envelope rather than a flattened row
+	before, after []byte // the row before and after the change, as JSON objects; nil if absent
+	extended      bool   // whether the envelope has members that Debezium does not write
 }
 
 func changeOf(record []byte) jsonChange {
@@ -99,19 +101,20 @@ type converters struct {
 	whole, payload, before, after map[string]func([]byte) ([]byte, error)
 }
 
-// maxConnectSchemas bounds the schemas whose converters a decoder keeps.
+// maxConnectSchemas limits the number of schemas whose converters a decoder caches.
 const maxConnectSchemas = 64
 
-// jsonDecoder implements recordDecoder for JSON. It opens the envelopes; file.Records reads the values.
+// jsonDecoder implements recordDecoder for JSON. It unwraps Connect and Debezium envelopes, and file.Records parses the
+// values.
 type jsonDecoder struct {
 	*file.Records
 	f *recordFormat
 
-	namesPayload bool // a column is named by its place in Connect's envelope, as payload.amount is
-	namesAfter   bool // a column is named by its place in Debezium's envelope, as after.amount is
-	namesOther   bool // a column may be a field of the changed row
+	namesPayload bool // whether a column name is a path in Connect's envelope, such as payload.amount
+	namesAfter   bool // whether a column name is a path in Debezium's envelope, such as after.amount
+	namesOther   bool // whether any column could be a field of the changed row
 
-	schemas map[string]*converters // by the text of Connect's schema
+	schemas map[string]*converters // cached converters, keyed by the text of the Connect schema
 	layers  []file.Layer
 }
 
@@ -185,7 +188,7 @@ func (d *jsonDecoder) convertersOf(schema []byte) *converters {
 	return c
 }
 
-// connectDecimal returns a decimal of Kafka Connect as a JSON number. Connect writes its digits in base64, unless told otherwise.
+// connectDecimal converts a Kafka Connect decimal to a JSON number. By default, Connect writes the digits in base64.
 func (s *shape) connectDecimal(text []byte) ([]byte, error) {
 	d := struct {
 		Scale int    `json:"scale"`
@@ -201,12 +204,12 @@ func (s *shape) connectDecimal(text []byte) ([]byte, error) {
 		return text, nil
 	}
 	if json.Unmarshal(text, into) != nil || d.Scale == anyScale {
-		return nil, errors.New("the decimal is not written as its schema says")
+		return nil, errors.New("the decimal does not match its schema")
 	}
 	return decimalText(d.Value, d.Scale)
 }
 
-// connectTime returns a number of the schema's unit as a JSON string with that time.
+// connectTime converts a Unix time in the schema's unit to a JSON string in RFC 3339 format.
 func (s *shape) connectTime(text []byte) ([]byte, error) {
 	n, notWhole := strconv.ParseInt(string(text), 10, 64)
 	if notWhole != nil {

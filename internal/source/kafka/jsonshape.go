@@ -22,7 +22,7 @@ type connectSchema struct {
 	} `json:"parameters"`
 }
 
-// connectShape returns the shape of a Connect schema. It has no fields if text is not one.
+// connectShape returns the shape of a Connect schema. If text is not such a schema, the shape has no fields.
 func connectShape(text []byte) *shape {
 	var c connectSchema
 	if json.Unmarshal(text, &c) != nil {
@@ -57,8 +57,8 @@ func (c *connectSchema) shape() *shape {
 	return s
 }
 
-// jsonShape returns the shape of JSON records without Connect's envelope. It is the schema in the last record that has one, or else
-// inferred from the values of all records.
+// jsonShape returns the shape of JSON records, ignoring Connect's envelope. It uses the schema of the last record that
+// has one, and otherwise infers the shape from the values of all records.
 func jsonShape(records [][]byte) *shape {
 	inferred := &shape{kind: kindRecord, name: "object"}
 	for i := range records {
@@ -79,7 +79,7 @@ func jsonShape(records [][]byte) *shape {
 	return inferred
 }
 
-// alwaysEmpty is the name of an inferred shape that has had no value yet.
+// alwaysEmpty is the name of an inferred shape for which no value has been seen yet.
 const alwaysEmpty = "always null or empty"
 
 // observe widens an inferred shape so that it holds a JSON value.
@@ -89,13 +89,13 @@ func (s *shape) observe(text []byte, depth int) {
 	case isNull(text) || string(text) == `""` || text[0] == '[' && string(bytes.TrimSpace(text[1:])) == "]":
 		return
 	case s.name == alwaysEmpty:
-		s.kind, s.name = seen, cmp.Or(map[kind]string{kindNone: "a list of other than numbers or texts", kindRecord: "object"}[seen], "value")
+		s.kind, s.name = seen, cmp.Or(map[kind]string{kindNone: "a list of values other than numbers or texts", kindRecord: "object"}[seen], "value")
 	case s.kind == seen || s.kind == kindNone:
 	case is(kindInt64, kindFloat64):
 		s.kind = kindFloat64
 	case is(kindInts, kindFloats):
 		s.kind = kindFloats
-	case seen != kindNone && max(s.kind, seen) <= kindTime: // values that are not lists or objects
+	case seen != kindNone && max(s.kind, seen) <= kindTime: // both kinds are scalars
 		s.kind = kindText
 	default:
 		*s = shape{name: "values of different types"}
@@ -144,7 +144,7 @@ func jsonKind(text []byte) kind {
 		return kindInt64
 	}
 	if !bytes.ContainsAny(text, ".eE") {
-		return kindText // a number would lose its last digits
+		return kindText // the integer is too large for int64, and a float would lose its last digits
 	}
 	return kindFloat64
 }

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
-		// Started once per process by libraries, for good.
+		// A library starts this goroutine once per process and never stops it.
 		goleak.IgnoreTopFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
 	)
 }
@@ -53,7 +53,7 @@ func TestConformance(t *testing.T) {
 		brokers[s] = c.ListenAddrs()
 		return s
 	}
-	// The fake outlives the stream that was closed: what a new process knows is what it reads.
+	// The fake cluster outlives the closed stream, so a new stream sees only the stored state.
 	reopen := func(t *testing.T, s source.Stream, mem memory.Allocator) source.Stream {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)

@@ -21,8 +21,8 @@ type plainTopic struct {
 	id      topicID
 }
 
-// parts returns 0, 1, … for each partition that the topic has now, or tidemill.ErrNotFound when
-// it is no longer this one.
+// parts returns the numbers of the topic's current partitions. It returns tidemill.ErrNotFound if the topic was deleted
+// or recreated.
 func (t *plainTopic) parts(ctx context.Context) ([]int, error) {
 	if err := t.s.check(); err != nil {
 		return nil, err
@@ -47,9 +47,9 @@ func (t *plainTopic) has(ctx context.Context, p int) error {
 	return source.CheckPartition(t.name, p, len(parts))
 }
 
-// Info implements source.Topic. Next is where those who read committed records stand at most: rows of a
-// transaction that its owner ended this very moment can follow a little later. It is not waited for, since other
-// people's transactions can stay open for minutes.
+// Info implements source.Topic. Next is the end of the committed records. Rows of a transaction that has only just
+// ended may appear slightly later. Info does not wait for them, because other programs' transactions can stay open for
+// minutes.
 func (t *plainTopic) Info(ctx context.Context) (source.Info, error) {
 	parts, err := t.parts(ctx)
 	if err != nil {
@@ -68,16 +68,16 @@ func (t *plainTopic) Info(ctx context.Context) (source.Info, error) {
 	return in, nil
 }
 
-// Evolve implements source.Topic: the schema is the spec's.
+// Evolve implements source.Topic. It refuses any change, because the spec defines the schema.
 func (t *plainTopic) Evolve(_ context.Context, schema *arrow.Schema) error {
 	if rows.Same(t.s.plain.schema, schema) {
 		return nil
 	}
-	return tidemill.Invalid("topic %q: its schema is declared", "add the column under stream.kafka.schema", t.name)
+	return tidemill.Invalid("topic %q: its schema is set in the job's spec", "add the column under stream.kafka.schema", t.name)
 }
 
-// Grow implements source.Topic by refusing: the topic is its owner's. What the owner adds, Info
-// says.
+// Grow implements source.Topic. It refuses to add partitions, because another program owns the topic. Info reports
+// partitions that the owner adds.
 func (t *plainTopic) Grow(ctx context.Context, partitions int) error {
 	parts, err := t.parts(ctx)
 	if err != nil {
@@ -89,12 +89,12 @@ func (t *plainTopic) Grow(ctx context.Context, partitions int) error {
 	return fmt.Errorf("topic %q: %w: its partitions are added with Kafka's own tools", t.name, tidemill.ErrDenied)
 }
 
-// Append implements source.Topic: it refuses.
+// Append implements source.Topic. It always fails, because plain topics are read-only.
 func (t *plainTopic) Append(context.Context, int, arrow.RecordBatch, string) (tidemill.Range, error) {
 	return tidemill.Range{}, t.s.readOnly("append to topic " + t.name)
 }
 
-// LastKey implements source.Topic: it refuses, since nothing is appended.
+// LastKey implements source.Topic. It always fails, because plain topics are read-only.
 func (t *plainTopic) LastKey(context.Context, int, string) (string, error) {
 	return "", t.s.readOnly("append to topic " + t.name)
 }
@@ -117,7 +117,7 @@ func (t *plainTopic) Reader(ctx context.Context, p int, offset int64) (source.Re
 	return newPlainReader(t, p, offset, end)
 }
 
-// OffsetAt implements source.Topic. Times are the records' own, to the millisecond.
+// OffsetAt implements source.Topic. It uses the records' own timestamps, which have millisecond precision.
 func (t *plainTopic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, error) {
 	if err := t.has(ctx, p); err != nil {
 		return 0, err
@@ -133,7 +133,8 @@ func (t *plainTopic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, 
 	return got[0], err
 }
 
-// Retain implements source.Topic as arrowTopic's does: the topic's owner decides what is kept.
+// Retain implements source.Topic. The topic's owner controls retention, so Retain only checks that the rows still exist
+// and commits the cut to the spec's consumer group.
 func (t *plainTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut) error {
 	if err := source.CheckName("holder", holder); err != nil {
 		return err
@@ -157,9 +158,9 @@ func (t *plainTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut
 			return source.Dropped(t.name, p, cut[p], first[p])
 		}
 	}
-	t.s.tellGroup(ctx, t.name, t.id, cut)
+	t.s.reportProgress(ctx, t.name, t.id, cut)
 	return nil
 }
 
-// Close implements source.Topic; it holds nothing.
+// Close implements source.Topic. It does nothing, because the handle owns no resources.
 func (t *plainTopic) Close() error { return nil }

@@ -26,7 +26,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/kafka"
 )
 
-// plainSpec reads records with the columns id and name.
+// plainSpec returns a spec for records with the columns id and name.
 func plainSpec(brokers []string, format string) *tidemill.KafkaSpec {
 	s := &tidemill.KafkaSpec{Brokers: brokers, Format: format}
 	if format != tidemill.KafkaAvro {
@@ -37,7 +37,7 @@ func plainSpec(brokers []string, format string) *tidemill.KafkaSpec {
 	return s
 }
 
-// record writes a row in a format.
+// record encodes a row in the given format.
 func record(format string, id int64, name string) []byte {
 	switch format {
 	case tidemill.KafkaJSON:
@@ -71,12 +71,12 @@ func producer(t testing.TB, brokers []string, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// notRecord is a record of no format.
+// notRecord is invalid in every record format.
 var notRecord = []byte("\xff not a record")
 
-// transact writes records of one topic in a transaction of a producer of its own, and returns once partition 0
-// shows its end: a broker acknowledges a commit before it marks the partitions. The fake refuses one now
-// and then, which leaves no more than another gap.
+// transact writes records to one topic in a transaction with a new producer. It returns once partition 0 shows the end
+// of the transaction, because a broker acknowledges a commit before it writes the markers. The fake occasionally
+// refuses a transaction, which only leaves another offset gap.
 func transact(t testing.TB, brokers []string, id string, commit bool, recs []*kgo.Record) {
 	t.Helper()
 	defer stable(t, brokers, recs[0].Topic)
@@ -132,14 +132,13 @@ func stable(t testing.TB, brokers []string, topic string) {
 	}
 }
 
-// seen is what was read.
+// seen collects the results of reading a partition.
 type seen struct {
 	ids, offsets, bad []int64
 	reasons           []string
 }
 
-// readTo reads until position end, in batches of at most limit, and checks that they follow on
-// each other.
+// readTo reads up to the position end in batches of at most limit rows, and checks that the batches are contiguous.
 func readTo(t testing.TB, r source.Reader, end int64, limit int) (s seen) {
 	t.Helper()
 	ctx := within(t)
@@ -167,8 +166,8 @@ func readTo(t testing.TB, r source.Reader, end int64, limit int) (s seen) {
 	return s
 }
 
-// Records of every format, bad ones among them, in transactions that were committed or aborted:
-// what comes out is every committed row at its own offset, whatever the batches are.
+// The topic has records of every format, including bad ones, in committed and aborted transactions. A reader returns
+// every committed row at its own offset, for any batch size.
 func TestPlainRecords(t *testing.T) {
 	c := cluster(t)
 	n := 0
@@ -236,7 +235,7 @@ func TestPlainRecords(t *testing.T) {
 	})
 }
 
-// plainTopic makes a JSON topic with rows of ids from 0 on.
+// plainTopic creates a JSON topic with n rows whose ids start at 0.
 func plainTopic(t *testing.T, c *kfake.Cluster, name string, configs map[string]string, n int) (*kafka.Stream, source.Topic) {
 	t.Helper()
 	if err := c.CreateTopic(name, 1, configs); err != nil {
@@ -274,8 +273,8 @@ func says(t *testing.T, err, kind error, parts ...string) {
 	}
 }
 
-// Rows that the topic's retention has dropped are an error that says where to go on, whether they
-// are asked for or were about to be read; so is a topic that is gone.
+// Reading rows that retention has dropped returns an error that names the first available offset, both for a new reader
+// and for an open one. Reading a deleted topic is also an error.
 func TestExpiredAndDeleted(t *testing.T) {
 	c := cluster(t)
 	_, top := plainTopic(t, c, "t", nil, 10)
@@ -286,7 +285,7 @@ func TestExpiredAndDeleted(t *testing.T) {
 	place := []string{`topic "t" partition 0`, "offset 2", "the first one available is 4", "--from JOB/NUMBER --yes", "retention"}
 	_, err := top.Reader(ctx, 0, 2)
 	says(t, err, tidemill.ErrInvalid, place...)
-	says(t, top.Retain(ctx, "job", tidemill.Cut{2}), tidemill.ErrNotFound, "the first one held is 4")
+	says(t, top.Retain(ctx, "job", tidemill.Cut{2}), tidemill.ErrNotFound, "the first available offset is 4")
 	_, err = top.Reader(ctx, 0, 11)
 	says(t, err, tidemill.ErrInvalid)
 	r, err := top.Reader(ctx, 0, 4)
@@ -294,7 +293,7 @@ func TestExpiredAndDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	readTo(t, r, 10, 3)
-	// It stands at the end; what comes next expires before it is fetched.
+	// The reader is at the end of the log, and the next records expire before it fetches them.
 	var blocked atomic.Bool
 	blocked.Store(true)
 	c.ControlKey(int16(kmsg.Fetch), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -329,7 +328,7 @@ func TestExpiredAndDeleted(t *testing.T) {
 	says(t, err, tidemill.ErrNotFound)
 }
 
-// Rows that compaction took out are an error, unless the spec accepts that.
+// Rows that compaction has removed cause an error, unless the spec allows compaction.
 func TestCompacted(t *testing.T) {
 	c := cluster(t)
 	compact := map[string]string{"cleanup.policy": "compact"}
@@ -355,7 +354,7 @@ func TestCompacted(t *testing.T) {
 	if got := readTo(t, r, 8, 100); len(got.ids) >= 8 || len(got.ids) == 0 || got.ids[len(got.ids)-1] != 7 {
 		t.Fatalf("after compaction: %+v", got)
 	}
-	// A reader that was told nothing finds out by the gap.
+	// If the topic's settings do not show compaction, the reader detects it by the gap.
 	spec.Compacted = false
 	if err := setPolicy(ctx, producer(t, c.ListenAddrs()), "t", "delete"); err != nil {
 		t.Fatal(err)
@@ -390,7 +389,7 @@ func setPolicy(ctx context.Context, cl *kgo.Client, topic, policy string) error 
 	return err
 }
 
-// What plain records do not offer is refused with what to do instead.
+// Write operations on a topic of plain records are refused with a remedy.
 func TestPlainIsReadOnly(t *testing.T) {
 	c := cluster(t)
 	s, top := plainTopic(t, c, "t", nil, 1)
@@ -404,15 +403,15 @@ func TestPlainIsReadOnly(t *testing.T) {
 	rec := b.NewRecordBatch()
 	defer rec.Release()
 	_, err = top.Append(ctx, 0, rec, "")
-	says(t, err, tidemill.ErrInvalid, "only read", "format: arrow")
+	says(t, err, tidemill.ErrInvalid, "read-only", "format: arrow")
 	_, err = top.LastKey(ctx, 0, "p")
-	says(t, err, tidemill.ErrInvalid, "only read")
-	says(t, s.Delete(ctx, "t"), tidemill.ErrInvalid, "only read")
+	says(t, err, tidemill.ErrInvalid, "read-only")
+	says(t, s.Delete(ctx, "t"), tidemill.ErrInvalid, "read-only")
 	says(t, top.Grow(ctx, 2), tidemill.ErrDenied, "Kafka's own tools")
 	says(t, top.Evolve(ctx, arrow.NewSchema(append(in.Schema.Fields(), arrow.Field{Name: "z", Type: arrow.PrimitiveTypes.Int64, Nullable: true}), nil)),
 		tidemill.ErrInvalid, "stream.kafka.schema")
 	_, err = s.Create(ctx, "new", 1, in.Schema)
-	says(t, err, tidemill.ErrInvalid, "only read")
+	says(t, err, tidemill.ErrInvalid, "read-only")
 	_, err = s.Open(ctx, "tt")
 	says(t, err, tidemill.ErrNotFound, `"t"`)
 	arrowStream := stream(t, kafka.Config{Spec: arrowSpec(c.ListenAddrs())})
@@ -423,7 +422,7 @@ func TestPlainIsReadOnly(t *testing.T) {
 	says(t, arrowStream.Delete(ctx, "t"), tidemill.ErrInvalid, "Kafka's own tools")
 }
 
-// The group of the spec is told where the job is, in Kafka's own offsets.
+// The job's position is committed to the spec's consumer group, in Kafka offsets.
 func TestGroup(t *testing.T) {
 	c := cluster(t)
 	plainTopic(t, c, "t", nil, 10)
@@ -433,7 +432,8 @@ func TestGroup(t *testing.T) {
 	arrowGroup(t, c.ListenAddrs())
 }
 
-// arrowGroup: three appends of 5 rows, each a transaction: the second is at Kafka's offset 2.
+// arrowGroup checks the committed offset for a topic of frames. It makes three appends of 5 rows. Each is a transaction
+// with a marker, so the second append is at Kafka offset 2.
 func arrowGroup(t *testing.T, brokers []string) {
 	ctx := within(t)
 	spec := arrowSpec(brokers)
@@ -479,7 +479,7 @@ func testGroup(t *testing.T, spec *tidemill.KafkaSpec, topic string, cut tidemil
 	}
 }
 
-// committed returns the group's only offset, -1 for none.
+// committed returns the group's only committed offset, or -1 if there is none.
 func committed(t *testing.T, brokers []string, group string) int64 {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()

@@ -15,229 +15,232 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// polls asks for the next records of all partitions that a stream's readers wait for: one request at a time for each
-// broker, over one connection, however many partitions it leads. A partition whose reader lags is left out of the
-// requests until there is room, so that it holds up no other.
+// polls combines the fetches of all of a stream's readers. It sends one request at a time to each broker, over one
+// connection, for all partitions that the broker leads. A partition whose buffer is full is left out until its reader
+// catches up, so it does not delay the others.
 //
-// What comes is only handed on. Each reader checks that it follows what it had, and whatever is odd about an answer
-// it asks again by itself (fetcher), which knows what to make of it.
+// polls only forwards the responses. Each reader checks that a response continues at its position. After an error or an
+// unexpected response, the reader repeats the request with its own fetcher, which handles those cases.
 type polls struct {
 	c   *client
 	cfg *Config
 
 	mu      sync.Mutex
-	lanes   map[laneKey]*lane // guarded by mu
-	readers int               // guarded by mu; that share the room
-	closed  bool              // guarded by mu
-	done    sync.WaitGroup    // of lanes
+	pollers map[pollerKey]*poller // guarded by mu
+	readers int                   // guarded by mu; number of readers that share the prefetch budget
+	closed  bool                  // guarded by mu
+	done    sync.WaitGroup        // counts the goroutines of the pollers
 }
 
-// laneKey names the requests that partitions share: to one broker, in one version.
-type laneKey struct {
-	node int32
-	past bool // topics have no ids: see client.of
+// pollerKey identifies the partitions that can share a request: those with the same broker and protocol version.
+type pollerKey struct {
+	node   int32
+	legacy bool // whether the topics have no ids; see client.forTopic
 }
 
-// lane is the partitions of one broker. It lives as long as it has any.
-type lane struct {
-	polls  *polls
-	key    laneKey
-	wake   chan struct{} // holds one: a partition came, went, or has room again
-	places []*place      // guarded by polls.mu; those that had records last come last
+// poller fetches the subscribed partitions of one broker. Its goroutine runs as long as it has subscriptions.
+type poller struct {
+	polls *polls
+	key   pollerKey
+	wake  chan struct{}   // signaled when a subscription is added or removed, or has buffer space again; capacity 1
+	subs  []*subscription // guarded by polls.mu; subscriptions, with the one that most recently got records last
 }
 
-// place is where a reader stands in the shared requests.
-type place struct {
+// subscription is the state of one reader in the shared fetch requests.
+type subscription struct {
 	topic string
 	id    topicID
 	p     int32
-	wake  chan struct{} // holds one: there is an answer, or it was dropped
+	wake  chan struct{} // signaled when a response arrives or the subscription is dropped; capacity 1
 
-	fences bool     // the brokers are Redpanda's: see gaps
-	lane   *lane    // guarded by polls.mu, as all below; nil: in none
-	epoch  int32    // of the partition's leader
-	at     int64    // the offset that is asked for next
-	asked  bool     // since it came to the lane
-	unread []answer // oldest first
-	size   int      // bytes of unread
+	hidesOffsets bool     // whether the brokers are Redpanda, which hides some offsets; see gaps
+	poller       *poller  // poller that fetches this partition, or nil; this and the following fields are guarded by polls.mu
+	epoch        int32    // leader epoch of the partition
+	at           int64    // next offset to request
+	requested    bool     // whether a request has included this subscription since it joined the poller
+	unread       []answer // responses that the reader has not taken yet, oldest first
+	size         int      // total size of the unread responses, in bytes
 }
 
-// answer is what a broker said of a partition from an offset on.
+// answer is a broker's response for one partition, with the offset that was requested.
 type answer struct {
 	from int64
 	part *kmsg.FetchResponseTopicPartition
 }
 
-// Times and sizes of requests.
+// Timeouts and size limits of the shared fetch requests.
 const (
-	// longPoll is how long a broker may keep a request that finds no record; shortPoll while a partition waits for
-	// its turn.
+	// longPoll is how long a broker may hold a request while it has no records. shortPoll is used instead if a
+	// subscription had to be left out of the request.
 	longPoll  = 500 * time.Millisecond
 	shortPoll = 20 * time.Millisecond
-	// mostAnswer bounds an answer's records, of all partitions.
-	mostAnswer = 16 << 20
-	// mostAhead bounds what all readers of a stream have ahead of their callers, if each may have leastAhead.
-	mostAhead, leastAhead = 256 << 20, 1 << 20
+	// maxResponseBytes limits the size of the records in one response, over all partitions.
+	maxResponseBytes = 16 << 20
+	// All readers of a stream share a prefetch budget of totalPrefetchBytes, but each gets at least minPrefetchBytes.
+	totalPrefetchBytes, minPrefetchBytes = 256 << 20, 1 << 20
 )
 
 func newPolls(cfg *Config, c *client) *polls {
-	return &polls{c: c, cfg: cfg, lanes: map[laneKey]*lane{}}
+	return &polls{c: c, cfg: cfg, pollers: map[pollerKey]*poller{}}
 }
 
-// register counts a reader, until release.
+// register adds n to the number of open readers; n is negative when a reader closes.
 func (s *polls) register(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.readers += n
 }
 
-// room returns how many bytes a reader may have ahead, and how many of them one answer may bring.
-func (s *polls) room() (ahead, answer int) {
+// limits returns how many bytes a reader may prefetch, and how many one response may contain for it.
+func (s *polls) limits() (ahead, answer int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.share()
 }
 
 func (s *polls) share() (ahead, answer int) {
-	ahead = min(s.cfg.PrefetchBytes, max(leastAhead, mostAhead/max(1, s.readers)))
-	// Never less than the record batches that brokers take by default: one that is larger than what is asked for
-	// comes alone.
+	ahead = min(s.cfg.PrefetchBytes, max(minPrefetchBytes, totalPrefetchBytes/max(1, s.readers)))
+	// Request at least the brokers' default maximum batch size. A batch larger than the requested size is only returned
+	// on its own.
 	return ahead, max(ahead/4, min(1<<20, s.cfg.PrefetchBytes/2))
 }
 
-// join has the records of a partition from an offset on come by themselves.
-func (s *polls) join(pl *place, to leader, at int64) {
+// join subscribes a partition to the shared requests to its leader, starting at offset at.
+func (s *polls) join(pl *subscription, to leader, at int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return
 	}
-	key := laneKey{to.node, pl.id == (topicID{})}
-	l := s.lanes[key]
+	key := pollerKey{to.node, pl.id == (topicID{})}
+	l := s.pollers[key]
 	if l == nil {
-		l = &lane{polls: s, key: key, wake: make(chan struct{}, 1)}
-		s.lanes[key] = l
+		l = &poller{polls: s, key: key, wake: make(chan struct{}, 1)}
+		s.pollers[key] = l
 		s.done.Add(1)
 		go l.run()
 	}
-	pl.lane, pl.epoch, pl.at, pl.asked, pl.unread, pl.size = l, to.epoch, at, false, nil, 0
-	l.places = append(l.places, pl)
+	pl.poller, pl.epoch, pl.at, pl.requested, pl.unread, pl.size = l, to.epoch, at, false, nil, 0
+	l.subs = append(l.subs, pl)
 	signal(l.wake)
 }
 
-// leave takes a partition out of the requests. What of it is under way is dropped.
-func (s *polls) leave(pl *place) {
+// leave removes a partition from the shared requests, and discards its unread and in-flight responses.
+func (s *polls) leave(pl *subscription) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.drop(pl)
 	pl.unread, pl.size = nil, 0
 }
 
-func (s *polls) drop(pl *place) {
-	if l := pl.lane; l != nil {
-		l.places = slices.DeleteFunc(l.places, func(other *place) bool { return other == pl })
+func (s *polls) drop(pl *subscription) {
+	if l := pl.poller; l != nil {
+		l.subs = slices.DeleteFunc(l.subs, func(other *subscription) bool { return other == pl })
 		signal(l.wake)
 	}
-	pl.lane = nil
+	pl.poller = nil
 }
 
-// take returns the next answer. Without one, on reports whether one will come.
-func (s *polls) take(pl *place) (a answer, ok, on bool) {
+// take returns the next unread response. If there is none, ok is false, and on reports whether the subscription is
+// still active.
+func (s *polls) take(pl *subscription) (a answer, ok, on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(pl.unread) == 0 {
-		return answer{}, false, pl.lane != nil
+		return answer{}, false, pl.poller != nil
 	}
 	a = pl.unread[0]
 	pl.unread[0] = answer{}
 	pl.unread = pl.unread[1:]
 	pl.size -= len(a.part.RecordBatches)
-	if pl.lane != nil {
-		signal(pl.lane.wake)
+	if pl.poller != nil {
+		signal(pl.poller.wake)
 	}
 	return a, true, true
 }
 
-// late takes a partition out that no request has asked for yet, and reports whether it was so: the one that is under
-// way was sent before it came.
-func (s *polls) late(pl *place) bool {
+// leaveIfUnrequested removes a subscription that no request has included yet, and reports whether it did so. This
+// happens if the request in flight was sent before the subscription joined.
+func (s *polls) leaveIfUnrequested(pl *subscription) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if pl.lane == nil || pl.asked {
+	if pl.poller == nil || pl.requested {
 		return false
 	}
 	s.drop(pl)
 	return true
 }
 
-// close ends the lanes and their connections.
+// close stops the pollers and closes their connections.
 func (s *polls) close() {
 	s.c.Close()
 	s.mu.Lock()
 	s.closed = true
-	for _, l := range s.lanes {
+	for _, l := range s.pollers {
 		signal(l.wake)
 	}
 	s.mu.Unlock()
 	s.done.Wait()
 }
 
-func (l *lane) run() {
+func (l *poller) run() {
 	defer l.polls.done.Done()
 	for {
-		asked, req, over := l.next()
+		parts, req, over := l.next()
 		if over {
 			return
 		}
-		if len(asked) == 0 {
+		if len(parts) == 0 {
 			<-l.wake
 			continue
 		}
-		resp, err := l.ask(req)
-		l.tell(asked, resp, err)
+		resp, err := l.fetch(req)
+		l.deliver(parts, resp, err)
 	}
 }
 
-// asked is a partition in a request, and who reads it from there.
-type asked struct {
-	topic  string
-	id     topicID
-	p      int32
-	from   int64
-	places []*place
+// requested is one partition in a fetch request, with the subscriptions that wait at that offset.
+type requested struct {
+	topic string
+	id    topicID
+	p     int32
+	from  int64
+	subs  []*subscription
 }
 
-// next returns a request for every partition that has room. Without any the lane is over.
-func (l *lane) next() (out []asked, req *kmsg.FetchRequest, over bool) {
+// next builds a request for all partitions that have buffer space. over is true if the poller should stop, because it
+// has no subscriptions or the stream is closed.
+func (l *poller) next() (out []requested, req *kmsg.FetchRequest, over bool) {
 	s := l.polls
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(l.places) == 0 || s.closed {
-		delete(s.lanes, l.key)
-		for _, pl := range l.places {
-			pl.lane = nil
+	if len(l.subs) == 0 || s.closed {
+		delete(s.pollers, l.key)
+		for _, pl := range l.subs {
+			pl.poller = nil
 			signal(pl.wake)
 		}
 		return nil, nil, true
 	}
 	req = kmsg.NewPtrFetchRequest()
 	req.ReplicaID, req.MinBytes, req.IsolationLevel, req.SessionEpoch = -1, 1, 1, -1
-	req.MaxBytes = mostAnswer
+	req.MaxBytes = maxResponseBytes
 	wait := longPoll
 	_, most := s.share()
-	for _, pl := range l.places {
-		i := slices.IndexFunc(out, func(a asked) bool { return a.topic == pl.topic && a.id == pl.id && a.p == pl.p })
+	for _, pl := range l.subs {
+		i := slices.IndexFunc(out, func(a requested) bool { return a.topic == pl.topic && a.id == pl.id && a.p == pl.p })
 		switch {
-		case pl.size >= most, i >= 0 && out[i].from != pl.at: // a request names a partition once
+		// the buffer is full, or the request already has this partition at another offset
+		case pl.size >= most, i >= 0 && out[i].from != pl.at:
 			wait = shortPoll
 			continue
 		case i >= 0:
-			out[i].places = append(out[i].places, pl)
-			pl.asked = true
+			out[i].subs = append(out[i].subs, pl)
+			pl.requested = true
 			continue
 		}
-		out = append(out, asked{pl.topic, pl.id, pl.p, pl.at, []*place{pl}})
-		pl.asked = true
+		out = append(out, requested{pl.topic, pl.id, pl.p, pl.at, []*subscription{pl}})
+		pl.requested = true
 		t := slices.IndexFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return t.Topic == pl.topic && t.TopicID == pl.id })
 		if t < 0 {
 			t = len(req.Topics)
@@ -253,15 +256,15 @@ func (l *lane) next() (out []asked, req *kmsg.FetchRequest, over bool) {
 	return out, req, false
 }
 
-func (l *lane) ask(req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
-	// It ends when the client is closed, or in its time.
+func (l *poller) fetch(req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
+	// The request ends when it times out or the client is closed.
 	ctx, cancel := context.WithTimeout(context.Background(), longPoll+l.polls.cfg.AttemptTimeout)
 	defer cancel()
 	id := topicID{1}
-	if l.key.past {
+	if l.key.legacy {
 		id = topicID{}
 	}
-	cl, err := l.polls.c.of(id)
+	cl, err := l.polls.c.forTopic(id)
 	if err != nil {
 		return nil, err
 	}
@@ -276,8 +279,9 @@ func (l *lane) ask(req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	return got, nil
 }
 
-// tell hands answers to the readers. A partition with an error leaves the lane: its reader asks by itself.
-func (l *lane) tell(all []asked, resp *kmsg.FetchResponse, err error) {
+// deliver passes each partition's response to its readers. A partition with an error is unsubscribed, and its reader
+// then fetches directly.
+func (l *poller) deliver(all []requested, resp *kmsg.FetchResponse, err error) {
 	s := l.polls
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -295,21 +299,22 @@ func (l *lane) tell(all []asked, resp *kmsg.FetchResponse, err error) {
 		part := a.in(resp)
 		next, known := a.from, false
 		if part != nil && part.ErrorCode == 0 {
-			if next, known = past(part.RecordBatches, a.from); full > 1 {
-				part.RecordBatches = bytes.Clone(part.RecordBatches) // not to hold on to the others'
+			if next, known = endOfBatches(part.RecordBatches, a.from); full > 1 {
+				// copy, so that this slice does not keep the other partitions' data in memory
+				part.RecordBatches = bytes.Clone(part.RecordBatches)
 			}
 		}
-		for _, pl := range a.places {
-			if pl.lane != l || pl.at != a.from {
-				continue // it went, or came anew
+		for _, pl := range a.subs {
+			if pl.poller != l || pl.at != a.from {
+				continue // the subscription left or rejoined while the request was in flight
 			}
 			if part == nil || err != nil || part.ErrorCode != 0 {
 				s.drop(pl)
 				signal(pl.wake)
 				continue
 			}
-			if len(part.RecordBatches) == 0 && (part.LastStableOffset <= a.from || !pl.fences) {
-				continue // the log's end, or others had more than one answer may bring
+			if len(part.RecordBatches) == 0 && (part.LastStableOffset <= a.from || !pl.hidesOffsets) {
+				continue // the log has no new records, or other partitions filled the response
 			}
 			pl.unread = append(pl.unread, answer{a.from, part})
 			pl.size += len(part.RecordBatches)
@@ -319,20 +324,20 @@ func (l *lane) tell(all []asked, resp *kmsg.FetchResponse, err error) {
 				continue
 			}
 			pl.at = next
-			l.places = append(slices.DeleteFunc(l.places, func(other *place) bool { return other == pl }), pl)
+			l.subs = append(slices.DeleteFunc(l.subs, func(other *subscription) bool { return other == pl }), pl)
 		}
 	}
 }
 
 // in returns the partition's part of a response, nil where there is none.
-func (a *asked) in(resp *kmsg.FetchResponse) *kmsg.FetchResponseTopicPartition {
+func (a *requested) in(resp *kmsg.FetchResponse) *kmsg.FetchResponseTopicPartition {
 	if resp == nil {
 		return nil
 	}
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		if t.TopicID != (topicID{}) && t.TopicID != a.id || t.TopicID == (topicID{}) && t.Topic != a.topic {
-			continue // brokers before 3.1 name topics here, also those that have ids
+			continue // brokers before 3.1 identify topics by name here, even if the topics have ids
 		}
 		for k := range t.Partitions {
 			if t.Partitions[k].Partition == a.p {
@@ -343,9 +348,9 @@ func (a *asked) in(resp *kmsg.FetchResponse) *kmsg.FetchResponseTopicPartition {
 	return nil
 }
 
-// past returns the offset after the whole record batches of an answer to a request from offset on. Messages of before
-// Kafka 0.11 do not say it.
-func past(in []byte, offset int64) (next int64, known bool) {
+// endOfBatches returns the offset after the last complete record batch in a response to a fetch from offset. known is
+// false for message formats before Kafka 0.11, which do not state it.
+func endOfBatches(in []byte, offset int64) (next int64, known bool) {
 	for next = offset; len(in) > batchMagic; {
 		size := int(int32(binary.BigEndian.Uint32(in[8:]))) + 12
 		if in[batchMagic] != 2 || size < batchHeader {

@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/kafka"
 )
 
-// counted is a connection that says when it ends.
+// counted is a connection that calls end when it is closed.
 type counted struct {
 	net.Conn
 	end func()
@@ -29,8 +29,8 @@ func (c counted) Close() error {
 	return c.Conn.Close()
 }
 
-// TestManyPartitions: readers of 64 partitions share their connections, a reader that nobody asks holds up no other, and
-// each reads every record of its own in order, also while leaders move.
+// TestManyPartitions checks that readers of 64 partitions share connections, and that an idle reader does not block the
+// others. Each reader gets all its records in order, even while leaders move.
 func TestManyPartitions(t *testing.T) {
 	const partitions, records = 64, 300
 	c := cluster(t, kfake.SeedTopics(partitions, "p"))
@@ -83,7 +83,7 @@ func TestManyPartitions(t *testing.T) {
 			t.Errorf("partition %d: read %v at %v", p, got.ids, got.offsets)
 		}
 	}
-	// Partition 0 is not read until the others are through.
+	// Partition 0 is not read until the other partitions are done.
 	for p := 1; p < partitions; p++ {
 		read(p, records/2)
 	}
@@ -98,13 +98,13 @@ func TestManyPartitions(t *testing.T) {
 		return
 	}
 	read(0, records)
-	// For each of three brokers: one that waits for records, and those that ask for this and that.
+	// Each of the three brokers gets one connection for long polls and a few for other requests.
 	if n := most.Load(); n > 5*3 {
 		t.Errorf("%d connections for %d partitions on 3 brokers", n, partitions)
 	}
 	t.Logf("at most %d connections, %d at the end", most.Load(), open.Load())
 
-	// A record comes at once, whoever else waits.
+	// A new record is delivered at once, even while other readers are waiting.
 	began := time.Now()
 	write(records, records+1)
 	for p := range readers {

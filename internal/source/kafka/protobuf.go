@@ -23,7 +23,8 @@ type protoType struct {
 
 func (t *protoType) describe() *shape { return t.shape }
 
-// messageShape returns the shape of a message with all its fields. known holds the shapes that were begun so far.
+// messageShape returns the shape of a message with all its fields. known caches the shapes by message name, which lets
+// recursive messages terminate.
 func messageShape(m protoreflect.MessageDescriptor, known map[protoreflect.FullName]*shape) *shape {
 	if s := known[m.FullName()]; s != nil {
 		return s
@@ -85,7 +86,7 @@ func scalarKind(k protoreflect.Kind) kind {
 	return kindInt64
 }
 
-// Message types that stand for one value.
+// Classes of Protobuf message types. All but protoOrdinary and protoOpaque are read as a single value.
 const (
 	protoOrdinary = iota
 	protoWrapper
@@ -93,7 +94,7 @@ const (
 	protoDuration
 	protoDate
 	protoDecimal
-	protoOpaque // its content is not described by the schema
+	protoOpaque // a type such as Any or Struct, whose content the schema does not describe
 )
 
 // wellKnown classifies a message type. Any schema may use these names, so the fields are checked too.
@@ -134,7 +135,7 @@ func wellKnown(m protoreflect.MessageDescriptor) int {
 func (t *protoType) read(record []byte, b *binding, values []value) error {
 	m := dynamicpb.NewMessage(t.message)
 	if err := (proto.UnmarshalOptions{RecursionLimit: 4 * maxAvroDepth}).Unmarshal(record, m); err != nil {
-		return fmt.Errorf("it is not a message %s: %w", t.message.FullName(), err)
+		return fmt.Errorf("it is not a valid %s message: %w", t.message.FullName(), err)
 	}
 	return readMessage(m, t.shape, b, values)
 }
@@ -150,7 +151,7 @@ func readMessage(m protoreflect.Message, s *shape, b *binding, values []value) e
 		}
 		fd := m.Descriptor().Fields().Get(i)
 		if fd.HasPresence() && !fd.HasDefault() && !m.Has(fd) {
-			continue // null; a field without presence has its zero value instead
+			continue // an unset field with presence is null; a field without presence gets its zero value
 		}
 		var err error
 		if own := s.fields[i].shape; own.kind == kindRecord {
@@ -166,8 +167,8 @@ func readMessage(m protoreflect.Message, s *shape, b *binding, values []value) e
 	return nil
 }
 
-// checkWireTypes refuses a message in which a field has another wire type than the schema says. The library keeps such a field among
-// the unknown ones, so it would be read as zero.
+// checkWireTypes returns an error if a field's wire type does not match the schema. The library keeps such a field
+// among the unknown fields, so it would be read as zero.
 func checkWireTypes(m protoreflect.Message) error {
 	for unknown := m.GetUnknown(); len(unknown) > 0; {
 		number, _, n := protowire.ConsumeField(unknown)
@@ -225,7 +226,7 @@ func (v *value) setProto(fd protoreflect.FieldDescriptor, from protoreflect.Valu
 	case protoreflect.BytesKind:
 		v.b = from.Bytes()
 	case protoreflect.Uint32Kind, protoreflect.Fixed32Kind, protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
-		if v.i = int64(from.Uint()); v.i < 0 { // too large for an int64, but not for a column of text
+		if v.i = int64(from.Uint()); v.i < 0 { // the value overflows int64; keep it as a decimal, which a text column can hold
 			v.kind, v.b = kindDecimal, binary.BigEndian.AppendUint64([]byte{0}, from.Uint())
 		}
 	default:

@@ -69,17 +69,17 @@ func TestProtobuf(t *testing.T) {
 	k := tidemill.KafkaSpec{Format: tidemill.KafkaProtobuf, Proto: protoWide}
 	k.Schema = chosen(t, k)
 	expect(t, k, order(t, fullOrder), "1|0|PAID|2024-01-31T12:00:00.5Z|1.25|n|2024-01-31T00:00:00Z|12.34|[-1,2]|DE|7|(null)|false")
-	// A field without presence is zero if it is not written, and any other is null.
+	// An unset field without presence is zero, and any other unset field is null.
 	expect(t, k, []byte{}, "0|(null)|NEW|(null)|(null)|(null)|(null)|(null)|[]|(null)|0|(null)|(null)")
 	expect(t, k, order(t, "hash: 18446744073709551615"), "error: declare the column as float64 or text")
 	expect(t, k, order(t, "day {month: 2 day: 29}"), "error: not a full date")
 	expect(t, k, []byte{0x0a, 1, 'x'}, "error: another schema")
-	expect(t, k, []byte(`{"label": 1}`), "error: it is not a message shop.Order")
+	expect(t, k, []byte(`{"label": 1}`), "error: it is not a valid shop.Order message")
 
 	k.Schema = columnList("status:int64 hash:text parent.label:int64")
 	expect(t, k, order(t, "status: 5 hash: 18446744073709551615 parent {label: 3}"), "5|18446744073709551615|3")
 
-	// The prefix picks a message. Map entries that the text does not declare have no index.
+	// The prefix selects a message by index. Generated map entry types do not count toward the indexes.
 	k.Confluent, k.Schema = true, columnList("label:int64 card.country:text")
 	prefix := []byte{0, 0, 0, 0, 1}
 	expect(t, k, slices.Concat(prefix, long(0), order(t, "label: 4")), "4|(null)")

@@ -36,7 +36,7 @@ import (
 	_ "google.golang.org/genproto/googleapis/type/timeofday"
 )
 
-// confluentFiles declare what Confluent's serializers import without a reference.
+// confluentFiles holds the .proto files that Confluent's serializers import without a registry reference.
 var confluentFiles = map[string]string{
 	"confluent/meta.proto": `syntax = "proto3"; package confluent; import "google/protobuf/descriptor.proto";
 		message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
@@ -75,7 +75,7 @@ func parseProto(text, name string) (*protoSchema, recordType, error) {
 			names, queue = append(names, string(m.FullName())), append(queue, m.Messages())
 		}
 	}
-	return nil, nil, tidemill.Invalid("the Protobuf schema has no message %q", "it has "+some(names), name)
+	return nil, nil, tidemill.Invalid("the Protobuf schema has no message %q", "it has "+abbreviate(names), name)
 }
 
 // compileProto compiles a .proto file. imports holds the text of other files by their paths. No file is read from disk.
@@ -89,7 +89,8 @@ func compileProto(ctx context.Context, text string, imports map[string]string) (
 		switch {
 		case path == main:
 			source = text
-		case strings.HasPrefix(path, "google/protobuf/"): // the compiler's own, so that their meaning is known
+		// use the compiler's built-in copy, so that well-known types have their standard definition
+		case strings.HasPrefix(path, "google/protobuf/"):
 			return protocompile.SearchResult{}, fs.ErrNotExist
 		case ok:
 		case confluentFiles[path] != "":

@@ -15,21 +15,21 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// arrowReader implements source.Reader over frames.
+// arrowReader implements source.Reader for a topic of frames.
 type arrowReader struct {
 	part *partition
-	a    *ahead
-	cur  *rows.Cursor // the caller's
+	a    *prefetcher
+	cur  *rows.Cursor // used only by the caller's goroutine
 
-	// The goroutine's.
-	expect   int64 // the offset that the next frame must hold or begin with
+	// The following fields are used only by the prefetcher's goroutine.
+	expect   int64 // next row offset to queue; the next frame must contain it
 	decoders frame.Decoders
 }
 
-// newArrowReader reads rows from offset on, from Kafka's offset at. end is the partition's end as
-// known.
+// newArrowReader returns a reader that starts at the row offset, which it finds by reading from the Kafka offset at.
+// end is the last known end of the partition.
 func newArrowReader(p *partition, offset, at, end int64) *arrowReader {
-	a := p.t.s.newAhead(p.t.name, p.t.id, p.p, false, at, max(offset, end))
+	a := p.t.s.newPrefetcher(p.t.name, p.t.id, p.p, false, at, max(offset, end))
 	r := &arrowReader{part: p, a: a, cur: rows.NewCursor(p.p, offset, p.t.s.cfg.Mem), expect: offset, decoders: frame.NewDecoders(p.t.schemaOf, p.t.s.cfg.Mem)}
 	a.decode = r.decode
 	a.free = r.decoders.Release
@@ -37,14 +37,14 @@ func newArrowReader(p *partition, offset, at, end int64) *arrowReader {
 	return r
 }
 
-// decode turns the frames of one fetch into batches whose ranges count rows.
+// decode converts the frames of one fetch to batches whose ranges are row offsets.
 func (r *arrowReader) decode(ctx context.Context, got fetched, _ int64) (out []decoded, err error) {
 	expect := r.expect
 	for _, rec := range got.records {
 		f, err := frame.Parse(rec.Value)
 		if err != nil {
-			// Should it have held rows, the next frame leaves them out: producers count by the index.
-			r.part.t.s.cfg.Logger.Warn("passed over a message that is none of ours", "partition", r.part.String(), "offset", rec.Offset, "err", err)
+			// Producers take offsets from the index. If this message held rows, the next frame reveals them as a gap.
+			r.part.t.s.cfg.Logger.Warn("skipped a message that is not in Tidemill's format", "partition", r.part.String(), "offset", rec.Offset, "err", err)
 			continue
 		}
 		if f.Next() <= expect {
@@ -82,7 +82,7 @@ func writeOf(rec *kgo.Record) string {
 	return ""
 }
 
-// lost says that nobody can read the rows of [first, next) any more, by a batch without a row.
+// lost logs that the rows [first, next) are lost, and returns an empty batch that marks them as bad.
 func (r *arrowReader) lost(first, next int64, why string) decoded {
 	r.part.t.s.cfg.Logger.Warn("rows of the stream are lost", "partition", r.part.String(), "first", first, "next", next, "why", why)
 	none := array.NewRecordBuilder(memory.DefaultAllocator, r.part.t.schema())
@@ -92,7 +92,7 @@ func (r *arrowReader) lost(first, next int64, why string) decoded {
 	}}
 }
 
-// dropped returns an error if the log no longer begins where offset is.
+// dropped returns an error if retention has deleted the row at offset.
 func (r *arrowReader) dropped(ctx context.Context, offset int64) error {
 	first, _, err := r.part.bounds(ctx)
 	if err == nil && first > offset {
@@ -144,17 +144,18 @@ func (r *arrowReader) Close() error {
 	return nil
 }
 
-// plainReader implements source.Reader over plain records.
+// plainReader implements source.Reader for a topic of plain records.
 type plainReader struct {
-	p     int
-	a     *ahead
-	dec   recordDecoder // the goroutine's
-	names *registry     // nil: records name no schema
-	cur   decoded
-	last  []int64 // the timestamps of the rows that Next returned last
-	pos   int64
-	name  string
-	// quiet says that tombstones are not counted, as in jobs on compacted topics before KafkaSpec.Deletes.
+	p        int
+	a        *prefetcher
+	dec      recordDecoder // used only by the prefetcher's goroutine
+	registry *registry     // schema registry; nil if none is used
+	cur      decoded
+	last     []int64 // the timestamps of the rows that Next returned last
+	pos      int64
+	name     string
+	// quiet is true if tombstones are skipped without being counted. That applies to compacted topics whose spec does
+	// not set KafkaSpec.Deletes.
 	quiet bool
 }
 
@@ -163,19 +164,19 @@ func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, erro
 	if err != nil {
 		return nil, err
 	}
-	a := t.s.newAhead(t.name, t.id, p, t.s.cfg.Spec.Compacted, offset, max(offset, end))
-	r := &plainReader{p: p, a: a, dec: dec, names: t.s.plain.names, pos: offset, name: t.name}
+	a := t.s.newPrefetcher(t.name, t.id, p, t.s.cfg.Spec.Compacted, offset, max(offset, end))
+	r := &plainReader{p: p, a: a, dec: dec, registry: t.s.plain.registry, pos: offset, name: t.name}
 	r.quiet = t.s.cfg.Spec.Compacted && t.s.cfg.Spec.Deletes == ""
 	a.decode, a.free = r.decode, dec.Release
 	a.start()
 	return r, nil
 }
 
-// decode makes one batch of [from, got.next), which may hold no row.
+// decode converts the records in [from, got.next) to one batch, which may have no rows.
 func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]decoded, error) {
-	if r.names != nil {
-		// Before a row is made of them: a registry that does not answer makes no bad rows.
-		if err := r.names.learn(ctx, got.records); err != nil {
+	if r.registry != nil {
+		// Fetch the schemas before decoding, so that a registry outage causes a retry instead of bad records.
+		if err := r.registry.fetchSchemas(ctx, got.records); err != nil {
 			return nil, err
 		}
 	}
@@ -184,7 +185,7 @@ func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]de
 	for _, rec := range got.records {
 		b.Appended = rec.Timestamp
 		var err error = skippedError(tidemill.Deleted)
-		if !hollow(rec) {
+		if !isTombstone(rec) {
 			err = r.dec.Add(rec)
 		} else if r.quiet {
 			continue

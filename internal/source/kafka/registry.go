@@ -20,57 +20,58 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// registry fetches the schemas that records name. The schema of a name never changes, so each is
-// asked for once. One that is not in the registry is asked for again: registries lag behind each other.
+// registry fetches the schemas that records refer to. A schema never changes, so each is fetched only once. A schema
+// that was not found is requested again later, because registry replicas can lag.
 type registry struct {
-	url    string
-	user   string
-	secret string // file of the password
-	format string // of the records
-	http   *http.Client
+	url          string
+	user         string
+	passwordFile string // path of the password file
+	format       string // format of the records, such as tidemill.KafkaAvro
+	http         *http.Client
 
-	patience time.Duration // how long rows wait for a schema that is not in the registry
+	maxWait time.Duration // how long to wait for a schema that the registry does not have yet
 
 	mu    sync.Mutex
-	known map[schemaName]written // guarded by mu
+	known map[schemaName]schemaLookup // guarded by mu
 }
 
-// schemaName is what a record says of its schema, as the path that a registry answers.
+// schemaName identifies the schema of a record, in the form of its URL path in the registry.
 type schemaName string
 
-// lagOfRegistries is how long rows wait for a schema that the registry does not know, before they are put aside. The replicas of a registry
-// follow its leader within seconds.
-const lagOfRegistries = 10 * time.Second
+// registryLag is how long records wait for a schema that the registry does not have, before they count as bad records.
+// A registry's replicas catch up with its leader within seconds.
+const registryLag = 10 * time.Second
 
-// written is the schema that a record was written with, or why its records are no rows.
-type written struct {
-	schema writerSchema
-	format string // of the schema; "" if it was not found
-	why    error
-	gone   bool // it was not in the registry when it was asked for last
+// schemaLookup is the result of fetching a record's schema: the schema, or the reason why its records cannot be
+// decoded.
+type schemaLookup struct {
+	schema   writerSchema
+	format   string // format of the schema; "" if the schema was not found
+	why      error
+	notFound bool // whether the last request found no such schema in the registry
 }
 
 func newRegistry(spec *tidemill.KafkaSpec, address string) (*registry, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return nil, tidemill.Invalid("the schema registry's address is no URL", "write stream.kafka.registry: http://HOST:8081")
+		return nil, tidemill.Invalid("the schema registry's address is not a URL", "write stream.kafka.registry: http://HOST:8081")
 	}
 	if u.User != nil {
-		return nil, tidemill.Invalid("the schema registry's address holds who signs in", "write registry_user and registry_password_file under stream.kafka")
+		return nil, tidemill.Invalid("the schema registry's address contains credentials", "write registry_user and registry_password_file under stream.kafka")
 	}
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	if spec.TLS != nil {
 		if t.TLSClientConfig, err = tlsConfig(spec.TLS); err != nil {
 			return nil, err
 		}
-		t.TLSClientConfig.ServerName = "" // that is the brokers'
+		t.TLSClientConfig.ServerName = "" // the spec's server name applies only to the brokers
 	}
 	g := &registry{
-		url: strings.TrimRight(u.String(), "/"), user: spec.RegistryUser, secret: spec.RegistryPasswordFile, format: spec.Format,
-		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[schemaName]written{}, patience: lagOfRegistries,
+		url: strings.TrimRight(u.String(), "/"), user: spec.RegistryUser, passwordFile: spec.RegistryPasswordFile, format: spec.Format,
+		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[schemaName]schemaLookup{}, maxWait: registryLag,
 	}
-	if g.secret != "" {
-		if _, err := readFile("registry_password_file", g.secret); err != nil {
+	if g.passwordFile != "" {
+		if _, err := readFile("registry_password_file", g.passwordFile); err != nil {
 			return nil, err
 		}
 	}
@@ -79,13 +80,15 @@ func newRegistry(spec *tidemill.KafkaSpec, address string) (*registry, error) {
 
 func (g *registry) close() { g.http.CloseIdleConnections() }
 
-// valueSchemaHeader is the header of a record that names the schema of its value. Without it the value begins with the name.
+// valueSchemaHeader is the record header that holds the id of the value's schema. Without this header, the id is a
+// prefix of the value.
 const valueSchemaHeader = "__value_schema_id"
 
-// registryHeader is the size of the prefix that names a schema by its number.
+// registryHeader is the size in bytes of a prefix with a numeric schema id.
 const registryHeader = 5
 
-// named returns the schema that a record names, and the bytes after that name: the rest of the header if inHeader, and else of the value.
+// named returns the schema that a record refers to, and the bytes after the schema id. These bytes come from the header
+// if inHeader is true, and from the value otherwise.
 func named(r *kgo.Record) (name schemaName, rest []byte, inHeader, ok bool) {
 	rest = r.Value
 	for _, h := range r.Headers {
@@ -98,7 +101,7 @@ func named(r *kgo.Record) (name schemaName, rest []byte, inHeader, ok bool) {
 	return name, rest[n:], inHeader, ok
 }
 
-// nameIn reads the name that b begins with: a zero and a number, or a one and a GUID.
+// nameIn parses the schema id at the start of b: a zero byte and a 32-bit number, or a one byte and a GUID.
 func nameIn(b []byte) (name schemaName, size int, ok bool) {
 	switch {
 	case len(b) >= registryHeader && b[0] == 0:
@@ -114,8 +117,8 @@ func (n schemaName) String() string {
 	return "schema " + string(n[strings.LastIndexByte(string(n), '/')+1:])
 }
 
-// learn asks for the schemas of records that are not known yet. tidemill.ErrUnavailable may pass.
-func (g *registry) learn(ctx context.Context, records []*kgo.Record) error {
+// fetchSchemas fetches the records' schemas that are not cached yet. The error tidemill.ErrUnavailable is transient.
+func (g *registry) fetchSchemas(ctx context.Context, records []*kgo.Record) error {
 	asked := map[schemaName]bool{}
 	for _, r := range records {
 		name, _, _, ok := named(r)
@@ -126,14 +129,14 @@ func (g *registry) learn(ctx context.Context, records []*kgo.Record) error {
 		g.mu.Lock()
 		w, known := g.known[name]
 		g.mu.Unlock()
-		if known && !w.gone {
+		if known && !w.notFound {
 			continue
 		}
-		patience := g.patience
+		maxWait := g.maxWait
 		if known {
-			patience = 0 // its rows have waited
+			maxWait = 0 // earlier records have already waited for this schema
 		}
-		w, err := g.await(ctx, name, patience)
+		w, err := g.await(ctx, name, maxWait)
 		if err != nil {
 			return err
 		}
@@ -144,8 +147,8 @@ func (g *registry) learn(ctx context.Context, records []*kgo.Record) error {
 	return nil
 }
 
-// await asks for a schema until it is there, or patience is over.
-func (g *registry) await(ctx context.Context, name schemaName, patience time.Duration) (w written, err error) {
+// await requests a schema repeatedly until the registry has it or maxWait has passed.
+func (g *registry) await(ctx context.Context, name schemaName, maxWait time.Duration) (w schemaLookup, err error) {
 	began := time.Now()
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		text, err := g.get(ctx, string(name))
@@ -161,11 +164,11 @@ func (g *registry) await(ctx context.Context, name schemaName, patience time.Dur
 			return w, err
 		case !errors.Is(err, tidemill.ErrNotFound):
 			if w.why == nil && err != nil {
-				return w, err // no answer of a registry
+				return w, err // the response did not come from a schema registry
 			}
 			return w, nil
-		case time.Since(began)+pause > patience:
-			w.why, w.gone = fmt.Errorf("%s is not in the registry", name), true
+		case time.Since(began)+pause > maxWait:
+			w.why, w.notFound = fmt.Errorf("%s is not in the registry", name), true
 			return w, nil
 		}
 		if retry.Sleep(ctx, pause); ctx.Err() != nil {
@@ -174,15 +177,15 @@ func (g *registry) await(ctx context.Context, name schemaName, patience time.Dur
 	}
 }
 
-// of returns a schema that was learnt.
-func (g *registry) of(name schemaName) (writerSchema, error) {
+// schema returns a schema that fetchSchemas has cached, or the reason why it cannot be used.
+func (g *registry) schema(name schemaName) (writerSchema, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	w := g.known[name]
 	return w.schema, w.why
 }
 
-// formatOf returns the format of a schema that was learnt, or "".
+// formatOf returns the format of a cached schema, or "".
 func (g *registry) formatOf(name schemaName) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -198,10 +201,10 @@ func (g *registry) latest(ctx context.Context, subject string) (writerSchema, er
 	return g.parse(ctx, r)
 }
 
-// registered is a schema as a registry answers.
+// registered is a schema in the form that the registry's API returns.
 type registered struct {
 	Schema     string `json:"schema"`
-	Type       string `json:"schemaType"` // "": Avro
+	Type       string `json:"schemaType"` // schema type; "" means Avro
 	References []struct {
 		Name    string `json:"name"`
 		Subject string `json:"subject"`
@@ -215,13 +218,13 @@ func (r *registered) format() string { return cmp.Or(strings.ToLower(r.Type), ti
 func (g *registry) get(ctx context.Context, path string) (out registered, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, g.url+path, nil)
 	if err != nil {
-		return out, fmt.Errorf("ask the schema registry: %w: %w", tidemill.ErrInvalid, err)
+		return out, fmt.Errorf("query the schema registry: %w: %w", tidemill.ErrInvalid, err)
 	}
 	req.Header.Set("Accept", "application/vnd.schemaregistry.v1+json, application/json")
 	if g.user != "" {
 		password := ""
-		if g.secret != "" {
-			b, err := readFile("registry_password_file", g.secret)
+		if g.passwordFile != "" {
+			b, err := readFile("registry_password_file", g.passwordFile)
 			if err != nil {
 				return out, err
 			}
@@ -231,18 +234,18 @@ func (g *registry) get(ctx context.Context, path string) (out registered, err er
 	}
 	resp, err := g.http.Do(req)
 	if err != nil {
-		return out, fmt.Errorf("ask the schema registry: %w: %w", tidemill.ErrUnavailable, err)
+		return out, fmt.Errorf("query the schema registry: %w: %w", tidemill.ErrUnavailable, err)
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 4*maxAvroBytes))
 	if err != nil {
-		return out, fmt.Errorf("ask the schema registry: %w: %w", tidemill.ErrUnavailable, err)
+		return out, fmt.Errorf("query the schema registry: %w: %w", tidemill.ErrUnavailable, err)
 	}
 	kind := tidemill.ErrUnavailable
 	switch resp.StatusCode {
 	case http.StatusOK:
 		if err := json.Unmarshal(body, &out); err != nil || out.Schema == "" {
-			return out, fmt.Errorf("%s%s is no schema registry's answer: %w", g.url, path, tidemill.ErrInvalid)
+			return out, fmt.Errorf("the response from %s%s is not from a schema registry: %w", g.url, path, tidemill.ErrInvalid)
 		}
 		return out, nil
 	case http.StatusNotFound:
@@ -250,31 +253,32 @@ func (g *registry) get(ctx context.Context, path string) (out registered, err er
 	case http.StatusUnauthorized, http.StatusForbidden:
 		kind = tidemill.ErrDenied
 	}
-	return out, fmt.Errorf("the schema registry answers %s to %s: %w", resp.Status, path, kind)
+	return out, fmt.Errorf("the schema registry returned %s for %s: %w", resp.Status, path, kind)
 }
 
-// parse reads a schema with those that it refers to. A fault in it makes bad rows of its records.
+// parse parses a schema together with the schemas that it references. If the schema is invalid, its records become bad
+// records.
 func (g *registry) parse(ctx context.Context, r registered) (writerSchema, error) {
 	if format := r.format(); format != g.format {
 		return nil, fmt.Errorf("it is a schema for %s, and stream.kafka.format is %s", format, g.format)
 	}
 	if g.format == tidemill.KafkaProtobuf {
 		imports := map[string]string{}
-		if err := g.refer(ctx, r, func(name, text string) error { imports[name] = text; return nil }, map[string]bool{}, 0); err != nil {
+		if err := g.visitReferences(ctx, r, func(name, text string) error { imports[name] = text; return nil }, map[string]bool{}, 0); err != nil {
 			return nil, err
 		}
 		return compileProto(ctx, r.Schema, imports)
 	}
 	p := newAvroParser()
-	if err := g.refer(ctx, r, func(_, text string) error { return p.know(text) }, map[string]bool{}, 0); err != nil {
+	if err := g.visitReferences(ctx, r, func(_, text string) error { return p.define(text) }, map[string]bool{}, 0); err != nil {
 		return nil, err
 	}
 	return p.record(r.Schema)
 }
 
-// refer calls add with each schema that r uses, once and after those that it uses itself. References may lead to a schema by several
-// ways, and to one that was deleted since.
-func (g *registry) refer(ctx context.Context, r registered, add func(name, text string) error, seen map[string]bool, depth int) error {
+// visitReferences calls add once for each schema that r references, dependencies first. A schema may be reachable by
+// several paths, and may have been soft-deleted in the registry.
+func (g *registry) visitReferences(ctx context.Context, r registered, add func(name, text string) error, seen map[string]bool, depth int) error {
 	if depth > maxAvroDepth {
 		return errors.New("its references nest too deeply")
 	}
@@ -288,7 +292,7 @@ func (g *registry) refer(ctx context.Context, r registered, add func(name, text 
 		if err != nil {
 			return err
 		}
-		if err := g.refer(ctx, other, add, seen, depth+1); err != nil {
+		if err := g.visitReferences(ctx, other, add, seen, depth+1); err != nil {
 			return err
 		}
 		if err := add(ref.Name, other.Schema); err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// registered are schemas of one subject as years make them: a field comes, two change places, a type is
-// shared with others, and one is another record's.
+// registered holds successive schemas of one subject. They add a field, reorder two fields and reference a shared type,
+// and one describes a different record.
 var registered = map[string]any{
 	"/schemas/ids/1": map[string]any{"schema": `{"type":"record","name":"r","fields":[{"name":"id","type":"long"},{"name":"name","type":"string"}]}`},
 	"/schemas/ids/2": map[string]any{"schema": `{"type":"record","name":"r","fields":[{"name":"name","type":"string"},{"name":"x","type":"double"},{"name":"id","type":"int"}]}`},
@@ -35,7 +35,7 @@ var registered = map[string]any{
 
 func TestRegistry(t *testing.T) {
 	testrun.Slow(t, "a reader tries a registry that refuses it for ten seconds")
-	var asked, refused atomic.Int64 // asked: for schemas that are there
+	var asked, refused atomic.Int64 // asked counts the requests for schemas that exist
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, "/9") {
 			asked.Add(1)
@@ -44,7 +44,7 @@ func TestRegistry(t *testing.T) {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
-		if refused.Add(1) < 3 { // it starts
+		if refused.Add(1) < 3 { // simulate a registry that is still starting
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
@@ -78,7 +78,7 @@ func TestRegistry(t *testing.T) {
 	if err := os.WriteFile(secret, []byte("secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	spec := plainSpec(c.ListenAddrs(), tidemill.KafkaJSON) // for its columns
+	spec := plainSpec(c.ListenAddrs(), tidemill.KafkaJSON) // reuse the columns of the JSON spec
 	spec.Format, spec.Registry, spec.RegistryUser, spec.RegistryPasswordFile = tidemill.KafkaAvro, srv.URL+"/", "u", secret
 	top, err := stream(t, kafka.Config{Spec: spec}).Open(within(t), "t")
 	if err != nil {
@@ -114,7 +114,7 @@ func TestRegistry(t *testing.T) {
 		t.Errorf("%d requests for 5 schemas and one that they use", n)
 	}
 
-	// Who is not let in reads nothing, and says so.
+	// With wrong registry credentials, the reader returns an error and no rows.
 	spec.RegistryUser = "v"
 	top, err = stream(t, kafka.Config{Spec: spec}).Open(within(t), "t")
 	if err != nil {
@@ -126,10 +126,11 @@ func TestRegistry(t *testing.T) {
 	}
 	defer denied.Close()
 	_, err = denied.Next(within(t), 1)
-	says(t, err, tidemill.ErrDenied, "registry answers 401")
+	says(t, err, tidemill.ErrDenied, "registry returned 401")
 }
 
-// Registries lag behind each other, share types by several ways, and may be named by GUID in a record's header.
+// The reader copes with lagging registry replicas, types that are referenced by several paths, and schemas identified
+// by a GUID in a record header.
 func TestRegistriesOfConfluent(t *testing.T) {
 	ref := func(name, subject string) any { return map[string]any{"name": name, "subject": subject, "version": 1} }
 	money := ref("a.Money", "money")
@@ -144,7 +145,7 @@ func TestRegistriesOfConfluent(t *testing.T) {
 	var asked atomic.Int64
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		answer := answers[r.URL.RequestURI()]
-		if asked.Add(1) < 4 || answer == nil { // the replica that answers has not heard of it yet
+		if asked.Add(1) < 4 || answer == nil { // simulate a replica that does not have the schema yet
 			w.WriteHeader(http.StatusNotFound)
 			return
 		}

@@ -10,15 +10,14 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Router is a stream that also opens topics in Kafka where a job's spec says so. It keeps the
-// Streams that it made, one per way to reach and read Kafka; the other methods are those of the
-// stream it was made of.
+// Router wraps a stream and also opens the Kafka topics that job specs name. It caches one Stream for each distinct
+// KafkaSpec. All other methods go to the wrapped stream.
 type Router struct {
 	source.Stream
 	cfg Config
 
 	mu     sync.Mutex
-	open   map[string]*Stream // guarded by mu; by spec as JSON
+	open   map[string]*Stream // guarded by mu; open Kafka streams, keyed by their KafkaSpec as JSON
 	closed bool               // guarded by mu
 }
 
@@ -27,7 +26,7 @@ var (
 	_ source.Completer  = (*Router)(nil)
 )
 
-// NewRouter returns a Router over own, which stays the caller's. cfg.Spec is not used.
+// NewRouter returns a Router that wraps own. The caller still owns that stream. cfg.Spec is not used.
 func NewRouter(own source.Stream, cfg Config) *Router {
 	return &Router{Stream: own, cfg: cfg, open: map[string]*Stream{}}
 }
@@ -68,7 +67,7 @@ func (r *Router) stream(spec *tidemill.KafkaSpec) (*Stream, error) {
 	return s, nil
 }
 
-// Close closes the connections to Kafka, not the stream that the Router was made of.
+// Close closes the connections to Kafka, but not the wrapped stream.
 func (r *Router) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

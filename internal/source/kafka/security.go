@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// security returns the options that authenticate both sides, from the files that the spec names.
+// security returns the client options for TLS and SASL. It reads the files that the spec names.
 func (c *Config) security() ([]kgo.Opt, error) {
 	var opts []kgo.Opt
 	switch {
@@ -39,7 +39,7 @@ func (c *Config) security() ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-// readFile reads a file that the spec names as what.
+// readFile reads a file that the spec names. The argument what is the key under stream.kafka, for error messages.
 func readFile(what, name string) ([]byte, error) {
 	b, err := os.ReadFile(name)
 	if err == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// kind classifies a value, whatever format it was written in.
+// kind classifies a value independently of its serialization format.
 type kind uint8
 
 const (
@@ -23,7 +23,7 @@ const (
 	kindFloat32
 	kindFloat64
 	kindText
-	kindEnum // a text that also has a number
+	kindEnum // an enum symbol, which has both a name and a number
 	kindBytes
 	kindDecimal
 	kindTime
@@ -33,8 +33,8 @@ const (
 	kindRecord
 )
 
-// A shape is the type of a field in terms that Avro, Protobuf and JSON share. Shapes of records may refer to each other in circles.
-// A shape does not change once its schema is parsed.
+// A shape is the type of a field in terms that Avro, Protobuf and JSON share. Shapes of records may be recursive. A
+// shape does not change once its schema is parsed.
 type shape struct {
 	kind   kind
 	name   string        // the schema's own word for the type, for messages
@@ -43,12 +43,12 @@ type shape struct {
 	fields []field       // a record's fields, in the schema's order
 }
 
-// anyScale is the scale of decimals whose values each have their own.
+// anyScale marks a decimal type in which each value carries its own scale.
 const anyScale = -1 << 30
 
 type field struct {
 	name    string
-	aliases []string // former names
+	aliases []string // former names of the field
 	shape   *shape
 }
 
@@ -65,7 +65,8 @@ func listOf(item kind) kind {
 	return kindNone
 }
 
-// timeUnit returns the unit of a logical type of Avro, Kafka Connect or Debezium that counts from 1970, and 0 for any other type.
+// timeUnit returns the unit of a Unix-time logical type of Avro, Kafka Connect or Debezium. It returns 0 for any other
+// type.
 func timeUnit(logical string) time.Duration {
 	switch strings.TrimPrefix(logical, "local-") {
 	case "date", "org.apache.kafka.connect.data.Date", "io.debezium.time.Date":
@@ -85,7 +86,7 @@ func isTimeText(logical string) bool {
 	return logical == "io.debezium.time.ZonedTimestamp" || logical == "io.debezium.time.IsoTimestamp"
 }
 
-// variableDecimal is Debezium's record of a scale and the digits of a decimal.
+// variableDecimal is the name of Debezium's record type that holds a decimal's scale and digits.
 const variableDecimal = "io.debezium.data.VariableScaleDecimal"
 
 // columnType returns the name of the column type that holds the values of s, or "" if there is none.
@@ -116,8 +117,8 @@ func (s *shape) fits(t arrow.DataType) bool {
 	return own != nil && arrow.TypeEqual(own, t)
 }
 
-// index returns the position of the field that has a name, now or formerly, or -1. reader is the same record in the job's own schema,
-// whose aliases count too, or nil.
+// index returns the position of the field with this name or alias, or -1. reader is the same record in the job's own
+// schema, whose aliases also apply; it may be nil.
 func (s *shape) index(name string, reader *shape) int {
 	if s == nil {
 		return -1
@@ -202,11 +203,11 @@ func (s *shape) suggest(column string) string {
 	if near := tidemill.Nearest(column, names); near != "" && near != column {
 		return fmt.Sprintf("did you mean %q?", near)
 	}
-	return "the fields are " + some(names)
+	return "the fields are " + abbreviate(names)
 }
 
-// some joins the first few names, and counts the others.
-func some(names []string) string {
+// abbreviate joins the first few names with commas, and appends the number of remaining names.
+func abbreviate(names []string) string {
 	const most = 12
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)

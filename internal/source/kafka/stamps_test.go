@@ -25,7 +25,7 @@ func TestPlainStamps(t *testing.T) {
 		}
 		var recs []*kgo.Record
 		var want []source.Stamp
-		for i, ms := range []int64{5000, 3000, 4000, -1, 9000, 7000} { // -1: no timestamp
+		for i, ms := range []int64{5000, 3000, 4000, -1, 9000, 7000} { // -1 means that the record has no timestamp
 			rec := &kgo.Record{Topic: format, Value: notRecord, Timestamp: time.UnixMilli(ms)}
 			if i != 2 {
 				rec.Value = record(format, int64(i), "a")

@@ -21,17 +21,17 @@ type Stream struct {
 	cfg    Config
 	secure []kgo.Opt
 	c      *client
-	polls  *polls        // of all readers
-	plain  *recordFormat // nil for format arrow
+	polls  *polls        // fetch requests shared by all readers
+	plain  *recordFormat // decoding settings for plain records; nil for format arrow
 
 	mu     sync.Mutex
-	topics map[string]*arrowTopic // guarded by mu; open handles, shared so that appends take turns
+	topics map[string]*arrowTopic // guarded by mu; open topic handles, shared so that appends to a partition are serialized
 	closed bool                   // guarded by mu
 }
 
 var _ source.Stream = (*Stream)(nil)
 
-// New returns a Stream that has not dialled yet. It reads the files that cfg.Spec names.
+// New returns a Stream that has not connected yet. It reads the files that cfg.Spec names.
 func New(cfg Config) (*Stream, error) {
 	s, err := newStream(cfg)
 	if err != nil || s.plain == nil {
@@ -44,7 +44,7 @@ func New(cfg Config) (*Stream, error) {
 	return s, nil
 }
 
-// newStream is New without the columns of plain records.
+// newStream is like New, but does not set the columns of plain records.
 func newStream(cfg Config) (*Stream, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -80,10 +80,10 @@ func (s *Stream) check() error {
 	return nil
 }
 
-// checkName leaves room for the index's name where there is to be one.
+// checkName validates a topic name. For format arrow, the name must be short enough to take indexSuffix.
 func (s *Stream) checkName(name string) error {
 	if strings.HasSuffix(name, indexSuffix) {
-		return tidemill.Invalid("the topic name %q is that of an index", "use another name", name)
+		return tidemill.Invalid("the topic name %q is reserved for an index topic", "use another name", name)
 	}
 	most := source.MaxKafkaNameLength
 	if s.plain == nil {
@@ -92,14 +92,14 @@ func (s *Stream) checkName(name string) error {
 	return source.CheckNameWithin("topic", name, most)
 }
 
-// readOnly is the error of what a topic of plain records does not offer.
+// readOnly returns the error for a write operation on a topic of plain records.
 func (s *Stream) readOnly(what string) error {
-	return tidemill.Invalid("%s: a Kafka topic of %s records is only read: whether a record was written before cannot be known from it",
+	return tidemill.Invalid("%s: a Kafka topic of %s records is read-only, because duplicate writes cannot be detected in it",
 		"produce with the program that owns the topic; or use format: arrow, into which `tidemill produce --kafka` writes each row once", what, s.cfg.format())
 }
 
-// Create implements source.Stream. A topic of format arrow is made with its index; one that is
-// there already and holds nothing is taken over. One of plain records must be there.
+// Create implements source.Stream. For format arrow it creates the topic and its index, and adopts an existing Kafka
+// topic if that is empty. A topic of plain records must already exist.
 func (s *Stream) Create(ctx context.Context, name string, partitions int, schema *arrow.Schema) (source.Topic, error) {
 	if err := errors.Join(s.checkName(name), source.CheckPartitions(name, partitions), s.check()); err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 	if s.plain != nil {
 		t, err := s.Open(ctx, name)
 		if errors.Is(err, tidemill.ErrNotFound) && schema != nil {
-			err = s.readOnly("make topic " + name)
+			err = s.readOnly("create topic " + name)
 		}
 		if err != nil {
 			return nil, err
@@ -150,14 +150,14 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 	return t, nil
 }
 
-// make makes a topic and its index, or finishes what a process that died had begun.
+// make creates a topic and its index, or completes a creation that was interrupted.
 func (s *Stream) make(ctx context.Context, name string, partitions int, schema *arrow.Schema) (*arrowTopic, error) {
 	edit, err := newSchemaEdit(schema)
 	if err != nil {
 		return nil, err
 	}
-	// Rows stay until somebody else's rule or hand removes them. Stamps are the brokers', so
-	// that they rise with offsets.
+	// Disable retention, so that only an operator removes rows. Use the brokers' timestamps, so that times increase
+	// with offsets.
 	if err := s.c.create(ctx, name, max(1, partitions), map[string]string{
 		"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "message.timestamp.type": "LogAppendTime",
 	}, "message.timestamp.type"); err != nil {
@@ -200,7 +200,7 @@ func (s *Stream) make(ctx context.Context, name string, partitions int, schema *
 			}
 			return s.share(t), nil
 		}
-		// The index of an earlier topic of that name, whose deletion was not finished.
+		// The index was left behind by an unfinished deletion of an earlier topic with this name.
 		t.release()
 		if err := s.erase(ctx, name+indexSuffix, ix.id); err != nil {
 			return nil, err
@@ -208,7 +208,7 @@ func (s *Stream) make(ctx context.Context, name string, partitions int, schema *
 	}
 }
 
-// share returns the open handle of t's topic: t, unless there is one already.
+// share returns the existing handle for t's topic if there is one. Otherwise it registers and returns t.
 func (s *Stream) share(t *arrowTopic) *arrowTopic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -251,13 +251,12 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 	}
 	if holes {
 		return nil, tidemill.Invalid("topic %q is compacted (cleanup.policy): rows vanish from the middle of its log",
-			"set its cleanup.policy to delete; or write compacted: true under stream.kafka to train on what is left, which a replay may find to be less", name)
+			"set its cleanup.policy to delete; or write compacted: true under stream.kafka to train on the remaining rows (a replay may then find fewer)", name)
 	}
 	return t, nil
 }
 
-// openArrow returns the open handle of a topic, made when there is none of its present
-// incarnation.
+// openArrow returns the shared handle of a topic, and creates it if there is none for the topic's current incarnation.
 func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error) {
 	_, found, err := s.c.all(ctx, name, name+indexSuffix)
 	if err != nil {
@@ -269,7 +268,7 @@ func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error
 		return nil, s.notFound(ctx, name)
 	}
 	if !indexed {
-		return nil, fmt.Errorf("topic %q has no index of Tidemill's: %w; if it holds plain records, say so with stream.kafka.format", name, tidemill.ErrNotFound)
+		return nil, fmt.Errorf("topic %q has no Tidemill index: %w; if it holds plain records, set stream.kafka.format", name, tidemill.ErrNotFound)
 	}
 	s.mu.Lock()
 	t := s.topics[name]
@@ -279,7 +278,7 @@ func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error
 			return t, err
 		}
 		s.mu.Lock()
-		if s.topics[name] == t { // it was made again
+		if s.topics[name] == t { // the topic was recreated, so discard the old handle
 			delete(s.topics, name)
 		}
 		s.mu.Unlock()
@@ -290,7 +289,7 @@ func (s *Stream) openArrow(ctx context.Context, name string) (*arrowTopic, error
 	if err == nil {
 		var stale bool
 		if stale, err = t.orphaned(ctx); stale {
-			err = fmt.Errorf("topic %q was deleted and made again, and its index was not: %w", name, tidemill.ErrNotFound)
+			err = fmt.Errorf("topic %q was deleted and recreated, but its index was not: %w", name, tidemill.ErrNotFound)
 		}
 	}
 	if err != nil {
@@ -308,7 +307,7 @@ func (s *Stream) notFound(ctx context.Context, name string) error {
 	return source.NotFound(name, names)
 }
 
-// Topics implements source.Stream. Of format arrow it lists those that have an index.
+// Topics implements source.Stream. For format arrow it lists only the topics that have an index.
 func (s *Stream) Topics(ctx context.Context) ([]string, error) {
 	if err := s.check(); err != nil {
 		return nil, err
@@ -328,8 +327,8 @@ func (s *Stream) Topics(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Delete implements source.Stream. The rows go first: an index without its topic is found to be
-// stale by the id in it.
+// Delete implements source.Stream. It deletes the rows before the index, because a leftover index is recognized as
+// stale by the topic id in it.
 func (s *Stream) Delete(ctx context.Context, name string) error {
 	if err := errors.Join(s.checkName(name), s.check()); err != nil {
 		return err
@@ -347,7 +346,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	case !ok && !indexed:
 		return s.notFound(ctx, name)
 	case ok && !indexed:
-		return tidemill.Invalid("topic %q has no index of Tidemill's", "delete it with Kafka's own tools", name)
+		return tidemill.Invalid("topic %q has no Tidemill index", "delete it with Kafka's own tools", name)
 	}
 	if ok {
 		if err := s.erase(ctx, name, data.id); err != nil {
@@ -362,7 +361,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	delete(s.topics, name)
 	s.mu.Unlock()
 	if t != nil {
-		t.end()
+		t.markDeleted()
 		t.release()
 	}
 	if !ok {
@@ -371,7 +370,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	return nil
 }
 
-// erase deletes a topic and waits until nobody knows it any more.
+// erase deletes a topic and waits until it has disappeared from the metadata.
 func (s *Stream) erase(ctx context.Context, topic string, id topicID) error {
 	if err := s.c.remove(ctx, topic); err != nil {
 		return err
@@ -380,7 +379,7 @@ func (s *Stream) erase(ctx context.Context, topic string, id topicID) error {
 	return err
 }
 
-// Close makes further calls fail, of open readers too, and ends what appends hold.
+// Close closes the producers and connections. Further calls fail, including those of open readers.
 func (s *Stream) Close() error {
 	s.mu.Lock()
 	topics := s.topics
@@ -395,8 +394,8 @@ func (s *Stream) Close() error {
 	}
 	s.c.Close()
 	s.polls.close()
-	if s.plain != nil && s.plain.names != nil {
-		s.plain.names.close()
+	if s.plain != nil && s.plain.registry != nil {
+		s.plain.registry.close()
 	}
 	return nil
 }

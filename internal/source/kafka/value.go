@@ -16,12 +16,12 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// value is a field of an Avro or Protobuf record on its way into a column.
+// value holds a decoded field of an Avro or Protobuf record until it is appended to a column.
 type value struct {
-	kind   kind  // kindNone is null
-	i      int64 // booleans, whole numbers, enums and times
+	kind   kind  // kind of the value; kindNone means null
+	i      int64 // value of a boolean, integer, enum or time
 	f      float64
-	b      []byte        // text and bytes; of a decimal, its digits in two's complement, big-endian
+	b      []byte        // value of a text or bytes field, or a decimal's digits in big-endian two's complement
 	unit   time.Duration // a time's unit; 0 if b holds the time as text
 	scale  int           // a decimal's digits after the point
 	ints   []int64
@@ -39,7 +39,8 @@ func (v *value) set(from *value) {
 	v.ints, v.floats, v.texts = ints, floats, texts
 }
 
-// convert prepares v for appendTo in a column that its shape fits. unit is that of the column's Unix times, or 0.
+// convert converts v to the column type t, in preparation for appendTo. v's shape must fit t. unit is the unit of the
+// column's Unix times, or 0.
 func (v *value) convert(t arrow.DataType, unit time.Duration) (err error) {
 	if v.kind == kindNone {
 		return nil
@@ -113,7 +114,7 @@ func (v *value) toMicros(unit time.Duration) (err error) {
 	return err
 }
 
-// maxDecimal bounds the bytes and the scale of a decimal.
+// maxDecimal limits both the length in bytes and the scale of a decimal.
 const maxDecimal = 1000
 
 // decimalText returns digits × 10^-scale as text, such as -12.30. digits are in two's complement, big-endian.
@@ -172,7 +173,8 @@ func (v *value) appendTo(b array.Builder) {
 	}
 }
 
-// add appends an item to v, which is a list. A null among numbers is an error unless they can be NaN, since their positions matter.
+// add appends an item to the list v. Positions matter in lists of numbers, so a null item becomes NaN among floats and
+// is an error among integers.
 func (v *value) add(item *value) error {
 	switch {
 	case v.kind == kindTexts && item.kind != kindNone:

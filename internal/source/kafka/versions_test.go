@@ -18,9 +18,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
 )
 
-// versions are what brokers can do, from the oldest that topics are written to.
+// versions returns the protocol versions of the brokers to test, starting with the oldest that Tidemill can write to.
 func versions() map[string]*kversion.Versions {
-	// Brokers of 3.5 whose inter.broker.protocol.version is still of before topics had ids.
+	// Simulate 3.5 brokers whose inter.broker.protocol.version predates topic ids.
 	upgraded := kversion.V3_5_0()
 	upgraded.SetMaxKeyVersion(int16(kmsg.Metadata), 9)
 	return map[string]*kversion.Versions{"2.5": kversion.V2_5_0(), "upgraded": upgraded}
@@ -48,8 +48,8 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// TestRented: brokers that somebody rents out refuse some settings of topics; and names are as long as
-// Kafka's may be.
+// TestRented checks topic creation on a managed service that refuses some topic settings, and with names of Kafka's
+// maximum length.
 func TestRented(t *testing.T) {
 	c := cluster(t)
 	var made []string
@@ -83,7 +83,7 @@ func TestRented(t *testing.T) {
 	}
 }
 
-// TestOldestPlain: records that others write are read from brokers that topics are not written to.
+// TestOldestPlain checks that plain records can be read from brokers that are too old for Tidemill to write to.
 func TestOldestPlain(t *testing.T) {
 	c := cluster(t, kfake.MaxVersions(kversion.V2_1_0()))
 	_, top := plainTopic(t, c, "old", nil, 20)
@@ -97,7 +97,7 @@ func TestOldestPlain(t *testing.T) {
 	}
 }
 
-// A broker may deny that it hosts a partition which the metadata lists already. The topic is created all the same.
+// A broker may report a partition as unknown although the metadata already lists it. Creating the topic still succeeds.
 func TestNewPartitionNotYetHosted(t *testing.T) {
 	c := cluster(t)
 	denials := 8

@@ -1,7 +1,7 @@
-// Package mem is a stream in memory: for tests, for simulation, and as the smallest complete
-// driver to read. Nothing outlives the process.
+// Package mem implements a stream in memory, for tests and simulation. It is also the smallest complete example of a
+// driver. No data outlives the process.
 //
-// A Stream holds topics; a partition is a slice of pieces, each the rows of one append.
-// Readers wait on a channel that an append closes. Time enters by Config.Now alone, and
-// identities are counted, so the same calls give the same answers.
+// A Stream holds topics. A partition is a slice of pieces, each with the rows of one append. Readers wait on a channel
+// that an append closes. The driver is deterministic: it reads the time only from Config.Now, and topic identities come
+// from a counter.
 package mem

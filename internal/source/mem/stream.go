@@ -15,14 +15,14 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Config of a Stream. The zero value is usable.
+// Config configures a Stream. The zero value is usable.
 type Config struct {
-	// MaxBytes bounds the rows of all topics together, as rows.Size estimates them; 0 means
-	// no bound. At 80 % of it, rows that no holder needs are dropped.
+	// MaxBytes limits the total size of all topics' rows, as estimated by rows.Size; 0 means no limit. Above 80 % of
+	// the limit, rows that no retention holder needs are dropped.
 	MaxBytes int64
 	// Now is the clock that stamps appends; nil means time.Now.
 	Now func() time.Time
-	// Mem serves the arrays that reading makes; nil means Go's heap.
+	// Mem allocates the arrays that readers create; nil means the Go heap.
 	Mem memory.Allocator
 }
 
@@ -32,7 +32,7 @@ type Stream struct {
 
 	mu     sync.Mutex
 	topics map[string]*topic // guarded by mu
-	made   int               // guarded by mu; topics ever made, for identities
+	made   int               // guarded by mu; number of topics ever created, used for topic identities
 	bytes  int64             // guarded by mu; size of all rows held
 	closed bool              // guarded by mu
 }
@@ -108,7 +108,7 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 	return nil, source.NotFound(name, s.names())
 }
 
-// names lists the topics, sorted; s.mu is held.
+// names returns the sorted topic names. The caller holds s.mu.
 func (s *Stream) names() []string {
 	names := make([]string, 0, len(s.topics))
 	for n := range s.topics {

@@ -23,9 +23,9 @@ type topic struct {
 	schema  *arrow.Schema
 	fitter  *rows.Fitter
 	parts   []*partition
-	former  []int // numbers of partitions before it grew
+	former  []int // earlier partition counts of the topic, oldest first
 	holders map[string]tidemill.Cut
-	wake    chan struct{} // closed and replaced when rows arrive or the topic dies
+	wake    chan struct{} // closed and replaced when rows arrive, or when the topic is deleted or the stream closed
 	dead    error
 }
 
@@ -40,7 +40,7 @@ type stored struct {
 	size int64
 }
 
-// keyLog remembers what was appended under one prefix: numbers rise.
+// keyLog records the key numbers of one prefix, in increasing order, with the offsets of their appends.
 type keyLog struct {
 	numbers []int64
 	ranges  []tidemill.Range
@@ -59,7 +59,7 @@ func (t *topic) kill(err error) {
 	t.wake = make(chan struct{})
 }
 
-// part returns partition p, or why it cannot be used.
+// part returns partition p, or an error if the topic or the partition does not exist.
 func (t *topic) part(p int) (*partition, error) {
 	if t.dead != nil {
 		return nil, t.dead
@@ -118,8 +118,8 @@ func (t *topic) Grow(ctx context.Context, partitions int) error {
 	return nil
 }
 
-// Append implements source.Topic. It keeps rows, which must not change afterwards. No rows
-// add nothing, whatever the key.
+// Append implements source.Topic. It retains the rows, which must not change afterwards. An empty batch stores nothing,
+// not even its key.
 func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key string) (tidemill.Range, error) {
 	return t.append(p, rs, key, "")
 }
@@ -133,7 +133,7 @@ func (t *topic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, ke
 	return t.append(p, rs, key, write)
 }
 
-// append stores rows with write, an encoded source.Write or "".
+// append stores rows together with write, which is an encoded source.Write or "".
 func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill.Range, error) {
 	k, err := source.AppendKey(key)
 	if err != nil {
@@ -196,7 +196,7 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 	return r, nil
 }
 
-// drop frees the pieces of this topic that no holder needs; without holders, none.
+// drop frees the pieces of this topic that no holder needs. If the topic has no holders, it frees nothing.
 func (t *topic) drop() {
 	if len(t.holders) == 0 {
 		return
@@ -325,7 +325,7 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 
 var errReaderClosed = fmt.Errorf("the reader is closed: %w", tidemill.ErrUnavailable)
 
-// try returns rows at hand, or the channel to wait on.
+// try returns the available rows without blocking. If there are none, it returns a channel to wait on.
 func (r *reader) try(limit int) (tidemill.Batch, <-chan struct{}, error) {
 	r.t.s.mu.Lock()
 	defer r.t.s.mu.Unlock()

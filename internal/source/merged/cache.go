@@ -13,15 +13,16 @@ import (
 // It is safe for concurrent use.
 type Cache struct {
 	mu    sync.Mutex
-	parts [][]tidemill.Batch // by partition, ascending
-	sizes [][]int            // the sizes of these batches
+	parts [][]tidemill.Batch // cached batches, indexed by partition, in offset order
+	sizes [][]int            // size in bytes of each batch in parts
 	bytes int
 }
 
-// A Cache holds at most cacheBytes, and cacheBytesEach for each partition: the merge needs a message of every partition at once.
+// A Cache holds at most cacheBytes plus cacheBytesEach per partition, because the merge needs a message from every
+// partition at once.
 const cacheBytes, cacheBytesEach = 128 << 20, 2 << 20
 
-// add takes a batch over.
+// add takes ownership of a batch and caches it if it fits.
 func (c *Cache) add(b tidemill.Batch) {
 	if c == nil {
 		b.Rows.Release()
@@ -33,7 +34,7 @@ func (c *Cache) add(b tidemill.Batch) {
 	for len(c.parts) <= p {
 		c.parts, c.sizes = append(c.parts, nil), append(c.sizes, nil)
 	}
-	// A Sequencer that has started again repeats rows.
+	// Discard the batch if the cache is full, or if a restarted Sequencer has read the same rows again.
 	if n := len(c.parts[p]); c.bytes+size > cacheBytes+cacheBytesEach*len(c.parts) || n > 0 && c.parts[p][n-1].Range.Next > b.Range.First {
 		b.Rows.Release()
 		return
@@ -54,7 +55,8 @@ func (c *Cache) get(p int, rng tidemill.Range) []tidemill.Batch {
 	return covering(c.parts[p], rng)
 }
 
-// covering returns the batches that hold the offsets rng, or nil if some are missing. The input is ascending. The caller releases them.
+// covering returns the batches that hold the offsets rng, or nil if some offsets are missing. batches must be in offset
+// order. The caller releases the result.
 func covering(batches []tidemill.Batch, rng tidemill.Range) []tidemill.Batch {
 	first, _ := slices.BinarySearchFunc(batches, rng.First, func(b tidemill.Batch, offset int64) int { return int(b.Range.Next - 1 - offset) })
 	next := first
@@ -82,7 +84,7 @@ func (c *Cache) Drop(below tidemill.Cut) {
 	}
 }
 
-// drop releases a partition's batches below an offset. mu is held.
+// drop releases a partition's batches below an offset. The caller holds mu.
 func (c *Cache) drop(p int, below int64) {
 	n := 0
 	for ; n < len(c.parts[p]) && c.parts[p][n].Range.Next <= below; n++ {
@@ -108,7 +110,7 @@ func (c *Cache) Clear() {
 // for any job. It is safe for concurrent use.
 type Caches struct{ byLineage sync.Map }
 
-// Open returns a new Cache for the job with a lineage, and the function that removes and clears it.
+// Open returns a new Cache for the job with the given lineage, and a function that removes and clears the Cache.
 func (s *Caches) Open(lineage string) (c *Cache, remove func()) {
 	if s == nil {
 		return nil, func() {}

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// InTimeOrder reports whether a job reads its topic as one log.
+// InTimeOrder reports whether a job merges its topic's partitions into one log in time order.
 func InTimeOrder(s *tidemill.Spec) bool {
 	return s.Rules >= tidemill.RulesLanes && s.Train.Order != tidemill.OrderOff
 }
@@ -21,12 +21,13 @@ func InTimeOrder(s *tidemill.Spec) bool {
 const (
 	// Column compares the times of up to comparedRows rows in each of the comparedPartitions longest partitions.
 	comparedRows, comparedPartitions = 512, 8
-	// leastPairs is the number of comparisons that can decide.
-	leastPairs = 20
+	// minPairs is the number of compared pairs of rows needed to decide whether a column's times increase.
+	minPairs = 20
 )
 
-// Column returns the column by whose times a job merges its topic, or "". That is time.column, or else the first column
-// that was inferred to be a time, as long as its times rise within the partitions. Merging by any other column would group the rows by partition.
+// Column returns the time column by which a job merges its topic, or "" if there is none. The candidate is time.column,
+// or else the columns that were inferred to be times. The first candidate whose times increase within the partitions is
+// chosen. Merging by any other column would group the rows by partition.
 func Column(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info) (string, error) {
 	var names []string
 	if s.Time.Column != "" {
@@ -43,7 +44,7 @@ func Column(ctx context.Context, s *tidemill.Spec, topic source.Topic, info sour
 		if err != nil {
 			return "", err
 		}
-		if named := name == s.Time.Column; pairs < leastPairs && named || pairs >= leastPairs && 4*falls <= pairs {
+		if named := name == s.Time.Column; pairs < minPairs && named || pairs >= minPairs && 4*falls <= pairs {
 			return name, nil
 		}
 	}
@@ -54,7 +55,7 @@ func Column(ctx context.Context, s *tidemill.Spec, topic source.Topic, info sour
 func fallingTimes(ctx context.Context, s *tidemill.Spec, column string, topic source.Topic, info source.Info) (pairs, falls int, err error) {
 	by := *s
 	if by.Time.Column = column; !feature.Extend(&by, info.Schema).HasField(column) {
-		return 0, 0, nil // the check of the spec reports it
+		return 0, 0, nil // spec validation reports the missing column
 	}
 	clock, longest := feature.NewClock(&by, info.Schema), make([]int, info.Partitions)
 	for p := range longest {

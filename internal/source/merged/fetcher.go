@@ -15,11 +15,13 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// skipRows is the number of offsets that a reader passes over at most. For a longer distance a new reader is opened.
+// skipRows is the largest number of offsets that a reader skips by reading them. For a longer distance a new reader is
+// opened.
 const skipRows = 1 << 15
 
-// A Fetcher returns the rows of spans. It reads each partition once for all its callers, as long as they ask for spans in rank order
-// and above the rank given to Forget. Any other request is slower and has the same result. It is safe for concurrent use.
+// A Fetcher returns the rows of spans of the merged log. It reads each partition once for all callers, as long as they
+// request spans in rank order and above the rank given to Forget. Other requests are slower but return the same rows.
+// It is safe for concurrent use.
 type Fetcher struct {
 	topic  source.Topic
 	parts  []fetched
@@ -27,17 +29,18 @@ type Fetcher struct {
 	cancel context.CancelFunc
 
 	mu    sync.Mutex
-	marks []order.Span // guarded by mu; Rank and From of the spans that were opened, ascending
+	marks []order.Span // guarded by mu; the Rank and From of each opened span, in rank order
 }
 
-// fetched is the rows of one partition that were read.
+// fetched holds the reader of one partition and the batches that it has read.
 type fetched struct {
-	turn    chan struct{} // holds a token while a goroutine uses the other fields
+	turn    chan struct{} // lock for the other fields; holds a token while a goroutine uses them
 	reader  source.Reader
-	batches []tidemill.Batch // contiguous
+	batches []tidemill.Batch // batches read so far, with contiguous offsets
 }
 
-// NewFetcher returns a Fetcher of a topic's first partitions. It takes the topic over.
+// NewFetcher returns a Fetcher for the given number of partitions, starting at partition 0. It takes ownership of the
+// topic.
 func NewFetcher(topic source.Topic, partitions int) *Fetcher {
 	ctx, cancel := context.WithCancel(context.Background()) // readers outlive the calls that open them
 	f := &Fetcher{topic: topic, parts: make([]fetched, partitions), cancel: cancel}
@@ -51,8 +54,8 @@ func NewFetcher(topic source.Topic, partitions int) *Fetcher {
 // Close releases all rows and closes the topic. No other call may be under way.
 func (f *Fetcher) Close() {
 	f.cancel()
-	var all errgroup.Group // closing a reader takes a request
-	all.SetLimit(opening)
+	var all errgroup.Group // close readers in parallel, because each close needs a request to the server
+	all.SetLimit(maxConcurrentOpens)
 	for p := range f.parts {
 		all.Go(func() error { f.parts[p].reset(); return nil })
 	}
@@ -80,7 +83,7 @@ func (q *fetched) drop(below int64) {
 	q.batches = slices.Delete(q.batches, 0, n)
 }
 
-// Forget tells the Fetcher that no span which begins below a rank will be asked for any more.
+// Forget frees the rows below a rank. The caller will request no more spans that begin below that rank.
 func (f *Fetcher) Forget(rank int64) {
 	var below tidemill.Cut
 	f.mu.Lock()
@@ -93,12 +96,13 @@ func (f *Fetcher) Forget(rank int64) {
 		case f.parts[p].turn <- struct{}{}:
 			f.parts[p].drop(offset)
 			<-f.parts[p].turn
-		default: // the next call drops them
+		default: // the partition is in use; a later call to Forget drops these batches
 		}
 	}
 }
 
-// load reads the offsets rng of a partition, and returns their batches. The caller holds the partition's turn, and releases them.
+// load reads the offsets rng of a partition and returns their batches, which the caller releases. The caller holds the
+// partition's lock (turn).
 func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (_ []tidemill.Batch, err error) {
 	q := &f.parts[p]
 	for {
@@ -129,15 +133,15 @@ func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (_ []tide
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		default:
-			if q.reset(); !skipping { // retention may have dropped rows that are passed over
+			if q.reset(); !skipping { // retention may have dropped the rows being skipped, so retry with a new reader
 				return nil, err
 			}
 		}
 	}
 }
 
-// Open waits for the rows of a span, and returns a View of a share of them. The caller closes it.
-// Rows that cache has are not read.
+// Open waits for the rows of a span, and returns a View of the given share of them. Rows found in cache are not read
+// from the topic. The caller closes the View.
 func (f *Fetcher) Open(ctx context.Context, cache *Cache, span order.Span, share order.Share) (*View, error) {
 	f.mu.Lock()
 	if n := len(f.marks); n == 0 || f.marks[n-1].Rank < span.Rank {
@@ -146,7 +150,7 @@ func (f *Fetcher) Open(ctx context.Context, cache *Cache, span order.Span, share
 	f.mu.Unlock()
 	v := &View{share: share, picks: span.Picks, parts: make([]viewed, len(span.From)), left: span.Rows / share.Every * share.Rows}
 	all, ctx := errgroup.WithContext(ctx)
-	all.SetLimit(opening)
+	all.SetLimit(maxConcurrentOpens)
 	for p, next := range span.CutAt(span.End()) {
 		q, rng := &f.parts[p], tidemill.Range{First: span.From[p], Next: next}
 		if v.parts[p].next = rng.First; rng.Empty() {
@@ -182,12 +186,13 @@ func (f *Fetcher) Open(ctx context.Context, cache *Cache, span order.Span, share
 	return v, nil
 }
 
-// A View yields a share of a span in rank order. It belongs to one goroutine.
+// A View yields a share of a span in rank order. It is not safe for concurrent use.
 type View struct {
 	share order.Share
 	parts []viewed
-	left  int64 // offsets of the share that were not yielded
-	// The walk stands inRound ranks into a round, before the last pending offsets of an entry of partition, and before picks.
+	left  int64 // number of offsets in the share that Next has not yet returned
+	// These fields hold the position in the span. picks holds the entries that are not yet started. The current entry
+	// belongs to partition and has pending offsets left. inRound is the number of ranks passed in the current round.
 	picks            order.Picks
 	partition        int
 	pending, inRound int64
@@ -200,9 +205,9 @@ type View struct {
 // viewed is the position of a View in one partition.
 type viewed struct {
 	batches []tidemill.Batch
-	at      int   // the batch that the last offset was in
-	next    int64 // offset
-	// batches[at] is from[source] in call number call of Next.
+	at      int   // index of the batch that held the last offset read
+	next    int64 // next offset to read in the partition
+	// During call number call of View.Next, the rows of batches[at] are View.from[source].
 	call   int
 	source int32
 }
@@ -220,8 +225,9 @@ func (v *View) Close() {
 	v.parts = nil
 }
 
-// Next returns the next offsets of the share, at least one and at most most, as a batch whose range begins at first.
-// Offsets that hold no row are gaps in the batch. mem allocates the rows; nil means Go's heap.
+// Next returns the next offsets of the share as a batch whose range begins at first. It returns at least one offset,
+// and most is the upper limit. Offsets that hold no row are gaps in the batch. mem allocates the rows; nil means the Go
+// heap.
 func (v *View) Next(first, most int64, mem memory.Allocator) (out tidemill.Batch, err error) {
 	out.Range = tidemill.Range{First: first, Next: first}
 	v.calls, v.from, v.refs = v.calls+1, v.from[:0], v.refs[:0]
@@ -249,7 +255,8 @@ func (v *View) Next(first, most int64, mem memory.Allocator) (out tidemill.Batch
 	return out, err
 }
 
-// copy adds the next offsets of a partition to out: n of them, or fewer where a batch ends. It returns their number.
+// copy adds the next n offsets of a partition to out, or fewer if the current batch ends sooner. It returns the number
+// added.
 func (v *View) copy(out *tidemill.Batch, q *viewed, n int64) int64 {
 	for q.batches[q.at].Range.Next <= q.next {
 		q.at, q.call = q.at+1, 0
@@ -272,7 +279,7 @@ func (v *View) copy(out *tidemill.Batch, q *viewed, n int64) int64 {
 			out.Bad[len(out.Bad)-1].Offset += shift
 		}
 	}
-	if int64(hi-lo) < n && out.Offsets == nil { // the first gap
+	if int64(hi-lo) < n && out.Offsets == nil { // from the first gap on, out needs explicit offsets
 		out.Offsets = make([]int64, len(v.refs), len(v.refs)+1)
 		for i := range out.Offsets {
 			out.Offsets[i] = out.Range.First + int64(i)

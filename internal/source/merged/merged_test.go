@@ -71,7 +71,8 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 				runs = append(runs, run{span, order.Share{Skip: lane * rows, Rows: rows, Every: rows * lanes}})
 			}
 		}
-		// In any order, and whatever is forgotten, a lane gets the rows whose times are its ranks.
+		// Each lane gets the rows whose times equal its ranks, regardless of the order of the requests and of calls to
+		// Forget.
 		f := NewFetcher(borrowed{topic}, partitions)
 		defer f.Close()
 		for _, r := range rapid.Permutation(runs).Draw(t, "order") {
@@ -111,16 +112,16 @@ func TestGapsAndBadRecordsKeepTheirRanks(t *testing.T) {
 	}
 }
 
-// A producer appends to one partition after the other. The rows of one moment must not be torn apart by that.
+// A producer appends to one partition after the other. Rows written together must still come out in time order.
 func TestLiveRowsWaitForTheOtherPartitions(t *testing.T) {
 	for name, c := range map[string]struct {
 		write      bool
-		gap, after time.Duration // between the two appends, and until the first rows are returned
+		gap, after time.Duration // gap separates the two appends; after is the delay until the first rows are returned
 		first      []int64
 	}{
 		"plain appends":       {false, 50 * time.Millisecond, 100 * time.Millisecond, []int64{1, 2, 3}},
 		"a slow write":        {true, time.Second, time.Second + readerSkew, []int64{1, 2, 3}},
-		"a write that breaks": {true, time.Hour, writePatience, []int64{2, 3}},
+		"a write that breaks": {true, time.Hour, writeTimeout, []int64{2, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -192,7 +193,7 @@ func TestNoWriteWaitsForTheBacklog(t *testing.T) {
 			}
 			got = append(got, timesOf(b)...)
 		}
-		if took := time.Since(began); !slices.Equal(got, []int64{2, 3}) || took >= writePatience {
+		if took := time.Since(began); !slices.Equal(got, []int64{2, 3}) || took >= writeTimeout {
 			t.Errorf("rows %v after %v", got, took)
 		}
 	})

@@ -11,8 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A Reader returns the rows of all partitions in time order. For rows that were in the topic when a job was submitted, this is the
-// job's order. Later rows may be in another order if they arrive out of time order. A Reader belongs to one goroutine.
+// A Reader returns the rows of all partitions in time order. For rows that were in the topic when a job was submitted,
+// this is the job's order. Later rows may be in a different order if they arrive out of time order. A Reader is not
+// safe for concurrent use.
 type Reader struct {
 	seq   *Sequencer
 	cache *Cache
@@ -20,7 +21,8 @@ type Reader struct {
 	queue *order.Queue
 }
 
-// NewReader begins to read the partitions of cfg.From. info describes the topic now. The caller closes the Reader, and then the topic.
+// NewReader starts reading the partitions at the offsets in cfg.From. info is the current state of the topic. The
+// caller closes the Reader, and then the topic.
 func NewReader(ctx context.Context, topic source.Topic, info source.Info, cfg Config) (*Reader, error) {
 	cfg.Cache = new(Cache)
 	seq, err := NewSequencer(ctx, topic, info, cfg)
@@ -30,7 +32,7 @@ func NewReader(ctx context.Context, topic source.Topic, info source.Info, cfg Co
 	return &Reader{seq: seq, cache: cfg.Cache, fetch: NewFetcher(borrowed{topic}, len(cfg.From)), queue: order.NewQueue(0, cfg.From)}, nil
 }
 
-// borrowed is a topic that another owner closes.
+// borrowed wraps a topic so that Close does nothing. The topic's owner closes it.
 type borrowed struct{ source.Topic }
 
 func (borrowed) Close() error { return nil }
@@ -45,8 +47,9 @@ func (r *Reader) Close() {
 // Cut returns the offsets below which Next has returned all rows.
 func (r *Reader) Cut() tidemill.Cut { return r.queue.Cut() }
 
-// Next waits for the next rows, about most of them at most. The batch's offsets are the ranks of span, which count from the Reader's
-// first row. The caller releases the rows. At the end of a bounded Reader the error is io.EOF.
+// Next waits for the next rows and returns them; most is an approximate limit on their number. The batch's offsets are
+// the ranks in span, counted from the Reader's first row. The caller releases the rows. At the end of a bounded Reader
+// the error is io.EOF.
 func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span order.Span, err error) {
 	next, err := r.seq.Next(ctx, most, time.Time{})
 	if err != nil {
@@ -68,8 +71,8 @@ func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span o
 	return b, span, err
 }
 
-// Split returns the rows of a batch of Reader.Next by partition, with their offsets in the topic. Rows may have been removed from
-// the batch, and columns added. The caller releases the results, and still owns b.
+// Split divides a batch from Reader.Next into one batch per partition, with the rows' offsets in the topic. The caller
+// may have removed rows from b or added columns. The caller releases the results, and still owns b.
 func Split(b tidemill.Batch, span order.Span) (out []tidemill.Batch, err error) {
 	ranks := make([]int64, b.Rows.NumRows())
 	for i := range ranks {

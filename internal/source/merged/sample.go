@@ -12,7 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Scan calls f with the rows between two cuts in the order of a job, until f returns false or an error. f releases the rows.
+// Scan calls f with the rows between two cuts in the job's merged order, until f returns false or an error. f releases
+// the rows.
 func Scan(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, from, to tidemill.Cut, f func(tidemill.Batch, order.Span) (bool, error)) error {
 	r, err := NewReader(ctx, topic, info, Following(s, info.Schema, from, to))
 	if err != nil {
@@ -36,14 +37,15 @@ func Scan(ctx context.Context, topic source.Topic, info source.Info, s *tidemill
 const (
 	// samplePlaces is the number of places at which Sample takes rows.
 	samplePlaces = 8
-	// scannedRows is the size up to which Sample reads the whole topic.
+	// scannedRows is the largest number of rows for which Sample scans the whole topic.
 	scannedRows = 1 << 18
 )
 
-// Sample is source.Sample for the merged log: it calls f with up to most rows from several places, in rank order.
-// For a small topic these are the rows that source.Sample takes of the same rows in one partition. f does not release the rows.
+// Sample is like source.Sample, but for the merged log. It calls f with rows from several places, in rank order; most
+// limits their number. For a small topic, it picks the same rows as source.Sample would if they were all in one
+// partition. f does not release the rows.
 func Sample(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, most int64, f func(arrow.RecordBatch)) error {
-	// scan takes the ranks in wanted, which count from a cut.
+	// scan passes the rows with the wanted ranks to f. Ranks are counted from the cut from.
 	scan := func(from tidemill.Cut, wanted []tidemill.Range) error {
 		err := Scan(ctx, topic, info, s, from, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
 			defer b.Rows.Release()
@@ -78,7 +80,8 @@ func Sample(ctx context.Context, topic source.Topic, info source.Info, s *tidemi
 		for p := range from {
 			from[p] += (info.Next[p] - from[p]) * k / samplePlaces
 		}
-		// The partitions stand at slightly different times there, so the first rows would all come from a few of them.
+		// At this cut the partitions are at slightly different times. Skip the first rows, which would all come from a
+		// few partitions.
 		const skip = 1 << 14
 		if err := scan(from, []tidemill.Range{{First: skip, Next: skip + most/samplePlaces}}); err != nil {
 			return err

@@ -17,25 +17,26 @@ import (
 )
 
 const (
-	// readRows is the number of rows that are asked of a partition's reader at a time.
+	// readRows is the number of rows requested from a partition's reader at a time.
 	readRows = 4096
-	// aheadRows is the number of rows that are read ahead of the merge, and mostRows the number while it waits
-	// for the rest of a large write. Their keys take 32 bytes each.
-	aheadRows, mostRows = 1 << 15, 1 << 21
-	// opening is the number of readers that are opened at the same time.
-	opening = 32
-	// writePatience is how long the rows of an incomplete write are held back after the last of them arrived.
-	// Its producer may have died.
-	writePatience = 2 * time.Second
+	// aheadRows is the number of rows that are read ahead of the merge. The limit rises to maxAheadRows while the merge
+	// waits for the rest of a large write. The sort key of each row takes 32 bytes.
+	aheadRows, maxAheadRows = 1 << 15, 1 << 21
+	// maxConcurrentOpens is the number of readers that may be opened at the same time.
+	maxConcurrentOpens = 32
+	// writeTimeout is how long the rows of an incomplete write are held back after the last of them arrived. The wait
+	// is limited because the producer may have died.
+	writeTimeout = 2 * time.Second
 	// readerSkew is how long a complete write is held back, in case no row of an earlier write has arrived yet.
 	readerSkew = 20 * time.Millisecond
-	// clockSlack is how much later than its stamp a row's time can be. A later time comes from a wrong clock.
+	// clockSlack is the largest amount by which a row's event time may exceed its stamp. A later time is assumed to
+	// come from a wrong clock.
 	clockSlack = time.Minute
-	// pause is the least time between two results of a Sequencer that has caught up.
+	// pause is the minimum time between two results of a Sequencer that has caught up with the topic.
 	pause = 20 * time.Millisecond
 )
 
-// Config says which rows a Sequencer orders, and how.
+// Config specifies which rows a Sequencer orders, and how.
 type Config struct {
 	order.MergeConfig
 	// Clock reads the rows' event times; nil orders the rows by their stamps alone.
@@ -43,7 +44,7 @@ type Config struct {
 	// Hold is how long a new row that belongs to no source.Write waits for earlier rows to arrive in other partitions.
 	// The rows of a Write wait until all of them have arrived.
 	Hold time.Duration
-	// Cache gets the rows that were read; it may be nil.
+	// Cache receives the rows that the Sequencer reads; it may be nil.
 	Cache *Cache
 }
 
@@ -58,7 +59,8 @@ func ConfigOf(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) C
 	return cfg
 }
 
-// Following returns the Config by which a Reader follows a job's order from a cut on, up to another unless that is nil.
+// Following returns the Config for a Reader that reproduces a job's order between the cuts from and to. If to is nil,
+// the Reader has no end.
 func Following(s *tidemill.Spec, schema *arrow.Schema, from, to tidemill.Cut) Config {
 	backlog := s.Train.Backlog.Clone()
 	merge := order.MergeConfig{From: from, Stops: []tidemill.Cut{backlog}, Begin: s.Stream.Offsets, Backlog: s.Train.Backlog}
@@ -71,22 +73,22 @@ func Following(s *tidemill.Spec, schema *arrow.Schema, from, to tidemill.Cut) Co
 	return ConfigOf(s, schema, merge)
 }
 
-// A Sequencer reads all partitions of a topic and decides the order of their rows. It belongs to one goroutine.
+// A Sequencer reads all partitions of a topic and decides the order of their rows. It is not safe for concurrent use.
 type Sequencer struct {
-	cfg     Config
-	merge   *order.Merge
-	old     tidemill.Cut // the topic's end at the start
-	cancel  context.CancelFunc
-	readers sync.WaitGroup
+	cfg        Config
+	merge      *order.Merge
+	initialEnd tidemill.Cut // the topic's end offsets when the Sequencer started
+	cancel     context.CancelFunc
+	readers    sync.WaitGroup
 
-	arrivals chan arrival    // has room for one of each partition
-	turns    []chan struct{} // by partition: lets its goroutine read one batch
-	resting  []int           // partitions whose goroutine waits for its turn
+	arrivals chan arrival    // batches from the reading goroutines; buffered for one batch per partition
+	turns    []chan struct{} // one channel per partition; a send lets its goroutine read one more batch
+	waiting  []int           // partitions whose goroutine is waiting for permission to read
 
 	held   []held
-	writes map[int64]*write // incomplete ones, by source.Write.Time
-	oldest time.Time        // when the oldest row arrived that was released and not returned; zero: none
-	last   time.Time        // when Next last returned
+	writes map[int64]*write // writes whose rows have not all arrived, keyed by source.Write.Time
+	oldest time.Time        // arrival time of the oldest row that is released but not yet returned; zero if there is none
+	last   time.Time        // time at which Next last returned rows
 }
 
 // arrival is one batch of a partition, or the error that ended its reader.
@@ -98,31 +100,33 @@ type arrival struct {
 	err    error
 }
 
-// writeRows is consecutive rows of a batch that belong to one write, or to none.
+// writeRows describes consecutive rows of a batch that all belong to the same write, or all to no write.
 type writeRows struct {
 	source.Stamp
 	rows int32
-	next int64 // offset after the last of them
+	next int64 // offset after the last of these rows
 }
 
 // write counts the rows of a source.Write that have arrived.
 type write struct {
-	time    int64 // source.Write.Time
+	time    int64 // source.Write.Time, which identifies the write
 	missing int32
-	last    time.Time // when rows last arrived
-	// old is set if some of its rows were released at once. Others may lie before the first cut, so no row waits for this write.
+	last    time.Time // time at which rows of this write last arrived
+	// old is set if some rows of the write were released without waiting. Its other rows may lie before the starting
+	// cut, so no row waits for this write.
 	old bool
 }
 
-// held is offsets of a partition, up to next, that have arrived and are not released yet.
+// held describes offsets of a partition, up to next, that have arrived but are not yet released to the merge.
 type held struct {
 	partition int
 	next      int64
 	since     time.Time
-	write     *write // nil: the rows belong to none
+	write     *write // write that the rows belong to; nil if there is none
 }
 
-// NewSequencer begins to read the partitions of cfg.From. info describes the topic now. The caller closes the Sequencer, and then the topic.
+// NewSequencer starts reading the partitions at the offsets in cfg.From. info is the current state of the topic. The
+// caller closes the Sequencer, and then the topic.
 func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg Config) (*Sequencer, error) {
 	if len(cfg.From) > info.Partitions {
 		return nil, fmt.Errorf("partition %d of topic %q is not known here yet: %w", len(cfg.From)-1, info.Name, tidemill.ErrNotReady)
@@ -134,10 +138,10 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	s := &Sequencer{
-		cfg: cfg, merge: order.NewMerge(cfg.MergeConfig, info.Next), old: info.Next, cancel: cancel,
+		cfg: cfg, merge: order.NewMerge(cfg.MergeConfig, info.Next), initialEnd: info.Next, cancel: cancel,
 		arrivals: make(chan arrival, len(cfg.From)), writes: map[int64]*write{},
 	}
-	slots := make(chan struct{}, opening)
+	slots := make(chan struct{}, maxConcurrentOpens)
 	for p := range cfg.From {
 		turn := make(chan struct{}, 1)
 		s.turns = append(s.turns, turn)
@@ -150,7 +154,7 @@ func NewSequencer(ctx context.Context, topic source.Topic, info source.Info, cfg
 	return s, nil
 }
 
-// read sends the batches of a partition to s.arrivals, and waits for its turn after each.
+// read sends the batches of a partition to s.arrivals. After each batch it waits for a signal on turn.
 func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, turn chan struct{}) error {
 	slots <- struct{}{}
 	r, err := topic.Reader(ctx, p, s.cfg.From[p])
@@ -178,7 +182,7 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 		a.describe(times, stamps)
 		s.arrivals <- a
 		select {
-		case <-turn: // the slices of a are free again
+		case <-turn: // the Sequencer is done with the slices in a, so they can be reused
 		case <-ctx.Done():
 			return nil
 		}
@@ -186,7 +190,7 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 	return nil
 }
 
-// describe fills in rows and writes. times and stamps have an entry for each row, or are empty.
+// describe fills in a.rows and a.writes. times and stamps have an entry for each row, or are empty.
 func (a *arrival) describe(times []int64, stamps []source.Stamp) {
 	a.rows, a.writes = a.rows[:0], a.writes[:0]
 	for i := range int(a.Rows.NumRows()) {
@@ -231,14 +235,15 @@ func (s *Sequencer) Close() {
 type Ordered struct {
 	Picks order.Picks
 	Rows  int64 // number of offsets in Picks
-	// Arrived is when the oldest of the rows arrived here.
+	// Arrived is the time at which the Sequencer received the oldest of the rows.
 	Arrived time.Time
 	// CaughtUp reports that the topic is not known to hold further rows, apart from rows that are held back.
 	CaughtUp bool
 }
 
-// Next waits for the order of the next offsets, about most of them at most. It returns a result without offsets at the time until,
-// unless that is zero, and at once if a bounded Sequencer has reached its end.
+// Next waits until more offsets are ordered and returns them; most is an approximate limit on their number. If until is
+// not zero, Next returns by that time, possibly without offsets. A bounded Sequencer that has reached its end returns
+// at once.
 func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Ordered, error) {
 	var out Ordered
 	timer := time.NewTimer(time.Hour)
@@ -271,7 +276,7 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Orde
 		}
 		arrivals := s.arrivals
 		if out.Rows > 0 && out.CaughtUp {
-			arrivals = nil // they are taken together after the pause
+			arrivals = nil // leave new batches queued, and process them together after the pause
 		}
 		select {
 		case a := <-arrivals:
@@ -314,7 +319,7 @@ func (s *Sequencer) add(a arrival) error {
 		}
 		// Some rows of an old write may lie before the cut at which the Sequencer began.
 		backlog := p < len(s.cfg.Backlog) && part.next <= s.cfg.Backlog[p]
-		if backlog || part.next <= s.old[p] && (s.cfg.Bounded || now.Sub(time.Unix(0, part.Time)) > writePatience) {
+		if backlog || part.next <= s.initialEnd[p] && (s.cfg.Bounded || now.Sub(time.Unix(0, part.Time)) > writeTimeout) {
 			s.merge.Release(p, part.next)
 			if s.oldest = earlier(s.oldest, now); h.write != nil {
 				h.write.old = true
@@ -323,18 +328,20 @@ func (s *Sequencer) add(a arrival) error {
 			s.held = append(s.held, h)
 		}
 	}
-	s.resting = append(s.resting, p)
+	s.waiting = append(s.waiting, p)
 	s.cfg.Cache.add(a.Batch)
 	return nil
 }
 
-// release releases the offsets that have waited long enough. It returns when the next ones will have, or zero.
+// release releases the offsets that have been held long enough. It returns the time at which the next held offsets are
+// due, or zero if there are none.
 func (s *Sequencer) release(now time.Time) (next time.Time) {
-	full := s.merge.Buffered() >= mostRows // the rows that are waited for may not be read any more
-	// Readers lag by different amounts, so a write can be complete here before an earlier one. It then waits for that one too.
+	full := s.merge.Buffered() >= maxAheadRows // with a full buffer, the awaited rows might never be read, so release everything
+	// Readers lag by different amounts, so a write can be complete here before an earlier write is. The later write
+	// then waits for the earlier one.
 	firstIncomplete := int64(math.MaxInt64)
 	for id, w := range s.writes {
-		if w.missing <= 0 || now.Sub(w.last) >= writePatience {
+		if w.missing <= 0 || now.Sub(w.last) >= writeTimeout {
 			delete(s.writes, id)
 		} else if id < firstIncomplete && !w.old {
 			firstIncomplete = id
@@ -343,7 +350,7 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 	s.held = slices.DeleteFunc(s.held, func(h held) bool {
 		due := h.since.Add(s.cfg.Hold)
 		if h.write != nil && h.write.time >= firstIncomplete {
-			due = h.write.last.Add(writePatience)
+			due = h.write.last.Add(writeTimeout)
 		} else if h.write != nil {
 			due = h.write.last.Add(min(s.cfg.Hold, readerSkew))
 		}
@@ -358,11 +365,12 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 	return next
 }
 
-// giveTurns lets partitions read on: all while there is room, and otherwise those that the merge is about to need.
+// giveTurns lets waiting partitions read their next batch. If the read-ahead buffer is full, only partitions that the
+// merge is about to need may read.
 func (s *Sequencer) giveTurns() {
-	room := s.merge.Buffered() < aheadRows || len(s.held) > 0 && !s.merge.Owes() && s.merge.Buffered() < mostRows
-	s.resting = slices.DeleteFunc(s.resting, func(p int) bool {
-		if !room && !s.merge.Low(p) {
+	hasCapacity := s.merge.Buffered() < aheadRows || len(s.held) > 0 && !s.merge.Owes() && s.merge.Buffered() < maxAheadRows
+	s.waiting = slices.DeleteFunc(s.waiting, func(p int) bool {
+		if !hasCapacity && !s.merge.Low(p) {
 			return false
 		}
 		s.turns[p] <- struct{}{}

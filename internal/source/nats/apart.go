@@ -16,19 +16,19 @@ import (
 	"github.com/tidemill/tidemill/internal/source/frame"
 )
 
-// Apart says which rows of a partition one copy of a stream has and another one lacks.
+// Apart describes the rows of a partition that one copy of a stream has and another copy lacks.
 type Apart struct {
 	Topic     string           `json:"topic"`
 	Partition int              `json:"partition"`
-	Offsets   []tidemill.Range `json:"offsets"` // in the copy that has them
+	Offsets   []tidemill.Range `json:"offsets"` // offsets of the rows in the copy that has them
 	Rows      int64            `json:"rows"`
-	From      time.Time        `json:"from"` // when the first and the last were appended
+	From      time.Time        `json:"from"` // From and To are the append times of the first and the last row
 	To        time.Time        `json:"to"`
-	Inputs    []string         `json:"inputs,omitempty"` // IDs that they were produced under, 20 at most
+	Inputs    []string         `json:"inputs,omitempty"` // input IDs (append key prefixes) of the rows, at most 20
 }
 
-// Apart lists the rows that s has and other lacks, where one of the two is a copy of the other that has gone on by itself. Rows
-// that jobs have derived, dead letters and what pipes write, are left out: jobs make them again.
+// Apart lists the rows that s has and other lacks. One of the two streams is a copy of the other, and they have
+// diverged since. Derived rows, such as dead letters and the output of pipes, are omitted because jobs recreate them.
 func (s *Stream) Apart(ctx context.Context, other *Stream) ([]Apart, error) {
 	var all []Apart
 	err := s.apart(ctx, other, func(p *partition, _ *topic, m message) error {
@@ -50,7 +50,8 @@ func (s *Stream) Apart(ctx context.Context, other *Stream) ([]Apart, error) {
 	return all, err
 }
 
-// Bring appends the rows that Apart lists to other, each once however often it is called, and returns how many there were.
+// Bring appends the rows that Apart lists to other, and returns their number. It is idempotent: repeated calls copy
+// each row only once.
 func (s *Stream) Bring(ctx context.Context, other *Stream) (n int64, err error) {
 	decoders := map[string]frame.Decoders{}
 	defer func() {
@@ -84,21 +85,23 @@ func (s *Stream) Bring(ctx context.Context, other *Stream) (n int64, err error) 
 			return err
 		}
 		n += m.Rows
-		_, err = source.AppendWrite(ctx, to, p.p, rs, m.broughtAs(p), source.DecodeWrite(m.write, m.Rows))
+		_, err = source.AppendWrite(ctx, to, p.p, rs, m.copyKey(p), source.DecodeWrite(m.write, m.Rows))
 		return err
 	})
 	return n, err
 }
 
-// broughtAs is the key under which another copy gets a message's rows: its own, or one that follows from the message.
-func (m message) broughtAs(p *partition) string {
+// copyKey returns the append key for copying the message to another stream. It is the message's own key, or a key
+// derived from its position if it has none.
+func (m message) copyKey(p *partition) string {
 	if m.Key != "" {
 		return m.Key
 	}
 	return source.FormatKey(fmt.Sprintf("copy:%s/%d", p.t.identity, p.p), m.First+1)
 }
 
-// apart calls f with each message that other lacks, in order, and the same topic there, nil where it has none.
+// apart calls f, in order, with each message that other lacks. It also passes the topic of the same name in other, or
+// nil if there is none.
 func (s *Stream) apart(ctx context.Context, other *Stream, f func(p *partition, to *topic, m message) error) error {
 	names, err := s.Topics(ctx)
 	if err != nil {
@@ -134,7 +137,8 @@ func (s *Stream) apart(ctx context.Context, other *Stream, f func(p *partition, 
 	return nil
 }
 
-// apart calls f with each message of p that q, the same partition elsewhere, lacks; q is nil where there is none.
+// apart calls f with each message of p that q lacks. q is the same partition in the other stream, or nil if it does not
+// exist.
 func (p *partition) apart(ctx context.Context, q *partition, f func(message) error) error {
 	st, err := p.state(ctx)
 	if err != nil {
@@ -142,7 +146,7 @@ func (p *partition) apart(ctx context.Context, q *partition, f func(message) err
 	}
 	from := st.FirstSeq
 	if q != nil && p.t.identity == q.t.identity {
-		if from, err = p.forks(ctx, q, st); err != nil {
+		if from, err = p.divergesAt(ctx, q, st); err != nil {
 			return err
 		}
 	}
@@ -153,7 +157,7 @@ func (p *partition) apart(ctx context.Context, q *partition, f func(message) err
 		}
 		seq = max(seq, m.seq) + 1
 		if errors.Is(err, tidemill.ErrCorrupt) {
-			continue // its rows are nowhere
+			continue // a corrupt message has no rows to copy
 		}
 		if err != nil {
 			return err
@@ -161,7 +165,7 @@ func (p *partition) apart(ctx context.Context, q *partition, f func(message) err
 		if strings.HasPrefix(m.Key, "pipe:") {
 			continue
 		}
-		has, err := q.has(ctx, m.broughtAs(p))
+		has, err := q.has(ctx, m.copyKey(p))
 		if err != nil {
 			return err
 		}
@@ -174,7 +178,7 @@ func (p *partition) apart(ctx context.Context, q *partition, f func(message) err
 	return nil
 }
 
-// has reports whether rows were appended under a key, or a later one of its prefix.
+// has reports whether the partition has an append with this key, or with a later key of the same prefix.
 func (p *partition) has(ctx context.Context, key string) (bool, error) {
 	if p == nil {
 		return false, nil
@@ -187,9 +191,9 @@ func (p *partition) has(ctx context.Context, key string) (bool, error) {
 	return err == nil && last.number >= number, err
 }
 
-// forks returns the first sequence at which p, of state st, has another message than q, or q none. What q has dropped from its
-// beginning it has had.
-func (p *partition) forks(ctx context.Context, q *partition, st jetstream.StreamState) (uint64, error) {
+// divergesAt returns the first sequence at which q has a different message from p, or no message. st is the state of p.
+// Messages that q has purged from its beginning count as equal.
+func (p *partition) divergesAt(ctx context.Context, q *partition, st jetstream.StreamState) (uint64, error) {
 	there, err := q.state(ctx)
 	if err != nil {
 		return 0, err
@@ -197,11 +201,11 @@ func (p *partition) forks(ctx context.Context, q *partition, st jetstream.Stream
 	low, high := max(st.FirstSeq, there.FirstSeq), min(st.LastSeq, there.LastSeq)+1
 	if low >= high {
 		if there.FirstSeq > st.LastSeq {
-			return math.MaxInt64, nil // it has had all of them
+			return math.MaxInt64, nil // q has already purged all of p's sequences, so nothing differs
 		}
 		return max(low, 1), nil
 	}
-	for low < high { // all below low are equal, high differs
+	for low < high { // invariant: the logs are equal below low and differ at high
 		mid := low + (high-low)/2
 		a, aerr := p.at(ctx, mid)
 		b, berr := q.at(ctx, mid)

@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Of a stream and a copy of it that have both gone on, the rows that only the copy has are found, and brought over once. What was
-// produced into both counts as there.
+// After a stream and its copy have diverged, the rows that only the copy has are found and copied back once. Rows that
+// were appended to both do not count as missing.
 func TestApart(t *testing.T) {
 	dir, copied := t.TempDir(), t.TempDir()
 	b, err := broker.Start(broker.Config{Dir: dir})
@@ -46,7 +46,7 @@ func TestApart(t *testing.T) {
 	if all, err := c.Apart(ctx, s); err != nil || len(all) != 0 {
 		t.Fatalf("of equal copies: %+v %v", all, err)
 	}
-	add(s, "both", "day2/1", 1000) // into both
+	add(s, "both", "day2/1", 1000) // this input is appended to both streams
 	add(c, "both", "day3/1", 3000, 3001)
 	add(c, "both", "day2/1", 1000)
 	add(c, "both", "", 4000)

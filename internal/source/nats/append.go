@@ -19,19 +19,18 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Append implements source.Topic. No rows add nothing, whatever the key. Rows of more than
-// MaxAppendBytes are refused with ErrInvalid.
+// Append implements source.Topic. An empty batch stores nothing, not even its key. Rows larger than MaxAppendBytes in
+// total are refused with ErrInvalid.
 //
-// The offset comes from the last message, and the message is published on the condition
-// that it still is the last one, so that producers of several processes never take the same
-// offset. When an answer is lost, the message is looked for where it would be, by its mark;
-// only when it is not there is it sent again. A repeated key is known by the last message
-// under its prefix, and an older one by search among them.
+// The offset comes from the last message, and the new message is published on the condition that the last message has
+// not changed. Producers in different processes therefore never take the same offset. If the acknowledgement is lost,
+// Append looks for its mark at the expected sequence, and resends the message only if it is not there. A repeated key
+// is detected from the last message of its prefix, and an older key by a search among the prefix's messages.
 func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key string) (tidemill.Range, error) {
 	return t.append(ctx, p, rs, key, "")
 }
 
-// AppendWrite implements source.WriteAppender. If the message is too large with w, it is stored without.
+// AppendWrite implements source.WriteAppender. If w would make the message too large, the rows are stored without w.
 func (t *topic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, key string, w source.Write) (tidemill.Range, error) {
 	write, err := source.EncodeWrite(w, rs.NumRows())
 	if err != nil {
@@ -40,7 +39,7 @@ func (t *topic) AppendWrite(ctx context.Context, p int, rs arrow.RecordBatch, ke
 	return t.append(ctx, p, rs, key, write)
 }
 
-// append stores rows with write, an encoded source.Write or "".
+// append stores rows together with write, which is an encoded source.Write or "".
 func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, write string) (tidemill.Range, error) {
 	part, err := t.partition(p)
 	if err != nil {
@@ -66,41 +65,42 @@ func (t *topic) append(ctx context.Context, p int, rs arrow.RecordBatch, key, wr
 	}
 	r, err := a.run(ctx)
 	if err != nil {
-		// What is known of the log may be wrong after a failure.
+		// After a failure, the cached tail and keys may be stale.
 		part.tail, part.keys = nil, nil
 	}
 	return r, err
 }
 
-// maxRooms bounds how often one append makes room: more than any growth from the least to
-// all of a store takes.
-const maxRooms = 64
+// maxSpaceRetries limits how often one append grows or purges the partition and retries. It exceeds the number of steps
+// needed to grow from the smallest reservation to a whole store.
+const maxSpaceRetries = 64
 
-// attempt is one Append under way.
+// attempt holds the state of one Append call across its retries.
 type attempt struct {
-	p      *partition
-	token  string
-	key    source.Key
-	mark   uint64
-	rows   int64
-	write  string    // value of source.WriteHeader, or "" for none
-	data   []byte    // the frame, sealed anew for each try; nil: no rows
-	unsure []uint64  // sequences after which the message may have been stored
-	rooms  int       // how often room was made
-	waits  time.Time // since when, for jobs to train what is there; zero: not yet
+	p              *partition
+	token          string
+	key            source.Key
+	mark           uint64
+	rows           int64
+	write          string    // value of source.WriteHeader, or "" for none
+	data           []byte    // the encoded frame, sealed again for each try; nil if there are no rows
+	unacknowledged []uint64  // expected last sequences of the tries that were not acknowledged; the message may be stored after any of them
+	spaceRetries   int       // number of retries after growing or purging the partition
+	waitingSince   time.Time // time at which the append began to wait for space; zero if it has not waited
 }
 
-// patient waits a moment for room that is about to be made, by a job that trains what is there or because rows
-// may go that have not gone yet, and reports whether another try is worth it.
-func (a *attempt) patient(ctx context.Context) bool {
-	if a.waits.IsZero() {
-		a.waits = time.Now()
+// waitForSpace sleeps briefly if space may soon become free, either because a job is still training on the topic or
+// because deletable rows exist. It reports whether the append should be retried. The total wait is limited by
+// Config.FullWait.
+func (a *attempt) waitForSpace(ctx context.Context) bool {
+	if a.waitingSince.IsZero() {
+		a.waitingSince = time.Now()
 	}
-	if time.Since(a.waits) >= a.p.t.s.cfg.FullWait {
+	if time.Since(a.waitingSince) >= a.p.t.s.cfg.FullWait {
 		return false
 	}
 	r, err := a.p.t.s.readers(ctx, a.p.t.name, a.p.t.identity)
-	return err == nil && (len(r.holders) > 0 || a.p.t.s.crowded(ctx).frees) && retry.Sleep(ctx, 200*time.Millisecond)
+	return err == nil && (len(r.holders) > 0 || a.p.t.s.diagnoseFull(ctx).canFree) && retry.Sleep(ctx, 200*time.Millisecond)
 }
 
 func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
@@ -128,24 +128,25 @@ func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	return nil
 }
 
-// run holds the partition's turn.
+// run publishes the message and retries until the outcome is final. The caller holds the partition's append lock
+// (turn).
 func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 	p := a.p
 	wait := retry.Backoff{First: time.Millisecond, Most: time.Second}
 	for {
-		link := p.forget()
+		link := p.dropStaleCache()
 		if p.tail == nil || p.link != link {
 			t, err := p.readTail(ctx)
 			if err != nil {
 				return tidemill.Range{}, err
 			}
 			p.tail, p.keys, p.link = &t, nil, link
-			if r, ok, err := a.landed(ctx); ok || err != nil {
+			if r, ok, err := a.findStored(ctx); ok || err != nil {
 				return r, err
 			}
 		}
 		if a.key.Number >= 0 {
-			// Keys are read after the tail: a key appended since makes the publish fail.
+			// Read the last key after the tail, so that a key appended in between makes the publish fail.
 			k, err := p.lastKey(ctx, a.key.Prefix)
 			if err != nil {
 				return tidemill.Range{}, err
@@ -175,43 +176,43 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 			if isRequest(a.key.Prefix) {
 				p.indexOwn(link, a.key.Prefix, k)
 			}
-			p.tell(link, end{seq, r.Next}, a.key.Prefix, k)
+			p.saveEndLater(link, end{seq, r.Next}, a.key.Prefix, k)
 			return r, nil
 		}
 		exp := p.tail.seq
 		p.tail, p.keys = nil, nil
 		switch {
 		case isConflict(err):
-			// Another producer was faster, or an earlier try of this append landed.
+			// Another producer appended first, or an earlier try of this append was stored.
 		case isTooLarge(err) && a.write != "":
 			p.t.s.cfg.Logger.Warn("the message is too large with its row numbers; storing it without them", "partition", p.String(), "err", err)
 			a.write = ""
 		case isTooLarge(err):
 			return tidemill.Range{}, p.tooLarge(ctx, len(a.data), err)
-		case p.t.s.ending(ctx, err, link): // it has refused the rows, and is back soon
+		case p.t.s.shuttingDown(ctx, err, link): // the server refused the rows because it is shutting down; retry when it is back
 			if !wait.Wait(ctx) {
 				return tidemill.Range{}, fmt.Errorf("append to %v: %w: %w (%w)", p, tidemill.ErrUnavailable, ctx.Err(), err)
 			}
 		case isFull(err):
-			room, rerr := p.makeRoom(ctx, err)
+			freed, rerr := p.growOrPurge(ctx, err)
 			if rerr != nil {
 				return tidemill.Range{}, rerr
 			}
-			if room {
-				p.t.s.eased()
+			if freed {
+				p.t.s.clearDiagnosis()
 			}
-			if !room && a.patient(ctx) {
+			if !freed && a.waitForSpace(ctx) {
 				continue
 			}
-			if a.rooms++; !room || a.rooms > maxRooms {
+			if a.spaceRetries++; !freed || a.spaceRetries > maxSpaceRetries {
 				return tidemill.Range{}, p.full(ctx, len(a.data)+len(a.write), err)
 			}
 		case isTransient(err):
-			if !slices.Contains(a.unsure, exp) {
-				a.unsure = append(a.unsure, exp)
+			if !slices.Contains(a.unacknowledged, exp) {
+				a.unacknowledged = append(a.unacknowledged, exp)
 			}
 			if errors.Is(err, nats.ErrNoResponders) || errors.Is(err, jetstream.ErrNoStreamResponse) {
-				// Nobody listens to this subject: the topic may be gone, or the server starts.
+				// No stream listens on this subject. Either the topic was deleted or the server is starting.
 				if _, _, err := p.t.record(ctx); errors.Is(err, tidemill.ErrNotFound) {
 					return tidemill.Range{}, err
 				}
@@ -253,16 +254,16 @@ func (a *attempt) publish(ctx context.Context) (uint64, error) {
 	return ack.Sequence, nil
 }
 
-// landed looks for the message of this append after a try whose answer was lost: it can only
-// lie right after the sequence that the try was conditioned on.
-func (a *attempt) landed(ctx context.Context) (tidemill.Range, bool, error) {
-	for _, exp := range a.unsure {
+// findStored checks whether an unacknowledged try of this append was stored. Its message can only be directly after the
+// sequence that the try expected to be last.
+func (a *attempt) findStored(ctx context.Context) (tidemill.Range, bool, error) {
+	for _, exp := range a.unacknowledged {
 		if a.p.tail.seq <= exp {
-			continue // nothing was stored since; the same condition keeps a late arrival out
+			continue // nothing was stored since; the retry has the same condition, so only one of the two can succeed
 		}
 		m, err := a.p.at(ctx, exp+1)
 		if errors.Is(err, errNone) || errors.Is(err, tidemill.ErrCorrupt) {
-			continue // what is there is not the message of this append
+			continue // the message at that sequence is not from this append
 		}
 		if err != nil {
 			return tidemill.Range{}, false, err
@@ -271,6 +272,6 @@ func (a *attempt) landed(ctx context.Context) (tidemill.Range, bool, error) {
 			return tidemill.Range{First: m.First, Next: m.Next()}, true, nil
 		}
 	}
-	a.unsure = slices.DeleteFunc(a.unsure, func(exp uint64) bool { return a.p.tail.seq > exp })
+	a.unacknowledged = slices.DeleteFunc(a.unacknowledged, func(exp uint64) bool { return a.p.tail.seq > exp })
 	return tidemill.Range{}, false, nil
 }

@@ -15,18 +15,19 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file is for backups: it suspends retention while one runs, and interprets a copy of the topics' bucket.
+// This file supports backups. It suspends retention while a backup runs, and interprets a copy of the topics bucket.
 
 // backupHold is the bucket's entry for a running backup.
 type backupHold struct {
 	// Seconds is how long the hold lasts, counted from when the server stored the entry.
 	Seconds float64 `json:"seconds"`
-	// Copied names the partitions' streams that are no longer held.
+	// Copied names the partition streams that the backup has copied and no longer holds.
 	Copied []string `json:"copied,omitempty"`
 }
 
-// HoldAll keeps every partition from dropping rows, except those whose streams are named in copied. The hold expires after lasts,
-// unless HoldAll is called again with the same id. A drop that has already begun may still complete.
+// HoldAll prevents all partitions from dropping rows, except those whose streams are named in copied. The hold expires
+// after the duration lasts, unless HoldAll is called again with the same id. A drop that has already begun may still
+// complete.
 func (s *Stream) HoldAll(ctx context.Context, id string, lasts time.Duration, copied []string) error {
 	kv, err := s.bucket(ctx)
 	if err != nil {
@@ -93,7 +94,8 @@ func (e Entries) Owns(stream *jetstream.StreamConfig) bool {
 	return identity != "" && identity == stream.Metadata[metaIdentity]
 }
 
-// Held returns the offsets from which a holder needs the rows of a topic, or nil if it holds none.
+// Held returns the offsets from which a retention holder needs a topic's rows, or nil if it is not a holder of the
+// topic.
 func (e Entries) Held(topic, holder string) tidemill.Cut {
 	var cut tidemill.Cut
 	if json.Unmarshal(e[holderKey(topic, e.Identity(topic), holder)], &cut) != nil {
@@ -102,9 +104,9 @@ func (e Entries) Held(topic, holder string) tidemill.Cut {
 	return cut
 }
 
-// WithHoldsOf returns e with the readers' positions of an earlier copy. A restored job goes back to an earlier position, and
-// retention must not drop its rows before it has started. Holds of backups are left out, and so are later holders for which
-// known returns false.
+// WithHoldsOf returns e with the retention holders' positions taken from an earlier copy. A restored job goes back to
+// an earlier position, and retention must not drop its rows before it has started. The result omits backup holds, and
+// newer holders for which known returns false.
 func (e Entries) WithHoldsOf(earlier Entries, known func(holder string) bool) Entries {
 	out := maps.Clone(e)
 	maps.DeleteFunc(out, func(key string, _ []byte) bool {

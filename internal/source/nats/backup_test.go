@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Retention drops no rows while a backup holds them, and drops them again however the hold ends.
+// Retention drops no rows while a backup holds them. It resumes when the hold ends, in whichever way.
 func TestBackupHold(t *testing.T) {
 	for name, end := range map[string]func(context.Context, *nats.Stream) error{
 		"released": func(ctx context.Context, s *nats.Stream) error { return s.ReleaseAll(ctx, "b") },

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/broker/bucket"
 )
 
-// bucket returns the key-value bucket, made when missing.
+// bucket returns the key-value bucket, creating it if necessary.
 func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
 	s.mu.Lock()
 	kv := s.kv
@@ -20,7 +20,7 @@ func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
 	if kv != nil {
 		return kv, nil
 	}
-	pctx, cancel := s.patience(ctx)
+	pctx, cancel := s.withRetryTimeout(ctx)
 	defer cancel()
 	var st jetstream.Stream
 	err := s.persist(pctx, func(ctx context.Context) (err error) {
@@ -30,7 +30,7 @@ func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
 		if err == nil {
 			st, err = s.js.Stream(ctx, bucketStream)
 		}
-		// In a cluster, a bucket that another node is creating exists before any server describes it.
+		// In a cluster, a bucket that another node is creating can exist before any server can return its description.
 		if errors.Is(err, jetstream.ErrBucketNotFound) || errors.Is(err, jetstream.ErrStreamNotFound) {
 			return fmt.Errorf("it is being created (%v): %w", err, nats.ErrNoResponders)
 		}
@@ -51,7 +51,7 @@ func (s *Stream) bucket(ctx context.Context) (jetstream.KeyValue, error) {
 	return kv, nil
 }
 
-// makeBucket makes the bucket, on as many servers as the topics will be.
+// makeBucket creates the bucket with the same number of replicas as the topics will have.
 func (s *Stream) makeBucket(ctx context.Context) (kv jetstream.KeyValue, err error) {
 	err = bucket.Make(ctx, s.nc, s.cfg.Replicas, false, s.cfg.Logger, func(replicas int, maxBytes int64) (err error) {
 		kv, err = s.js.CreateKeyValue(ctx, jetstream.KeyValueConfig{
@@ -70,7 +70,7 @@ func (s *Stream) makeBucket(ctx context.Context) (kv jetstream.KeyValue, err err
 	return kv, err
 }
 
-// Replicas returns how many servers keep a topic.
+// Replicas returns the number of servers that store each topic.
 func (s *Stream) Replicas(ctx context.Context) (int, error) {
 	if _, err := s.bucket(ctx); err != nil {
 		return 0, err
@@ -80,12 +80,12 @@ func (s *Stream) Replicas(ctx context.Context) (int, error) {
 	return s.replicas, nil
 }
 
-// room asks for a stream of cfg.MaxBytes, of less where a whole server has no more to reserve, and
-// says which error was the last.
-func (s *Stream) room(ctx context.Context, cfg jetstream.StreamConfig) error {
+// createStream creates a JetStream stream that reserves cfg.MaxBytes. If the server cannot reserve that much, it
+// retries with less, and then after reclaiming unused reservations. It returns the last error.
+func (s *Stream) createStream(ctx context.Context, cfg jetstream.StreamConfig) error {
 	for {
 		var err error
-		pctx, cancel := s.patience(ctx)
+		pctx, cancel := s.withRetryTimeout(ctx)
 		err = s.persist(pctx, func(ctx context.Context) error {
 			_, err := s.js.CreateStream(ctx, cfg)
 			return err
@@ -94,9 +94,9 @@ func (s *Stream) room(ctx context.Context, cfg jetstream.StreamConfig) error {
 		switch {
 		case isFull(err) && !bucket.Away(err) && s.cfg.MaxPartitionBytes == 0 && cfg.MaxBytes > minReserve:
 			cfg.MaxBytes = max(minReserve, cfg.MaxBytes/4)
-		case isFull(err) && !bucket.Away(err) && s.reclaim(ctx): // others have made room
+		case isFull(err) && !bucket.Away(err) && s.reclaim(ctx): // other partitions gave up reserved space; try again
 		case apiCode(err) == codeNoLeader:
-			return fmt.Errorf("%w: no server takes a new stream: they have no room, or too few of them run; start them, or free space on their disks: %w", tidemill.ErrFull, err)
+			return fmt.Errorf("%w: no server accepts a new stream: the servers are out of space, or too few are running; start them, or free space on their disks: %w", tidemill.ErrFull, err)
 		default:
 			return err
 		}

@@ -23,8 +23,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// TestCluster: three servers with an account keep every partition, and one of them is killed while
-// rows are appended and read: each row is there once, in order.
+// TestCluster replicates a partition on three servers with an account, and kills one server while rows are appended and
+// read. Each row must be stored once, in order.
 func TestCluster(t *testing.T) {
 	testrun.Slow(t, "three NATS servers elect their leaders")
 	c := brokertest.Start(t, 3, `accounts {TRAIN {jetstream: enabled, users: [{user: t, password: secret}]}, SYS {users: [{user: admin, password: admin}]}}
@@ -36,7 +36,7 @@ system_account: SYS`)
 	s := open()
 	var top source.Topic
 	var err error
-	for top == nil { // the cluster elects its leader first
+	for top == nil { // retry until the cluster has elected a leader
 		if top, err = s.Create(ctx, "t", 1, idSchema); err != nil && ctx.Err() != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +60,7 @@ system_account: SYS`)
 		for i := int64(0); i < n && err == nil; i++ {
 			if i == n/3 {
 				c.Kill(int(leader[1] - '0'))
-				// Whoever comes now, as a command does, waits for the next leader.
+				// A new client, such as a command, waits for the next leader.
 				if other, err = open().Open(ctx, "t"); err != nil {
 					break
 				}
@@ -89,8 +89,7 @@ system_account: SYS`)
 		t.Fatal(err)
 	}
 
-	// Rows that follow a new column, by a process that has just made it, are read by those who knew
-	// the topic before.
+	// One process adds a column and appends rows with it. Readers that opened the topic earlier can read these rows.
 	wide := arrow.NewSchema(append(idSchema.Fields(), arrow.Field{Name: "x", Type: arrow.PrimitiveTypes.Int64, Nullable: true}), nil)
 	rb := array.NewRecordBuilder(memory.DefaultAllocator, wide)
 	defer rb.Release()
@@ -114,7 +113,7 @@ system_account: SYS`)
 	}
 }
 
-// limits are accounts, each with one that is easily reached.
+// limits configures several accounts, each with one limit that is easy to reach.
 const limits = `accounts {
   BOUND {jetstream {max_mem: 1MB, max_file: 20MB, max_bytes_required: true, store_max_stream_bytes: 4MB}, users: [{user: bound, password: x}]}
   FEW {jetstream {max_mem: 1MB, max_file: 100MB, max_streams: 2}, users: [{user: few, password: x}]}
@@ -122,7 +121,7 @@ const limits = `accounts {
   FREE {jetstream: enabled, users: [{user: free, password: x}]}
 }`
 
-// TestLimits: what an account or a stream does not allow is said with the way on, and nothing hangs.
+// TestLimits checks that exceeding a limit of an account or a stream returns an error with a remedy, and does not hang.
 func TestLimits(t *testing.T) {
 	c := brokertest.Start(t, 1, limits)
 	open := func(user string) (*natsgo.Conn, *nats.Stream, context.Context) {
@@ -187,7 +186,7 @@ func TestLimits(t *testing.T) {
 		if errors.Is(err, tidemill.ErrFull) {
 			t.Errorf("too large is full: %v", err)
 		}
-		// A request that brought all that it asked for is no reason to begin anew.
+		// A pull request that delivers its full batch does not make the reader restart.
 		const n = 1100
 		for i := range int64(n) {
 			if _, err := top.Append(ctx, 0, ids(i), ""); err != nil {

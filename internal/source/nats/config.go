@@ -13,33 +13,33 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// MaxAppendBytes bounds the encoded rows of one append. Split larger row sets with
-// rows.Split: a message well under 1 MiB fits every server's default.
+// MaxAppendBytes is the maximum encoded size of the rows of one append. It is well under 1 MiB, the default message
+// limit of a server. Split larger batches with rows.Split.
 const MaxAppendBytes = rows.MaxAppend
 
-// Config of a Stream. The zero value is usable.
+// Config configures a Stream. The zero value is usable.
 type Config struct {
-	// MaxPartitionBytes bounds what a partition keeps on disk; at the bound appends are
-	// refused with tidemill.ErrFull. 0 means as much as the server's store has left:
-	// partitions then reserve it in steps as they fill.
+	// MaxPartitionBytes limits the size of a partition on disk. At the limit, appends are refused with
+	// tidemill.ErrFull. With 0, partitions may use all free space in the server's store, and reserve it in steps as
+	// they fill.
 	MaxPartitionBytes int64
-	// Replicas is how many servers of a cluster keep each partition; 0 means 3 in a cluster of
-	// three or more, else 1.
+	// Replicas is the number of servers that store each partition. 0 means 3 in a cluster of three or more servers, and
+	// 1 otherwise.
 	Replicas int
-	// PrefetchBytes bounds what a reader holds ahead of its caller; 0 means 4 MiB.
+	// PrefetchBytes limits how many bytes a reader buffers ahead of its caller; 0 means 4 MiB.
 	PrefetchBytes int
-	// AttemptTimeout is how long one request may take before it is tried again while the
-	// caller's context lasts; 0 means 5 s.
+	// AttemptTimeout is the time limit for one request. A request that times out is retried until the caller's context
+	// ends. 0 means 5 s.
 	AttemptTimeout time.Duration
-	// FullWait is how long an append to a full stream waits for jobs that have yet to train what is
-	// there; 0: it is refused at once.
+	// FullWait is how long an append to a full stream waits for jobs to train on the stored rows, which frees space.
+	// With 0 the append is refused at once.
 	FullWait time.Duration
-	// Rand gives identities and the marks by which an append knows its own message again;
-	// nil means math/rand/v2's seeded one.
+	// Rand generates topic identities and the marks by which an append recognizes its own message. nil means
+	// rand.Uint64 of math/rand/v2.
 	Rand func() uint64
-	// Mem serves the arrays that reading makes; nil means Go's heap.
+	// Mem allocates the arrays that readers create; nil means the Go heap.
 	Mem memory.Allocator
-	// Logger; nil discards.
+	// Logger receives log messages; nil discards them.
 	Logger *slog.Logger
 }
 
@@ -48,7 +48,7 @@ func (c *Config) validate() error {
 	case c.MaxPartitionBytes < 0, c.PrefetchBytes < 0, c.AttemptTimeout < 0, c.FullWait < 0, c.Replicas < 0:
 		return tidemill.Invalid("a negative limit", "use 0 for the default")
 	case c.Replicas > 5:
-		return tidemill.Invalid("%d replicas of a topic", "NATS keeps 1 to 5; 3 outlive the loss of a server", c.Replicas)
+		return tidemill.Invalid("%d replicas of a topic", "NATS supports 1 to 5; with 3, a topic survives the loss of a server", c.Replicas)
 	case c.MaxPartitionBytes > 0 && c.MaxPartitionBytes < minReserve:
 		return tidemill.Invalid("a partition of %d bytes", "allow at least 65536", c.MaxPartitionBytes)
 	case c.PrefetchBytes > 0 && c.PrefetchBytes < 2*maxMessageBytes:
@@ -69,13 +69,14 @@ func (c *Config) validate() error {
 }
 
 const (
-	// maxMessageBytes is more than any message with its subject and headers takes.
+	// maxMessageBytes is an upper bound on the size of a message, including its subject and headers.
 	maxMessageBytes = 2 << 20
-	// minReserve is the least that a partition is given.
+	// minReserve is the smallest reservation of a partition, in bytes.
 	minReserve = 64 << 10
-	// firstReserve and maxStep shape how an unbounded partition grows: doubling, then by steps.
+	// A partition without a size limit first reserves firstReserve bytes. The reservation then doubles as needed, but
+	// grows by at most maxStep at a time.
 	firstReserve = 16 << 20
 	maxStep      = 512 << 20
-	// mostReserved is what the partitions of a topic are given together when it is made.
-	mostReserved = 1 << 30
+	// maxTopicReserve limits the total reservation of a new topic's partitions, in bytes.
+	maxTopicReserve = 1 << 30
 )

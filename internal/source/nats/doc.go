@@ -1,16 +1,15 @@
-// Package nats is the stream on NATS JetStream, embedded or the user's own: the same code,
-// on a *nats.Conn that internal/broker or anybody else made.
+// Package nats implements a stream on NATS JetStream. The same code serves the embedded server and an external one; the
+// caller supplies the *nats.Conn.
 //
-// A topic is a record in the key-value bucket TIDEMILL_TOPICS (identity, partitions, every
-// schema it ever had) and one JetStream stream per partition. A message holds the rows of
-// one append, with the offset of its first row, so that a partition's offsets are dense and
-// the message that holds an offset is found by a search over sequences.
+// A topic consists of a record in the key-value bucket TIDEMILL_TOPICS (identity, partitions and all schema versions)
+// and one JetStream stream per partition. A message holds the rows of one append and the offset of its first row. A
+// partition's offsets therefore have no gaps, and a search over sequence numbers finds the message that holds an
+// offset.
 //
-// Invariant: the log is the truth. The next offset is read from the last message, and an
-// append is published under the condition that this message is still the last one; whoever
-// loses that race reads the tail again. The last key of a prefix is the last message under
-// the prefix's own subject, so what was appended is known from what is stored, however the
-// process that appended it ended. Keys of single requests share subjects (requests.go).
+// Invariant: the log is the source of truth. The next offset is read from the last message, and an append is published
+// on the condition that this message is still the last one. A producer that loses this race reads the tail again. Each
+// key prefix has its own subject, whose last message holds the prefix's last key. The stored messages therefore show
+// which appends succeeded, even if the producer crashed. Keys of single requests share subjects (see requests.go).
 //
-// The bytes are described in docs/format/stream-message.md.
+// The message format is described in docs/format/stream-message.md.
 package nats

@@ -14,34 +14,34 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// end is where a log ended with the message of a sequence: the offset that the next row got. The
-// log itself says it as long as it holds that message. Somebody else may take it away, by a limit
-// of age or by hand, and offsets must go on nevertheless: so the bucket keeps an end of each
-// partition, which follows the log by a moment.
+// end records the end of a log: after the message with sequence Seq, the next row gets the offset Next. Normally the
+// last message provides this information. An age limit or an operator may delete that message, but offsets must still
+// continue from it. The bucket therefore stores each partition's end, slightly behind the log.
 type end struct {
 	Seq  uint64 `json:"seq"`
 	Next int64  `json:"next"`
 }
 
 const (
-	// noteEvery is how often a partition's end is written while it moves.
+	// noteEvery is the interval at which a partition's end is written to the bucket while rows are being appended.
 	noteEvery = 100 * time.Millisecond
-	// noteWait is how long the end of a log that was emptied is waited for: its writer may live.
+	// noteWait is how long to wait for the end of an emptied log to appear in the bucket. Its producer may be about to
+	// write it.
 	noteWait = 5 * noteEvery
-	// mostRows is more than a message holds: a row takes a bit at least.
-	mostRows = 8 * MaxAppendBytes
+	// maxMessageRows is an upper bound on the rows in one message, because a row takes at least one bit.
+	maxMessageRows = 8 * MaxAppendBytes
 )
 
-// notes is what the bucket has yet to be told of a partition.
-type notes struct {
+// pendingWrites holds the end and the last keys of a partition that have yet to be written to the bucket.
+type pendingWrites struct {
 	end     end
-	keys    map[string]lastKey // by prefix
-	writing bool               // a goroutine does it
+	keys    map[string]lastKey // last keys, by key prefix
+	writing bool               // whether a goroutine is writing to the bucket
 }
 
-// reached notes that the log goes on at next after the message of sequence seq.
+// reached records that the offset after the message with sequence seq is next.
 func (p *partition) reached(seq uint64, next int64) {
-	p.hear(next)
+	p.raiseHighestNext(next)
 	p.mu.Lock()
 	if seq > p.known.Seq {
 		p.known = end{seq, next}
@@ -49,48 +49,49 @@ func (p *partition) reached(seq uint64, next int64) {
 	p.mu.Unlock()
 }
 
-// tell has the bucket told, soon, that the log ends there, and with which last key, as acknowledged over link.
-func (p *partition) tell(link uint64, at end, prefix string, k lastKey) {
+// saveEndLater schedules a background write of the log's end and a prefix's last key to the bucket. link is the
+// connection on which the append was acknowledged.
+func (p *partition) saveEndLater(link uint64, at end, prefix string, k lastKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if link != p.seenOver || at.Seq <= p.notes.end.Seq {
+	if link != p.cacheLink || at.Seq <= p.pending.end.Seq {
 		return
 	}
-	p.notes.end = at
+	p.pending.end = at
 	if k.number >= 0 && !isRequest(prefix) {
-		if p.notes.keys == nil {
-			p.notes.keys = map[string]lastKey{}
+		if p.pending.keys == nil {
+			p.pending.keys = map[string]lastKey{}
 		}
-		p.notes.keys[prefix] = k
+		p.pending.keys[prefix] = k
 	}
-	if !p.notes.writing && p.t.s.begin() {
-		p.notes.writing = true
-		go p.write()
+	if !p.pending.writing && p.t.s.addWriter() {
+		p.pending.writing = true
+		go p.flushPending()
 	}
 }
 
-// write tells the bucket until there is nothing new.
-func (p *partition) write() {
+// flushPending writes the pending end and keys to the bucket until there are no more changes.
+func (p *partition) flushPending() {
 	s := p.t.s
 	defer s.writers.Done()
-	for told := (end{}); ; {
+	for written := (end{}); ; {
 		p.mu.Lock()
-		link, at, keys := p.seenOver, p.notes.end, p.notes.keys
-		p.notes.keys = nil
-		if at == told || at == (end{}) {
-			p.notes.writing = false
+		link, at, keys := p.cacheLink, p.pending.end, p.pending.keys
+		p.pending.keys = nil
+		if at == written || at == (end{}) {
+			p.pending.writing = false
 			p.mu.Unlock()
 			return
 		}
 		p.mu.Unlock()
-		// Whoever appends does not wait for this.
+		// This write runs in the background, so it does not delay appends.
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		err := p.note(ctx, link, at, keys)
 		cancel()
 		if err != nil {
-			s.cfg.Logger.Debug("the end of a partition was not noted", "partition", p.String(), "err", err)
+			s.cfg.Logger.Debug("could not record the end offset of a partition", "partition", p.String(), "err", err)
 		}
-		told = at
+		written = at
 		select {
 		case <-s.closing:
 		case <-time.After(noteEvery):
@@ -109,7 +110,8 @@ func (p *partition) note(ctx context.Context, link uint64, at end, keys map[stri
 	return raise(ctx, p.t.s, link, endKey(p.t.name, p.t.identity, p.p), at, func(old end) bool { return old.Seq >= at.Seq })
 }
 
-// raise writes v under key unless what is there is at least as new. It writes over connection link only.
+// raise writes v under key, unless enough reports that the stored value is at least as new. It fails if the connection
+// is no longer link.
 func raise[T any](ctx context.Context, s *Stream, link uint64, key string, v T, enough func(old T) bool) error {
 	kv, err := s.bucket(ctx)
 	if err != nil {
@@ -142,22 +144,22 @@ func raise[T any](ctx context.Context, s *Stream, link uint64, key string, v T, 
 	return fmt.Errorf("write %s: %w", key, tidemill.ErrUnavailable)
 }
 
-// notedEnd returns the end that the bucket has; the zero end where it has none.
+// notedEnd returns the partition's end as stored in the bucket, or the zero end if there is none.
 func (p *partition) notedEnd(ctx context.Context) (e end, err error) {
 	data, _, err := p.t.s.value(ctx, endKey(p.t.name, p.t.identity, p.p))
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound):
 		return end{}, nil
 	case err != nil:
-		return end{}, wrap(err, "read where %v ended", p)
+		return end{}, wrap(err, "read the end offset of %v", p)
 	case json.Unmarshal(data, &e) != nil:
 		return end{}, nil
 	}
 	return e, nil
 }
 
-// lastEnd returns the newest end that is known here or to the bucket, up to sequence last. It waits
-// a moment for one of last itself, which its writer may be about to note.
+// lastEnd returns the newest end up to sequence last that is cached or stored in the bucket. It waits briefly for the
+// end of sequence last itself, which its producer may be about to store.
 func (p *partition) lastEnd(ctx context.Context, last uint64) (end, error) {
 	p.mu.Lock()
 	best := p.known
@@ -174,28 +176,28 @@ func (p *partition) lastEnd(ctx context.Context, last uint64) (end, error) {
 			break
 		}
 		if !retry.Sleep(ctx, noteEvery/5) {
-			return end{}, wrap(ctx.Err(), "read where %v ended", p)
+			return end{}, wrap(ctx.Err(), "read the end offset of %v", p)
 		}
 	}
 	return best, nil
 }
 
-// emptied returns where a log goes on that holds no message any more, its last one having had the
-// sequence last. Offsets that may have been given are never given again: where nobody has noted how
-// many rows the last messages held, as many are passed over as can have been.
-func (p *partition) emptied(ctx context.Context, last uint64) (int64, error) {
+// nextAfterEmptied returns the next offset of a log whose messages were all deleted; last is the sequence of its final
+// message. Offsets are never reused. If the row counts of the last messages were not recorded, it skips the largest
+// number of rows that they could have held.
+func (p *partition) nextAfterEmptied(ctx context.Context, last uint64) (int64, error) {
 	e, err := p.lastEnd(ctx, last)
 	if err != nil || e.Seq == last {
 		return e.Next, err
 	}
-	next := e.Next + int64(last-e.Seq)*mostRows
-	p.t.s.cfg.Logger.Warn("a partition was emptied by somebody else, and nobody knows how many rows its last messages held; it goes on behind all that they can have held",
+	next := e.Next + int64(last-e.Seq)*maxMessageRows
+	p.t.s.cfg.Logger.Warn("a partition was emptied outside Tidemill, and its last offset is unknown; skipping ahead so that no offset is reused",
 		"partition", p.String(), "messages", last-e.Seq, "next", next)
 	return next, nil
 }
 
-// begin counts a goroutine that Close waits for; false: the stream is closed.
-func (s *Stream) begin() bool {
+// addWriter registers a goroutine that Close waits for. It returns false if the stream is closed.
+func (s *Stream) addWriter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -205,7 +207,7 @@ func (s *Stream) begin() bool {
 	return true
 }
 
-// dropped is the error for rows that were to be read and are gone, with the way on for a job.
+// dropped returns the error for rows that were deleted before they were read.
 func (p *partition) dropped(from, first int64) error {
 	return source.Dropped(p.t.name, p.p, from, first)
 }

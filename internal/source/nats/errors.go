@@ -16,18 +16,18 @@ import (
 	"github.com/tidemill/tidemill/internal/broker/bucket"
 )
 
-// Server error codes that nats.go does not name.
+// Server error codes for which nats.go has no constants.
 const (
 	codeAccountResources      jetstream.ErrorCode = 10002
-	codeNoPeers               jetstream.ErrorCode = 10005 // no server, or too few, have room
-	codeNoLeader              jetstream.ErrorCode = 10008 // an election, or too few servers that run
+	codeNoPeers               jetstream.ErrorCode = 10005 // too few servers have enough space
+	codeNoLeader              jetstream.ErrorCode = 10008 // an election is in progress, or too few servers are running
 	codeInsufficientResources jetstream.ErrorCode = 10023
 	codeConsumerLimit         jetstream.ErrorCode = 10026
 	codeStreamLimit           jetstream.ErrorCode = 10027
 	codeStorageResources      jetstream.ErrorCode = 10047
 	codeTooLarge              jetstream.ErrorCode = 10054
 	codeStoreFailed           jetstream.ErrorCode = 10077
-	codeStreamTooLarge        jetstream.ErrorCode = 10122 // more than the account allows one stream
+	codeStreamTooLarge        jetstream.ErrorCode = 10122 // the stream would exceed the account's size limit per stream
 )
 
 func apiCode(err error) jetstream.ErrorCode {
@@ -41,7 +41,7 @@ func apiCode(err error) jetstream.ErrorCode {
 	return 0
 }
 
-// isConflict reports a lost compare-and-set.
+// isConflict reports whether err is a failed compare-and-set.
 func isConflict(err error) bool {
 	switch apiCode(err) {
 	case jetstream.JSErrCodeStreamWrongLastSequence, jetstream.JSErrCodeStreamWrongLastSequenceConstant:
@@ -50,7 +50,7 @@ func isConflict(err error) bool {
 	return false
 }
 
-// isFull reports that the server refused to store for want of room.
+// isFull reports whether the server refused to store data for lack of space.
 func isFull(err error) bool {
 	switch apiCode(err) {
 	case codeAccountResources, codeNoPeers, codeInsufficientResources, codeStreamLimit, codeStorageResources, codeStreamTooLarge:
@@ -62,15 +62,15 @@ func isFull(err error) bool {
 	return false
 }
 
-// isTransient reports that the request may work when tried again, and may have worked.
+// isTransient reports whether a retry of the request may succeed. The failed request may also have taken effect.
 func isTransient(err error) bool {
 	for _, e := range []error{
 		nats.ErrTimeout, nats.ErrNoResponders, nats.ErrDisconnected, nats.ErrConnectionReconnecting,
 		nats.ErrReconnectBufExceeded, nats.ErrStaleConnection, nats.ErrNoServers,
 		jetstream.ErrNoStreamResponse, jetstream.ErrServerShutdown, jetstream.ErrNoHeartbeat,
 		context.DeadlineExceeded,
-		nats.ErrBadSubscription, // closed with its connection
-		// A connection that breaks under a write says so before the client has noticed.
+		nats.ErrBadSubscription, // the subscription was closed along with its connection
+		// A write on a broken connection returns these errors before the client library notices the disconnect.
 		io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, net.ErrClosed, syscall.EPIPE, syscall.ECONNRESET,
 	} {
 		if errors.Is(err, e) {
@@ -81,31 +81,30 @@ func isTransient(err error) bool {
 	return errors.As(err, &op) || apiCode(err) == codeNoLeader || bucket.Away(err)
 }
 
-// isTooLarge reports that a message is larger than the server, or the partition's stream, takes.
+// isTooLarge reports whether a message exceeded the size limit of the server or of the partition's stream.
 func isTooLarge(err error) bool {
 	return apiCode(err) == codeTooLarge || errors.Is(err, nats.ErrMaxPayload)
 }
 
-// roomier says how a store that is full gets room.
-func roomier(err error) string {
+// fullRemedy returns advice on how to resolve an out-of-space error.
+func fullRemedy(err error) string {
 	switch apiCode(err) {
 	case codeAccountResources:
 		return "raise the account's JetStream limits, or delete topics"
 	case codeNoPeers:
-		return "give the servers more room (max_file_store), start those that are missing, or ask for fewer replicas with --stream-replicas"
+		return "give the servers more storage (max_file_store), start any that are down, or use fewer replicas with --stream-replicas"
 	case codeStreamLimit:
-		return "raise the account's number of streams: each partition is one"
+		return "raise the account's limit on the number of streams: each partition uses one"
 	case codeStreamTooLarge:
 		return "raise the account's limit of bytes for one stream, or use more partitions"
 	}
-	return moreRoom
+	return defaultFullRemedy
 }
 
-// moreRoom is what always helps.
-const moreRoom = "delete topics that nobody needs (tidemill delete topic NAME), keep less of them (tidemill topic NAME --keep SIZE), or give the stream more room: --max-store, max_file_store of a server of your own, or a larger disk"
+// defaultFullRemedy is the general advice for a full stream.
+const defaultFullRemedy = "delete unused topics (tidemill delete topic NAME), reduce their retention (tidemill topic NAME --keep SIZE), or give the stream more storage: --max-store, max_file_store on an external server, or a larger disk"
 
-// wrap names the operation and the kind of a server error that nothing more precise is
-// known about.
+// wrap adds the operation and the matching tidemill error class to a server error. It returns nil if err is nil.
 func wrap(err error, format string, args ...any) error {
 	if err == nil {
 		return nil
@@ -115,7 +114,7 @@ func wrap(err error, format string, args ...any) error {
 	case errors.Is(err, context.Canceled), errors.Is(err, tidemill.ErrFull), errors.Is(err, tidemill.ErrNotFound):
 		return fmt.Errorf("%s: %w", op, err)
 	case isFull(err):
-		return fmt.Errorf("%s: %w: %w; %s", op, tidemill.ErrFull, err, roomier(err))
+		return fmt.Errorf("%s: %w: %w; %s", op, tidemill.ErrFull, err, fullRemedy(err))
 	case isTooLarge(err):
 		return fmt.Errorf("%s: %w: %w", op, tidemill.ErrInvalid, err)
 	case isTransient(err), errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrConnectionDraining):

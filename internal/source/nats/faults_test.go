@@ -82,7 +82,7 @@ func dial(t *testing.T, url string) *natsgo.Conn {
 	return nc
 }
 
-// TestBrokerRestart: a reader and an appender outlive their broker.
+// TestBrokerRestart checks that a reader and an appender survive a restart of the broker.
 func TestBrokerRestart(t *testing.T) {
 	dir := t.TempDir()
 	b, err := broker.Start(broker.Config{Dir: dir, Listen: ":0"})
@@ -120,7 +120,7 @@ func TestBrokerRestart(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-		// Appended while nobody is there: it waits.
+		// An append waits while the broker is down.
 		done := make(chan error, 1)
 		go func() {
 			_, err := top.Append(ctx, 0, ids(next), "")
@@ -150,15 +150,15 @@ func TestBrokerRestart(t *testing.T) {
 	}
 }
 
-// cutter is a proxy that closes a connection after passing on a number of answers: the
-// requests arrived, and the client does not know.
+// cutter is a proxy that closes a connection after forwarding a number of replies. The server has then received
+// requests whose outcome the client does not know.
 type cutter struct {
 	l      net.Listener
 	target string
 	wg     sync.WaitGroup
 
 	mu    sync.Mutex
-	every int // answers per connection; 0: never cut
+	every int // number of replies to forward per connection; 0 means never close it
 	conns []net.Conn
 }
 
@@ -232,7 +232,7 @@ func (c *cutter) cutEvery(n int) {
 	c.conns = nil
 }
 
-// TestLostAnswers: appends without a key, over a line that loses answers, are there once.
+// TestLostAnswers checks that appends without a key are stored exactly once, even if the connection loses replies.
 func TestLostAnswers(t *testing.T) {
 	b := start(t, broker.Config{Listen: ":0"})
 	cut := newCutter(t, strings.TrimPrefix(b.URL(), "nats://"))
@@ -262,7 +262,7 @@ func TestLostAnswers(t *testing.T) {
 	}
 }
 
-// TestTwoProcesses: producers that share nothing but the broker never take the same offset.
+// TestTwoProcesses checks that producers that share only the broker never get the same offset.
 func TestTwoProcesses(t *testing.T) {
 	b := start(t, broker.Config{})
 	const producers, appends = 3, 40
@@ -357,7 +357,7 @@ func TestTooLarge(t *testing.T) {
 	readIDs(t, top, int(r.Next))
 }
 
-// publish puts a message into the log behind the topic's back.
+// publish writes a raw message to the partition's stream, bypassing the driver.
 func publish(t *testing.T, nc *natsgo.Conn, data []byte) jetstream.Stream {
 	t.Helper()
 	ctx := within(t, 20*time.Second)
@@ -375,8 +375,8 @@ func publish(t *testing.T, nc *natsgo.Conn, data []byte) jetstream.Stream {
 	return st
 }
 
-// TestForeignMessages: what somebody else has written into a log holds no rows, and stops neither
-// readers nor producers, also once it is deleted.
+// TestForeignMessages checks that messages from other programs add no rows and stop neither readers nor producers, even
+// after they are deleted.
 func TestForeignMessages(t *testing.T) {
 	nc := connect(t, start(t, broker.Config{}))
 	top := make1(t, stream(t, nc, nats.Config{}))
@@ -405,7 +405,7 @@ func TestForeignMessages(t *testing.T) {
 	}
 }
 
-// TestTornMessages: of a message that begins as one of ours, the rows that it was to hold are lost.
+// TestTornMessages checks that the rows stated in a corrupt frame's header are reported as lost.
 func TestTornMessages(t *testing.T) {
 	nc := connect(t, start(t, broker.Config{}))
 	top := make1(t, stream(t, nc, nats.Config{}))
@@ -417,7 +417,7 @@ func TestTornMessages(t *testing.T) {
 	frame.Seal(torn, 2)
 	torn[50]++
 	publish(t, nc, torn)
-	whole := frame.New(frame.Frame{Rows: 2, Body: make([]byte, 64)}) // its checksum is right, and it is no Arrow
+	whole := frame.New(frame.Frame{Rows: 2, Body: make([]byte, 64)}) // a frame with a valid checksum whose body is not Arrow data
 	frame.Seal(whole, 5)
 	publish(t, nc, whole)
 	if info, err := top.Info(ctx); err != nil || info.Next[0] != 7 {
@@ -431,7 +431,7 @@ func TestTornMessages(t *testing.T) {
 	}
 }
 
-// TestHalfDone: whoever meets a topic that was being made or deleted finishes it.
+// TestHalfDone checks that a client completes an interrupted creation or deletion of a topic.
 func TestHalfDone(t *testing.T) {
 	nc := connect(t, start(t, broker.Config{}))
 	s := stream(t, nc, nats.Config{})
@@ -486,7 +486,7 @@ func TestHalfDone(t *testing.T) {
 	if in, err := again.Info(ctx); err != nil || in.Next[0] != 0 {
 		t.Errorf("%+v %v", in, err)
 	}
-	// A log without its record is not taken over, and can be dropped.
+	// A partition whose topic record is missing is not adopted, and can be deleted.
 	if err := kv.Purge(ctx, "t.t"); err != nil {
 		t.Fatal(err)
 	}

@@ -5,12 +5,12 @@ import (
 	"fmt"
 )
 
-// Fill returns the bytes that the connection's account stores and its limit, both summed over replicas. If the account has no limit,
-// bound is perServer for each replica: a server does not tell its own limit to clients.
+// Fill returns the bytes that the connection's account stores and its limit, both summed over replicas. If the account
+// has no limit, bound is perServer for each replica, because a server does not report its own limit to clients.
 func (s *Stream) Fill(ctx context.Context, perServer int64) (stored, bound int64, err error) {
 	info, err := s.js.AccountInfo(ctx)
 	if err != nil {
-		return 0, 0, wrap(err, "ask how much the stream holds")
+		return 0, 0, wrap(err, "read the stream's storage usage")
 	}
 	n, err := s.Replicas(ctx)
 	if err != nil {
@@ -18,7 +18,7 @@ func (s *Stream) Fill(ctx context.Context, perServer int64) (stored, bound int64
 	}
 	replicas := int64(n)
 	stored, bound = int64(info.Store), info.Limits.MaxStore
-	if tier, ok := info.Tiers[fmt.Sprintf("R%d", replicas)]; ok { // its limit is for one replica
+	if tier, ok := info.Tiers[fmt.Sprintf("R%d", replicas)]; ok { // a tier's limit applies to each replica
 		stored, bound = int64(tier.Store), tier.Limits.MaxStore*replicas
 	}
 	if bound <= 0 {

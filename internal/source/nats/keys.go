@@ -12,24 +12,24 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// lastKey is the last append under a prefix.
+// lastKey describes the last append under a key prefix.
 type lastKey struct {
-	number int64 // -1: none
+	number int64 // number of the key; -1 if the prefix has no key
 	rows   tidemill.Range
-	seq    uint64 // 0: its message was purged
+	seq    uint64 // sequence of the append's message; 0 if the message was purged
 }
 
-// purgedKey is what the bucket keeps of a prefix whose last message was purged.
+// purgedKey is the bucket entry that preserves a prefix's last key after its message is purged.
 type purgedKey struct {
 	Prefix string         `json:"prefix"`
 	Number int64          `json:"number"`
 	Rows   tidemill.Range `json:"rows"`
 }
 
-// maxKeys bounds the prefixes remembered between appends; more only cost a request.
+// maxKeys limits the number of prefixes whose last key is cached between appends. A cache miss only costs a request.
 const maxKeys = 1024
 
-// remember notes the last key of a prefix; the caller holds the turn.
+// remember caches the last key of a prefix. The caller holds the append lock (turn).
 func (p *partition) remember(prefix string, k lastKey) {
 	if p.keys == nil || len(p.keys) >= maxKeys {
 		p.keys = make(map[string]lastKey)
@@ -37,7 +37,7 @@ func (p *partition) remember(prefix string, k lastKey) {
 	p.keys[prefix] = k
 }
 
-// lastKey returns the last key of a prefix as of the tail; the caller holds the turn.
+// lastKey returns the last key of a prefix as of the cached tail. The caller holds the append lock (turn).
 func (p *partition) lastKey(ctx context.Context, prefix string) (lastKey, error) {
 	if k, ok := p.keys[prefix]; ok {
 		return k, nil
@@ -50,7 +50,7 @@ func (p *partition) lastKey(ctx context.Context, prefix string) (lastKey, error)
 	return k, nil
 }
 
-// readLastKey asks the log, and for a prefix whose messages were all purged, the bucket.
+// readLastKey reads a prefix's last key from the log, or from the bucket if all its messages were purged.
 func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, error) {
 	if isRequest(prefix) {
 		return p.readRequestKey(ctx, prefix)
@@ -65,7 +65,8 @@ func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, er
 		case st.Subjects[subj] == 0:
 			return p.orPurged(ctx, prefix, token, lastKey{number: -1})
 		}
-		// It has come since, or is damaged: that is not found either, and would be appended once more.
+		// The subject has a message that the first read did not find. It is either new or damaged, so read again.
+		// Treating a damaged message as absent would append its rows twice.
 		if m, err = p.last(ctx, token); errors.Is(err, errNone) {
 			return lastKey{}, fmt.Errorf("%v: the last message with a key under %q is damaged on the server's disk: %w", p, prefix, tidemill.ErrCorrupt)
 		}
@@ -80,10 +81,11 @@ func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, er
 	return p.orPurged(ctx, prefix, token, lastKey{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
 }
 
-// orPurged returns held, the last key that the log has, or a later one whose message was purged or deleted by hand.
+// orPurged returns held, the last key in the log, unless the bucket has a later key whose message was purged or deleted
+// manually.
 //
-// The bucket is not believed where the log cannot have lost that message. A producer of an earlier release may have noted it in a stream
-// that was restored from a backup since: its rows would be skipped as being there.
+// The bucket's key is ignored if the log cannot have lost that message. A producer of an earlier release may have
+// written the key to a stream that was restored from a backup. Trusting it would skip its rows as duplicates.
 func (p *partition) orPurged(ctx context.Context, prefix, token string, held lastKey) (lastKey, error) {
 	gone, err := p.readPurgedKey(ctx, prefix, token)
 	if err != nil || gone.number <= held.number {
@@ -94,9 +96,9 @@ func (p *partition) orPurged(ctx context.Context, prefix, token string, held las
 		return lastKey{}, err
 	}
 	switch {
-	case st.LastSeq == 0: // it never had a message
+	case st.LastSeq == 0: // the log never had a message
 		return held, nil
-	case st.Msgs == 0 || st.Msgs <= st.LastSeq-st.FirstSeq: // emptied, or with a hole
+	case st.Msgs == 0 || st.Msgs <= st.LastSeq-st.FirstSeq: // the log was emptied, or a message was deleted from it
 		return gone, nil
 	}
 	b, err := p.bounds(ctx)
@@ -116,12 +118,12 @@ func (p *partition) readPurgedKey(ctx context.Context, prefix, token string) (la
 	}
 	var k purgedKey
 	if err := json.Unmarshal(value, &k); err != nil || k.Prefix != prefix {
-		return lastKey{}, fmt.Errorf("what was kept of key prefix %q of %v cannot be read: %w", prefix, p, tidemill.ErrCorrupt)
+		return lastKey{}, fmt.Errorf("the stored last key of prefix %q in %v cannot be read: %w", prefix, p, tidemill.ErrCorrupt)
 	}
 	return lastKey{number: k.Number, rows: k.Rows}, nil
 }
 
-// keepKey writes the last key of a token to the bucket, before its message is purged.
+// keepKey saves the key of m in the bucket before m is purged.
 func (p *partition) keepKey(ctx context.Context, m message) error {
 	prefix, number, err := source.ParseKey(m.Key)
 	if err != nil {
@@ -139,20 +141,20 @@ func (p *partition) keepKey(ctx context.Context, m message) error {
 		_, err := kv.Put(ctx, lastKeyKey(p.t.name, p.t.identity, p.p, prefixToken(prefix)), b)
 		return err
 	})
-	return wrap(err, "keep key %q of %v", m.Key, p)
+	return wrap(err, "save key %q of %v", m.Key, p)
 }
 
-// rangeOf returns the rows that were appended under a key whose number is not above the last one
-// of its prefix.
+// rangeOf returns the offsets of the earlier append with this key. The key's number must not exceed that of last, the
+// prefix's last key.
 func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.number {
 		return last.rows, nil
 	}
-	if isRequest(key.Prefix) { // its subject has other prefixes too
+	if isRequest(key.Prefix) { // request prefixes share a subject, so the search below does not apply
 		return tidemill.Range{}, key.OutOfOrder(p.t.name, p.p, last.number)
 	}
-	// Numbers rise with sequences: search the first message under the prefix that has this
-	// one or a higher one.
+	// Key numbers increase with sequences, so binary-search the prefix's messages for the first number at or above the
+	// wanted one.
 	token := prefixToken(key.Prefix)
 	var first message
 	for lo, hi := uint64(1), last.seq; lo <= hi; {
@@ -183,13 +185,13 @@ func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (
 		return tidemill.Range{}, err
 	}
 	if b.firstOffset > 0 && (first.seq == 0 || p.isFirst(ctx, first, token)) {
-		return tidemill.Range{}, fmt.Errorf("%v: key %q was appended before %q, and what was older has been dropped: %w",
+		return tidemill.Range{}, fmt.Errorf("%v: key %q was appended before %q, and the older rows have been dropped: %w",
 			p, key.Stored(), source.FormatKey(key.Prefix, last.number), tidemill.ErrExists)
 	}
 	return tidemill.Range{}, key.OutOfOrder(p.t.name, p.p, last.number)
 }
 
-// isFirst reports whether no older message under the token is held.
+// isFirst reports whether m is the oldest stored message with this subject token.
 func (p *partition) isFirst(ctx context.Context, m message, token string) bool {
 	f, err := p.under(ctx, 1, token)
 	return err == nil && f.seq == m.seq

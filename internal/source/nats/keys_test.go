@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// A key that is appended while somebody else asks for the last one under its prefix is not taken for a damaged one.
+// A key that is appended concurrently with a LastKey call for its prefix is not mistaken for a damaged message.
 func TestLastKeyWhileTheFirstComes(t *testing.T) {
 	b := start(t, broker.Config{})
 	rows := ids(1)

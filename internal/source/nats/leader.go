@@ -15,21 +15,21 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file reads from the leader of a stream and nobody else. The client library asks any replica
-// where a stream allows it, and replicas lag: who does not see the newest schema takes the rows that
-// follow it for damaged, and who does not see a holder drops the rows that it needs.
+// This file reads messages only from a stream's leader. The client library may read from any replica if the stream
+// allows it, and replicas lag. A process that missed the newest schema would treat later rows as corrupt, and one that
+// missed a retention holder would drop rows that the holder needs.
 
-// newestOf is the request for the last message of a subject, firstFrom for the first one of a subject
-// from a sequence on.
+// msgRequest requests one message: the last one of the subject LastFor, or the first one of the subject NextFor at or
+// after Seq.
 type msgRequest struct {
 	Seq     uint64 `json:"seq,omitempty"`
 	LastFor string `json:"last_by_subj,omitempty"`
 	NextFor string `json:"next_by_subj,omitempty"`
 }
 
-// fromLeader returns a message of a stream as its leader has it, or jetstream.ErrMsgNotFound.
-func (s *Stream) fromLeader(ctx context.Context, stream string, ask msgRequest) (*jetstream.RawStreamMsg, error) {
-	body, err := json.Marshal(ask)
+// fromLeader reads a message from the stream's leader. It returns jetstream.ErrMsgNotFound if there is none.
+func (s *Stream) fromLeader(ctx context.Context, stream string, request msgRequest) (*jetstream.RawStreamMsg, error) {
+	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, fmt.Errorf("encode a request: %w", err)
 	}
@@ -48,7 +48,7 @@ func (s *Stream) fromLeader(ctx context.Context, stream string, ask msgRequest) 
 		} `json:"message"`
 	}
 	if err := json.Unmarshal(answer.Data, &got); err != nil {
-		return nil, fmt.Errorf("the answer about stream %s cannot be read: %w: %w", stream, tidemill.ErrCorrupt, err)
+		return nil, fmt.Errorf("the server's reply about stream %s cannot be parsed: %w: %w", stream, tidemill.ErrCorrupt, err)
 	}
 	switch {
 	case got.Error != nil && got.Error.ErrorCode == jetstream.JSErrCodeMessageNotFound:
@@ -69,20 +69,20 @@ func (s *Stream) fromLeader(ctx context.Context, stream string, ask msgRequest) 
 	return m, nil
 }
 
-// Subjects and stream of the topics' bucket, as every NATS tool lays a bucket out.
+// Stream name and subject prefix of the topics bucket, following the standard NATS key-value layout.
 const (
 	bucketStream   = "KV_" + TopicsBucket
 	bucketSubjects = "$KV." + TopicsBucket + "."
 )
 
-// patience is how long a request is repeated whose caller may have no deadline.
-func (s *Stream) patience(ctx context.Context) (context.Context, context.CancelFunc) {
+// withRetryTimeout limits how long a request is retried, in case the caller's context has no deadline.
+func (s *Stream) withRetryTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, 3*s.cfg.AttemptTimeout)
 }
 
 // value returns an entry of the bucket and its revision, or jetstream.ErrKeyNotFound.
 func (s *Stream) value(ctx context.Context, key string) ([]byte, uint64, error) {
-	ctx, cancel := s.patience(ctx)
+	ctx, cancel := s.withRetryTimeout(ctx)
 	defer cancel()
 	var m *jetstream.RawStreamMsg
 	err := s.persist(ctx, func(ctx context.Context) (err error) {
@@ -94,7 +94,7 @@ func (s *Stream) value(ctx context.Context, key string) ([]byte, uint64, error) 
 		return nil, 0, jetstream.ErrKeyNotFound
 	case err != nil:
 		return nil, 0, err
-	case m.Header.Get("KV-Operation") != "" || m.Header.Get(jetstream.MarkerReasonHeader) != "": // deleted
+	case m.Header.Get("KV-Operation") != "" || m.Header.Get(jetstream.MarkerReasonHeader) != "": // the entry is a deletion marker
 		return nil, 0, jetstream.ErrKeyNotFound
 	}
 	return m.Data, m.Sequence, nil

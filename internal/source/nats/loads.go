@@ -7,17 +7,19 @@ import (
 )
 
 const (
-	// maxLoads is how many requests for stored messages are under way at a time. For each the server reads a whole file of
-	// its log into memory, up to 8 MiB, so a thousand partitions that ask together would make it take gigabytes.
+	// maxLoads limits the number of concurrent requests for stored messages. For each request the server loads a whole
+	// log file of up to 8 MiB into memory, so a thousand partitions reading at once would take gigabytes.
 	maxLoads = 16
-	// loadPatience is how long a request counts. One that gets no answer must not hold up the other partitions.
-	loadPatience = time.Second
+	// loadTimeout is how long a request counts toward maxLoads. An unanswered request must not block the other
+	// partitions.
+	loadTimeout = time.Second
 )
 
-// loads limits the requests that make the server read its log.
+// loads is a semaphore for requests that make the server read its log.
 type loads chan struct{}
 
-// begin waits until a request may be sent. The caller calls done once it is answered; further calls do nothing.
+// begin waits until a request may be sent. The caller calls done when the reply arrives; further calls to done have no
+// effect.
 func (l loads) begin(ctx context.Context) (done func(), err error) {
 	select {
 	case l <- struct{}{}:
@@ -25,7 +27,7 @@ func (l loads) begin(ctx context.Context) (done func(), err error) {
 		return nil, ctx.Err()
 	}
 	leave := sync.OnceFunc(func() { <-l })
-	late := time.AfterFunc(loadPatience, leave)
+	late := time.AfterFunc(loadTimeout, leave)
 	return func() {
 		late.Stop()
 		leave()

@@ -26,11 +26,11 @@ func TestLoadsTakeTurns(t *testing.T) {
 			t.Errorf("the second request waited %v for one that took 1 ms", d)
 		}
 		last, d := waited()
-		if d != loadPatience {
+		if d != loadTimeout {
 			t.Errorf("a request without an answer held up the next for %v", d)
 		}
-		unanswered() // late: it must not end the turn of the last
-		ctx, cancel := context.WithTimeout(t.Context(), loadPatience/2)
+		unanswered() // a late call to done must not release the slot of the last request
+		ctx, cancel := context.WithTimeout(t.Context(), loadTimeout/2)
 		defer cancel()
 		if _, err := l.begin(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a request beside the last one: %v", err)

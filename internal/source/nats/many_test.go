@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// However many open a topic at the same time, as the readers of a job do, the server is asked once about each partition.
+// The server gets one request per partition, even if many goroutines open the topic at once, as a job's readers do.
 func TestOpenedOnce(t *testing.T) {
 	b := start(t, broker.Config{})
 	const partitions, readers = 20, 30
@@ -62,7 +62,7 @@ func TestOpenedOnce(t *testing.T) {
 	}
 }
 
-// The partitions of a topic share what is reserved for it: the first ones leave room for the last.
+// The partitions of a topic share its reservation, so the first ones leave space for the last.
 func TestManyPartitionsFit(t *testing.T) {
 	const partitions = 80
 	s := stream(t, connect(t, start(t, broker.Config{MaxStore: 1100 << 20})), nats.Config{})
@@ -78,7 +78,7 @@ func TestManyPartitionsFit(t *testing.T) {
 	}
 }
 
-// Where a topic's rows begin and end is told without a message being read, which may be a megabyte for each partition.
+// A topic's first and next offsets are found without reading a message, which could cost a megabyte per partition.
 func TestBoundsWithoutMessages(t *testing.T) {
 	b := start(t, broker.Config{})
 	const partitions, messages = 5, 3
@@ -96,7 +96,7 @@ func TestBoundsWithoutMessages(t *testing.T) {
 			}
 		}
 	}
-	if err := first.Close(); err != nil { // it has noted the ends by then
+	if err := first.Close(); err != nil { // Close waits until the ends are stored in the bucket
 		t.Fatal(err)
 	}
 	nc := connect(t, b)
@@ -134,9 +134,10 @@ func TestBoundsWithoutMessages(t *testing.T) {
 	}
 }
 
-// Where a message is larger than a reader's share of the memory, a reader holds one message at a time, and gives the same rows.
+// If a message is larger than a reader's prefetch share, the reader holds one message at a time and still returns all
+// rows.
 func TestManyReadersHoldOneMessageEach(t *testing.T) {
-	const readers, messages, perMessage, step = 300, 3, 100_000, 10_000 // a message has 800 kB, a share 450 kB
+	const readers, messages, perMessage, step = 300, 3, 100_000, 10_000 // a message takes 800 kB, and a reader's share is 450 kB
 	ctx := t.Context()
 	top := make1(t, stream(t, connect(t, start(t, broker.Config{})), nats.Config{}))
 	values := make([]int64, messages*perMessage)
@@ -152,7 +153,7 @@ func TestManyReadersHoldOneMessageEach(t *testing.T) {
 	}
 	var r source.Reader
 	for i := range readers {
-		from := int64(len(values)) // all but the last wait at the end
+		from := int64(len(values)) // all readers but the last wait at the end of the log
 		if i == readers-1 {
 			from = 0
 		}

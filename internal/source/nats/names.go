@@ -9,22 +9,22 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Names on the server. A topic's dots would split subjects and are not allowed in stream
-// names; '=' stands for them, which no topic name contains.
+// Parts of stream names and subjects. Dots in a topic name would split a subject and are not allowed in stream names.
+// They are replaced by '=', which no topic name contains.
 const (
 	streamPrefix  = "TIDEMILL_"
 	subjectPrefix = "tm"
-	noPrefix      = "-" // last subject token of an append without key
+	noPrefix      = "-" // last subject token of an append without a key
 )
 
-// What permissions on a server are written in: the key-value bucket of the topics' records, and
-// the subjects that rows are appended under.
+// Names needed to configure permissions on a server: the key-value bucket of the topic records, and the subjects that
+// rows are published to.
 const (
 	TopicsBucket = "TIDEMILL_TOPICS"
 	Subjects     = subjectPrefix + ".>"
 )
 
-// Metadata of a partition's JetStream stream.
+// Metadata keys of a partition's JetStream stream.
 const (
 	metaTopic     = "tidemill-topic"
 	metaIdentity  = "tidemill-identity"
@@ -39,13 +39,14 @@ func streamName(topic string, p int) string {
 	return fmt.Sprintf("%s%s_%d", streamPrefix, escape(topic), p)
 }
 
-// subject is where a partition's messages of one key prefix go. The identity keeps a late
-// publish to a deleted topic out of its successor.
+// subject returns the subject for a partition's messages with one key prefix. It includes the topic's identity, so a
+// late publish to a deleted topic cannot reach a new topic of the same name.
 func subject(topic, identity string, p int, token string) string {
 	return fmt.Sprintf("%s.%s.%s.%d.%s", subjectPrefix, escape(topic), identity, p, token)
 }
 
-// prefixToken is the subject token of a key prefix: 11 characters, stored with each message.
+// prefixToken returns the subject token for a key prefix. The token has only 11 characters, because it is stored with
+// each message.
 func prefixToken(prefix string) string {
 	if isRequest(prefix) {
 		return slotToken(prefix)
@@ -55,14 +56,14 @@ func prefixToken(prefix string) string {
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// Prefixes of the bucket's keys for holders, for readers that are gone, and for running backups.
+// Prefixes of the bucket's keys for retention holders, for the progress of former holders, and for running backups.
 const (
 	holderPrefix = "h."
 	donePrefix   = "d."
 	backupPrefix = "b."
 )
 
-// Keys of the bucket.
+// topicKey returns the bucket key of a topic's record.
 func topicKey(topic string) string { return "t." + escape(topic) }
 
 func holderKey(topic, identity, holder string) string {
@@ -73,7 +74,8 @@ func holderKeys(topic, identity string) string {
 	return holderPrefix + escape(topic) + "." + identity + ".*"
 }
 
-// doneKey is that of how far jobs that are over have read, keepKey that of how much is to be kept.
+// doneKey returns the bucket key for the progress of a topic's former holders. keepKey returns the key of its retention
+// policy.
 func doneKey(topic, identity string) string { return donePrefix + escape(topic) + "." + identity }
 
 func keepKey(topic, identity string) string { return "p." + escape(topic) + "." + identity }

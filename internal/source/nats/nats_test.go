@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 		os.Exit(code)
 	}
 	goleak.VerifyTestMain(m,
-		// Started once per process by libraries, for good.
+		// A library starts this goroutine once per process and never stops it.
 		goleak.IgnoreTopFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
 	)
 }
@@ -87,13 +87,13 @@ func TestConformance(t *testing.T) {
 		Reopen: reopen,
 		Full:   open(broker.Config{}, nats.Config{MaxPartitionBytes: 1 << 20}),
 	})
-	// The store's own limit, which partitions grow into.
+	// Partitions without their own limit grow until they reach the store's limit.
 	t.Run("Growing", func(t *testing.T) {
 		sourcetest.RunFull(t, open(broker.Config{MaxStore: 6 << 20}, nats.Config{}))
 	})
 }
 
-// BenchmarkAppend is a demo's producer: 20 rows an append, each synced to disk.
+// BenchmarkAppend imitates the demo's producer: 20 rows per append, each append synced to disk.
 func BenchmarkAppend(b *testing.B) {
 	top := benchTopic(b)
 	rec := ids(make([]int64, 20)...)
@@ -105,7 +105,7 @@ func BenchmarkAppend(b *testing.B) {
 	b.ReportMetric(float64(20*b.N)/b.Elapsed().Seconds(), "rows/s")
 }
 
-// BenchmarkTail is the way of one row from its append to a reader that waits for it.
+// BenchmarkTail measures the latency from the append of one row to a waiting reader.
 func BenchmarkTail(b *testing.B) {
 	top := benchTopic(b)
 	r, err := top.Reader(b.Context(), 0, 0)
@@ -125,7 +125,7 @@ func BenchmarkTail(b *testing.B) {
 	}
 }
 
-// BenchmarkNextOne reads one row at a time from messages of 4096.
+// BenchmarkNextOne reads one row at a time from messages of 4096 rows.
 func BenchmarkNextOne(b *testing.B) {
 	top := benchTopic(b)
 	rec := ids(make([]int64, 4096)...)

@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// log returns the first partition's stream, as NATS' own tools see it.
+// log returns the JetStream stream of the first partition, for direct access.
 func log(t *testing.T, nc *natsgo.Conn) (jetstream.JetStream, jetstream.Stream) {
 	t.Helper()
 	js, err := jetstream.New(nc)
@@ -30,7 +30,8 @@ func log(t *testing.T, nc *natsgo.Conn) (jetstream.JetStream, jetstream.Stream) 
 	return js, st
 }
 
-// TestEmptiedFromOutside: whoever takes rows away takes no offsets back, nor what is known of keys.
+// TestEmptiedFromOutside checks that offsets and append keys survive when another program deletes a partition's
+// messages.
 func TestEmptiedFromOutside(t *testing.T) {
 	b := start(t, broker.Config{})
 	for name, empty := range map[string]func(js jetstream.JetStream, st jetstream.Stream) error{
@@ -73,7 +74,7 @@ func TestEmptiedFromOutside(t *testing.T) {
 			if err := empty(log(t, nc)); err != nil {
 				t.Fatal(err)
 			}
-			// Another process, which knows nothing but what is stored.
+			// Simulate another process, which has no cached state.
 			other := make1(t, stream(t, connect(t, b), nats.Config{}))
 			if info, err := other.Info(ctx); err != nil || info.Next[0] != 6 {
 				t.Errorf("the topic holds [%v,%v): %v", info.First, info.Next, err)
@@ -93,7 +94,8 @@ func TestEmptiedFromOutside(t *testing.T) {
 	}
 }
 
-// TestEmptiedUnknown: where nobody noted how far the log went, no offset is given twice.
+// TestEmptiedUnknown checks that no offset is reused after a log is emptied, even if its end was not stored in the
+// bucket.
 func TestEmptiedUnknown(t *testing.T) {
 	b := start(t, broker.Config{})
 	nc, ctx := connect(t, b), within(t, 30*time.Second)
@@ -107,7 +109,7 @@ func TestEmptiedUnknown(t *testing.T) {
 		t.Fatal(err)
 	}
 	var noted string
-	for noted == "" { // as a release before this one left it
+	for noted == "" { // remove the stored end, to imitate a release that did not store it
 		keys, err := kv.ListKeysFiltered(ctx, "e.>")
 		if err != nil {
 			t.Fatal(err)
@@ -129,7 +131,7 @@ func TestEmptiedUnknown(t *testing.T) {
 	}
 }
 
-// TestPurgedUnread: a reader whose next rows are gone says so, also when no row follows them.
+// TestPurgedUnread checks that a reader returns an error if its next rows were purged, even if no row follows them.
 func TestPurgedUnread(t *testing.T) {
 	b := start(t, broker.Config{})
 	nc, ctx := connect(t, b), within(t, 30*time.Second)
@@ -155,7 +157,7 @@ func TestPurgedUnread(t *testing.T) {
 	for {
 		batch, err := r.Next(ctx, 100_000)
 		if err != nil {
-			if !errors.Is(err, tidemill.ErrNotFound) || !strings.Contains(err.Error(), "the first one held is 800000") {
+			if !errors.Is(err, tidemill.ErrNotFound) || !strings.Contains(err.Error(), "the first available offset is 800000") {
 				t.Errorf("the reader ended at %d with: %v", r.Position(), err)
 			}
 			return
@@ -164,7 +166,7 @@ func TestPurgedUnread(t *testing.T) {
 	}
 }
 
-// TestMadeAgain: a reader of a topic reads nothing of the next one of that name.
+// TestMadeAgain checks that a reader of a deleted topic does not read from a new topic of the same name.
 func TestMadeAgain(t *testing.T) {
 	b := start(t, broker.Config{})
 	ctx := within(t, 30*time.Second)

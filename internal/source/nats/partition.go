@@ -19,40 +19,40 @@ import (
 	"github.com/tidemill/tidemill/internal/source/frame"
 )
 
-// partition is one log: a JetStream stream without holes whose messages carry offsets.
+// partition is one log of a topic. It is a JetStream stream without gaps whose messages carry row offsets.
 type partition struct {
-	t     *topic
-	p     int
-	st    jetstream.Stream
-	turn  chan struct{} // holds one token: whose turn it is to append
-	heard atomic.Int64  // the highest end of the log heard of
+	t           *topic
+	p           int
+	st          jetstream.Stream
+	turn        chan struct{} // append lock; holds one token, which a goroutine takes before it appends
+	highestNext atomic.Int64  // highest end offset of the log that this process has seen
 
-	// Owned by whoever holds the token.
-	tail  *tail
-	link  uint64             // the connection over which tail was learned
-	keys  map[string]lastKey // by prefix; true as of tail
-	stuck error              // why it could not grow when it last had to
+	// The following fields are guarded by the append lock (turn).
+	tail    *tail
+	link    uint64             // number of the connection on which tail was read
+	keys    map[string]lastKey // last key of each prefix, valid as of tail
+	growErr error              // error from the last failed attempt to grow the partition
 
-	mu       sync.Mutex
-	seenOver uint64 // guarded by mu; the connection over which what follows was learned
-	firstSeq uint64 // guarded by mu; the first sequence held, when last asked; 0: never
-	held     held   // guarded by mu
-	known    end    // guarded by mu; the newest that was seen here
-	notes    notes  // guarded by mu
+	mu        sync.Mutex
+	cacheLink uint64        // guarded by mu; number of the connection on which the fields below were read
+	firstSeq  uint64        // guarded by mu; first stored sequence when last read; 0 if never read
+	cached    cachedBounds  // guarded by mu
+	known     end           // guarded by mu; newest end of the log that this process has seen
+	pending   pendingWrites // guarded by mu
 
-	requests map[string]*requestSlot // guarded by mu; by subject token
+	requests map[string]*requestSlot // guarded by mu; indexes of request keys, by subject token
 }
 
-// held is what a partition held while its stream had an extent.
-type held struct {
+// cachedBounds holds a partition's bounds together with the stream state for which they are valid.
+type cachedBounds struct {
 	extent
 	bounds
 }
 
-// extent tells one state of a stream from any other, without a message of it.
+// extent identifies a state of a stream without reading any of its messages.
 type extent struct {
 	first, last, count uint64
-	written            time.Time // of the last message
+	written            time.Time // time at which the last message was stored
 }
 
 // tail is the end of the log: the last sequence and the offset that the next row gets.
@@ -62,33 +62,34 @@ type tail struct {
 }
 
 func newPartition(t *topic, p int, st jetstream.Stream) *partition {
-	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), seenOver: t.s.link()}
+	part := &partition{t: t, p: p, st: st, turn: make(chan struct{}, 1), cacheLink: t.s.link()}
 	part.turn <- struct{}{}
 	return part
 }
 
-// link numbers the connections to the server. Behind the next one may be a stream that was restored from a backup: what was learned of
-// the lost stream must not be believed there, and above all not be written to it.
+// link returns the number of the current connection to the server. After a reconnect, the server may have a stream that
+// was restored from a backup. State cached from an earlier connection must therefore not be trusted, and must never be
+// written to the server.
 func (s *Stream) link() uint64 { return s.nc.Stats().Reconnects }
 
-// forget drops what was learned over an earlier connection, and returns the present one.
-func (p *partition) forget() (link uint64) {
+// dropStaleCache discards state cached from an earlier connection, and returns the number of the current connection.
+func (p *partition) dropStaleCache() (link uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if link = p.t.s.link(); link != p.seenOver {
-		p.seenOver, p.firstSeq, p.held, p.known = link, 0, held{}, end{}
-		p.notes = notes{writing: p.notes.writing}
+	if link = p.t.s.link(); link != p.cacheLink {
+		p.cacheLink, p.firstSeq, p.cached, p.known = link, 0, cachedBounds{}, end{}
+		p.pending = pendingWrites{writing: p.pending.writing}
 		p.requests = nil
-		p.heard.Store(0)
+		p.highestNext.Store(0)
 	}
 	return link
 }
 
-// hear notes that the log reaches next.
-func (p *partition) hear(next int64) {
+// raiseHighestNext records that the log extends at least to the offset next.
+func (p *partition) raiseHighestNext(next int64) {
 	for {
-		old := p.heard.Load()
-		if next <= old || p.heard.CompareAndSwap(old, next) {
+		old := p.highestNext.Load()
+		if next <= old || p.highestNext.CompareAndSwap(old, next) {
 			return
 		}
 	}
@@ -96,7 +97,7 @@ func (p *partition) hear(next int64) {
 
 func (p *partition) String() string { return fmt.Sprintf("topic %q partition %d", p.t.name, p.p) }
 
-// message is a stored message's frame and where it lies.
+// message is the frame of a stored message, with its sequence and append time.
 type message struct {
 	frame.Frame
 	seq   uint64
@@ -104,8 +105,8 @@ type message struct {
 	write string // value of source.WriteHeader, or "" if it has none
 }
 
-// parse reads a stored message. With tidemill.ErrCorrupt it says where it lies, and which rows it
-// was to hold if that can be told.
+// parse decodes a stored message. If the error is tidemill.ErrCorrupt, the result still has the sequence, and the
+// offset range if the header is plausible.
 func (p *partition) parse(m *jetstream.RawStreamMsg) (message, error) {
 	f, err := frame.Parse(m.Data)
 	if err != nil {
@@ -118,10 +119,11 @@ func (p *partition) parse(m *jetstream.RawStreamMsg) (message, error) {
 	return message{Frame: f, seq: m.Sequence, time: Appended(m.Header, m.Time), write: m.Header.Get(source.WriteHeader)}, nil
 }
 
-// AppendedHeader is of messages that were restored from a backup: when their rows were appended first, in Unix nanoseconds.
+// AppendedHeader is set on messages restored from a backup. It holds the original append time, in Unix nanoseconds.
 const AppendedHeader = "Tidemill-Appended"
 
-// Appended returns when a message's rows were appended: at is when the server took it.
+// Appended returns the time at which a message's rows were first appended. Without an AppendedHeader that is at, the
+// time at which the server stored the message.
 func Appended(h nats.Header, at time.Time) time.Time {
 	if v, ok := h[AppendedHeader]; ok && len(v) > 0 {
 		if ns, err := strconv.ParseInt(v[0], 10, 64); err == nil {
@@ -131,36 +133,35 @@ func Appended(h nats.Header, at time.Time) time.Time {
 	return at
 }
 
-// errNone is answered for a message that is not there.
+// errNone is returned if the requested message does not exist.
 var errNone = errors.New("no such message")
 
-// at returns the first message from sequence seq on.
+// at returns the first message at or after sequence seq.
 func (p *partition) at(ctx context.Context, seq uint64) (message, error) {
 	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
-		return p.ask(ctx, msgRequest{Seq: seq, NextFor: p.subjects()})
+		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: p.subjects()})
 	})
 }
 
-// under returns the first message from sequence seq on with a key under the prefix of token.
+// under returns the first message at or after sequence seq that has the given subject token.
 func (p *partition) under(ctx context.Context, seq uint64, token string) (message, error) {
 	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
-		return p.ask(ctx, msgRequest{Seq: seq, NextFor: subject(p.t.name, p.t.identity, p.p, token)})
+		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: subject(p.t.name, p.t.identity, p.p, token)})
 	})
 }
 
-// last returns the last message, of one token or with "*" of all.
+// last returns the last message with the given subject token. The token "*" matches all messages.
 func (p *partition) last(ctx context.Context, token string) (message, error) {
 	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
-		return p.ask(ctx, msgRequest{LastFor: subject(p.t.name, p.t.identity, p.p, token)})
+		return p.fetchMessage(ctx, msgRequest{LastFor: subject(p.t.name, p.t.identity, p.p, token)})
 	})
 }
 
 func (p *partition) subjects() string { return subject(p.t.name, p.t.identity, p.p, "*") }
 
-// ask reads one message as the stream's leader has it: a replica may lag, and the tail must be the
-// tail. Where there is no other, the message is asked for directly, which spares one of up to a
-// megabyte being written as text and read again.
-func (p *partition) ask(ctx context.Context, m msgRequest) (*jetstream.RawStreamMsg, error) {
+// fetchMessage reads one message from the stream's leader, because a lagging replica would return a stale tail. A
+// stream with a single replica is read with a direct get, which avoids encoding up to a megabyte as text.
+func (p *partition) fetchMessage(ctx context.Context, m msgRequest) (*jetstream.RawStreamMsg, error) {
 	cfg := &p.st.CachedInfo().Config
 	switch {
 	case cfg.AllowDirect && cfg.Replicas > 1:
@@ -171,15 +172,15 @@ func (p *partition) ask(ctx context.Context, m msgRequest) (*jetstream.RawStream
 	return p.st.GetMsg(ctx, m.Seq, jetstream.WithGetMsgSubject(m.NextFor))
 }
 
-// get asks until it is answered or ctx ends: reading again is always safe.
-func (p *partition) get(ctx context.Context, ask func(context.Context) (*jetstream.RawStreamMsg, error)) (message, error) {
+// get calls fetch and parses the message. Reads are safe to repeat, so it retries transient errors until ctx ends.
+func (p *partition) get(ctx context.Context, fetch func(context.Context) (*jetstream.RawStreamMsg, error)) (message, error) {
 	done, err := p.t.s.loads.begin(ctx)
 	if err != nil {
 		return message{}, wrap(err, "read %v", p)
 	}
 	var m *jetstream.RawStreamMsg
 	err = p.t.s.persist(ctx, func(ctx context.Context) (err error) {
-		m, err = ask(ctx)
+		m, err = fetch(ctx)
 		return err
 	})
 	done()
@@ -194,7 +195,7 @@ func (p *partition) get(ctx context.Context, ask func(context.Context) (*jetstre
 	return p.parse(m)
 }
 
-// persist calls f with a time limit each, again after transient failures, until ctx ends.
+// persist calls f and retries it after transient failures until ctx ends. Each call is limited to AttemptTimeout.
 func (s *Stream) persist(ctx context.Context, f func(context.Context) error) error {
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
 	for {
@@ -202,7 +203,7 @@ func (s *Stream) persist(ctx context.Context, f func(context.Context) error) err
 		reconnects := s.link()
 		err := f(actx)
 		cancel()
-		if err == nil || !isTransient(err) && !s.ending(ctx, err, reconnects) {
+		if err == nil || !isTransient(err) && !s.shuttingDown(ctx, err, reconnects) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -214,9 +215,10 @@ func (s *Stream) persist(ctx context.Context, f func(context.Context) error) err
 	}
 }
 
-// ending reports of a refusal for want of room that the server is about to end: it takes nothing more then, and has room again once it is
-// back. reconnects is the connection's count before the refused request: a server that has started since cannot tell about that one.
-func (s *Stream) ending(ctx context.Context, refusal error, reconnects uint64) bool {
+// shuttingDown reports whether an out-of-space refusal came from a server that is shutting down. Such a server refuses
+// all writes, and accepts them again after its restart. reconnects is the reconnect count from before the refused
+// request. If the count has changed, the server is assumed to have restarted.
+func (s *Stream) shuttingDown(ctx context.Context, refusal error, reconnects uint64) bool {
 	if !isFull(refusal) {
 		return false
 	}
@@ -229,15 +231,16 @@ func (s *Stream) ending(ctx context.Context, refusal error, reconnects uint64) b
 	return s.link() != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
 }
 
-// try is persist for callers who may have no deadline: it gives up after a few attempts. What f writes may
-// then be there twice over: f has to be such that the second time says so, or changes nothing.
+// try is like persist, but gives up after a few attempts even if ctx has no deadline. A retry may repeat a write that
+// succeeded, so f must be idempotent or report the repetition as an error.
 func (s *Stream) try(ctx context.Context, f func(context.Context) error) error {
-	ctx, cancel := s.patience(ctx)
+	ctx, cancel := s.withRetryTimeout(ctx)
 	defer cancel()
 	return s.persist(ctx, f)
 }
 
-// log opens the stream of a name. While a cluster elects a leader nobody answers.
+// log opens the JetStream stream with the given name. It retries, because a cluster does not reply while it elects a
+// leader.
 func (s *Stream) log(ctx context.Context, name string) (st jetstream.Stream, err error) {
 	err = s.try(ctx, func(ctx context.Context) error {
 		st, err = s.js.Stream(ctx, name)
@@ -246,7 +249,7 @@ func (s *Stream) log(ctx context.Context, name string) (st jetstream.Stream, err
 	return st, err
 }
 
-// drop deletes the stream of a name, if there is one.
+// drop deletes the JetStream stream with the given name, if it exists.
 func (s *Stream) drop(ctx context.Context, name string) error {
 	return s.try(ctx, func(ctx context.Context) error {
 		if err := s.js.DeleteStream(ctx, name); !errors.Is(err, jetstream.ErrStreamNotFound) {
@@ -256,7 +259,7 @@ func (s *Stream) drop(ctx context.Context, name string) error {
 	})
 }
 
-// info asks the server about the partition's stream.
+// info fetches the configuration and state of the partition's stream from the server.
 func (p *partition) info(ctx context.Context, opts ...jetstream.StreamInfoOpt) (info *jetstream.StreamInfo, err error) {
 	err = p.t.s.try(ctx, func(ctx context.Context) error {
 		info, err = p.st.Info(ctx, opts...)
@@ -265,8 +268,8 @@ func (p *partition) info(ctx context.Context, opts ...jetstream.StreamInfoOpt) (
 	return info, err
 }
 
-// good returns the first message from sequence seq on that is one of ours.
-func (p *partition) good(ctx context.Context, seq uint64) (message, error) {
+// nextValid returns the first valid frame at or after sequence seq, skipping corrupt and foreign messages.
+func (p *partition) nextValid(ctx context.Context, seq uint64) (message, error) {
 	for {
 		m, err := p.at(ctx, seq)
 		if !errors.Is(err, tidemill.ErrCorrupt) {
@@ -276,7 +279,7 @@ func (p *partition) good(ctx context.Context, seq uint64) (message, error) {
 	}
 }
 
-// state asks the server which sequences the log has.
+// state fetches the state of the partition's stream, including its first and last sequence.
 func (p *partition) state(ctx context.Context, opts ...jetstream.StreamInfoOpt) (jetstream.StreamState, error) {
 	var info *jetstream.StreamInfo
 	err := p.t.s.persist(ctx, func(ctx context.Context) (err error) {
@@ -288,10 +291,10 @@ func (p *partition) state(ctx context.Context, opts ...jetstream.StreamInfoOpt) 
 		return jetstream.StreamState{}, p.t.gone()
 	case err != nil:
 		return jetstream.StreamState{}, wrap(err, "read %v", p)
-	case info.Config.Metadata[metaIdentity] != p.t.identity: // another topic of that name
+	case info.Config.Metadata[metaIdentity] != p.t.identity: // the stream belongs to a newer topic of the same name
 		return jetstream.StreamState{}, p.t.gone()
 	}
-	p.forget() // every look at the log begins here
+	p.dropStaleCache() // every read of the log starts with state, so check for a reconnect here
 	return info.State, nil
 }
 
@@ -317,9 +320,8 @@ func (p *partition) readTail(ctx context.Context) (tail, error) {
 	return t, nil
 }
 
-// tailBelow finds the end of a log whose newest message is not there, or not one of ours. Nothing
-// is lost with one that somebody else has written. Offsets of rows that a person has deleted, or
-// an age has ended, are not given again.
+// tailBelow finds the end of a log whose newest message is missing or is not a valid frame. Messages from other
+// programs hold no rows and are skipped. Offsets of rows that an operator or an age limit has deleted are not reused.
 func (p *partition) tailBelow(ctx context.Context) (tail, error) {
 	st, err := p.state(ctx, jetstream.WithDeletedDetails(true))
 	if err != nil {
@@ -327,10 +329,10 @@ func (p *partition) tailBelow(ctx context.Context) (tail, error) {
 	}
 	t := tail{seq: st.LastSeq}
 	if st.Msgs == 0 {
-		t.next, err = p.emptied(ctx, st.LastSeq)
+		t.next, err = p.nextAfterEmptied(ctx, st.LastSeq)
 		return t, err
 	}
-	var torn [][2]int64 // the rows that messages were to hold, newest first
+	var torn [][2]int64 // offset ranges stated in corrupt messages, newest first
 	for seq := st.LastSeq; seq >= st.FirstSeq && seq > 0; seq-- {
 		if slices.Contains(st.Deleted, seq) {
 			continue
@@ -338,8 +340,8 @@ func (p *partition) tailBelow(ctx context.Context) (tail, error) {
 		m, err := p.at(ctx, seq)
 		switch {
 		case errors.Is(err, errNone), m.seq > seq:
-			return tail{}, fmt.Errorf("%v: its newest message, sequence %d of stream %s, is damaged on the server's disk, so that nobody knows which offset the next row gets "+
-				"(go on in a new topic: name it in the job's spec with its stream.from, and \"tidemill submit --from JOB\"): %w", p, seq, streamName(p.t.name, p.p), tidemill.ErrCorrupt)
+			return tail{}, fmt.Errorf("%v: its newest message, sequence %d of stream %s, is damaged on the server's disk, so the next offset is unknown "+
+				"(continue in a new topic: set it and its stream.from in the job's spec, then run \"tidemill submit --from JOB\"): %w", p, seq, streamName(p.t.name, p.p), tidemill.ErrCorrupt)
 		case errors.Is(err, tidemill.ErrCorrupt):
 			if m.Rows > 0 {
 				torn = append(torn, [2]int64{m.First, m.Next()})
@@ -364,7 +366,7 @@ func (p *partition) tailBelow(ctx context.Context) (tail, error) {
 	return t, nil
 }
 
-// bounds is what a partition holds: messages [firstSeq, lastSeq], offsets [firstOffset, next).
+// bounds describes the contents of a partition: the messages [firstSeq, lastSeq] and the offsets [firstOffset, next).
 type bounds struct {
 	firstSeq, lastSeq uint64
 	firstOffset, next int64
@@ -372,8 +374,8 @@ type bounds struct {
 
 func (b bounds) empty() bool { return b.lastSeq == 0 }
 
-// bounds finds out what the log holds. The first and the last message say it, and may be megabytes: they are read only where nothing
-// else does.
+// bounds returns the partition's current bounds. It reads the first and the last message, which may be large, only if
+// the bounds are neither cached nor stored in the bucket.
 func (p *partition) bounds(ctx context.Context) (bounds, error) {
 	st, err := p.state(ctx)
 	if err != nil {
@@ -381,7 +383,7 @@ func (p *partition) bounds(ctx context.Context) (bounds, error) {
 	}
 	now := extent{st.FirstSeq, st.LastSeq, st.Msgs, st.LastTime}
 	p.mu.Lock()
-	known := p.held
+	known := p.cached
 	p.mu.Unlock()
 	if known.extent == now && !known.empty() {
 		return known.bounds, nil
@@ -392,22 +394,23 @@ func (p *partition) bounds(ctx context.Context) (bounds, error) {
 			return bounds{}, err
 		}
 	}
-	// Whatever came between the state and the messages makes the next state another one.
+	// If the log changed after its state was read, the next call sees a different extent and ignores this cache entry.
 	p.mu.Lock()
-	p.held = held{now, b}
+	p.cached = cachedBounds{now, b}
 	p.mu.Unlock()
 	return b, nil
 }
 
-// notedBounds returns the bounds of a log in state st where they follow from those before, from where each log begins, and from what
-// was noted of its end.
+// notedBounds derives the bounds of a log in state st without reading messages. The first offset is 0 for sequence 1,
+// or comes from the earlier bounds in before. The end comes from the cache or the bucket. ok is false if either is
+// unknown.
 func (p *partition) notedBounds(ctx context.Context, st jetstream.StreamState, before bounds) (b bounds, ok bool) {
 	if st.Msgs == 0 {
 		return b, false
 	}
 	b.firstSeq, b.lastSeq = st.FirstSeq, st.LastSeq
 	switch {
-	case st.FirstSeq == 1: // offset 0, also where that message is damaged
+	case st.FirstSeq == 1: // sequence 1 starts at offset 0, even if that message is damaged
 	case !before.empty() && before.firstSeq == st.FirstSeq:
 		b.firstOffset = before.firstOffset
 	default:
@@ -435,7 +438,7 @@ func (p *partition) readBounds(ctx context.Context) (bounds, error) {
 	p.mu.Lock()
 	from := p.firstSeq
 	p.mu.Unlock()
-	// A purge moves the first message forward only, so the search may begin where it was.
+	// A purge only moves the first message forward, so the search can start at the previous first sequence.
 	seq, offset, err := p.first(ctx, max(1, from), t)
 	if err != nil {
 		return bounds{}, err
@@ -443,9 +446,9 @@ func (p *partition) readBounds(ctx context.Context) (bounds, error) {
 	return bounds{firstSeq: seq, lastSeq: t.seq, firstOffset: offset, next: t.next}, nil
 }
 
-// first returns the first sequence held, from seq on, with its first offset.
+// first returns the first stored sequence at or after seq, and the offset of its first row.
 func (p *partition) first(ctx context.Context, seq uint64, end tail) (uint64, int64, error) {
-	m, err := p.good(ctx, seq)
+	m, err := p.nextValid(ctx, seq)
 	if errors.Is(err, errNone) {
 		m, err = message{seq: end.seq + 1, Frame: frame.Frame{First: end.next}}, nil
 	}
@@ -457,7 +460,7 @@ func (p *partition) first(ctx context.Context, seq uint64, end tail) (uint64, in
 		if err != nil {
 			return 0, 0, err
 		}
-		if st.FirstSeq < m.seq { // nothing but a purge moves that: what lies between is damaged
+		if st.FirstSeq < m.seq { // only a purge advances FirstSeq, so the messages between it and m are damaged
 			r, _, err := p.t.record(ctx)
 			if err != nil {
 				return 0, 0, err
@@ -476,9 +479,11 @@ func (p *partition) first(ctx context.Context, seq uint64, end tail) (uint64, in
 	return m.seq, m.First, nil
 }
 
-// find returns the sequence of the message that holds offset, which lies in the bounds, or
-// of the message that will; where it is lost, of the one behind it. Messages of a bulk load are alike, so a guess by proportion is
-// nearly always right; halving bounds the rest.
+// find returns the sequence of the message that holds offset, which must lie within b. At the end of the log it returns
+// the next sequence. If the message is lost, it returns the sequence after it.
+//
+// Messages of a bulk load have similar sizes, so interpolation search usually succeeds at once. Binary search takes
+// over after a few tries.
 func (p *partition) find(ctx context.Context, b bounds, offset int64) (uint64, error) {
 	if offset >= b.next {
 		return b.lastSeq + 1, nil
@@ -488,13 +493,13 @@ func (p *partition) find(ctx context.Context, b bounds, offset int64) (uint64, e
 	}
 	lo, hi := b.firstSeq, b.lastSeq // the message lies in [lo, hi]
 	loOff, hiOff := b.firstOffset, b.next
-	for try := 0; lo <= hi; try++ { // below lo all offsets are lower, and above hi higher
+	for try := 0; lo <= hi; try++ { // messages below lo hold lower offsets, and messages above hi hold higher ones
 		mid := lo + (hi-lo)/2
 		if try < 6 && hiOff > loOff {
 			mid = lo + uint64(float64(hi-lo)*(float64(offset-loOff)/float64(hiOff-loOff)))
 		}
 		mid = min(max(mid, lo), hi)
-		m, err := p.good(ctx, mid)
+		m, err := p.nextValid(ctx, mid)
 		if errors.Is(err, errNone) {
 			hi, hiOff = mid-1, offset+1
 			continue

@@ -18,23 +18,24 @@ import (
 const (
 	pullExpiry    = 30 * time.Second
 	pullHeartbeat = 2 * time.Second
-	idleHeartbeat = 10 * time.Second // of a partition to which nothing was added for pullExpiry
-	// A server of its own takes the connection with it when it goes: nothing has to be heard of it. In a cluster of servers the one that
-	// has the consumer may go alone.
-	aloneExpiry    = 5 * time.Minute
-	aloneHeartbeat = time.Minute
-	pullBatch      = 1024
-	// All readers of a stream together hold mostAhead, if each may have leastAhead and one message more.
-	mostAhead, leastAhead = 128 << 20, 64 << 10
-	// idleConsumer is how long the server keeps the consumer of a reader that has gone. One whose
-	// reader waits for rows does not count as idle.
+	idleHeartbeat = 10 * time.Second // heartbeat interval for a partition that received no rows for pullExpiry
+	// A standalone server cannot fail without closing the connection, so idle readers need few heartbeats. In a
+	// cluster, the server that hosts the consumer can fail while the connection stays up.
+	standaloneExpiry    = 5 * time.Minute
+	standaloneHeartbeat = time.Minute
+	pullBatch           = 1024
+	// All readers of a stream share a prefetch budget of totalPrefetchBytes. Each reader gets at least
+	// minPrefetchBytes, and may exceed its share by one message.
+	totalPrefetchBytes, minPrefetchBytes = 128 << 20, 64 << 10
+	// idleConsumer is how long the server keeps a consumer after its reader has gone. A consumer whose reader is
+	// waiting for rows does not count as idle.
 	idleConsumer = 10 * time.Second
 )
 
-// pull makes a consumer that begins at r.nextSeq and reads from it until something breaks.
+// pull creates a consumer that starts at r.nextSeq, and reads from it until an error occurs.
 //
-// The requests are its own, not the client library's iterator: that one allocates for the
-// most messages that fit a byte limit, and asks for more than is taken.
+// It sends pull requests itself instead of using the client library's iterator. The iterator allocates for the largest
+// number of messages that fit a byte limit, and requests more messages than the caller consumes.
 func (r *reader) pull(ctx context.Context) error {
 	s, nc := r.p.t.s, r.p.t.s.nc
 	actx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
@@ -51,14 +52,15 @@ func (r *reader) pull(ctx context.Context) error {
 		return r.p.t.gone()
 	}
 	if apiCode(err) == codeConsumerLimit {
-		return fmt.Errorf("read %v: %w: the server allows no more consumers, of which each reader of a partition is one; raise max_consumers of the account or of stream %s: %w",
+		return fmt.Errorf("read %v: %w: the server allows no more consumers, and each reader of a partition needs one; raise max_consumers of the account or of stream %s: %w",
 			r.p, tidemill.ErrFull, streamName(r.p.t.name, r.p.p), err)
 	}
 	if err != nil {
 		return wrap(err, "read %v", r.p)
 	}
 	name := cons.CachedInfo().Name
-	// A topic made again has streams of the same names. The consumer is of this one if it is there now.
+	// A recreated topic has streams with the same names. Check the identity now, to be sure that the consumer belongs
+	// to this topic.
 	if _, err := r.p.state(actx); err != nil {
 		return err
 	}
@@ -66,10 +68,10 @@ func (r *reader) pull(ctx context.Context) error {
 	if err != nil {
 		return wrap(err, "read %v", r.p)
 	}
-	defer r.leave(ctx, sub, name)
+	defer r.unsubscribe(ctx, sub, name)
 
-	// A lost connection drops the request and perhaps the consumer; do not wait for the
-	// heartbeat to be missed.
+	// A lost connection drops the request and perhaps the consumer. Watch for that instead of waiting for a missed
+	// heartbeat.
 	status := nc.StatusChanged(nats.DISCONNECTED, nats.RECONNECTING, nats.CLOSED)
 	watched := make(chan struct{})
 	go func() {
@@ -78,7 +80,7 @@ func (r *reader) pull(ctx context.Context) error {
 		case <-status:
 		case <-ctx.Done():
 		}
-		sub.Unsubscribe() //nolint:errcheck // it wakes the loop below; that is all
+		sub.Unsubscribe() //nolint:errcheck // the call only serves to wake the loop below
 	}()
 	defer func() {
 		nc.RemoveStatusListener(status)
@@ -88,11 +90,11 @@ func (r *reader) pull(ctx context.Context) error {
 	next := fmt.Sprintf("%sCONSUMER.MSG.NEXT.%s.%s", jetstream.DefaultAPIPrefix, streamName(r.p.t.name, r.p.p), name)
 	heartbeat, expiry := pullHeartbeat, pullExpiry
 	for {
-		if err := r.waitForRoom(ctx); err != nil {
+		if err := r.waitForBufferSpace(ctx); err != nil {
 			return err
 		}
 		batch := r.batch()
-		ask, err := json.Marshal(struct {
+		request, err := json.Marshal(struct {
 			Batch     int           `json:"batch"`
 			MaxBytes  int           `json:"max_bytes"`
 			Expires   time.Duration `json:"expires"`
@@ -105,7 +107,7 @@ func (r *reader) pull(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := nc.PublishRequest(next, sub.Subject, ask); err != nil {
+		if err := nc.PublishRequest(next, sub.Subject, request); err != nil {
 			answered()
 			return wrap(err, "read %v", r.p)
 		}
@@ -117,23 +119,24 @@ func (r *reader) pull(ctx context.Context) error {
 		case got > 0:
 			heartbeat, expiry = pullHeartbeat, pullExpiry
 		case nc.ConnectedClusterName() == "":
-			heartbeat, expiry = aloneHeartbeat, aloneExpiry
+			heartbeat, expiry = standaloneHeartbeat, standaloneExpiry
 		default:
 			heartbeat, expiry = idleHeartbeat, pullExpiry
 		}
 	}
 }
 
-// beginLoad waits for its turn to ask for rows that the log is known to hold. A request that waits for new rows loads nothing.
+// beginLoad acquires a load slot if the next request is for rows that the log already holds. A request that waits for
+// new rows needs no slot.
 func (r *reader) beginLoad(ctx context.Context) (done func(), err error) {
-	if r.expect >= r.p.heard.Load() {
+	if r.expect >= r.p.highestNext.Load() {
 		return func() {}, nil
 	}
 	return r.p.t.s.loads.begin(ctx)
 }
 
-// drain takes the messages of one request until it is used up, and returns how many came. It calls answered with the first
-// of them. A status is no such answer: it may still be about the request before.
+// drain receives the messages of one pull request until the request ends, and returns their number. It calls answered
+// when the first message arrives. Status messages do not count, because they may refer to the previous request.
 func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, heartbeat time.Duration, answered func()) (got int, err error) {
 	defer answered()
 	for got < batch {
@@ -153,9 +156,9 @@ func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, h
 			case "409":
 				switch d := m.Header.Get("Description"); {
 				case strings.Contains(d, "MaxBytes"):
-					return got, nil // the next message did not fit into what was left of it
+					return got, nil // the next message exceeds the request's remaining byte limit
 				case strings.Contains(d, "Batch Completed"):
-					continue // the request before was used up, which is known
+					continue // late notice that the previous request was completed; ignore it
 				}
 				return got, fmt.Errorf("read %v: the server ended the consumer: %s", r.p, m.Header.Get("Description"))
 			case "503":
@@ -177,25 +180,26 @@ func (r *reader) drain(ctx context.Context, sub *nats.Subscription, batch int, h
 	return got, nil
 }
 
-// share returns how many bytes a reader may have ahead of its caller: less where there are very many.
+// share returns the number of bytes that one reader may prefetch. The share shrinks when many readers are open.
 func (s *Stream) share() int {
-	return min(s.cfg.PrefetchBytes, max(leastAhead, mostAhead/int(max(1, s.reading.Load()))))
+	return min(s.cfg.PrefetchBytes, max(minPrefetchBytes, totalPrefetchBytes/int(max(1, s.reading.Load()))))
 }
 
-// batch returns how many messages to ask for. A request that is bounded by bytes alone has to have room for the largest message there may be.
+// batch returns the number of messages to request. A small share is enforced by a message count, because a request's
+// byte limit must allow for the largest possible message.
 func (r *reader) batch() int {
 	share := r.p.t.s.share()
 	if share == r.p.t.s.cfg.PrefetchBytes {
 		return pullBatch
 	}
-	if r.usual == 0 {
+	if r.meanMessageBytes == 0 {
 		return 1
 	}
-	return min(max(1, share/2/r.usual), pullBatch)
+	return min(max(1, share/2/r.meanMessageBytes), pullBatch)
 }
 
-// waitForRoom waits until the rows that the caller has not taken are less than half of the reader's share.
-func (r *reader) waitForRoom(ctx context.Context) error {
+// waitForBufferSpace waits until the unread rows take less than half of the reader's prefetch share.
+func (r *reader) waitForBufferSpace(ctx context.Context) error {
 	for {
 		budget := r.p.t.s.share() / 2
 		r.mu.Lock()
@@ -205,22 +209,22 @@ func (r *reader) waitForRoom(ctx context.Context) error {
 			return nil
 		}
 		select {
-		case <-r.room:
+		case <-r.consumed:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// leave ends the subscription and, where that takes no waiting, the consumer; the server
-// drops it otherwise when it has been idle.
-func (r *reader) leave(ctx context.Context, sub *nats.Subscription, consumer string) {
-	sub.Unsubscribe() //nolint:errcheck // done already when the connection went
+// unsubscribe ends the subscription and, if the server is connected, deletes the consumer. Otherwise the server deletes
+// the consumer after it has been idle.
+func (r *reader) unsubscribe(ctx context.Context, sub *nats.Subscription, consumer string) {
+	sub.Unsubscribe() //nolint:errcheck // a lost connection has already ended the subscription
 	s := r.p.t.s
 	if !s.nc.IsConnected() {
 		return
 	}
-	// The caller's context has usually ended: that is why the reader leaves.
+	// Use a fresh timeout: the reader usually stops because ctx has ended.
 	actx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	if err := s.js.DeleteConsumer(actx, streamName(r.p.t.name, r.p.p), consumer); err != nil {

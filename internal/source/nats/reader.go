@@ -16,32 +16,31 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// reader implements source.Reader. One goroutine fetches and decodes ahead of the caller,
-// within Config.PrefetchBytes, and starts over behind the last message it has whenever the
-// connection or the server's consumer is lost.
+// reader implements source.Reader. One goroutine fetches and decodes messages ahead of the caller, up to
+// Config.PrefetchBytes. If the connection or the server's consumer is lost, it resumes after the last message received.
 type reader struct {
-	p      *partition
-	cancel context.CancelFunc
-	done   chan struct{} // closed when the goroutine has ended
-	cur    *rows.Cursor  // the caller's
-	taken  taken         // the caller's; the piece that cur stands in
+	p       *partition
+	cancel  context.CancelFunc
+	done    chan struct{} // closed when the goroutine has ended
+	cur     *rows.Cursor  // used only by the caller's goroutine
+	current messageSize   // size of the cursor's current piece; used only by the caller's goroutine
 
-	wake chan struct{} // holds one: something was queued, or err was set
-	room chan struct{} // holds one: something was taken
+	wake     chan struct{} // signaled when a piece is queued or err is set; capacity 1
+	consumed chan struct{} // signaled when the caller has consumed rows; capacity 1
 
 	mu    sync.Mutex
 	queue []fetched // guarded by mu
-	bytes int       // guarded by mu; of queue
-	nrows int       // guarded by mu; of queue
-	rest  int       // guarded by mu; bytes of the rows that are left in cur
-	end   int64     // guarded by mu; the log's end as heard
-	err   error     // guarded by mu; why there will be no more
+	bytes int       // guarded by mu; total size of queue, in bytes
+	nrows int       // guarded by mu; number of rows in queue
+	rest  int       // guarded by mu; size of the unread rows in cur, in bytes
+	end   int64     // guarded by mu; last known end offset of the log
+	err   error     // guarded by mu; the error that stopped the reader
 
-	// Owned by the goroutine.
-	nextSeq  uint64
-	expect   int64 // the offset that the next message must hold or begin with
-	usual    int   // bytes of a message; 0: none has come
-	decoders frame.Decoders
+	// The following fields are used only by the fetching goroutine.
+	nextSeq          uint64
+	expect           int64 // next offset to queue; the next message must contain it
+	meanMessageBytes int   // moving average of the message size, in bytes; 0 before the first message
+	decoders         frame.Decoders
 }
 
 type fetched struct {
@@ -49,17 +48,17 @@ type fetched struct {
 	size int
 }
 
-// taken is the size of a message.
-type taken struct{ bytes, rows int }
+// messageSize is the size of a message in bytes and in rows.
+type messageSize struct{ bytes, rows int }
 
 func newReader(p *partition, offset int64, seq uint64) *reader {
-	// The reader lives until Close, longer than the call that made it.
+	// The reader lives until Close, so it cannot use the context of the call that created it.
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &reader{
 		p: p, cancel: cancel, done: make(chan struct{}),
 		cur:  rows.NewCursor(p.p, offset, p.t.s.cfg.Mem),
-		wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
-		end: max(offset, p.heard.Load()), nextSeq: seq, expect: offset,
+		wake: make(chan struct{}, 1), consumed: make(chan struct{}, 1),
+		end: max(offset, p.highestNext.Load()), nextSeq: seq, expect: offset,
 		decoders: frame.NewDecoders(p.t.schemaOf, p.t.s.cfg.Mem),
 	}
 	p.t.s.reading.Add(1)
@@ -88,7 +87,7 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 		err, empty := r.err, len(r.queue) == 0
 		r.mu.Unlock()
 		if !empty {
-			continue // queued between the two looks
+			continue // a piece was queued after the cursor found the queue empty
 		}
 		if err != nil {
 			return tidemill.Batch{}, err
@@ -101,15 +100,16 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 	}
 }
 
-// handOut notes how much is left of the message that b ends in. With many readers one message can exceed a reader's share. The
-// last rows of such a message are copied: the caller still holds them when the next message comes, and would keep both in memory.
+// handOut records how much of the current message is still unread, and returns b. With many readers, one message can
+// exceed a reader's prefetch share. The last rows of such a message are copied, because the caller still holds them
+// when the next message arrives. Without the copy, both messages would stay in memory.
 func (r *reader) handOut(b tidemill.Batch) (tidemill.Batch, error) {
-	rest := int(int64(r.taken.bytes) * int64(r.cur.Rest()) / int64(r.taken.rows))
+	rest := int(int64(r.current.bytes) * int64(r.cur.Rest()) / int64(r.current.rows))
 	r.mu.Lock()
 	r.rest = rest
 	r.mu.Unlock()
-	signal(r.room)
-	if r.taken.bytes <= r.p.t.s.share() || 2*rest >= r.taken.bytes || 4*b.Rows.NumRows() > int64(r.taken.rows) {
+	signal(r.consumed)
+	if r.current.bytes <= r.p.t.s.share() || 2*rest >= r.current.bytes || 4*b.Rows.NumRows() > int64(r.current.rows) {
 		return b, nil
 	}
 	defer b.Rows.Release()
@@ -121,7 +121,7 @@ func (r *reader) handOut(b tidemill.Batch) (tidemill.Batch, error) {
 	return b, nil
 }
 
-// take removes the queue's first piece, which holds pos.
+// take removes and returns the first piece in the queue, which contains the offset pos.
 func (r *reader) take(pos int64) (rows.Piece, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,7 +132,7 @@ func (r *reader) take(pos int64) (rows.Piece, bool) {
 	r.queue[0] = fetched{}
 	r.queue = r.queue[1:]
 	r.bytes -= f.size
-	r.rest, r.taken = f.size, taken{f.size, int(max(1, f.Next()-f.First))}
+	r.rest, r.current = f.size, messageSize{f.size, int(max(1, f.Next()-f.First))}
 	r.nrows -= int(f.Next() - max(pos, f.First))
 	return f.Piece, true
 }
@@ -142,10 +142,10 @@ func (r *reader) AppendStamps(dst []source.Stamp) []source.Stamp { return r.cur.
 
 // Buffered implements source.Reader.
 func (r *reader) Buffered() (int, int64) {
-	heard := r.p.heard.Load()
+	highestNext := r.p.highestNext.Load()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.cur.Rest() + r.nrows, max(r.end, heard)
+	return r.cur.Rest() + r.nrows, max(r.end, highestNext)
 }
 
 // Position implements source.Reader.
@@ -168,24 +168,25 @@ func (r *reader) Close() error {
 	return nil
 }
 
-// warnAfter is how many pulls in a row fail before that is logged. They take ten seconds at least.
+// warnAfter is the number of consecutive failed pulls after which a warning is logged. That many failures take at least
+// ten seconds.
 const warnAfter = 16
 
-// run pulls until the reader is closed or can never go on.
+// run pulls messages until the reader is closed or a permanent error occurs.
 func (r *reader) run(ctx context.Context) {
 	defer close(r.done)
 	defer r.p.t.s.reading.Add(-1)
 	defer r.decoders.Release()
 	wait := retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
-	var since time.Time // of the first of several refusals
-	failures := 0       // in a row
+	var since time.Time // time of the first in a series of refusals by the server
+	failures := 0       // number of consecutive failed pulls
 	for {
 		before, began := r.nextSeq, time.Now()
 		err := r.pull(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		// What the server refuses may pass, as when a consumer of a process that died still counts.
+		// A refusal may be temporary, for example while a dead process's consumer still counts toward the limit.
 		switch {
 		case r.nextSeq != before || isTransient(err):
 			since = time.Time{}
@@ -206,7 +207,7 @@ func (r *reader) run(ctx context.Context) {
 			failures = 0
 		}
 		if failures == warnAfter {
-			r.p.t.s.cfg.Logger.Warn("a partition cannot be read; trying on", "partition", r.p.String(), "err", err)
+			r.p.t.s.cfg.Logger.Warn("a partition cannot be read; retrying", "partition", r.p.String(), "err", err)
 		}
 		r.p.t.s.cfg.Logger.Debug("reader starts over", "partition", r.p.String(), "sequence", r.nextSeq, "err", err)
 		if !wait.Wait(ctx) {
@@ -215,7 +216,7 @@ func (r *reader) run(ctx context.Context) {
 	}
 }
 
-// fatal reports that pulling again cannot help.
+// fatal reports whether err is permanent, so that retrying the pull cannot help.
 func fatal(err error) bool {
 	return errors.Is(err, tidemill.ErrCorrupt) || errors.Is(err, tidemill.ErrNotFound) ||
 		errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, nats.ErrConnectionClosed) || errors.Is(err, tidemill.ErrDenied)
@@ -224,20 +225,20 @@ func fatal(err error) bool {
 // accept checks, decodes and queues one message. write is the value of its source.WriteHeader.
 func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, write string, data []byte) error {
 	if seq < r.nextSeq {
-		return nil // delivered before
+		return nil // duplicate delivery
 	}
 	size := len(write) + len(data)
-	if r.usual == 0 {
-		r.usual = size
+	if r.meanMessageBytes == 0 {
+		r.meanMessageBytes = size
 	}
-	r.usual = max(1, r.usual+(size-r.usual)/8)
+	r.meanMessageBytes = max(1, r.meanMessageBytes+(size-r.meanMessageBytes)/8)
 	f, err := frame.Parse(data)
 	if err != nil {
 		r.nextSeq = seq + 1
 		if first, next, ok := frame.Torn(data); ok && first == r.expect {
 			r.lose(next, fmt.Sprintf("%v sequence %d: %v", r.p, seq, err))
 		} else {
-			r.p.t.s.cfg.Logger.Warn("passed over a message that is none of ours", "partition", r.p.String(), "sequence", seq, "err", err)
+			r.p.t.s.cfg.Logger.Warn("skipped a message that is not in Tidemill's format", "partition", r.p.String(), "sequence", seq, "err", err)
 		}
 		return nil
 	}
@@ -263,7 +264,7 @@ func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, write str
 	return nil
 }
 
-// put queues a piece that holds the offset expected next.
+// put queues a piece, which must contain the offset r.expect.
 func (r *reader) put(p rows.Piece, size int) {
 	next := p.Next()
 	r.p.reached(r.nextSeq-1, next)
@@ -277,17 +278,17 @@ func (r *reader) put(p rows.Piece, size int) {
 	signal(r.wake)
 }
 
-// lose queues that the rows from the expected one to next are lost: whoever reads puts them aside,
-// and goes on behind them.
+// lose queues a piece that marks the rows from r.expect up to next as lost. The caller receives them as bad records and
+// continues after them.
 func (r *reader) lose(next int64, why string) {
 	r.p.t.s.cfg.Logger.Warn("rows of the stream are lost", "partition", r.p.String(), "first", r.expect, "next", next, "why", why)
 	r.put(rows.Piece{First: r.expect, Lost: next - r.expect, Why: why}, 0)
 }
 
-// missing returns an error where the log goes on, and the rows that come next are gone: none will
-// come that says so.
+// missing returns an error if the rows that the reader expects next were purged. The server sends no message about
+// that, so an idle reader has to check.
 func (r *reader) missing(ctx context.Context) error {
-	if r.expect >= r.p.heard.Load() {
+	if r.expect >= r.p.highestNext.Load() {
 		return nil
 	}
 	b, err := r.p.bounds(ctx)
@@ -297,7 +298,8 @@ func (r *reader) missing(ctx context.Context) error {
 	return err
 }
 
-// hole finds out why the log goes on at offset, with message seq, and not where it should.
+// hole handles a gap in the log: message seq starts at offset, beyond the expected one. It returns an error if the
+// missing rows were purged or should be fetched again, and otherwise marks them as lost.
 func (r *reader) hole(ctx context.Context, seq uint64, offset int64) error {
 	b, err := r.p.bounds(ctx)
 	if err != nil {
@@ -306,8 +308,8 @@ func (r *reader) hole(ctx context.Context, seq uint64, offset int64) error {
 	if b.firstOffset > r.expect {
 		return r.p.dropped(r.expect, b.firstOffset)
 	}
-	// The server leaves out a message that does not match its checksum, whoever asks. One that it
-	// has when it is asked again was lost on the way.
+	// The server never returns a message whose checksum does not match. If a second request returns the missing
+	// message, it was only lost in transit.
 	m, err := r.p.at(ctx, r.nextSeq)
 	switch {
 	case err != nil && !errors.Is(err, tidemill.ErrCorrupt):

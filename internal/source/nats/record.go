@@ -14,27 +14,28 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// record is a topic's entry in the bucket. It changes by compare-and-set alone.
+// record is a topic's entry in the bucket. It is only changed by compare-and-set.
 type record struct {
 	Identity   string       `json:"identity"`
 	Partitions int          `json:"partitions"`
-	Former     []int        `json:"former,omitempty"` // numbers of partitions before it grew, oldest first
+	Former     []int        `json:"former,omitempty"` // earlier partition counts of the topic, oldest first
 	State      string       `json:"state"`
-	Schemas    []schemaEdit `json:"schemas"` // oldest first; the last one is current
-	// Floor is the lowest offset that may still be held per partition. It rises before rows
-	// are purged, so that a holder that comes meanwhile learns of it.
+	Schemas    []schemaEdit `json:"schemas"` // all schema versions, oldest first; the last one is current
+	// Floor is the lowest offset in each partition that may still be stored. It is raised before rows are purged, so
+	// that a holder that registers concurrently detects the purge.
 	Floor tidemill.Cut `json:"floor,omitempty"`
 }
 
 type schemaEdit struct {
-	Fingerprint string `json:"fingerprint"` // hexadecimal
+	Fingerprint string `json:"fingerprint"` // the schema's rows.Fingerprint, in hexadecimal
 	Schema      []byte `json:"schema"`      // an Arrow IPC schema message
 }
 
-// States of a topic. Whoever finds one that is being made, grown or deleted finishes it.
+// States of a topic. Any process that finds a topic in the middle of creation, growth or deletion completes that
+// operation.
 const (
 	stateMaking   = "making"
-	stateGrowing  = "growing" // the last of Former is what can be used already
+	stateGrowing  = "growing" // the last entry of Former is the number of partitions that are already usable
 	stateReady    = "ready"
 	stateDeleting = "deleting"
 )
@@ -44,7 +45,7 @@ func newSchemaEdit(s *arrow.Schema) (schemaEdit, error) {
 	return schemaEdit{Fingerprint: fmt.Sprintf("%016x", rows.Fingerprint(s)), Schema: b}, err
 }
 
-// schemas decodes all versions; the last one is the current.
+// schemas decodes all schema versions. It returns them by fingerprint, and also returns the current one.
 func (r record) schemas() (byPrint map[uint64]*arrow.Schema, current *arrow.Schema, err error) {
 	byPrint = make(map[uint64]*arrow.Schema, len(r.Schemas))
 	for _, e := range r.Schemas {
@@ -64,7 +65,7 @@ func (r record) schemas() (byPrint map[uint64]*arrow.Schema, current *arrow.Sche
 	return byPrint, current, nil
 }
 
-// load reads a topic's record and its revision. jetstream.ErrKeyNotFound stays visible.
+// load reads a topic's record and its revision. If there is none, the error wraps jetstream.ErrKeyNotFound.
 func (s *Stream) load(ctx context.Context, topic string) (record, uint64, error) {
 	if _, err := s.bucket(ctx); err != nil {
 		return record{}, 0, err
@@ -80,8 +81,8 @@ func (s *Stream) load(ctx context.Context, topic string) (record, uint64, error)
 	return r, rev, nil
 }
 
-// store replaces a topic's record if it still has revision rev; 0 means that there is none.
-// A lost race is tidemill.ErrConflict.
+// store replaces a topic's record if it still has revision rev. A rev of 0 creates the record. If another writer was
+// first, the error is tidemill.ErrConflict.
 func (s *Stream) store(ctx context.Context, topic string, r record, rev uint64) (uint64, error) {
 	kv, err := s.bucket(ctx)
 	if err != nil {
@@ -92,7 +93,7 @@ func (s *Stream) store(ctx context.Context, topic string, r record, rev uint64) 
 		return 0, fmt.Errorf("encode the record of topic %q: %w", topic, err)
 	}
 	var next uint64
-	// A write whose answer was lost is refused the second time, and whoever asked looks at what is there.
+	// If a write succeeds but its reply is lost, the retry fails with a conflict. The caller then reloads the record.
 	err = s.try(ctx, func(ctx context.Context) error {
 		if rev == 0 {
 			next, err = kv.Create(ctx, topicKey(topic), b)

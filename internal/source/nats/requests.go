@@ -13,24 +13,26 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// This file finds the keys whose prefix begins with source.RequestPrefix. Every request has a prefix of its own, so a subject and a bucket
-// entry for each would grow without bound. These messages share requestSlots subjects instead. Each process indexes the recent messages of
-// a subject in memory, and reads those that it has not seen before it answers.
+// This file looks up keys whose prefix begins with source.RequestPrefix. Every request has its own prefix, so one
+// subject and one bucket entry per prefix would grow without bound. These messages share a fixed number of subjects
+// (requestSlots) instead. Each process keeps an in-memory index of a subject's recent messages, and brings it up to
+// date before each lookup.
 
 const (
 	requestSlots = 256
-	// requestToken begins the subject token of a slot. No other token has an '='.
+	// requestToken is the prefix of a slot's subject token. No other token contains an '='.
 	requestToken = "request="
-	// requestWindow is the number of messages of a partition for which a key is remembered.
+	// requestWindow is the number of later messages in a partition after which a request's key is forgotten.
 	requestWindow = 100_000
-	// requestWindowBytes bounds how much of a partition a process reads to rebuild its index, by the mean size of the messages.
+	// requestWindowBytes limits how much of a partition a process reads to rebuild its index. The amount is estimated
+	// from the mean message size.
 	requestWindowBytes = 1 << 30
 )
 
 // requestSlot indexes the recent messages of one subject.
 type requestSlot struct {
-	next uint64       // the first sequence that has not been read; 0: the slot has not been used yet
-	keys []requestKey // in the order of the log
+	next uint64       // first sequence that is not yet indexed; 0 if the slot has not been used
+	keys []requestKey // keys of the recent messages, in log order
 }
 
 // requestKey is the key of one message, with the hash of its prefix.
@@ -41,7 +43,7 @@ type requestKey struct {
 
 func isRequest(prefix string) bool { return strings.HasPrefix(prefix, source.RequestPrefix) }
 
-// slotToken returns the subject token of a request's prefix. It has 11 characters, like the others.
+// slotToken returns the subject token for a request's prefix. It has 11 characters, like the tokens of other prefixes.
 func slotToken(prefix string) string {
 	return fmt.Sprintf("%s%03d", requestToken, xxh3.HashString(prefix)%requestSlots)
 }
@@ -49,7 +51,7 @@ func slotToken(prefix string) string {
 // add indexes the next message of the slot, and forgets those that lie more than requestWindow messages before it.
 func (s *requestSlot) add(prefix string, k lastKey) {
 	if k.seq < s.next {
-		return // another goroutine has read it
+		return // another goroutine has already indexed this message
 	}
 	for len(s.keys) > 0 && s.keys[0].seq+requestWindow < k.seq {
 		s.keys = s.keys[1:]
@@ -70,7 +72,7 @@ func (s *requestSlot) find(prefix string) lastKey {
 
 // slot returns the index for a token. p.mu guards its fields. After a reconnect, the partition starts with new slots.
 func (p *partition) slot(token string) *requestSlot {
-	p.forget()
+	p.dropStaleCache()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.requests == nil {
@@ -82,12 +84,12 @@ func (p *partition) slot(token string) *requestSlot {
 	return p.requests[token]
 }
 
-// indexOwn indexes a message that this process has just appended over connection link. The append has read the slot up to the
-// message before, so nothing is passed over.
+// indexOwn indexes a message that this process has just appended on connection link. The append has already indexed the
+// slot up to the previous message, so no message is skipped.
 func (p *partition) indexOwn(link uint64, prefix string, k lastKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s := p.requests[slotToken(prefix)]; s != nil && link == p.seenOver {
+	if s := p.requests[slotToken(prefix)]; s != nil && link == p.cacheLink {
 		s.add(prefix, k)
 	}
 }
@@ -100,7 +102,7 @@ func (p *partition) readRequestKey(ctx context.Context, prefix string) (lastKey,
 		if err := p.readSlot(ctx, token, s); err != nil {
 			return lastKey{}, err
 		}
-		if p.slot(token) == s { // else the connection was lost meanwhile, and the log may be another one
+		if p.slot(token) == s { // a different slot means a reconnect, after which the log may differ; then read again
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			return s.find(prefix), nil
@@ -108,7 +110,7 @@ func (p *partition) readRequestKey(ctx context.Context, prefix string) (lastKey,
 	}
 }
 
-// readSlot indexes the messages under token that s lacks.
+// readSlot adds to s the messages with this subject token that it has not yet indexed.
 func (p *partition) readSlot(ctx context.Context, token string, s *requestSlot) error {
 	p.mu.Lock()
 	next := s.next
@@ -130,7 +132,7 @@ func (p *partition) readSlot(ctx context.Context, token string, s *requestSlot) 
 		switch {
 		case errors.Is(err, errNone):
 			return nil
-		case errors.Is(err, tidemill.ErrCorrupt): // its rows are lost, so a repeated request may add them
+		case errors.Is(err, tidemill.ErrCorrupt): // the message's rows are lost, so a repeated request may append them again
 		case err != nil:
 			return err
 		default:

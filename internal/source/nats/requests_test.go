@@ -14,7 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Keys of requests count once between processes and after a restart. They take a bounded number of subjects, and nothing in the bucket.
+// Request keys are deduplicated across processes and after a restart. They use a bounded number of subjects and no
+// bucket entries.
 func TestRequestKeys(t *testing.T) {
 	const requests = 400
 	key := func(i int) string { return fmt.Sprintf("%s%d/0..1", source.RequestPrefix, i) }

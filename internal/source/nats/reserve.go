@@ -9,19 +9,19 @@ import (
 	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
-// This file shares the server's store among partitions, which reserve room before they write.
+// This file divides the server's storage among partitions, which reserve space before they write.
 
-// firstReservation returns what each partition of a new topic reserves. Partitions grow into more, so together they take at most a
-// quarter of what is left. That also keeps them from passing the server's limit, which partitions that are made at the same time can:
-// beyond it the server lets nobody give anything back.
+// firstReservation returns the number of bytes that each partition of a new topic reserves. Partitions can grow later,
+// so together they take at most a quarter of the free space. This margin also keeps concurrently created partitions
+// from exceeding the server's limit. Beyond that limit, the server refuses even to reduce a reservation.
 func (s *Stream) firstReservation(ctx context.Context, partitions int64) int64 {
-	want := min(firstReserve, mostReserved/partitions)
+	want := min(firstReserve, maxTopicReserve/partitions)
 	share := func() int64 {
 		ctx, cancel := context.WithTimeout(ctx, s.cfg.AttemptTimeout)
 		defer cancel()
 		info, err := s.js.AccountInfo(ctx)
 		if err != nil || info.Limits.MaxStore <= 0 {
-			return want // the server says so if that is too much
+			return want // the limit is unknown; the server refuses the reservation if it is too large
 		}
 		return min(want, (info.Limits.MaxStore-int64(info.ReservedStore))/4/partitions)
 	}
@@ -32,8 +32,8 @@ func (s *Stream) firstReservation(ctx context.Context, partitions int64) int64 {
 	return max(minReserve, got)
 }
 
-// Settle takes back about so many bytes, or all there are, of what partitions have reserved and do not use, from each the
-// same part. It reports whether there were any.
+// Settle releases about the given number of bytes of unused reservations, or all of them if there are fewer. Each
+// partition gives up the same fraction. Settle reports whether any reservation was reduced.
 func (s *Stream) Settle(ctx context.Context, bytes int64) (bool, error) {
 	parts, err := s.Parts(ctx)
 	if err != nil {
@@ -43,14 +43,15 @@ func (s *Stream) Settle(ctx context.Context, bytes int64) (bool, error) {
 	return s.settle(ctx, parts, max(0, 1-float64(bytes)/float64(max(1, unused))))
 }
 
-// reclaim is for a partition that finds too little room: where most of what is reserved is unused, it takes half of that back, and
-// reports whether asking again is worth it. Topics can be made faster than a node looks at its disk, and nobody looks at an outside server.
+// reclaim is called when a partition cannot get enough space. If most of the reserved space is unused, it releases half
+// of the unused space. It reports whether the caller should retry. The node's periodic disk check is not enough: topics
+// can be created between two checks, and an external server is not checked at all.
 func (s *Stream) reclaim(ctx context.Context) bool {
 	if s.cfg.MaxPartitionBytes != 0 {
 		return false
 	}
 	some, _, _ := s.reclaims.Do("", func() (any, error) {
-		ctx, cancel := s.patience(ctx)
+		ctx, cancel := s.withRetryTimeout(ctx)
 		defer cancel()
 		parts, err := s.Parts(ctx)
 		if used, unused := reservations(parts); err != nil || unused <= used {
@@ -58,10 +59,10 @@ func (s *Stream) reclaim(ctx context.Context) bool {
 		}
 		return s.settle(ctx, parts, 0.5)
 	})
-	return some == true // whatever went wrong, the lack of room is what the caller has to hear of
+	return some == true // errors are ignored, because the caller reports the original lack of space
 }
 
-// reservations returns how many of the bytes that partitions have reserved hold rows, and how many do not.
+// reservations returns the number of reserved bytes that hold rows, and the number that are unused.
 func reservations(parts []diskspace.Part) (used, unused int64) {
 	for _, at := range parts {
 		used += at.Bytes
@@ -70,7 +71,8 @@ func reservations(parts []diskspace.Part) (used, unused int64) {
 	return used, unused
 }
 
-// settle leaves each partition the share keep of its unused reservation. It reports whether any gave something back.
+// settle reduces each partition's unused reservation to the fraction keep. It reports whether any reservation was
+// reduced.
 func (s *Stream) settle(ctx context.Context, parts []diskspace.Part, keep float64) (some bool, err error) {
 	for _, at := range parts {
 		unused := at.Reserved - at.Bytes
@@ -82,13 +84,13 @@ func (s *Stream) settle(ctx context.Context, parts []diskspace.Part, keep float6
 			continue
 		}
 		if err != nil {
-			return some, wrap(err, "settle topic %q", at.Topic)
+			return some, wrap(err, "reduce the reserved space of topic %q", at.Topic)
 		}
 		cfg := st.CachedInfo().Config
-		// Who appends meanwhile finds too little, and asks for more.
+		// A concurrent append that hits the lower limit grows the reservation again.
 		cfg.MaxBytes = int64(st.CachedInfo().State.Bytes) + max(minReserve, int64(keep*float64(unused)))
 		if _, err := s.js.UpdateStream(ctx, cfg); err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-			return some, wrap(err, "settle topic %q", at.Topic)
+			return some, wrap(err, "reduce the reserved space of topic %q", at.Topic)
 		}
 		some = true
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// A server that ends refuses whatever is still asked for as if it had no room. Those who make topics meanwhile wait until it is back:
-// nobody is told that the stream is full.
+// A server that is shutting down refuses requests with an out-of-space error. Clients that create topics meanwhile must
+// wait for the restart instead of reporting a full stream.
 func TestRestartIsNotFull(t *testing.T) {
 	testrun.Slow(t, "the server restarts eight times")
 	cfg := broker.Config{Dir: t.TempDir(), Listen: brokertest.Address(t)}

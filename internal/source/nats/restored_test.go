@@ -51,7 +51,7 @@ func TestProducerOutlivesARestore(t *testing.T) {
 	check(b.Close())
 	start(backup)
 
-	// The log gets as many messages as the lost one had, with more rows.
+	// Give the restored log as many messages as the lost log had, but with more rows.
 	other, err := stream(t, dial(t, b.URL()), cfg).Open(ctx, "t")
 	check(err)
 	add(other, "", 10, 11)
@@ -67,7 +67,7 @@ func TestProducerOutlivesARestore(t *testing.T) {
 	}
 }
 
-// Producers of earlier releases may note a key in a restored stream that never had its rows.
+// A producer of an earlier release may store a key in the bucket of a restored stream that never had the key's rows.
 func TestNotedKeyWithoutRows(t *testing.T) {
 	ctx := within(t, time.Minute)
 	b, err := broker.Start(broker.Config{Dir: t.TempDir(), Listen: brokertest.Address(t)})
@@ -80,7 +80,7 @@ func TestNotedKeyWithoutRows(t *testing.T) {
 	if _, err := make1(t, first).Append(ctx, 0, ids(0), "in/0..1"); err != nil {
 		t.Fatal(err)
 	}
-	first.Close() // it has noted its key by then
+	first.Close() // Close waits until the key is stored in the bucket
 	js, _ := jetstream.New(nc)
 	kv, err := js.KeyValue(ctx, nats.TopicsBucket)
 	if err != nil {

@@ -14,9 +14,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Retain implements source.Topic. Rows below the lowest cut of all holders, or below what the last
-// ones had got to, are dropped only under pressure: when a partition is above 80 % of what it may keep,
-// or the server has little room left. A cut below what is still held is tidemill.ErrNotFound.
+// Retain implements source.Topic. Rows below the lowest cut of all holders may be dropped. If no holders are left, rows
+// below the cut that former holders reached may be dropped. Rows are dropped only when space is short: when a partition
+// is above 80 % of its limit, or the server is nearly full. If rows at or after cut were already dropped, the error is
+// tidemill.ErrNotFound.
 func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) error {
 	if err := source.CheckName("holder", holder); err != nil {
 		return err
@@ -30,7 +31,7 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	}
 	key := holderKey(t.name, t.identity, holder)
 	if cut == nil {
-		if err := t.leave(ctx, key); err != nil {
+		if err := t.recordProgress(ctx, key); err != nil {
 			return err
 		}
 		if err := t.s.try(ctx, func(ctx context.Context) error { return kv.Delete(ctx, key) }); err != nil && !errors.Is(err, jetstream.ErrKeyNotFound) {
@@ -51,8 +52,8 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	if err := t.s.try(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, key, b); return err }); err != nil {
 		return wrap(err, "hold topic %q for %q", t.name, holder)
 	}
-	// A purge raises the floor first and looks for holders again afterwards; a holder is
-	// written first and looks at the floor afterwards. One of the two sees the other.
+	// A purge raises the floor and then rechecks the holders. Retain writes the holder and then rechecks the floor. In
+	// a race, at least one of the two sees the other's write.
 	if err := t.checkFloor(ctx, cut); err != nil {
 		if derr := kv.Delete(ctx, key); derr != nil {
 			return errors.Join(err, wrap(derr, "release holder %q of topic %q", holder, t.name))
@@ -60,21 +61,21 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 		return err
 	}
 	for _, p := range t.partitions() {
-		if err := p.relieve(ctx); err != nil {
+		if err := p.purgeIfNearLimit(ctx); err != nil {
 			return err
 		}
-		// Whoever appended may have ended before it noted where the log ends.
-		link := p.forget()
+		// Store the log's end, in case the last producer exited before doing so.
+		link := p.dropStaleCache()
 		b, err := p.bounds(ctx)
 		if err != nil {
 			return err
 		}
-		p.tell(link, end{b.lastSeq, b.next}, "", lastKey{number: -1})
+		p.saveEndLater(link, end{b.lastSeq, b.next}, "", lastKey{number: -1})
 	}
 	return nil
 }
 
-// checkFloor returns tidemill.ErrNotFound when rows from cut on are no longer all held.
+// checkFloor returns tidemill.ErrNotFound if any row at or after cut has been dropped.
 func (t *topic) checkFloor(ctx context.Context, cut tidemill.Cut) error {
 	r, _, err := t.record(ctx)
 	if err != nil {
@@ -100,10 +101,10 @@ func (t *topic) checkFloor(ctx context.Context, cut tidemill.Cut) error {
 	return nil
 }
 
-// relieve purges when the partition is above 80 % of a bound that will not rise.
-func (p *partition) relieve(ctx context.Context) error {
+// purgeIfNearLimit purges old rows if the partition has a fixed size limit and is above 80 % of it.
+func (p *partition) purgeIfNearLimit(ctx context.Context) error {
 	if p.t.s.cfg.MaxPartitionBytes == 0 {
-		return nil // it grows first; makeRoom purges when it cannot
+		return nil // the partition can grow; growOrPurge purges only when growing fails
 	}
 	info, err := p.info(ctx)
 	if err != nil {
@@ -116,10 +117,10 @@ func (p *partition) relieve(ctx context.Context) error {
 	return err
 }
 
-// makeRoom grows a full partition, or else drops what no holder needs. It reports whether
-// an append is worth another try.
-func (p *partition) makeRoom(ctx context.Context, cause error) (bool, error) {
-	if apiCode(cause) == codeStoreFailed { // the partition's own bound, or the disk
+// growOrPurge grows a full partition, or else drops rows that no holder needs. It reports whether the append should be
+// retried.
+func (p *partition) growOrPurge(ctx context.Context, cause error) (bool, error) {
+	if apiCode(cause) == codeStoreFailed { // the partition has reached its own limit, or the disk is full
 		grown, err := p.grow(ctx)
 		if grown || err != nil {
 			return grown, err
@@ -128,8 +129,8 @@ func (p *partition) makeRoom(ctx context.Context, cause error) (bool, error) {
 	return p.purge(ctx)
 }
 
-// grow reserves more of the server's store, by doubling and then by steps. If nothing is left, it takes back what empty partitions have
-// reserved. It reports whether another try to append is worthwhile.
+// grow reserves more of the server's storage, by doubling the reservation up to a step of maxStep. If no space is left,
+// it reclaims unused reservations. It reports whether the append should be retried.
 func (p *partition) grow(ctx context.Context) (bool, error) {
 	if p.t.s.cfg.MaxPartitionBytes != 0 {
 		return false, nil
@@ -140,7 +141,7 @@ func (p *partition) grow(ctx context.Context) (bool, error) {
 	}
 	cfg := info.Config
 	if cfg.MaxBytes <= 0 || uint64(cfg.MaxBytes) > info.State.Bytes+maxMessageBytes {
-		return cfg.MaxBytes > 0, nil // another producer has grown it
+		return cfg.MaxBytes > 0, nil // another producer has already grown the partition
 	}
 	for step := min(max(cfg.MaxBytes, minReserve), maxStep); step >= minReserve; step /= 4 {
 		next := cfg
@@ -155,55 +156,55 @@ func (p *partition) grow(ctx context.Context) (bool, error) {
 		if !isFull(err) {
 			return false, wrap(err, "grow %v", p)
 		}
-		p.stuck = err
+		p.growErr = err
 	}
 	return p.t.s.reclaim(ctx), nil
 }
 
-// tooLarge is the error for rows that the server would refuse however much room it had.
+// tooLarge returns the error for a message that exceeds the server's message size limit.
 func (p *partition) tooLarge(ctx context.Context, size int, cause error) error {
 	limit, what := p.t.s.nc.MaxPayload(), "the server's max_payload"
 	if info, err := p.info(ctx); err == nil && info.Config.MaxMsgSize > 0 && int64(info.Config.MaxMsgSize) < limit {
-		limit, what = int64(info.Config.MaxMsgSize), "the largest message of stream "+streamName(p.t.name, p.p)
+		limit, what = int64(info.Config.MaxMsgSize), "the maximum message size of stream "+streamName(p.t.name, p.p)
 	}
 	return fmt.Errorf("append to %v: %w: %w", p,
 		tidemill.Invalid("a message of %d bytes is larger than %s, %d bytes", "raise it to 1 MiB, which is NATS' default", size, what, limit), cause)
 }
 
-// full is the error for an append that found no room.
+// full returns the error for an append that failed for lack of space.
 func (p *partition) full(ctx context.Context, size int, cause error) error {
 	limit := "the server's store limit"
 	if info, err := p.info(ctx); err == nil && info.Config.MaxBytes > 0 {
 		limit = fmt.Sprintf("its limit of %d bytes (it holds %d)", info.Config.MaxBytes, info.State.Bytes)
-		if p.t.s.cfg.MaxPartitionBytes == 0 && p.stuck != nil {
-			limit += ", and the stream has no more"
-			cause = p.stuck
+		if p.t.s.cfg.MaxPartitionBytes == 0 && p.growErr != nil {
+			limit += ", and the stream has no space left"
+			cause = p.growErr
 		}
 	}
-	remedy := roomier(cause)
-	if remedy == moreRoom && p.t.s.cfg.MaxPartitionBytes == 0 {
-		if c := p.t.s.crowded(ctx); c.because != "" {
-			remedy = c.because + ", or give the stream more room (--max-store, a larger disk)"
+	remedy := fullRemedy(cause)
+	if remedy == defaultFullRemedy && p.t.s.cfg.MaxPartitionBytes == 0 {
+		if c := p.t.s.diagnoseFull(ctx); c.reason != "" {
+			remedy = c.reason + ", or give the stream more storage (--max-store, a larger disk)"
 		}
 	}
-	return fmt.Errorf("append %d bytes to %v: it has reached %s; what was there before is intact; %s: %w: %w", size, p, limit, remedy, tidemill.ErrFull, cause)
+	return fmt.Errorf("append %d bytes to %v: it has reached %s; the stored rows are intact; %s: %w: %w", size, p, limit, remedy, tidemill.ErrFull, cause)
 }
 
-// purge drops an eighth of what the partition holds, as far as nobody needs it: what may go and need not is history
-// that versions can be rebuilt from. It reports whether there was anything.
+// purge drops up to an eighth of the partition, limited to rows that no holder needs. It keeps the remaining history,
+// from which versions can be rebuilt. It reports whether any rows were dropped.
 func (p *partition) purge(ctx context.Context) (bool, error) {
 	st, err := p.state(ctx)
 	if err != nil {
 		return false, err
 	}
-	n, err := p.drop(ctx, dropping{bytes: int64(st.Bytes/8) + 1})
+	n, err := p.drop(ctx, dropOptions{bytes: int64(st.Bytes/8) + 1})
 	if errors.Is(err, errHeld) {
-		return false, nil // a holder came meanwhile; the next pressure tries again
+		return false, nil // a new holder needs the rows; purge again the next time space is short
 	}
 	return n > 0, err
 }
 
-// raiseFloor announces a purge in the topic's record.
+// raiseFloor raises the partition's floor in the topic's record, to announce a purge.
 func (p *partition) raiseFloor(ctx context.Context, floor int64) error {
 	for {
 		r, rev, err := p.t.record(ctx)
@@ -223,7 +224,7 @@ func (p *partition) raiseFloor(ctx context.Context, floor int64) error {
 	}
 }
 
-// keysBelow returns the messages with the last keys of their prefixes that lie before sequence keep.
+// keysBelow returns the messages before sequence keep that hold the last key of their prefix.
 func (p *partition) keysBelow(ctx context.Context, keep uint64) ([]message, error) {
 	info, err := p.info(ctx, jetstream.WithSubjectFilter(p.subjects()))
 	if err != nil {
@@ -239,7 +240,7 @@ func (p *partition) keysBelow(ctx context.Context, keep uint64) ([]message, erro
 		if errors.Is(err, errNone) {
 			st, serr := p.state(ctx, jetstream.WithSubjectFilter(subj))
 			if serr == nil && st.Subjects[subj] == 0 {
-				continue // somebody else has just dropped it, and kept its key
+				continue // another process has just purged the message and saved its key
 			}
 			err = errors.Join(fmt.Errorf("%v: the last message under %s is damaged on the server's disk: %w", p, subj, tidemill.ErrCorrupt), serr)
 		}

@@ -11,7 +11,7 @@ func TestSlotRemembersTheWindow(t *testing.T) {
 	for i := range n {
 		k := lastKey{number: int64(i), seq: uint64(1 + i*step)}
 		s.add(fmt.Sprint(i), k)
-		s.add(fmt.Sprint(i), k) // by a second reader
+		s.add(fmt.Sprint(i), k) // a second reader indexes the same message again
 	}
 	for i := range n {
 		want := int64(i)

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
 )
 
-// Rows get the time of their append if the header is damaged, or if the stream's limit leaves no room for it.
+// Rows get the time of their append if the header is damaged, or if the stream's limit leaves no space for it.
 func TestStampsWithoutAWrite(t *testing.T) {
 	ctx, nc := within(t, time.Minute), connect(t, start(t, broker.Config{}))
 	top := make1(t, stream(t, nc, nats.Config{}))

@@ -30,18 +30,18 @@ type Stream struct {
 	js  jetstream.JetStream
 
 	closing chan struct{}  // closed by Close
-	writers sync.WaitGroup // of the partitions' ends
-	reading atomic.Int64   // readers that are open
+	writers sync.WaitGroup // goroutines that write the partitions' ends to the bucket
+	reading atomic.Int64   // number of open readers
 	loads   loads
 
-	reclaims singleflight.Group // partitions that are refused together share one reclaim
+	reclaims singleflight.Group // lets partitions that run out of space at the same time share one reclaim
 
-	mu       sync.Mutex
-	kv       jetstream.KeyValue // guarded by mu; nil until first used
-	replicas int                // guarded by mu; of a partition that is made, once kv is there
-	topics   map[string]*topic  // guarded by mu; open handles, shared so that appends take turns
-	closed   bool               // guarded by mu
-	stuck    stuck              // guarded by mu; as last looked at
+	mu        sync.Mutex
+	kv        jetstream.KeyValue // guarded by mu; nil until first used
+	replicas  int                // guarded by mu; number of replicas for new partitions, valid once kv is set
+	topics    map[string]*topic  // guarded by mu; open topic handles, shared so that appends to a partition are serialized
+	closed    bool               // guarded by mu
+	diagnosis fullDiagnosis      // guarded by mu; cached result of diagnoseFull
 }
 
 var (
@@ -49,7 +49,7 @@ var (
 	_ source.Keeper = (*Stream)(nil)
 )
 
-// New returns a Stream on nc, which stays the caller's. It does no I/O.
+// New returns a Stream that uses nc. The caller still owns the connection. New does no I/O.
 func New(nc *nats.Conn, cfg Config) (*Stream, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -132,15 +132,14 @@ func (s *Stream) Create(ctx context.Context, name string, partitions int, schema
 	}
 }
 
-// finish makes the partitions of a topic whose record says that they are being made; those
-// that are there already stay as they are.
+// finish creates the missing partitions of a topic that is being created or grown, and marks the topic as ready.
 func (s *Stream) finish(ctx context.Context, name string, r record, rev uint64) (record, error) {
 	if r.State == stateReady {
 		return r, nil
 	}
 	reserve := s.firstReservation(ctx, int64(max(1, r.Partitions)))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(asked)
+	g.SetLimit(maxParallelRequests)
 	for p := range r.Partitions {
 		g.Go(func() error { return s.makePartition(gctx, name, r.Identity, p, reserve) })
 	}
@@ -167,7 +166,7 @@ func (s *Stream) makePartition(ctx context.Context, name, identity string, p int
 		Replicas:    replicas,
 		MaxMsgs:     -1,
 		MaxBytes:    s.cfg.MaxPartitionBytes,
-		// Keys make appends idempotent for ever; the server's own window only costs memory.
+		// Append keys already make appends idempotent, so the server's duplicate window would only cost memory.
 		Duplicates:  100 * time.Millisecond,
 		AllowDirect: replicas == 1,
 		Metadata:    map[string]string{metaTopic: name, metaIdentity: identity, metaPartition: strconv.Itoa(p)},
@@ -175,22 +174,22 @@ func (s *Stream) makePartition(ctx context.Context, name, identity string, p int
 	if cfg.MaxBytes == 0 {
 		cfg.MaxBytes = reserve
 	}
-	err = s.room(ctx, cfg)
+	err = s.createStream(ctx, cfg)
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
 		return s.adopt(ctx, name, identity, p)
 	}
 	return wrap(err, "make partition %d of topic %q", p, name)
 }
 
-// adopt accepts an existing partition of the same topic: made before a crash, or by another
-// process at the same time.
+// adopt accepts an existing partition if it belongs to the same topic. It may have been created before a crash, or
+// concurrently by another process.
 func (s *Stream) adopt(ctx context.Context, name, identity string, p int) error {
 	st, err := s.log(ctx, streamName(name, p))
 	if err != nil {
 		return wrap(err, "open partition %d of topic %q", p, name)
 	}
 	if got := st.CachedInfo().Config.Metadata[metaIdentity]; got != identity {
-		return fmt.Errorf("partition %d of an earlier topic %q is still there, without that topic's record: delete the topic to drop its rows, then make it again: %w",
+		return fmt.Errorf("partition %d of an earlier topic %q still exists, but that topic's record is missing: delete the topic to drop its rows, then create it again: %w",
 			p, name, tidemill.ErrExists)
 	}
 	return nil
@@ -218,7 +217,7 @@ func (s *Stream) Open(ctx context.Context, name string) (source.Topic, error) {
 	}
 }
 
-// handle returns the open handle of a topic, made when there is none of this identity.
+// handle returns the shared handle of a topic, and creates it if there is none with this identity.
 func (s *Stream) handle(ctx context.Context, name string, r record) (*topic, error) {
 	byPrint, current, err := r.schemas()
 	if err != nil {
@@ -232,7 +231,7 @@ func (s *Stream) handle(ctx context.Context, name string, r record) (*topic, err
 		s.topics[name] = t
 	}
 	s.mu.Unlock()
-	t.learn(byPrint, current)
+	t.updateSchemas(byPrint, current)
 	return t, t.extend(ctx, r)
 }
 
@@ -272,7 +271,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	for began := false; ; began = true {
 		r, rev, err := s.load(ctx, name)
 		if errors.Is(err, jetstream.ErrKeyNotFound) {
-			if began { // by this call, whose last answer was lost, or by another one
+			if began { // deleted by this call, whose last reply was lost, or by a concurrent call
 				return nil
 			}
 			if left, err := s.eraseLeftovers(ctx, name); left || err != nil {
@@ -297,8 +296,8 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	}
 }
 
-// erase drops what belongs to a topic whose record says that it is being deleted, and the
-// record last.
+// erase deletes the partitions and bucket entries of a topic that is marked for deletion. It deletes the topic's record
+// last.
 func (s *Stream) erase(ctx context.Context, name string, r record, rev uint64) error {
 	for p := range r.Partitions {
 		if err := s.drop(ctx, streamName(name, p)); err != nil {
@@ -316,7 +315,7 @@ func (s *Stream) erase(ctx context.Context, name string, r record, rev uint64) e
 		}
 		for key := range all {
 			if err := s.try(ctx, func(ctx context.Context) error { return kv.Purge(ctx, key) }); err != nil {
-				return wrap(err, "delete what was kept for topic %q", name)
+				return wrap(err, "delete the bucket entries of topic %q", name)
 			}
 		}
 	}
@@ -351,8 +350,8 @@ func (s *Stream) eraseLeftovers(ctx context.Context, name string) (found bool, e
 	}
 }
 
-// Close makes further calls fail, and has noted where the logs end. It leaves the connection and
-// open readers alone; close those first.
+// Close makes further calls fail, and waits until the partitions' ends are written to the bucket. It does not close the
+// connection or open readers. Close the readers first.
 func (s *Stream) Close() error {
 	s.mu.Lock()
 	if !s.closed {

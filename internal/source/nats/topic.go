@@ -24,25 +24,26 @@ type topic struct {
 	s        *Stream
 	name     string
 	identity string
-	turn     chan struct{} // holds one token: whose turn it is to open partitions
+	turn     chan struct{} // lock for opening partitions; holds one token while unlocked
 
 	mu      sync.Mutex
-	parts   []*partition             // guarded by mu; they only grow
-	former  []int                    // guarded by mu; numbers of partitions before they did
-	schemas map[uint64]*arrow.Schema // guarded by mu; every version known
-	current *arrow.Schema            // guarded by mu; the newest known
-	print   uint64                   // guarded by mu; its fingerprint
-	fitter  *rows.Fitter             // guarded by mu; to current
+	parts   []*partition             // guarded by mu; open partitions, which are only ever added to
+	former  []int                    // guarded by mu; earlier partition counts of the topic, oldest first
+	schemas map[uint64]*arrow.Schema // guarded by mu; all known schema versions, by fingerprint
+	current *arrow.Schema            // guarded by mu; newest known schema
+	print   uint64                   // guarded by mu; fingerprint of the current schema
+	fitter  *rows.Fitter             // guarded by mu; converts rows to the current schema
 }
 
-// learn takes over the schemas of a record unless newer ones are known: versions only grow.
-func (t *topic) learn(byPrint map[uint64]*arrow.Schema, current *arrow.Schema) {
+// updateSchemas adopts the schemas from a topic record, unless the cached ones are at least as new. Schema versions are
+// only ever added.
+func (t *topic) updateSchemas(byPrint map[uint64]*arrow.Schema, current *arrow.Schema) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(byPrint) <= len(t.schemas) {
 		return
 	}
-	// Keep the pointers that readers and appenders compare.
+	// Keep the existing schema pointers, because readers and appenders compare schemas by pointer.
 	maps.Copy(byPrint, t.schemas)
 	t.schemas, t.current, t.print = byPrint, current, rows.Fingerprint(current)
 	t.fitter = rows.NewFitter(current, t.s.cfg.Mem)
@@ -60,7 +61,7 @@ func (t *topic) fit() (*rows.Fitter, uint64) {
 	return t.fitter, t.print
 }
 
-// partitions returns those known. The caller must not change the slice.
+// partitions returns the partitions that are open. The caller must not change the slice.
 func (t *topic) partitions() []*partition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -73,11 +74,11 @@ func (t *topic) grown() []int {
 	return slices.Clone(t.former)
 }
 
-// asked is how many partitions a topic's server is asked about at the same time.
-const asked = 8
+// maxParallelRequests limits the number of concurrent requests about a topic's partitions.
+const maxParallelRequests = 8
 
-// extend opens the partitions of r that are not known yet and can be used. One caller does it for all: a job's readers
-// come together, and there are as many as partitions.
+// extend opens the usable partitions in r that are not yet open. Only one caller does the work, because a job starts
+// one reader per partition at the same time.
 func (t *topic) extend(ctx context.Context, r record) error {
 	n := r.Partitions
 	if r.State == stateGrowing && len(r.Former) > 0 {
@@ -98,7 +99,7 @@ func (t *topic) extend(ctx context.Context, r record) error {
 	}
 	parts := make([]*partition, n-len(known))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(asked)
+	g.SetLimit(maxParallelRequests)
 	for i := range parts {
 		g.Go(func() (err error) {
 			parts[i], err = t.open(gctx, len(known)+i)
@@ -118,11 +119,11 @@ func (t *topic) extend(ctx context.Context, r record) error {
 	return nil
 }
 
-// open returns partition p as it is on the server.
+// open opens the JetStream stream of partition p and checks that it belongs to this topic.
 func (t *topic) open(ctx context.Context, p int) (*partition, error) {
 	st, err := t.s.log(ctx, streamName(t.name, p))
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return nil, fmt.Errorf("partition %d of topic %q is missing from the server; if its store was damaged, look for what was moved aside: %w", p, t.name, tidemill.ErrCorrupt)
+		return nil, fmt.Errorf("partition %d of topic %q is missing from the server; if its store was damaged, look for files that were moved aside: %w", p, t.name, tidemill.ErrCorrupt)
 	}
 	if err != nil {
 		return nil, wrap(err, "open partition %d of topic %q", p, t.name)
@@ -131,14 +132,14 @@ func (t *topic) open(ctx context.Context, p int) (*partition, error) {
 		return nil, fmt.Errorf("partition %d of topic %q belongs to another topic of that name: %w", p, t.name, tidemill.ErrCorrupt)
 	}
 	if err := bucket.Raise(ctx, t.s.js, st, t.s.cfg.Replicas); err != nil {
-		// Rows are read and written all the same.
-		t.s.cfg.Logger.Warn("a partition is kept by fewer servers than asked for", "topic", t.name, "partition", p, "why", err)
+		// The partition is still usable with fewer replicas.
+		t.s.cfg.Logger.Warn("a partition has fewer replicas than requested", "topic", t.name, "partition", p, "why", err)
 	}
 	return newPartition(t, p, st), nil
 }
 
-// Grow implements source.Topic. The record says first that the topic grows, so that whoever
-// comes after a crash finishes it.
+// Grow implements source.Topic. It first marks the record as growing, so that another process can complete the
+// operation after a crash.
 func (t *topic) Grow(ctx context.Context, partitions int) error {
 	for {
 		r, rev, err := t.record(ctx)
@@ -168,7 +169,7 @@ func (t *topic) Grow(ctx context.Context, partitions int) error {
 	}
 }
 
-// schemaOf returns the schema of a fingerprint, reading the record again when it is new.
+// schemaOf returns the schema with a fingerprint. It reloads the topic's record if the fingerprint is unknown.
 func (t *topic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema, error) {
 	known := func() *arrow.Schema {
 		t.mu.Lock()
@@ -187,7 +188,7 @@ func (t *topic) schemaOf(ctx context.Context, print uint64) (*arrow.Schema, erro
 	return nil, fmt.Errorf("topic %q has no schema %016x: %w", t.name, print, tidemill.ErrCorrupt)
 }
 
-// refresh reads the record again.
+// refresh reloads the topic's record and picks up new schemas and partitions.
 func (t *topic) refresh(ctx context.Context) error {
 	r, _, err := t.record(ctx)
 	if err != nil {
@@ -197,11 +198,11 @@ func (t *topic) refresh(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("topic %q: %w", t.name, err)
 	}
-	t.learn(byPrint, current)
+	t.updateSchemas(byPrint, current)
 	return t.extend(ctx, r)
 }
 
-// record reads the topic's record, which must still be this topic's.
+// record reads the topic's record. It returns tidemill.ErrNotFound if the topic was deleted or recreated.
 func (t *topic) record(ctx context.Context) (record, uint64, error) {
 	if err := t.s.check(); err != nil {
 		return record{}, 0, err
@@ -233,7 +234,7 @@ func (t *topic) Info(ctx context.Context) (source.Info, error) {
 		First: make(tidemill.Cut, len(parts)), Next: make(tidemill.Cut, len(parts)),
 	}
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(asked)
+	g.SetLimit(maxParallelRequests)
 	for i, p := range parts {
 		g.Go(func() (err error) {
 			b, err := p.bounds(gctx)
@@ -263,7 +264,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 			return fmt.Errorf("topic %q: %w", t.name, err)
 		}
 		if next == current {
-			t.learn(byPrint, current)
+			t.updateSchemas(byPrint, current)
 			return nil
 		}
 		edit, err := newSchemaEdit(next)
@@ -277,7 +278,7 @@ func (t *topic) Evolve(ctx context.Context, schema *arrow.Schema) error {
 			return err
 		}
 		byPrint[rows.Fingerprint(next)] = next
-		t.learn(byPrint, next)
+		t.updateSchemas(byPrint, next)
 		return nil
 	}
 }
@@ -313,10 +314,10 @@ func (t *topic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, error
 	if err != nil || b.empty() {
 		return b.next, err
 	}
-	// The first message stored at or after the time; stamps rise with sequences.
+	// Binary-search for the first message stored at or after the time. Append times increase with sequences.
 	best := b.next
 	for lo, hi := b.firstSeq, b.lastSeq; lo <= hi; {
-		m, err := part.good(ctx, lo+(hi-lo)/2)
+		m, err := part.nextValid(ctx, lo+(hi-lo)/2)
 		if errors.Is(err, errNone) {
 			hi = lo + (hi-lo)/2 - 1
 			continue
@@ -353,5 +354,5 @@ func (t *topic) Reader(ctx context.Context, p int, offset int64) (source.Reader,
 	return newReader(part, offset, seq), nil
 }
 
-// Close implements source.Topic. Handles are shared and hold nothing of their own.
+// Close implements source.Topic. It does nothing, because handles are shared and own no resources.
 func (t *topic) Close() error { return nil }

@@ -16,9 +16,9 @@ import (
 	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
-// This file says what topics take on the server, and who needs their rows.
+// This file reports the storage that topics use on the server, and which jobs need their rows.
 
-// Parts lists what every partition of every topic takes, not who needs it.
+// Parts lists the storage use of all partitions of all topics. Unlike Use, it does not report which jobs need the rows.
 func (s *Stream) Parts(ctx context.Context) ([]diskspace.Part, error) {
 	var out []diskspace.Part
 	list := s.js.ListStreams(ctx)
@@ -36,8 +36,8 @@ func (s *Stream) Parts(ctx context.Context) ([]diskspace.Part, error) {
 	return out, wrap(list.Err(), "list the partitions")
 }
 
-// Use lists the partitions of the topics that take at least so many bytes, and who needs their rows. It costs
-// a request for each partition.
+// Use lists the partitions of the topics that take at least the given number of bytes, with the jobs that need their
+// rows. It sends one request per partition.
 func (s *Stream) Use(ctx context.Context, least int64) ([]diskspace.Part, error) {
 	parts, err := s.Parts(ctx)
 	if err != nil {
@@ -57,9 +57,9 @@ func (s *Stream) Use(ctx context.Context, least int64) ([]diskspace.Part, error)
 			continue
 		}
 		g.Go(func() error {
-			err := s.claimed(gctx, name, of)
+			err := s.fillClaims(gctx, name, of)
 			if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, jetstream.ErrKeyNotFound) {
-				return nil // it is being deleted
+				return nil // the topic is being deleted
 			}
 			return err
 		})
@@ -76,8 +76,8 @@ func (s *Stream) Use(ctx context.Context, least int64) ([]diskspace.Part, error)
 	return out, nil
 }
 
-// claimed fills in who needs rows of a topic's partitions, and which offsets they hold.
-func (s *Stream) claimed(ctx context.Context, name string, parts []*diskspace.Part) error {
+// fillClaims sets the retention claims and the offset range of each of a topic's partitions.
+func (s *Stream) fillClaims(ctx context.Context, name string, parts []*diskspace.Part) error {
 	r, _, err := s.load(ctx, name)
 	if err != nil {
 		return err
@@ -103,11 +103,11 @@ func (s *Stream) claimed(ctx context.Context, name string, parts []*diskspace.Pa
 	return nil
 }
 
-// readers are those who need rows of a topic, or did.
+// readers describes the current and former retention holders of a topic.
 type readers struct {
-	holders map[string]tidemill.Cut // by job
-	done    tidemill.Cut            // how far those had got that are gone; where there are no holders
-	yields  bool                    // as diskspace.Claims has it; where there are no holders
+	holders map[string]tidemill.Cut // each holder's cut, by job name
+	done    tidemill.Cut            // furthest cut that former holders reached; set only if there are no holders
+	yields  bool                    // value for diskspace.Claims.Yields; set only if there are no holders
 }
 
 func (s *Stream) readers(ctx context.Context, name, identity string) (readers, error) {
@@ -135,14 +135,14 @@ func (s *Stream) readers(ctx context.Context, name, identity string) (readers, e
 	return r, err
 }
 
-// claims returns what holds for a partition.
+// claims returns the retention claims on partition p.
 func (r readers) claims(p int) diskspace.Claims {
 	c := diskspace.Claims{Yields: r.yields}
 	if p < len(r.done) {
 		c.Read = r.done[p]
 	}
 	for job, cut := range r.holders {
-		from := int64(0) // a holder from before the topic grew needs all of this partition
+		from := int64(0) // a holder that registered before the topic grew needs all of this partition
 		if p < len(cut) {
 			from = cut[p]
 		}
@@ -153,49 +153,50 @@ func (r readers) claims(p int) diskspace.Claims {
 	return c
 }
 
-// stuck is what keeps a full stream full.
-type stuck struct {
-	at      time.Time // when it was found out
-	frees   bool      // rows may go that have not gone yet
-	because string    // which topic takes the room, and what to do; "": not known
+// fullDiagnosis explains why a stream is full.
+type fullDiagnosis struct {
+	at      time.Time // time of the diagnosis
+	canFree bool      // whether deletable rows exist that have not been deleted yet
+	reason  string    // message that names the largest topic and a remedy; "" if unknown
 }
 
 const (
-	stuckFor = 2 * time.Second // before it is looked at again
-	lookFor  = 2 * time.Second // that an append which is refused waits for the reason
+	diagnosisTTL     = 2 * time.Second // how long a diagnosis is cached
+	diagnosisTimeout = 2 * time.Second // how long a refused append waits for a diagnosis
 )
 
-// crowded says what keeps the stream full. Where it cannot be found out, as with few permissions, it says nothing.
-func (s *Stream) crowded(ctx context.Context) stuck {
+// diagnoseFull determines why the stream is full. The diagnosis is empty if that fails, for example for lack of
+// permissions.
+func (s *Stream) diagnoseFull(ctx context.Context) fullDiagnosis {
 	s.mu.Lock()
-	known := s.stuck
+	known := s.diagnosis
 	s.mu.Unlock()
-	if !known.at.IsZero() && time.Since(known.at) < stuckFor {
+	if !known.at.IsZero() && time.Since(known.at) < diagnosisTTL {
 		return known
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookFor)
+	ctx, cancel := context.WithTimeout(ctx, diagnosisTimeout)
 	defer cancel()
-	now := stuck{}
+	now := fullDiagnosis{}
 	if parts, err := s.Use(ctx, 0); err == nil {
 		free := int64(0)
 		for _, p := range parts {
 			free += p.Free()
 		}
-		now.frees = free > maxMessageBytes
+		now.canFree = free > maxMessageBytes
 		if all := diskspace.Topics(parts); len(all) > 0 && all[0].Stay > 0 {
-			now.because = fmt.Sprintf("most room is taken by topic %s, %.1f MiB that stay because %s: %s", all[0].Topic, float64(all[0].Stay)/(1<<20), all[0].Why(), all[0].Remedy())
+			now.reason = fmt.Sprintf("most space is taken by topic %s, which keeps %.1f MiB because %s: %s", all[0].Topic, float64(all[0].Stay)/(1<<20), all[0].Why(), all[0].Remedy())
 		}
 	}
 	now.at = time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stuck = now
+	s.diagnosis = now
 	return now
 }
 
-// eased forgets what kept the stream full: when it is so again, that may be for another reason.
-func (s *Stream) eased() {
+// clearDiagnosis discards the cached diagnosis, because the stream may next be full for a different reason.
+func (s *Stream) clearDiagnosis() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stuck = stuck{}
+	s.diagnosis = fullDiagnosis{}
 }

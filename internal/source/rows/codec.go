@@ -33,8 +33,7 @@ func AppendEncoded(dst []byte, rows arrow.RecordBatch, mem memory.Allocator) ([]
 	return w.Bytes(), nil
 }
 
-// Decoder turns what AppendEncoded wrote back into record batches of one schema. It belongs
-// to one goroutine.
+// Decoder decodes the output of AppendEncoded into record batches of one schema. It is not safe for concurrent use.
 type Decoder struct {
 	schema *arrow.Schema
 	mem    memory.Allocator
@@ -42,7 +41,7 @@ type Decoder struct {
 	r      *ipc.Reader
 }
 
-// NewDecoder returns a Decoder for messages of schema. mem nil means Go's heap.
+// NewDecoder returns a Decoder for messages with the given schema. If mem is nil, arrays are allocated on the Go heap.
 func NewDecoder(schema *arrow.Schema, mem memory.Allocator) *Decoder {
 	if mem == nil {
 		mem = memory.DefaultAllocator
@@ -59,11 +58,11 @@ func (d *Decoder) Decode(msg []byte) (rec arrow.RecordBatch, err error) {
 		return nil, fmt.Errorf("%w: %w", tidemill.ErrCorrupt, err)
 	}
 	defer func() {
-		// The Arrow reader indexes by offsets that the bytes name; its own recovery covers
-		// most, not the parts run here.
+		// The Arrow reader indexes with offsets taken from the message, so corrupt input can panic. The reader recovers
+		// from most such panics itself, but not in the code called here.
 		if p := recover(); p != nil {
 			d.Release()
-			rec, err = nil, fmt.Errorf("%w: record batch does not hold together: %v", tidemill.ErrCorrupt, p)
+			rec, err = nil, fmt.Errorf("%w: malformed record batch: %v", tidemill.ErrCorrupt, p)
 		}
 	}()
 	if d.r == nil {
@@ -82,7 +81,7 @@ func (d *Decoder) Decode(msg []byte) (rec arrow.RecordBatch, err error) {
 	}
 	got, err := d.r.Read()
 	if err != nil {
-		d.Release() // the reader keeps its first error for ever
+		d.Release() // discard the reader, because its first error is permanent
 		return nil, fmt.Errorf("%w: %w", tidemill.ErrCorrupt, err)
 	}
 	if err := Validate(got); err != nil {
@@ -92,7 +91,7 @@ func (d *Decoder) Decode(msg []byte) (rec arrow.RecordBatch, err error) {
 	return got, nil
 }
 
-// Release frees what the decoder keeps between calls. It may be used again.
+// Release frees the state that the decoder keeps between calls. The decoder remains usable.
 func (d *Decoder) Release() {
 	if d.r != nil {
 		d.r.Release()
@@ -103,7 +102,8 @@ func (d *Decoder) Release() {
 	}
 }
 
-// parse splits an encapsulated message and checks what the Arrow reader takes on trust.
+// parse splits an encapsulated message into metadata and body, and checks the lengths that the Arrow reader does not
+// validate.
 func parse(msg []byte) (*ipc.Message, error) {
 	if len(msg) < 16 || binary.LittleEndian.Uint32(msg) != 0xFFFFFFFF {
 		return nil, errors.New("not an Arrow message")
@@ -126,7 +126,7 @@ func parse(msg []byte) (*ipc.Message, error) {
 		return nil, err
 	}
 	if len(body) > 0 && uintptr(unsafe.Pointer(&body[0]))%8 != 0 {
-		// Network buffers begin anywhere; typed views of the values must not.
+		// A network buffer can have any alignment, but typed views of the values need 8-byte alignment.
 		aligned := make([]uint64, (len(body)+7)/8)
 		b := unsafe.Slice((*byte)(unsafe.Pointer(&aligned[0])), len(body))
 		copy(b, body)
@@ -140,7 +140,7 @@ func schemaMessage(schema *arrow.Schema, mem memory.Allocator) (*ipc.Message, er
 	defer p.Release()
 	meta := p.Meta()
 	defer meta.Release()
-	// The payload's buffer goes back to mem; the reader keeps slices of the metadata.
+	// Copy the metadata: the payload's buffer is returned to mem, but the reader keeps slices of the metadata.
 	own := memory.NewBufferBytes(bytes.Clone(meta.Bytes()))
 	return ipc.NewMessage(own, memory.NewBufferBytes(nil)), nil
 }
@@ -192,7 +192,7 @@ func EncodeSchema(schema *arrow.Schema) ([]byte, error) {
 	return w.Bytes(), nil
 }
 
-// DecodeSchema reads what EncodeSchema wrote, or an Arrow IPC stream's beginning.
+// DecodeSchema decodes the output of EncodeSchema, or the first message of an Arrow IPC stream.
 func DecodeSchema(b []byte) (*arrow.Schema, error) {
 	if len(b) < 8 || int(binary.LittleEndian.Uint32(b[4:])) > len(b)-8 {
 		return nil, fmt.Errorf("%w: schema is cut short", tidemill.ErrCorrupt)
@@ -220,8 +220,8 @@ func DecodeSchema(b []byte) (*arrow.Schema, error) {
 	return s, nil
 }
 
-// MaxAppend is how many bytes the rows of one append may take in a stream, so that a message fits the default limits of NATS and Kafka. A row is
-// in one append.
+// MaxAppend is the maximum encoded size of the rows of one append, in bytes. It keeps a message within the default
+// limits of NATS and Kafka. A row cannot span appends, so this also limits the size of a row.
 const MaxAppend = 900 << 10
 
 // EncodeWithin encodes rows for one append of at most limit bytes. Rows that take more, or that
@@ -233,7 +233,7 @@ func EncodeWithin(limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byt
 	tooLarge := func(size int) error {
 		return tidemill.Invalid("%d rows take %d bytes, more than %d in one append", "split them", rec.NumRows(), size, limit)
 	}
-	// Size may say too much, but not this much: nothing huge is encoded only to be refused.
+	// Size may overestimate, but never by this factor. Refuse a huge batch without encoding it first.
 	if size := Size(rec); size > 64*limit {
 		return nil, tooLarge(size)
 	}

@@ -10,13 +10,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Piece is contiguous rows of one partition as one append stored them, or, with Rows nil, rows that
-// the log had and nobody can read any more.
+// Piece holds the contiguous rows that one append stored in a partition. If Rows is nil, it stands for rows that the
+// log has lost.
 type Piece struct {
 	First    int64             // offset of row 0
-	Rows     arrow.RecordBatch // at least one row
-	Lost     int64             // how many, where Rows is nil
-	Why      string            // and what became of them, one clause
+	Rows     arrow.RecordBatch // the rows, at least one; nil if they are lost
+	Lost     int64             // number of lost rows, if Rows is nil
+	Why      string            // reason why the rows were lost, as one clause
 	Appended time.Time
 	Write    string // value of the message's source.WriteHeader, or "" if it has none
 }
@@ -29,19 +29,19 @@ func (p Piece) Next() int64 {
 	return p.First + p.Rows.NumRows()
 }
 
-// Cursor cuts the pieces of a partition into batches. It belongs to one goroutine. The piece
-// it stands in stays decoded, so that batches of one row cost a slice each.
+// Cursor divides the pieces of a partition into batches. It keeps the current piece decoded, so a batch of one row
+// costs only a slice. It is not safe for concurrent use.
 type Cursor struct {
 	partition int
 	pos       int64
 	mem       memory.Allocator
-	cur       Piece // it may be behind pos
+	cur       Piece // current piece; it may end before pos
 	fitter    *Fitter
 	parts     []arrow.RecordBatch
 	stamps    stamps // the stamps of the last batch
 }
 
-// NewCursor returns a Cursor at offset pos. mem nil means Go's heap.
+// NewCursor returns a Cursor at offset pos. If mem is nil, arrays are allocated on the Go heap.
 func NewCursor(partition int, pos int64, mem memory.Allocator) *Cursor {
 	return &Cursor{partition: partition, pos: pos, mem: mem}
 }
@@ -49,14 +49,16 @@ func NewCursor(partition int, pos int64, mem memory.Allocator) *Cursor {
 // Position is the offset of the next row.
 func (c *Cursor) Position() int64 { return c.pos }
 
-// Rest is how many rows are left of the piece that the cursor stands in.
+// Rest returns the number of unread rows in the current piece.
 func (c *Cursor) Rest() int { return int(max(0, c.cur.Next()-c.pos)) }
 
-// Next returns the next rows, at most limit, from the pieces at hand: fetch(pos) returns the
-// piece that holds pos, which the cursor then owns, or false when it would have to wait. Small
-// pieces are joined, which copies them; once there is half of limit, a piece's end ends the batch.
-// schema is asked after the last fetch. ok is false when there is not one row at hand. Rows that are
-// lost come in batches of their own, which list them as bad.
+// Next returns up to limit rows from the pieces that are available without waiting. ok is false if no row is available.
+//
+// fetch(pos) returns the piece that contains pos and passes its ownership to the cursor, or returns false if it would
+// have to wait. schema is called after the last fetch.
+//
+// Small pieces are concatenated, which copies them. Once the batch has half of limit rows, it ends with the current
+// piece. Lost rows come in separate batches, which list them as bad records.
 func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema func() *arrow.Schema) (b tidemill.Batch, ok bool, err error) {
 	limit = max(1, limit)
 	c.parts = c.parts[:0]
@@ -90,7 +92,7 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 			c.pos = pos + n
 			return c.lost(tidemill.Range{First: first, Next: c.pos}, schema()), true, nil
 		}
-		if n == c.cur.Rows.NumRows() { // which holds pos, so this is all of it
+		if n == c.cur.Rows.NumRows() { // the batch takes the whole piece, so no slice is needed
 			c.cur.Rows.Retain()
 			c.parts = append(c.parts, c.cur.Rows)
 		} else {
@@ -133,7 +135,7 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 	}, true, nil
 }
 
-// lost returns a part of the lost rows that the cursor stands in.
+// lost returns a batch that lists the offsets in rng as bad records. The current piece must be a lost one.
 func (c *Cursor) lost(rng tidemill.Range, schema *arrow.Schema) tidemill.Batch {
 	none := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 	defer none.Release()
@@ -151,5 +153,5 @@ func (c *Cursor) drop() {
 	c.cur = Piece{}
 }
 
-// Close releases the piece that the cursor stands in.
+// Close releases the current piece.
 func (c *Cursor) Close() { c.drop() }

@@ -1,9 +1,8 @@
-// Package rows is what every stream driver does with Arrow record batches: it checks and
-// grows schemas, fits rows to a schema, measures, splits, picks and joins them, and turns
-// them into bytes and back.
+// Package rows has the operations on Arrow record batches that all stream drivers share. It checks and evolves schemas,
+// fits rows to a schema, and measures, splits, selects, concatenates, encodes and decodes rows.
 //
-// Invariant: a value goes through unchanged or is refused. Nothing here casts, rounds or
-// fills in anything but null for a column that a row was written without.
+// Invariant: a value is either preserved or refused. The only conversions are the widenings that Widens allows, and
+// nulls for a column that a row was written without.
 //
-// The bytes are described in docs/format/stream-message.md.
+// The encoding is described in docs/format/stream-message.md.
 package rows

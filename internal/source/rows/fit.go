@@ -10,19 +10,19 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Fitter fits record batches to one schema. It is safe for concurrent use and remembers the
-// last schema it saw, so that a steady producer costs a pointer comparison.
+// Fitter converts record batches to one target schema. It caches the column mapping for the last input schema, so a
+// producer whose schema does not change costs only a pointer comparison. It is safe for concurrent use.
 type Fitter struct {
 	target *arrow.Schema
 	mem    memory.Allocator
 
 	mu   sync.Mutex
 	last *arrow.Schema // guarded by mu
-	idx  []int         // guarded by mu; nil where last equals target
+	idx  []int         // guarded by mu; index in last of each target column; nil if last equals target
 }
 
-// NewFitter returns a Fitter to target, which Check has accepted. Columns of nulls come from
-// mem; nil means Go's heap.
+// NewFitter returns a Fitter for target, which must have passed Check. mem allocates new columns; nil means the Go
+// heap.
 func NewFitter(target *arrow.Schema, mem memory.Allocator) *Fitter {
 	if mem == nil {
 		mem = memory.DefaultAllocator
@@ -30,7 +30,7 @@ func NewFitter(target *arrow.Schema, mem memory.Allocator) *Fitter {
 	return &Fitter{target: target, mem: mem}
 }
 
-// Schema is what Fit fits to.
+// Schema returns the target schema.
 func (f *Fitter) Schema() *arrow.Schema { return f.target }
 
 func (f *Fitter) plan(s *arrow.Schema) (idx []int, same bool, err error) {
@@ -68,7 +68,7 @@ func (f *Fitter) Fit(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 			at = idx[i]
 		}
 		if c := rows.Column(at); c.NullN() > 0 {
-			return nil, tidemill.Invalid("column %q is not nullable and %d of %d rows have none", "fill it", t.Name, c.NullN(), c.Len())
+			return nil, tidemill.Invalid("column %q is not nullable, but %d of %d rows have no value", "give every row a value", t.Name, c.NullN(), c.Len())
 		}
 	}
 	if same {
@@ -103,7 +103,7 @@ func Concat(parts []arrow.RecordBatch, mem memory.Allocator) (arrow.RecordBatch,
 	return concat(parts, mem)
 }
 
-// Copy returns the rows of rec in memory of their own. The caller releases both.
+// Copy returns a copy of rec that shares no memory with it. The caller releases both.
 func Copy(rec arrow.RecordBatch, mem memory.Allocator) (arrow.RecordBatch, error) {
 	return concat([]arrow.RecordBatch{rec}, mem)
 }

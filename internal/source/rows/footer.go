@@ -9,17 +9,17 @@ import (
 	flatbuffers "github.com/google/flatbuffers/go"
 )
 
-// VerifyFooter checks that the batches that the footer of an Arrow file lists lie within it: the Arrow
-// reader allocates by their stated lengths.
+// VerifyFooter checks that the batches listed in an Arrow file's footer lie within the file. The Arrow reader allocates
+// memory for their stated lengths without checking them.
 func VerifyFooter(r io.ReaderAt, size int64) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("the footer does not hold together: %v", p)
+			err = fmt.Errorf("malformed footer: %v", p)
 		}
 	}()
 	const (
-		end              = 10 // length and magic
-		slotDictionaries = 8  // of Footer
+		end              = 10 // size of the footer length and the magic number at the end of the file
+		slotDictionaries = 8  // FlatBuffers slots of the Footer table
 		slotBatches      = 10
 		blockBytes       = 24
 	)

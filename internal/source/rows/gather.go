@@ -17,9 +17,9 @@ import (
 // A Ref names one row of one of several batches.
 type Ref struct{ Batch, Row int32 }
 
-// Gather copies the rows that refs name into one batch. from holds at least one batch.
-// The caller releases the result. mem nil means Go's heap.
-// The batches may have different versions of a topic's schema; the result has the newest.
+// Gather copies the rows that refs name into one batch, which the caller releases. from must hold at least one batch.
+// The batches may have different versions of a topic's schema; the result has the newest. If mem is nil, arrays are
+// allocated on the Go heap.
 func Gather(from []arrow.RecordBatch, refs []Ref, mem memory.Allocator) (arrow.RecordBatch, error) {
 	if mem == nil {
 		mem = memory.DefaultAllocator
@@ -60,7 +60,7 @@ func Gather(from []arrow.RecordBatch, refs []Ref, mem memory.Allocator) (arrow.R
 	return array.NewRecordBatch(schema, cols, int64(len(refs))), nil
 }
 
-// gatherer holds the buffers of the source arrays of one column, by batch.
+// gatherer holds the source buffers of the column being gathered, indexed by batch.
 type gatherer struct {
 	mem     memory.Allocator
 	values  [][]byte
@@ -76,7 +76,7 @@ type bitSource struct {
 
 var allOnes = []byte{0xff}
 
-// textSource is the buffers of an array of texts.
+// textSource holds the data and offset buffers of a string or binary array.
 type textSource struct {
 	text    []byte
 	offsets []int32
@@ -116,7 +116,7 @@ func (g *gatherer) column(from []arrow.Array, refs []Ref) (arrow.Array, error) {
 	return array.MakeFromData(data), nil
 }
 
-// buffer returns bytes of g.mem as a buffer that frees them with its last release.
+// buffer wraps b, which g.mem allocated, in a buffer that frees b on its last release.
 func (g *gatherer) buffer(b []byte) *memory.Buffer { return memory.NewBufferWithAllocator(b, g.mem) }
 
 // bytesOf returns buffer i of an array; nil if the array has none.
@@ -127,7 +127,7 @@ func bytesOf(data arrow.ArrayData, i int) []byte {
 	return nil
 }
 
-// bits gathers the bitmap in a buffer of the arrays. An array without that buffer counts as all ones.
+// bits gathers bits from the bitmap that each array has at index buffer. A missing bitmap counts as all ones.
 func (g *gatherer) bits(from []arrow.Array, buffer int, refs []Ref) []byte {
 	g.bitmaps = g.bitmaps[:0]
 	for _, a := range from {
@@ -150,7 +150,7 @@ func (g *gatherer) bits(from []arrow.Array, buffer int, refs []Ref) []byte {
 	return out
 }
 
-// fixed gathers values of width bytes.
+// fixed gathers fixed-width values of width bytes each.
 func (g *gatherer) fixed(from []arrow.Array, refs []Ref, width int) []byte {
 	g.values = g.values[:0]
 	for _, a := range from {
@@ -170,7 +170,7 @@ func (g *gatherer) fixed(from []arrow.Array, refs []Ref, width int) []byte {
 	return dst
 }
 
-// gatherValues is fixed for values of type T.
+// gatherValues is the inner loop of gatherer.fixed, specialized for values of type T.
 func gatherValues[T any](dst []byte, src [][]byte, refs []Ref) {
 	out := unsafe.Slice((*T)(unsafe.Pointer(unsafe.SliceData(dst))), len(refs))
 	size := int(unsafe.Sizeof(out[0]))
@@ -179,14 +179,14 @@ func gatherValues[T any](dst []byte, src [][]byte, refs []Ref) {
 	}
 }
 
-// texts gathers values of any length, and returns their offsets and their bytes.
+// texts gathers variable-length values, and returns their offset buffer and their data buffer.
 func (g *gatherer) texts(from []arrow.Array, refs []Ref) (offsets, text []byte, err error) {
 	g.sources = g.sources[:0]
 	for _, a := range from {
 		data := a.Data()
 		g.sources = append(g.sources, textSource{bytesOf(data, 2), arrow.Int32Traits.CastFromBytes(bytesOf(data, 1))[data.Offset():]})
 	}
-	const short = 16 // a copy of this fixed length is faster than one of any length
+	const short = 16 // short values are copied with this fixed length, which is faster than a variable-length copy
 	offsets, text = g.mem.Allocate(4*(len(refs)+1)), g.mem.Allocate(short*len(refs))
 	ends, size := arrow.Int32Traits.CastFromBytes(offsets), 0
 	ends[0], ends = 0, ends[1:len(refs)+1]
@@ -212,7 +212,7 @@ func (g *gatherer) texts(from []arrow.Array, refs []Ref) (offsets, text []byte, 
 	return offsets, text[:size], nil
 }
 
-// gatherSlices joins runs of neighbouring rows; it serves the nested types.
+// gatherSlices gathers values of nested types by concatenating slices of consecutive rows.
 func gatherSlices(from []arrow.Array, refs []Ref) (arrow.Array, error) {
 	var parts []arrow.Array
 	defer func() { ReleaseAll(parts) }()

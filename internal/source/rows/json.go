@@ -11,9 +11,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// AppendJSON appends row i of rec as one JSON object, its members in the order of the columns.
-// Whole numbers have all their digits, times are RFC 3339 in UTC, bytes are base64, and what JSON has
-// no number for (NaN, the infinities) is its name as text.
+// AppendJSON appends row i of rec as one JSON object, with its members in column order. Integers keep all their digits,
+// times are RFC 3339 in UTC, and bytes are base64. NaN and the infinities, which JSON numbers cannot represent, are
+// written as strings.
 func AppendJSON(dst []byte, rec arrow.RecordBatch, i int) []byte {
 	dst = append(dst, '{')
 	for k, col := range rec.Columns() {
@@ -48,7 +48,7 @@ func AppendJSONValue(dst []byte, a arrow.Array, i int) []byte {
 		return appendJSONText(dst, a.Value(i).ToTime(a.DataType().(*arrow.TimestampType).Unit).UTC().Format(time.RFC3339Nano))
 	case *array.Date32:
 		return appendJSONText(dst, a.Value(i).ToTime().Format(time.DateOnly))
-	case *array.Date64: // its own ToTime rounds days before 1970 up
+	case *array.Date64: // Date64.ToTime is not used, because it rounds dates before 1970 up
 		return appendJSONText(dst, time.UnixMilli(int64(a.Value(i))).UTC().Format(time.DateOnly))
 	case array.ListLike:
 		dst = append(dst, '[')
@@ -88,11 +88,11 @@ func appendJSONFloat(dst []byte, v float64, bits int) []byte {
 	return strconv.AppendFloat(dst, v, format, -1, bits)
 }
 
-// appendJSONText leaves <, > and & as they are: this is no part of a web page.
+// appendJSONText appends s as a JSON string. It does not escape <, > and &, because the output is not embedded in HTML.
 func appendJSONText(dst []byte, s string) []byte {
 	w := bytes.NewBuffer(dst)
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(s) // a string has nothing to fail with
+	_ = e.Encode(s) // encoding a string cannot fail
 	return bytes.TrimSuffix(w.Bytes(), []byte{'\n'})
 }

@@ -39,7 +39,7 @@ func TestJSON(t *testing.T) {
 	}
 }
 
-// TestJSONOfAll: a row of any schema is a JSON object with a member for each column.
+// TestJSONOfAll checks that a row of any schema becomes a JSON object with a member for each column.
 func TestJSONOfAll(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		schema := drawSchema(rt)

@@ -8,19 +8,19 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// pool is a memory.Allocator that uses freed buffers again, and does not clear them. Capacities are powers of two.
+// pool is a memory.Allocator that reuses freed buffers without clearing them. Capacities are powers of two.
 type pool struct{ free [bits.UintSize]sync.Pool }
 
-// Reused allocates memory that is not cleared, and that is used again once it is freed.
-// Values of its arrays, strings among them, must not be kept after the arrays are released.
+// Reused is an allocator that reuses freed memory without clearing it. Values read from its arrays, including strings,
+// must not be kept after the arrays are released.
 var Reused memory.Allocator = new(pool)
 
-// leastPooled is the smallest capacity. It keeps buffers aligned to 64 bytes.
-const leastPooled = 64
+// minPooled is the smallest capacity of a pooled buffer. It keeps buffers aligned to 64 bytes.
+const minPooled = 64
 
 // Allocate implements memory.Allocator.
 func (p *pool) Allocate(size int) []byte {
-	class := bits.Len(uint(max(size, leastPooled) - 1))
+	class := bits.Len(uint(max(size, minPooled) - 1))
 	if first, ok := p.free[class].Get().(*byte); ok {
 		return unsafe.Slice(first, 1<<class)[:size]
 	}

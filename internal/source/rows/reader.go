@@ -13,27 +13,27 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// StreamReader reads an Arrow IPC stream, or a file, which is a stream between "ARROW1" and
-// a footer. Every message is checked before the Arrow reader allocates for it, so that bytes
-// from anywhere cost no more memory than they have, or than maxBytes.
+// StreamReader reads an Arrow IPC stream or file. A file is a stream between the magic "ARROW1" and a footer. Every
+// message is checked before the Arrow reader allocates memory for it. Untrusted input therefore costs no more memory
+// than its own size, or maxBytes if it is compressed.
 type StreamReader struct {
 	r        *bufio.Reader
 	maxBytes int64
-	file     bool // begins with the magic, so that it must end with it
-	foreign  bool // it may have what topics do not: dictionaries, columns of any type
+	file     bool // the input began with the file magic, so it must also end with it
+	foreign  bool // allow dictionaries and column types that topics do not support
 	mem      memory.Allocator
 	cur      *ipc.Message
 	reader   *ipc.Reader
 }
 
-// NewStreamReader reads the beginning of r up to its schema, which has passed Check. No
-// message may be larger than maxBytes, nor unfold to more. mem nil means Go's heap.
+// NewStreamReader reads the schema from r and validates it with Check. No message may be larger than maxBytes, before
+// or after decompression. If mem is nil, arrays are allocated on the Go heap.
 func NewStreamReader(r io.Reader, maxBytes int64, mem memory.Allocator) (*StreamReader, error) {
 	return newStreamReader(r, maxBytes, mem, false)
 }
 
-// NewFileReader is NewStreamReader for what any program wrote: dictionaries are read, too, the schema has not
-// passed Check, and whoever reads the batches validates them.
+// NewFileReader is like NewStreamReader, but for files from other programs. It also reads dictionaries and does not
+// apply Check to the schema. The caller must validate the batches.
 func NewFileReader(r io.Reader, maxBytes int64, mem memory.Allocator) (*StreamReader, error) {
 	return newStreamReader(r, maxBytes, mem, true)
 }
@@ -49,7 +49,7 @@ func newStreamReader(r io.Reader, maxBytes int64, mem memory.Allocator, foreign 
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("it does not hold together: %v", p)
+			err = fmt.Errorf("malformed Arrow data: %v", p)
 		}
 	}()
 	if s.reader, err = ipc.NewReaderFromMessageReader((*messages)(s), ipc.WithAllocator(mem)); err != nil {
@@ -62,15 +62,15 @@ func newStreamReader(r io.Reader, maxBytes int64, mem memory.Allocator, foreign 
 	return s, nil
 }
 
-// Schema is the stream's own.
+// Schema returns the schema of the stream.
 func (s *StreamReader) Schema() *arrow.Schema { return s.reader.Schema() }
 
-// Read returns the next record batch, every value of which can be read, or io.EOF. The
-// caller releases it.
+// Read returns the next record batch, or io.EOF. Unless the reader came from NewFileReader, the batch has passed
+// Validate. The caller releases it.
 func (s *StreamReader) Read() (rec arrow.RecordBatch, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			rec, err = nil, fmt.Errorf("it does not hold together: %v", p)
+			rec, err = nil, fmt.Errorf("malformed Arrow data: %v", p)
 		}
 	}()
 	rec, err = s.reader.Read()
@@ -86,7 +86,7 @@ func (s *StreamReader) Read() (rec arrow.RecordBatch, err error) {
 	return rec, nil
 }
 
-// Close frees what the reader keeps. It does not close what it reads from.
+// Close frees the reader's memory. It does not close the underlying io.Reader.
 func (s *StreamReader) Close() error {
 	if s.reader != nil {
 		s.reader.Release()
@@ -99,7 +99,7 @@ func (s *StreamReader) Close() error {
 	return nil
 }
 
-// messages is the StreamReader as the Arrow reader sees it.
+// messages adapts a StreamReader to ipc.MessageReader.
 type messages StreamReader
 
 func (m *messages) Retain()  {}
@@ -137,7 +137,7 @@ func (m *messages) Message() (*ipc.Message, error) {
 			err = verifyDictionary(meta, body, m.maxBytes)
 		}
 	default:
-		err = fmt.Errorf("a message of kind %d", kind)
+		err = fmt.Errorf("unexpected Arrow message of kind %d", kind)
 	}
 	if err != nil {
 		return nil, err
@@ -146,17 +146,17 @@ func (m *messages) Message() (*ipc.Message, error) {
 	return m.cur, nil
 }
 
-// length reads how long the next message's metadata is, or io.EOF at the end.
+// length reads the length of the next message's metadata. It returns io.EOF at the end of the stream.
 func (m *messages) length() (int64, error) {
 	var b [4]byte
 	if _, err := io.ReadFull(m.r, b[:]); err != nil {
 		if errors.Is(err, io.ErrUnexpectedEOF) || m.file && errors.Is(err, io.EOF) {
 			return 0, errors.New("cut short")
 		}
-		return 0, err // a stream may end without saying so
+		return 0, err // a stream may end without an end-of-stream marker
 	}
 	n := binary.LittleEndian.Uint32(b[:])
-	if n == 0xFFFFFFFF { // before Arrow 0.15 the length came first
+	if n == 0xFFFFFFFF { // continuation marker; streams from before Arrow 0.15 have none
 		if _, err := io.ReadFull(m.r, b[:]); err != nil {
 			return 0, errors.New("cut short")
 		}
@@ -168,7 +168,7 @@ func (m *messages) length() (int64, error) {
 	return int64(n), nil
 }
 
-// atEnd returns io.EOF after the last message, once a file has been seen to be whole.
+// atEnd returns io.EOF after the last message. For a file, it first checks that the file ends with the magic.
 func (m *messages) atEnd() error {
 	if !m.file {
 		return io.EOF
@@ -191,7 +191,7 @@ func (m *messages) atEnd() error {
 	return io.EOF
 }
 
-// bytes reads n bytes. What is not there is not allocated for.
+// bytes reads n bytes. For large n the buffer grows as data arrives, so a false length cannot force a large allocation.
 func (m *messages) bytes(n int64) ([]byte, error) {
 	if n > m.maxBytes {
 		return nil, fmt.Errorf("a message of more than %d bytes", m.maxBytes)

@@ -103,7 +103,7 @@ func drawRows(t *rapid.T, mem memory.Allocator, schema *arrow.Schema, least int)
 	return rec
 }
 
-// render is the values of a batch as text, which no layout shows in.
+// render returns the values of a batch as text that does not depend on their memory layout.
 func render(rec arrow.RecordBatch) (out []string) {
 	for i := range int(rec.NumRows()) {
 		s := ""
@@ -122,7 +122,7 @@ func same(t *rapid.T, what string, got, want []string) {
 	}
 }
 
-// TestRows: encoding, splitting, joining and picking keep every value.
+// TestRows checks that encoding, splitting, concatenating and selecting rows preserve every value.
 func TestRows(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		mem := memory.NewCheckedAllocator(memory.DefaultAllocator)
@@ -148,7 +148,7 @@ func TestRows(t *testing.T) {
 		}
 		dec := NewDecoder(schema, mem)
 		defer dec.Release()
-		for shift := range 2 { // aligned, and not
+		for shift := range 2 { // decode from an aligned and from a misaligned buffer
 			moved := append(make([]byte, shift, len(b)+shift), b[len(prefix):]...)
 			got, err := dec.Decode(moved[shift:])
 			if err != nil {
@@ -258,7 +258,7 @@ func TestEvolve(t *testing.T) {
 	}
 }
 
-// reference is a message of a few kinds of column, to damage.
+// reference returns a valid message with several column types, for tests to corrupt.
 func reference(t testing.TB) (*arrow.Schema, []byte) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "i", Type: arrow.PrimitiveTypes.Int64, Nullable: true},
@@ -285,7 +285,7 @@ func reference(t testing.TB) (*arrow.Schema, []byte) {
 	return schema, msg
 }
 
-// FuzzDecode: any bytes are rows that can be read to the last value, or ErrCorrupt.
+// FuzzDecode checks that any input decodes to fully readable rows or returns ErrCorrupt.
 func FuzzDecode(f *testing.F) {
 	schema, msg := reference(f)
 	f.Add(msg)
@@ -311,7 +311,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzSchema: any bytes are a schema or ErrCorrupt, at no more cost than their length.
+// FuzzSchema checks that any input decodes to a schema or returns ErrCorrupt, at a cost bounded by its length.
 func FuzzSchema(f *testing.F) {
 	schema, _ := reference(f)
 	b, err := EncodeSchema(schema)
@@ -333,7 +333,7 @@ func FuzzSchema(f *testing.F) {
 	})
 }
 
-// TestOthersRead: the message is what any Arrow reader takes, after a schema message.
+// TestOthersRead checks that a standard Arrow reader accepts the encoded message after a schema message.
 func TestOthersRead(t *testing.T) {
 	schema, msg := reference(t)
 	head, err := EncodeSchema(schema)

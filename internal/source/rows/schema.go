@@ -10,15 +10,15 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// MaxColumns bounds the columns of a topic.
+// MaxColumns is the maximum number of columns in a topic.
 const MaxColumns = 4096
 
-// Check returns schema without its metadata, but for whether times have a zone, or tidemill.ErrInvalid naming the column that a
-// topic cannot hold: a nameless or repeated one, or one of a type that needs more than its
-// own buffers (dictionary, union, extension, view, run-end encoded, null).
+// Check validates the schema of a topic and returns it without metadata, except for the marker of whether times have a
+// zone. It returns tidemill.ErrInvalid, naming the column, if a name is empty or repeated or a type is unsupported. The
+// unsupported types include dictionary, union, extension, view, run-end encoded and null.
 func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 	if schema == nil || schema.NumFields() == 0 {
-		return nil, tidemill.Invalid("the schema has no columns", "name at least one")
+		return nil, tidemill.Invalid("the schema has no columns", "define at least one column")
 	}
 	if n := schema.NumFields(); n > MaxColumns {
 		return nil, tidemill.Invalid("the schema has %d columns, more than %d", "put wide features into list columns", n, MaxColumns)
@@ -30,21 +30,21 @@ func Check(schema *arrow.Schema) (*arrow.Schema, error) {
 			return nil, tidemill.Invalid("column %d has no name", "name it", i+1)
 		}
 		if seen[f.Name] {
-			return nil, tidemill.Invalid("column %q is there twice", "rename one", f.Name)
+			return nil, tidemill.Invalid("column %q appears twice", "rename one", f.Name)
 		}
 		seen[f.Name] = true
 		if t := unsupported(f.Type, 0); t != nil {
-			return nil, tidemill.Invalid("column %q has type %s, which streams do not carry", "cast it to a plain type, such as utf8", f.Name, t)
+			return nil, tidemill.Invalid("column %q has type %s, which topics do not support", "cast it to a plain type, such as utf8", f.Name, t)
 		}
 		fields[i] = arrow.Field{Name: f.Name, Type: f.Type, Nullable: f.Nullable, Metadata: zone.Keep(f)}
 	}
 	return arrow.NewSchema(fields, nil), nil
 }
 
-// maxDepth bounds the nesting of lists and structs.
+// maxDepth is the maximum nesting depth of lists and structs.
 const maxDepth = 16
 
-// unsupported returns the part of t that rows cannot carry, or nil.
+// unsupported returns the first type within t that topics do not support, or nil.
 func unsupported(t arrow.DataType, depth int) arrow.DataType {
 	if t == nil {
 		return arrow.Null
@@ -84,7 +84,7 @@ func unsupported(t arrow.DataType, depth int) arrow.DataType {
 	return t
 }
 
-// Fingerprint is a hash of names, types and nullability, in order. It is never 0.
+// Fingerprint returns a hash of the columns' names, types and nullability, in column order. It is never 0.
 func Fingerprint(schema *arrow.Schema) uint64 {
 	h := xxh3.New()
 	for _, f := range schema.Fields() {
@@ -110,28 +110,28 @@ func Same(a, b *arrow.Schema) bool {
 	return true
 }
 
-// Compatible returns nil when rows of schema may be appended to a topic of schema topic:
-// each column exists there with the same type or a wider one, and those it leaves out are nullable.
+// Compatible returns nil if rows with schema may be appended to a topic whose schema is topic. Each column must exist
+// in the topic with the same or a wider type, and omitted columns must be nullable.
 func Compatible(topic, schema *arrow.Schema) error {
 	_, err := match(topic, schema)
 	return err
 }
 
-// Evolve returns the schema of a topic after adding columns and widening others: want must begin with topic's
-// columns, each of its type or a wider one, and any further ones must be nullable. When want
-// is only a beginning of topic (somebody else evolved it further), the result is topic.
+// Evolve returns a topic's schema after columns were added or widened. want must begin with the topic's columns, each
+// with the same or a wider type, and any further columns must be nullable. If want is a prefix of topic, because
+// another client has already added columns, the result is topic.
 func Evolve(topic, want *arrow.Schema) (*arrow.Schema, error) {
 	want, err := Check(want)
 	if err != nil {
 		return nil, err
 	}
-	// The columns that exist keep the topic's nullability: it is not the caller's to change.
+	// Existing columns keep the topic's nullability; the caller cannot change it.
 	fields, wider := append([]arrow.Field(nil), topic.Fields()...), false
 	for i := range want.NumFields() {
 		w := want.Field(i)
 		if i >= topic.NumFields() {
 			if topic.HasField(w.Name) {
-				return nil, tidemill.Invalid("column %q is in another place in the topic", "keep the topic's columns first, in their order", w.Name)
+				return nil, tidemill.Invalid("column %q is at a different position in the topic", "keep the topic's columns first, in their order", w.Name)
 			}
 			if !w.Nullable {
 				return nil, tidemill.Invalid("new column %q is not nullable, but older rows lack it", "make it nullable", w.Name)
@@ -189,9 +189,9 @@ func match(topic, schema *arrow.Schema) ([]int, error) {
 		case len(at) == 1:
 			idx[i] = at[0]
 		case len(at) > 1:
-			return nil, tidemill.Invalid("column %q is there twice", "rename one", t.Name)
+			return nil, tidemill.Invalid("column %q appears twice", "rename one", t.Name)
 		case !t.Nullable:
-			return nil, tidemill.Invalid("column %q is missing and not nullable", "give it", t.Name)
+			return nil, tidemill.Invalid("column %q is missing and not nullable", "add the column", t.Name)
 		default:
 			idx[i] = -1
 		}

@@ -5,7 +5,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// Size estimates how many bytes Encode makes of rows, never less than it makes.
+// Size returns an upper bound on the number of bytes that AppendEncoded produces for rows.
 func Size(rows arrow.RecordBatch) int {
 	n := 256
 	for _, c := range rows.Columns() {
@@ -16,8 +16,8 @@ func Size(rows arrow.RecordBatch) int {
 
 func pad8(n int) int { return (n + 7) &^ 7 }
 
-// arraySize counts buffers, padded to 8 bytes, and the metadata that describes them. The
-// slack of 64 bytes per buffer is what the Arrow writer may leave untrimmed.
+// arraySize returns the size of an array's buffers, padded to 8 bytes, plus their metadata. It adds 64 bytes per
+// buffer, which the Arrow writer may leave untrimmed.
 func arraySize(a arrow.Array) int {
 	const perBuffer = 16 + 64
 	n := a.Len()
@@ -61,9 +61,8 @@ func arraySize(a arrow.Array) int {
 	return size
 }
 
-// Split cuts rows into pieces of at most maxBytes by Size, in order, as few as halving
-// finds. A single row larger than maxBytes is a piece of its own: the stream will refuse it
-// with its own words. The caller releases the pieces; rows is untouched.
+// Split divides rows, in order, into pieces whose Size is at most maxBytes. A single row larger than maxBytes becomes
+// its own piece, so that the stream reports the error. The caller releases the pieces; rows is unchanged.
 func Split(rows arrow.RecordBatch, maxBytes int) []arrow.RecordBatch {
 	if rows.NumRows() == 0 {
 		return nil
@@ -73,7 +72,7 @@ func Split(rows arrow.RecordBatch, maxBytes int) []arrow.RecordBatch {
 		rows.Retain()
 		return []arrow.RecordBatch{rows}
 	}
-	// Aim for equal pieces, then check each: rows differ in size.
+	// Split into equal row counts, then check each piece again, because rows differ in size.
 	pieces := int64(size/maxBytes + 1)
 	step := max(1, (rows.NumRows()+pieces-1)/pieces)
 	if step == rows.NumRows() {

@@ -6,7 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// stamps records which pieces the rows of a batch came from. A piece's Write is decoded only when stamps are asked for.
+// stamps records which pieces the rows of a batch came from. A piece's Write is decoded only when AppendStamps is
+// called.
 type stamps struct {
 	spans []span
 
@@ -16,7 +17,7 @@ type stamps struct {
 	decodedNext int64
 }
 
-// span is the rows [from, to) of the piece that holds the offsets [first, next).
+// span identifies the rows [from, to) within the piece that holds the offsets [first, next).
 type span struct {
 	first, next int64
 	from, to    int64

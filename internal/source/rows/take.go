@@ -7,9 +7,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// Take returns rows[idx[0]], rows[idx[1]], … Each index must lie in [0, rows.NumRows()). The
-// caller releases the result. Runs of neighbouring indices are sliced, not copied, when they
-// cover idx.
+// Take returns the rows with the indices in idx, in that order. Each index must lie in [0, rows.NumRows()). If the
+// indices are consecutive, the result is a slice of rows instead of a copy. The caller releases the result.
 func Take(rows arrow.RecordBatch, idx []int, mem memory.Allocator) (arrow.RecordBatch, error) {
 	if len(idx) > 0 && idx[len(idx)-1]-idx[0] == len(idx)-1 && contiguous(idx) {
 		return rows.NewSlice(int64(idx[0]), int64(idx[0]+len(idx))), nil
@@ -80,7 +79,7 @@ func take(a arrow.Array, idx []int, mem memory.Allocator) (arrow.Array, error) {
 	return takeSlices(a, idx, mem)
 }
 
-// takeFixed gathers values of width bytes.
+// takeFixed gathers fixed-width values of width bytes each.
 func takeFixed(a arrow.Array, idx []int, width int, mem memory.Allocator) arrow.Array {
 	data := a.Data()
 	values := memory.NewResizableBuffer(mem)
@@ -122,7 +121,7 @@ func takeFixed(a arrow.Array, idx []int, width int, mem memory.Allocator) arrow.
 	return array.MakeFromData(d)
 }
 
-// takeSlices joins runs; it serves the nested types.
+// takeSlices gathers values of nested types by concatenating slices of consecutive rows.
 func takeSlices(a arrow.Array, idx []int, mem memory.Allocator) (arrow.Array, error) {
 	if len(idx) == 0 {
 		return array.NewSlice(a, 0, 0), nil

@@ -6,7 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// named lists the types that people write in schema files and specs.
+// named lists the type names that users write in schema files and specs, with their Arrow types.
 func named() []struct {
 	name string
 	t    arrow.DataType
@@ -25,7 +25,7 @@ func named() []struct {
 	}
 }
 
-// TypeNames lists the names that TypeOf knows.
+// TypeNames lists the names that TypeOf accepts.
 func TypeNames() []string {
 	var names []string
 	for _, k := range named() {
@@ -34,8 +34,8 @@ func TypeNames() []string {
 	return names
 }
 
-// TypeOf returns the type that people call name, or nil. A timestamp is one of microseconds in
-// UTC.
+// TypeOf returns the Arrow type for a user-facing type name, or nil if the name is unknown. "timestamp" means
+// microseconds in UTC.
 func TypeOf(name string) arrow.DataType {
 	for _, k := range named() {
 		if k.name == name {
@@ -45,8 +45,8 @@ func TypeOf(name string) arrow.DataType {
 	return nil
 }
 
-// TypeName returns what people call t: a name that TypeOf knows, "timestamp" for any unit of
-// one, or else Arrow's name.
+// TypeName returns the user-facing name of t. Timestamps of any unit are "timestamp". Other types that TypeOf does not
+// support get their Arrow name.
 func TypeName(t arrow.DataType) string {
 	for _, k := range named() {
 		if arrow.TypeEqual(k.t, t) {
@@ -59,12 +59,12 @@ func TypeName(t arrow.DataType) string {
 	return t.String()
 }
 
-// RecordTypeNames lists the names that RecordTypeOf knows.
+// RecordTypeNames lists the names that RecordTypeOf accepts.
 func RecordTypeNames() []string {
 	return append(TypeNames(), "bytes", "int64_list", "float64_list", "text_list")
 }
 
-// RecordTypeOf is TypeOf for the columns of Kafka records, which may also be bytes and lists.
+// RecordTypeOf is like TypeOf, but for the columns of Kafka records, which may also be bytes and lists.
 func RecordTypeOf(name string) arrow.DataType {
 	switch name {
 	case "bytes":
@@ -79,7 +79,7 @@ func RecordTypeOf(name string) arrow.DataType {
 	return TypeOf(name)
 }
 
-// UnitOf returns the length of a unit of Unix times: days, s, ms, us or ns. It returns 0 for any other name.
+// UnitOf returns the duration of a named Unix time unit: days, s, ms, us or ns. It returns 0 for any other name.
 func UnitOf(name string) time.Duration {
 	return map[string]time.Duration{"days": 24 * time.Hour, "s": time.Second, "ms": time.Millisecond, "us": time.Microsecond, "ns": time.Nanosecond}[name]
 }

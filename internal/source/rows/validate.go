@@ -11,12 +11,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Validate checks that every value of rec can be read without leaving its buffers. The
-// Arrow reader checks most fixed-width values when it makes an array, and little else.
+// Validate checks that every value of rec lies within its buffers. The Arrow reader checks most fixed-width values when
+// it creates an array, but little else.
 func Validate(rec arrow.RecordBatch) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("values do not hold together: %v", p)
+			err = fmt.Errorf("malformed column data: %v", p)
 		}
 	}()
 	for i, c := range rec.Columns() {
@@ -35,7 +35,7 @@ func validateArray(a arrow.Array, depth int) error {
 		return fmt.Errorf("nested deeper than %d", maxDepth)
 	}
 	if a.DataType().ID() == arrow.NULL {
-		return nil // has no buffers to leave
+		return nil // a null array has no buffers to check
 	}
 	d := a.Data()
 	bits := int(bitutil.BytesForBits(int64(d.Offset() + d.Len())))
@@ -55,8 +55,8 @@ func validateArray(a arrow.Array, depth int) error {
 		if a.Len() > 0 && (d.Buffers()[1] == nil || d.Buffers()[1].Len() < bits) {
 			return fmt.Errorf("%d booleans do not fit their buffer", a.Len())
 		}
-	// Text that is not UTF-8 is a bad value in a sound array: whoever uses the column puts the
-	// row aside, and its neighbours are fine.
+	// Invalid UTF-8 does not make the array invalid. The code that uses the column rejects the affected row and keeps
+	// the others.
 	case *array.String:
 		if err := a.Validate(); err != nil {
 			return err
@@ -98,7 +98,8 @@ func validateArray(a arrow.Array, depth int) error {
 	return nil
 }
 
-// ascending checks offsets of which the last is known to lie within its values.
+// ascending checks that offsets are non-negative and never decrease. The caller has checked that the last offset lies
+// within the data buffer.
 func ascending[T int32 | int64](offsets []T) error {
 	if offsets[0] < 0 {
 		return fmt.Errorf("an offset is %d", offsets[0])
@@ -111,8 +112,8 @@ func ascending[T int32 | int64](offsets []T) error {
 	return nil
 }
 
-// CheckText refuses rows with text that is not UTF-8 with tidemill.ErrInvalid, naming the first
-// one's column and row. Streams call it before they keep rows.
+// CheckText returns tidemill.ErrInvalid if rec contains text that is not UTF-8. The error names the column and row of
+// the first such value. Drivers call it before they store rows.
 func CheckText(rec arrow.RecordBatch) error {
 	for i, c := range rec.Columns() {
 		if row := firstBadText(c); row >= 0 {
@@ -122,7 +123,7 @@ func CheckText(rec arrow.RecordBatch) error {
 	return nil
 }
 
-// firstBadText returns the first value of a that is or holds text which is not UTF-8, or -1.
+// firstBadText returns the index of the first value in a that contains invalid UTF-8, or -1.
 func firstBadText(a arrow.Array) int {
 	text := func(n int, at func(int) string) int {
 		for i := range n {

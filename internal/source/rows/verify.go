@@ -8,22 +8,20 @@ import (
 	flatbuffers "github.com/google/flatbuffers/go"
 )
 
-// verifySchema checks that the lists inside the metadata of an Arrow schema message lie
-// within it. The Arrow reader allocates by their stated lengths
-// before it looks at them, so that a damaged file of a few hundred bytes could ask for more
-// memory than there is.
+// verifySchema checks that the lists in the metadata of an Arrow schema message lie within that metadata. The Arrow
+// reader allocates memory for their stated lengths without checking them, so a small damaged file could exhaust memory.
 func verifySchema(meta []byte) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("metadata does not hold together: %v", p)
+			err = fmt.Errorf("malformed metadata: %v", p)
 		}
 	}()
 	const (
-		slotMessageMeta = 12 // of Message
-		slotFields      = 6  // of Schema
-		slotSchemaMeta  = 8  // of Schema
-		slotChildren    = 14 // of Field
-		slotFieldMeta   = 16 // of Field
+		slotMessageMeta = 12 // FlatBuffers slot in the Message table
+		slotFields      = 6  // FlatBuffers slot in the Schema table
+		slotSchemaMeta  = 8  // FlatBuffers slot in the Schema table
+		slotChildren    = 14 // FlatBuffers slot in the Field table
+		slotFieldMeta   = 16 // FlatBuffers slot in the Field table
 		maxFields       = 16 * MaxColumns
 	)
 	v := verifier{left: maxFields}
@@ -46,27 +44,27 @@ func verifySchema(meta []byte) (err error) {
 	return v.fields(schema, slotFields, slotChildren, slotFieldMeta, 0)
 }
 
-// verifyBatch checks a record batch message before the Arrow reader sees it: that its lists
-// lie within the metadata, its buffers within the body, and that compressed buffers unfold
-// to no more than unfold bytes together (0: none may be compressed).
-func verifyBatch(meta []byte, body []byte, unfold int64) error {
-	return verifyValues(meta, body, unfold, false)
+// verifyBatch checks a record batch message before the Arrow reader sees it. Its lists must lie within the metadata,
+// and its buffers within the body. Compressed buffers may expand to at most maxExpanded bytes in total; 0 forbids
+// compression.
+func verifyBatch(meta []byte, body []byte, maxExpanded int64) error {
+	return verifyValues(meta, body, maxExpanded, false)
 }
 
-// verifyDictionary is verifyBatch for the values of a dictionary.
-func verifyDictionary(meta []byte, body []byte, unfold int64) error {
-	return verifyValues(meta, body, unfold, true)
+// verifyDictionary is like verifyBatch, but for a dictionary batch.
+func verifyDictionary(meta []byte, body []byte, maxExpanded int64) error {
+	return verifyValues(meta, body, maxExpanded, true)
 }
 
-func verifyValues(meta []byte, body []byte, unfold int64, dictionary bool) (err error) {
+func verifyValues(meta []byte, body []byte, maxExpanded int64, dictionary bool) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("metadata does not hold together: %v", p)
+			err = fmt.Errorf("malformed metadata: %v", p)
 		}
 	}()
 	const (
-		slotMessageMeta = 12 // of Message
-		slotNodes       = 6  // of RecordBatch
+		slotMessageMeta = 12 // FlatBuffers slot in the Message table
+		slotNodes       = 6  // FlatBuffers slots in the RecordBatch table
 		slotBuffers     = 8
 		slotCompression = 10
 		slotVariadic    = 12
@@ -83,7 +81,7 @@ func verifyValues(meta []byte, body []byte, unfold int64, dictionary bool) (err 
 	var batch flatbuffers.Table
 	t.Union(&batch, o)
 	if dictionary {
-		const slotData = 6 // of DictionaryBatch
+		const slotData = 6 // FlatBuffers slot in the DictionaryBatch table
 		if o = flatbuffers.UOffsetT(batch.Offset(slotData)); o == 0 {
 			return errors.New("no values in a dictionary")
 		}
@@ -100,7 +98,7 @@ func verifyValues(meta []byte, body []byte, unfold int64, dictionary bool) (err 
 		return err
 	}
 	compressed := batch.Offset(slotCompression) != 0
-	if compressed && unfold == 0 {
+	if compressed && maxExpanded == 0 {
 		return errors.New("compressed record batch")
 	}
 	for i := range n {
@@ -115,12 +113,12 @@ func verifyValues(meta []byte, body []byte, unfold int64, dictionary bool) (err 
 		if size < 8 {
 			return fmt.Errorf("compressed buffer %d has %d bytes", i, size)
 		}
-		// Each begins with its unfolded size; -1 means that it was left as it is.
+		// Each compressed buffer begins with its uncompressed size; -1 means that the buffer is stored uncompressed.
 		u := int64(binary.LittleEndian.Uint64(body[off:]))
-		if u < -1 || u > unfold {
-			return fmt.Errorf("compressed buffers of more than the %d bytes allowed", unfold)
+		if u < -1 || u > maxExpanded {
+			return fmt.Errorf("compressed buffers expand to more than the %d bytes allowed", maxExpanded)
 		}
-		unfold -= max(0, u)
+		maxExpanded -= max(0, u)
 	}
 	return nil
 }
@@ -132,13 +130,13 @@ const (
 	kindBatch      = 3
 )
 
-const slotMessageHeader = 8 // of Message
+const slotMessageHeader = 8 // FlatBuffers slot in the Message table
 
-// header reads what kind of message meta describes and how long its body is.
+// header returns the message kind and the body length stated in meta.
 func header(meta []byte) (kind byte, body int64, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("metadata does not hold together: %v", p)
+			err = fmt.Errorf("malformed metadata: %v", p)
 		}
 	}()
 	const slotHeaderType, slotBodyLength = 6, 10
@@ -160,7 +158,8 @@ func header(meta []byte) (kind byte, body int64, err error) {
 
 type verifier struct{ left int }
 
-// list returns where a list of elements of size bytes begins and how many it has.
+// list returns the position and length of the FlatBuffers vector in slot, whose elements have size bytes. It checks
+// that the vector lies within the metadata.
 func (v *verifier) list(t flatbuffers.Table, slot flatbuffers.VOffsetT, size int) (at flatbuffers.UOffsetT, n int, err error) {
 	o := flatbuffers.UOffsetT(t.Offset(slot))
 	if o == 0 {
@@ -173,7 +172,8 @@ func (v *verifier) list(t flatbuffers.Table, slot flatbuffers.VOffsetT, size int
 	return at, n, nil
 }
 
-// fields walks fields and their children; tables may be shared, so the walk is counted.
+// fields checks a list of fields and their children recursively. It limits the number of visits, because FlatBuffers
+// tables can be shared.
 func (v *verifier) fields(t flatbuffers.Table, slot, children, meta flatbuffers.VOffsetT, depth int) error {
 	at, n, err := v.list(t, slot, 4)
 	if err != nil {

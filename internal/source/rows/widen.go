@@ -6,8 +6,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// Widens reports whether a column of one type may become one of another while rows come: each value means what it meant. Whole numbers take
-// decimals, and dates times. Beyond 2⁵³ whole numbers would lose digits: who widens a column looks at what it has.
+// Widens reports whether a column's type may change from from to to without changing the meaning of its values.
+// Integers and float32 widen to float64, small integers to int64, and dates to timestamps. Integers beyond 2⁵³ lose
+// digits as float64, so the caller must check the column's values.
 func Widens(from, to arrow.DataType) bool {
 	switch to.ID() {
 	case arrow.FLOAT64:
@@ -20,13 +21,13 @@ func Widens(from, to arrow.DataType) bool {
 	return false
 }
 
-// widened returns a column of a wider type. The caller releases it.
+// widened returns a copy of the array converted to the wider type to. The caller releases it.
 func widened(a arrow.Array, to arrow.DataType, mem memory.Allocator) arrow.Array {
 	n := a.Len()
 	b := array.NewBuilder(mem, to)
 	defer b.Release()
 	b.Reserve(n)
-	whole := wholes(a)
+	whole := intReader(a)
 	for i := range n {
 		if a.IsNull(i) {
 			b.AppendNull()
@@ -51,8 +52,9 @@ func widened(a arrow.Array, to arrow.DataType, mem memory.Allocator) arrow.Array
 	return b.NewArray()
 }
 
-// wholes returns what reads a column of whole numbers.
-func wholes(a arrow.Array) func(i int) int64 {
+// intReader returns a function that reads the values of an integer array as int64, or nil for other arrays and for
+// uint64.
+func intReader(a arrow.Array) func(i int) int64 {
 	switch a := a.(type) {
 	case *array.Int64:
 		return a.Value

@@ -106,7 +106,7 @@ func testRefusals(e *env) {
 	if !strings.Contains(err.Error(), `"extra"`) {
 		e.Fatalf("the column is not named: %v", err)
 	}
-	// A null where there must be none.
+	// A null in a non-nullable column is refused.
 	b := array.NewRecordBuilder(e.mem, arrow.NewSchema([]arrow.Field{{Name: "id", Type: arrow.PrimitiveTypes.Int64, Nullable: true}}, nil))
 	b.Field(0).AppendNull()
 	null := b.NewRecordBatch()
@@ -142,7 +142,7 @@ func testAppendRead(e *env) {
 	if r != (tidemill.Range{First: 15, Next: 15}) {
 		e.Fatalf("no rows appended at %v", r)
 	}
-	// A slice, and columns in another order with a nullable one left out.
+	// Append a slice of a batch, and then a batch with reordered columns and without its nullable ones.
 	rec := e.rows(baseSchema, 10, 20, 0)
 	part := rec.NewSlice(5, 8)
 	_, err = t.Append(e.ctx, 1, part, "")
@@ -223,15 +223,15 @@ func testKeys(e *env) {
 	last, err := t.LastKey(e.ctx, 0, "job/1")
 	e.must(err)
 	if last != "" {
-		e.Fatalf("last key of nothing: %q", last)
+		e.Fatalf("last key of an empty partition: %q", last)
 	}
 	r1 := e.append(t, 0, 0, 3, "job/1/10")
 	r2 := e.append(t, 0, 3, 4, "job/1/20")
-	e.append(t, 0, 100, 1, "job/2/1") // another prefix
+	e.append(t, 0, 100, 1, "job/2/1") // a key with a different prefix
 	r3 := e.append(t, 0, 7, 2, "job/1/30")
 	for range 2 {
 		for i, want := range []tidemill.Range{r1, r2, r3} {
-			// The rows of a repeated key do not matter.
+			// An append with a repeated key is ignored, even if its rows differ.
 			if r := e.append(t, 0, 55, 9, fmt.Sprintf("job/1/%d", 10*(i+1))); r != want {
 				e.Fatalf("key %d again: %v, want %v", i+1, r, want)
 			}
@@ -261,8 +261,8 @@ func testKeys(e *env) {
 	}
 }
 
-// testKeysProperty appends and repeats at random: what is stored must be what a plain map
-// of first appends says.
+// testKeysProperty appends new and repeated keys at random, and checks that only the first append of each key is
+// stored.
 func testKeysProperty(e *env) {
 	n := 0
 	rapid.Check(e.T, func(rt *rapid.T) {

@@ -1,4 +1,4 @@
-// Package sourcetest is the conformance suite of stream drivers: a driver is right when Run
-// passes over it. The suite speaks only the interfaces of package source, builds its rows
-// from a checked allocator, and waits for conditions, never for time.
+// Package sourcetest is the conformance suite for stream drivers: a driver conforms if Run passes. The suite uses only
+// the interfaces of package source, allocates its rows from a checked allocator, and waits for conditions instead of
+// sleeping.
 package sourcetest

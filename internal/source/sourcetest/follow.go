@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// testFollow: a key that says which one it follows is appended behind that one only.
+// testFollow checks that an append with an AFTER..NUMBER key succeeds only directly after the key numbered AFTER.
 func testFollow(e *env) {
 	t := e.topic("t", 2)
 	conflict := func(p int, key string) {
@@ -24,17 +24,17 @@ func testFollow(e *env) {
 			e.Fatalf("refused, and appended at %v", r)
 		}
 	}
-	conflict(0, "in/3..9") // nothing is there to follow
+	conflict(0, "in/3..9") // the prefix has no key 3
 	r1 := e.append(t, 0, 0, 4, "in/0..4")
-	conflict(0, "in/0..6") // it overlaps, to beyond what is there
-	conflict(0, "in/0..2") // it overlaps, within what is there
+	conflict(0, "in/0..6") // overlaps the stored rows and extends beyond them
+	conflict(0, "in/0..2") // lies entirely within the stored rows
 	conflict(0, "in/2..6")
-	conflict(0, "in/5..6") // it leaves a gap
+	conflict(0, "in/5..6") // leaves a gap after the stored rows
 	r2 := e.append(t, 0, 4, 3, "in/4..7")
 	if r1 != (tidemill.Range{First: 0, Next: 4}) || r2 != (tidemill.Range{First: 4, Next: 7}) {
 		e.Fatalf("appended at %v and %v", r1, r2)
 	}
-	// The same key again, with or without what it follows, adds nothing.
+	// Repeating a key adds nothing, with or without the AFTER part.
 	for _, key := range []string{"in/0..4", "in/4", "in/1..4"} {
 		if r := e.append(t, 0, 900, 1, key); r != r1 {
 			e.Fatalf("key %s again: %v", key, r)
@@ -43,7 +43,7 @@ func testFollow(e *env) {
 	if r := e.append(t, 0, 7, 1, "in/8"); r != (tidemill.Range{First: 7, Next: 8}) {
 		e.Fatalf("without AFTER: %v", r)
 	}
-	e.append(t, 1, 0, 2, "in/0..2") // another partition has keys of its own
+	e.append(t, 1, 0, 2, "in/0..2") // each partition has its own keys
 	e.append(t, 0, 8, 1, "other/0..1")
 	e.append(t, 0, 9, 1, "in/8..9")
 	last, err := t.LastKey(e.ctx, 0, "in")
@@ -60,8 +60,8 @@ func testFollow(e *env) {
 	e.ascending(e.read(e.reader(t, 0, 0), 10, 4), 0)
 }
 
-// testOverlap: several producers append one input at the same time, each with cuts of its own. What
-// the others have, each leaves out, as it learns where it is; every row is there once, in order.
+// testOverlap has several producers append the same input concurrently, with different batch sizes. After a conflict, a
+// producer resumes from the last key. Every row must be stored once, in order.
 func testOverlap(e *env) {
 	const producers, rows = 4, 120
 	topics := make([]source.Topic, producers)

@@ -34,14 +34,14 @@ func testGrow(e *env) {
 	e.must(err)
 	r := e.reader(t, 1, 0)
 
-	e.grow(t, 2) // the present number
+	e.grow(t, 2) // growing to the current number of partitions has no effect
 	for _, n := range []int{-1, 1, source.MaxPartitions + 1} {
 		e.is(t.Grow(e.ctx, n), tidemill.ErrInvalid)
 	}
 	in, err := t.Info(e.ctx)
 	e.must(err)
 	if in.Partitions != 2 || len(in.Former) != 0 {
-		e.Fatalf("nothing was to change: %+v", in)
+		e.Fatalf("the topic changed unexpectedly: %+v", in)
 	}
 
 	e.must(t.Grow(e.ctx, 3))
@@ -61,13 +61,13 @@ func testGrow(e *env) {
 	_, err = e.s.Create(e.ctx, "t", 2, baseSchema)
 	e.is(err, tidemill.ErrInvalid)
 
-	// What was there stays, and readers go on.
+	// Existing rows and keys are preserved, and open readers continue.
 	e.append(t, 1, 103, 2, "p/5")
 	e.ascending(e.read(r, 5, 2), 100)
 	if got := e.append(t, 0, 50, 4, "p/4"); got != (tidemill.Range{First: 0, Next: 4}) {
 		e.Fatalf("a key from before: %v", got)
 	}
-	// The new partitions are partitions.
+	// The new partitions support appends and reads.
 	for p := 2; p < 5; p++ {
 		if got := e.append(t, p, int64(1000*p), 3, "p/3"); got != (tidemill.Range{First: 0, Next: 3}) {
 			e.Fatalf("partition %d: appended at %v", p, got)
@@ -77,12 +77,12 @@ func testGrow(e *env) {
 	if off, err := t.OffsetAt(e.ctx, 4, time.Time{}); err != nil || off != 0 {
 		e.Fatalf("offset %d %v", off, err)
 	}
-	// Holders from before may still say what they knew, and others more.
+	// A holder may pass a cut for the old number of partitions or for the new one.
 	e.must(t.Retain(e.ctx, "job", tidemill.Cut{4, 4}))
 	e.must(t.Retain(e.ctx, "job", tidemill.Cut{4, 4, 1, 1, 1}))
 	e.is(t.Retain(e.ctx, "job", tidemill.Cut{0, 0, 0, 0, 0, 0}), tidemill.ErrInvalid)
 
-	// A reader that waits at the end of a partition does not mind.
+	// Growing the topic does not disturb a reader that waits at the end of a partition.
 	tail := e.reader(t, 2, 3)
 	e.must(t.Grow(e.ctx, 6))
 	ctx, cancel := context.WithTimeout(e.ctx, 20*time.Millisecond)

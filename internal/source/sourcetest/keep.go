@@ -20,7 +20,7 @@ func testRetain(e *env) {
 	e.must(t.Retain(e.ctx, "job.a", tidemill.Cut{9, 0}))
 	e.must(t.Retain(e.ctx, "job.a", nil))
 	e.must(t.Retain(e.ctx, "job.a", nil))
-	e.ascending(e.read(e.reader(t, 0, 0), 10, 10), 0) // nothing is dropped without pressure
+	e.ascending(e.read(e.reader(t, 0, 0), 10, 10), 0) // no rows are dropped while there is enough space
 }
 
 func testReopen(e *env, reopen func(*testing.T, source.Stream, memory.Allocator) source.Stream) {
@@ -55,7 +55,7 @@ func testReopen(e *env, reopen func(*testing.T, source.Stream, memory.Allocator)
 	}
 }
 
-// fill appends until the stream refuses and returns how many rows it took.
+// fill appends rows until the stream is full, and returns the number of rows appended.
 func (e *env) fill(t source.Topic, from int64) int64 {
 	e.Helper()
 	const n, pad = 32, 1024
@@ -80,7 +80,7 @@ func testFull(e *env) {
 	if held == 0 {
 		e.Fatal("not one append fits")
 	}
-	// It stays full, and what was there is intact.
+	// The stream stays full, and the stored rows are intact.
 	rec := e.rows(baseSchema, 0, 64, 1024)
 	for range 3 {
 		_, err := t.Append(e.ctx, 0, rec, "")
@@ -115,7 +115,7 @@ func testFullRetain(e *env) {
 	e.is(err, tidemill.ErrInvalid)
 	e.is(t.Retain(e.ctx, "late", tidemill.Cut{0}), tidemill.ErrNotFound)
 	e.is(t.Retain(e.ctx, "late", tidemill.Cut{}), tidemill.ErrNotFound)
-	// Keys are remembered although their rows are gone.
+	// Keys are remembered even after their rows have been dropped.
 	if r := e.append(t, 0, 0, 8, "other/8"); r != (tidemill.Range{First: 0, Next: 8}) {
 		e.Fatalf("a key whose rows were dropped: %v", r)
 	}

@@ -116,23 +116,23 @@ func testEvolve(e *env) {
 	}
 	f := baseSchema.Fields()
 	extra := wideSchema.Field(5)
-	refuse(append(slices.Clone(f), arrow.Field{Name: "extra", Type: arrow.PrimitiveTypes.Int64})...) // not nullable
-	refuse(append([]arrow.Field{extra}, f...)...)                                                    // not at the end
-	refuse(append(slices.Clone(f[:4]), extra)...)                                                    // one dropped
-	refuse(append(slices.Clone(f), f[0])...)                                                         // twice
+	refuse(append(slices.Clone(f), arrow.Field{Name: "extra", Type: arrow.PrimitiveTypes.Int64})...) // the new column is not nullable
+	refuse(append([]arrow.Field{extra}, f...)...)                                                    // the new column is not at the end
+	refuse(append(slices.Clone(f[:4]), extra)...)                                                    // an existing column is dropped
+	refuse(append(slices.Clone(f), f[0])...)                                                         // a column appears twice
 	changed := slices.Clone(f)
 	changed[1].Type = arrow.PrimitiveTypes.Float32
 	refuse(changed...)
-	e.must(t.Evolve(e.ctx, baseSchema)) // nothing new
+	e.must(t.Evolve(e.ctx, baseSchema)) // an unchanged schema is accepted
 	e.must(t.Evolve(e.ctx, wideSchema))
 	e.must(t.Evolve(e.ctx, wideSchema))
-	e.must(t.Evolve(e.ctx, baseSchema)) // somebody who does not know the new column
+	e.must(t.Evolve(e.ctx, baseSchema)) // a client that still has the old schema does not remove the new column
 	in, err := t.Info(e.ctx)
 	e.must(err)
 	if !in.Schema.Equal(wideSchema) {
 		e.Fatalf("schema %v", in.Schema)
 	}
-	e.append(t, 0, 3, 2, "") // rows without it still fit
+	e.append(t, 0, 3, 2, "") // rows without the new column are still accepted
 	rec := e.rows(wideSchema, 5, 3, 0)
 	_, err = t.Append(e.ctx, 0, rec, "")
 	rec.Release()
@@ -140,7 +140,7 @@ func testEvolve(e *env) {
 	e.checkExtra(t, 8, 5)
 }
 
-// checkExtra reads n rows at once and expects the extra column null before row known.
+// checkExtra reads n rows and checks that the extra column is null in exactly the rows whose index is below known.
 func (e *env) checkExtra(t source.Topic, n, known int) {
 	e.Helper()
 	r, err := t.Reader(e.ctx, 0, 0)
@@ -242,7 +242,7 @@ func testPosition(e *env) {
 		if rows == 0 {
 			continue
 		}
-		// What is buffered comes without waiting.
+		// Next returns buffered rows without waiting, even with a canceled context.
 		done, cancel := context.WithCancel(e.ctx)
 		cancel()
 		b, err = r.Next(done, rows)
@@ -262,7 +262,7 @@ func testPosition(e *env) {
 func testOffsetAt(e *env) {
 	t := e.topic("t", 1)
 	if off, err := t.OffsetAt(e.ctx, 0, time.Now()); err != nil || off != 0 {
-		e.Fatalf("of nothing: %d %v", off, err)
+		e.Fatalf("OffsetAt in an empty partition: %d %v", off, err)
 	}
 	for i := range int64(6) {
 		e.append(t, 0, 3*i, 3, "")
@@ -284,7 +284,7 @@ func testOffsetAt(e *env) {
 	for i, s := range spans {
 		off, err := t.OffsetAt(e.ctx, 0, s.at)
 		e.must(err)
-		// Several appends may share a stamp on a coarse clock: the first of them is the answer.
+		// With a coarse clock, several appends may have the same time. OffsetAt then returns the first of them.
 		if off > s.first || !spans[off/3].at.Equal(s.at) {
 			e.Fatalf("append %d at %v: offset %d, want %d", i, s.at, off, s.first)
 		}

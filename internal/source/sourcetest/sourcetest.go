@@ -15,20 +15,21 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Open returns an empty stream, whose arrays come from mem, and closes it by t.Cleanup.
+// Open returns an empty stream that allocates its arrays from mem. It registers a t.Cleanup function that closes the
+// stream.
 type Open func(t *testing.T, mem memory.Allocator) source.Stream
 
-// Options say what else a driver can do.
+// Options enables the tests of a driver's optional capabilities.
 type Options struct {
-	// Reopen closes s and whatever serves it, and returns a stream on the same storage; nil
-	// for a driver that keeps nothing.
+	// Reopen closes s and its server, and returns a new stream on the same storage. It is nil for a driver without
+	// persistence.
 	Reopen func(t *testing.T, s source.Stream, mem memory.Allocator) source.Stream
-	// Full opens a stream that holds at least 256 KiB and at most 8 MiB of rows; nil for a
-	// driver without bounds.
+	// Full opens a stream with a capacity between 256 KiB and 8 MiB of rows. It is nil for a driver without a size
+	// limit.
 	Full Open
 }
 
-// Run runs the suite.
+// Run runs the conformance suite on the streams that open returns.
 func Run(t *testing.T, open Open, opts Options) {
 	for _, c := range []struct {
 		name string
@@ -68,14 +69,14 @@ func Run(t *testing.T, open Open, opts Options) {
 	}
 }
 
-// RunFull runs the part of the suite that fills a stream, for a driver that has several
-// kinds of bound. open is as Options.Full.
+// RunFull runs only the tests that fill a stream, for a driver that has several kinds of size limit. open has the same
+// contract as Options.Full.
 func RunFull(t *testing.T, open Open) {
 	t.Run("Full", func(t *testing.T) { testFull(newEnv(t, open)) })
 	t.Run("FullDropsWhatNobodyNeeds", func(t *testing.T) { testFullRetain(newEnv(t, open)) })
 }
 
-// env is one test's stream and what it needs to talk to it.
+// env holds one test's stream, context and allocator.
 type env struct {
 	*testing.T
 	ctx context.Context
@@ -99,7 +100,7 @@ func (e *env) must(err error) {
 	}
 }
 
-// is fails unless err is of kind.
+// is fails the test unless errors.Is(err, kind).
 func (e *env) is(err, kind error) {
 	e.Helper()
 	if !errors.Is(err, kind) {
@@ -107,7 +108,7 @@ func (e *env) is(err, kind error) {
 	}
 }
 
-// Schema of the suite's rows: everything is a function of the id.
+// baseSchema is the schema of the suite's rows. Every value in a row is derived from its id.
 var baseSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "id", Type: arrow.PrimitiveTypes.Int64},
 	{Name: "x", Type: arrow.PrimitiveTypes.Float64, Nullable: true},
@@ -116,11 +117,11 @@ var baseSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "items", Type: arrow.ListOf(arrow.PrimitiveTypes.Int64), Nullable: true},
 }, nil)
 
-// wideSchema is baseSchema evolved.
+// wideSchema is baseSchema with one more nullable column.
 var wideSchema = arrow.NewSchema(append(baseSchema.Fields(),
 	arrow.Field{Name: "extra", Type: arrow.PrimitiveTypes.Int64, Nullable: true}), nil)
 
-// rows makes n rows with ids from first on; pad adds that many bytes to each name.
+// rows returns n rows with consecutive ids that start at first. Each name is padded with pad bytes.
 func (e *env) rows(schema *arrow.Schema, first int64, n, pad int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(e.mem, schema)
 	defer b.Release()
@@ -157,7 +158,7 @@ func (e *env) topic(name string, partitions int) source.Topic {
 	return t
 }
 
-// append adds rows with ids from first on.
+// append appends n rows with consecutive ids that start at first.
 func (e *env) append(t source.Topic, p int, first int64, n int, key string) tidemill.Range {
 	e.Helper()
 	rec := e.rows(baseSchema, first, n, 0)
@@ -175,8 +176,8 @@ func (e *env) reader(t source.Topic, p int, offset int64) source.Reader {
 	return r
 }
 
-// read takes n rows in batches of at most limit and returns their ids; it checks every
-// value against its id and the batches against each other.
+// read reads n rows in batches of at most limit and returns their ids. It checks every value against its id, and that
+// the batches follow each other.
 func (e *env) read(r source.Reader, n, limit int) []int64 {
 	e.Helper()
 	var ids []int64
@@ -202,7 +203,7 @@ func (e *env) read(r source.Reader, n, limit int) []int64 {
 	return ids
 }
 
-// verify checks every value and returns the ids.
+// verify checks every value in rec against its row's id, and returns the ids.
 func (e *env) verify(rec arrow.RecordBatch) []int64 {
 	e.Helper()
 	ids := rec.Column(0).(*array.Int64)
@@ -241,7 +242,7 @@ func (e *env) verify(rec arrow.RecordBatch) []int64 {
 	return out
 }
 
-// ascending fails unless ids are first, first+1, …
+// ascending fails the test unless ids are consecutive and start at first.
 func (e *env) ascending(ids []int64, first int64) {
 	e.Helper()
 	for i, id := range ids {

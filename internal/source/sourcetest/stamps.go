@@ -26,7 +26,7 @@ func Stamps(ctx context.Context, t testing.TB, topic source.Topic, p int, offset
 	defer r.Close()
 	stamper, ok := r.(source.Stamper)
 	if !ok {
-		t.Fatalf("%T is no source.Stamper", r)
+		t.Fatalf("%T is not a source.Stamper", r)
 	}
 	var stamps []source.Stamp
 	for r.Position() < info.Next[p] {
@@ -58,7 +58,7 @@ func (e *env) appendWrite(t source.Topic, rec arrow.RecordBatch, key string, w s
 	defer rec.Release()
 	a, ok := t.(source.WriteAppender)
 	if !ok {
-		e.Fatalf("%T is no source.WriteAppender", t)
+		e.Fatalf("%T is not a source.WriteAppender", t)
 	}
 	return a.AppendWrite(e.ctx, 0, rec, key, w)
 }
@@ -110,7 +110,7 @@ func testLargeWrites(e *env) {
 		stored bool
 	}{
 		{"strided", func(i int32) int32 { return 3 * i }, true},
-		{"keyed", func(i int32) int32 { return 3*i + i%2 }, false}, // too large for a header
+		{"keyed", func(i int32) int32 { return 3*i + i%2 }, false}, // this Write is too large for a header
 	} {
 		t, err := e.s.Create(e.ctx, c.topic, 1, schema)
 		e.must(err)

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// testBadText: text that is not UTF-8 is refused with its column and row before it is kept, and
-// nothing of its append is.
+// testBadText checks that an append with invalid UTF-8 is refused with an error that names the column, and that none of
+// its rows is stored.
 func testBadText(e *env) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "n", Type: arrow.PrimitiveTypes.Int64},

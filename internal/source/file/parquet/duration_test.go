@@ -10,7 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// pandas writes timedeltas as durations, which are whole numbers in their unit. The file is of pyarrow: the library here writes none.
+// pandas writes timedeltas as durations, which are read as integers in their unit. The test file comes from pyarrow,
+// because the Go library cannot write durations.
 func TestDurations(t *testing.T) {
 	data, err := os.ReadFile("testdata/durations.parquet")
 	if err != nil {

@@ -13,28 +13,28 @@ import (
 	pq "github.com/apache/arrow-go/v18/parquet/file"
 )
 
-// moments reads a column of INT96 times, as Spark and Impala write them, in microseconds: the library makes
-// nanoseconds of them, which end in 2262, and refuses the file where a later one stands.
-type moments struct {
+// int96Column reads a column of INT96 times, as Spark and Impala write them, in microseconds. The Parquet library would
+// convert them to nanoseconds, and refuse a file with a time after 2262.
+type int96Column struct {
 	f     *pq.Reader
-	leaf  int // column of the file
-	at    int // column of the schema
+	leaf  int // index of the leaf column in the Parquet file
+	at    int // index of the column in the Arrow schema
 	field arrow.Field
-	group int // next row group
+	group int // index of the next row group to read
 	chunk *pq.Int96ColumnChunkReader
 }
 
-var momentType = &arrow.TimestampType{Unit: arrow.Microsecond}
+var int96Type = &arrow.TimestampType{Unit: arrow.Microsecond}
 
-// momentsOf returns the INT96 columns of a file that stand by themselves, and the leaves of all others.
-func momentsOf(f *pq.Reader, schema *arrow.Schema) (cols []*moments, others []int) {
+// int96Columns returns a file's top-level INT96 columns, and the leaf indexes of all other columns.
+func int96Columns(f *pq.Reader, schema *arrow.Schema) (cols []*int96Column, others []int) {
 	for leaf := range f.MetaData().Schema.NumColumns() {
 		c := f.MetaData().Schema.Column(leaf)
 		at := schema.FieldIndices(c.Name())
 		if c.PhysicalType() == parquet.Types.Int96 && len(c.ColumnPath()) == 1 && c.MaxRepetitionLevel() == 0 && len(at) == 1 {
 			field := schema.Field(at[0])
-			field.Type = momentType
-			cols = append(cols, &moments{f: f, leaf: leaf, at: at[0], field: field})
+			field.Type = int96Type
+			cols = append(cols, &int96Column{f: f, leaf: leaf, at: at[0], field: field})
 			continue
 		}
 		others = append(others, leaf)
@@ -43,8 +43,8 @@ func momentsOf(f *pq.Reader, schema *arrow.Schema) (cols []*moments, others []in
 }
 
 // read returns the next n values.
-func (m *moments) read(n int, mem memory.Allocator) (arrow.Array, error) {
-	b := array.NewTimestampBuilder(mem, momentType)
+func (m *int96Column) read(n int, mem memory.Allocator) (arrow.Array, error) {
+	b := array.NewTimestampBuilder(mem, int96Type)
 	defer b.Release()
 	b.Reserve(n)
 	values, levels := make([]parquet.Int96, n), make([]int16, n)
@@ -75,17 +75,17 @@ func (m *moments) read(n int, mem memory.Allocator) (arrow.Array, error) {
 			}
 			v := values[next]
 			next++
-			const epoch, day = 2_440_588, 86_400_000_000 // Julian day of 1970, microseconds
+			const epoch, day = 2_440_588, 86_400_000_000 // Julian day number of 1970-01-01, and microseconds per day
 			b.Append(arrow.Timestamp((int64(binary.LittleEndian.Uint32(v[8:]))-epoch)*day + int64(binary.LittleEndian.Uint64(v[:8])/1000)))
 		}
 	}
 	return b.NewArray(), nil
 }
 
-// with returns rec, whose columns are the others, with the moments in their places.
-func with(rec arrow.RecordBatch, cols []*moments, schema *arrow.Schema, mem memory.Allocator) (arrow.RecordBatch, error) {
+// insertTimes returns rec, which holds the other columns, with the INT96 columns inserted at their positions.
+func insertTimes(rec arrow.RecordBatch, cols []*int96Column, schema *arrow.Schema, mem memory.Allocator) (arrow.RecordBatch, error) {
 	all := slices.Clone(rec.Columns())
-	for _, m := range cols { // in the order of the schema
+	for _, m := range cols { // cols is in schema order, so each insertion position is correct
 		a, err := m.read(int(rec.NumRows()), mem)
 		if err != nil {
 			return nil, err

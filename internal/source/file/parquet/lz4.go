@@ -9,11 +9,12 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// lz4Codec reads pages of the old codec LZ4: blocks with two lengths before each, as Hadoop writes them, or a
-// block alone, as others took it to be. The embedded codec does what is not reading.
+// lz4Codec decodes pages of the deprecated LZ4 codec. It accepts Hadoop's framing, with two lengths before each block,
+// and the bare blocks that other writers produce. The embedded codec implements the other methods.
 type lz4Codec struct{ compress.Codec }
 
-// registerCodecs adds ours to the library's registry, which is its way to have one.
+// registerCodecs adds this package's codecs to the Parquet library's global registry, which is the only way to supply a
+// codec.
 var registerCodecs = sync.OnceFunc(func() {
 	if raw, err := compress.GetCodec(compress.Codecs.Lz4Raw); err == nil {
 		compress.RegisterCodec(compress.Codecs.Lz4, lz4Codec{raw})
@@ -23,7 +24,7 @@ var registerCodecs = sync.OnceFunc(func() {
 	}
 })
 
-// emptyCodec takes pages without bytes for pages without values, as some programs write them.
+// emptyCodec decodes a zero-length page as a page without values. Some programs write such pages.
 type emptyCodec struct{ compress.Codec }
 
 // DecodeWithError implements compress.ErrorCodec.

@@ -1,6 +1,5 @@
-// Package parquet reads Parquet files as package file reads the others. It stands apart
-// because what it links is larger than the rest of the program: whoever wants Parquet sets
-// file.Options.Parquet to Open.
+// Package parquet reads Parquet files for package file. It is a separate package because the Parquet library is larger
+// than the rest of the program. To enable Parquet, set file.Options.Parquet to Open.
 package parquet
 
 import (
@@ -20,9 +19,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// Open is a file.Opener for Parquet: row groups are read one batch at a time, columns become
-// the Arrow types that the file names or that follow from its own. A damaged file is a
-// *tidemill.InputError.
+// Open is a file.Opener for Parquet. It reads row groups one batch at a time. Columns get the Arrow types stored in the
+// file, or the types that correspond to their Parquet types. A damaged file is a *tidemill.InputError.
 func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.Rows, err error) {
 	bad := func(err any) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the Parquet file is damaged: %v", err), Remedy: "write it again"}
@@ -34,7 +32,7 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.
 	}()
 	registerCodecs()
 	props := parquet.NewReaderProperties(memory.DefaultAllocator)
-	props.BufferedStreamEnabled = true // a row group may be as large as the file
+	props.BufferedStreamEnabled = true // stream the data, because a row group may be as large as the file
 	f, err := pq.NewParquetReader(io.NewSectionReader(r, 0, size), pq.WithReadProps(props))
 	if err != nil {
 		return nil, bad(err)
@@ -50,7 +48,8 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.
 		return nil, bad(err)
 	}
 	if slices.ContainsFunc(schema.Fields(), func(c arrow.Field) bool { return c.Type.ID() == arrow.DURATION }) {
-		// The library does not read them, though they are whole numbers in the file: that they are durations stands beside, in Arrow's schema.
+		// The library cannot read duration columns, although they are stored as integers. Only the embedded Arrow
+		// schema marks them as durations, so hide that schema.
 		for _, kv := range f.MetaData().KeyValueMetadata() {
 			if kv.Key == "ARROW:schema" {
 				kv.Key = "without"
@@ -64,7 +63,7 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.
 			return nil, bad(err)
 		}
 	}
-	times, others := momentsOf(f, schema)
+	times, others := int96Columns(f, schema)
 	b := &batches{f: f, schema: schema, times: times, mem: opts.Mem, left: f.NumRows()}
 	if len(others) > 0 || len(times) == 0 {
 		if b.r, err = a.GetRecordReader(context.Background(), others, nil); err != nil {
@@ -90,11 +89,11 @@ const batchRows = 8192
 
 type batches struct {
 	f      *pq.Reader
-	r      pqarrow.RecordReader // nil: there are no columns but times
+	r      pqarrow.RecordReader // reader of the other columns; nil if the file has only INT96 columns
 	schema *arrow.Schema
-	times  []*moments // columns that r leaves out
+	times  []*int96Column // INT96 columns, which r does not read
 	mem    memory.Allocator
-	left   int64 // rows, without r
+	left   int64 // number of rows left to read; used only if r is nil
 }
 
 func (b *batches) Schema() *arrow.Schema { return b.schema }
@@ -106,14 +105,14 @@ func (b *batches) Read() (arrow.RecordBatch, error) {
 		}
 		n := min(batchRows, b.left)
 		b.left -= n
-		return with(array.NewRecordBatch(arrow.NewSchema(nil, nil), nil, n), b.times, b.schema, b.mem)
+		return insertTimes(array.NewRecordBatch(arrow.NewSchema(nil, nil), nil, n), b.times, b.schema, b.mem)
 	}
 	rec, err := b.r.Read()
 	if err != nil {
 		return nil, err
 	}
 	if len(b.times) > 0 {
-		return with(rec, b.times, b.schema, b.mem)
+		return insertTimes(rec, b.times, b.schema, b.mem)
 	}
 	rec.Retain()
 	return rec, nil

@@ -126,7 +126,7 @@ func TestDamaged(t *testing.T) {
 	}
 }
 
-// FuzzDamage: a file with a byte changed has rows that can be read, or is refused.
+// FuzzDamage checks that a file with a changed byte either yields readable rows or is refused.
 func FuzzDamage(f *testing.F) {
 	f.Add(written(f, 300), 0, byte(0))
 	f.Fuzz(func(t *testing.T, b []byte, at int, flip byte) {
@@ -153,7 +153,7 @@ func FuzzDamage(f *testing.F) {
 	})
 }
 
-// Times of old programs, INT96, are read beyond the year 2262, where nanoseconds end.
+// Legacy INT96 times are read correctly beyond the year 2262, where nanosecond timestamps end.
 func TestOldTimes(t *testing.T) {
 	schema := arrow.NewSchema([]arrow.Field{{Name: "a", Type: arrow.PrimitiveTypes.Int64}, {Name: "at", Type: arrow.FixedWidthTypes.Timestamp_ns, Nullable: true}, {Name: "b", Type: arrow.PrimitiveTypes.Int64}}, nil)
 	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
@@ -175,7 +175,7 @@ func TestOldTimes(t *testing.T) {
 	if err := errors.Join(pw.Write(b.NewRecordBatch()), pw.Close()); err != nil {
 		t.Fatal(err)
 	}
-	// Row 1 is 1970-01-02: the day after that of the Julian number 2440588. It becomes one of the year 9999.
+	// Row 1 is 1970-01-02, the day after Julian day 2440588. Patch it to a day in the year 9999.
 	day := []byte{0, 0, 0, 0, 0, 0, 0, 0, 0x8D, 0x3D, 0x25, 0}
 	if bytes.Count(w.Bytes(), day) == 0 {
 		t.Fatal("the file has no INT96 times")

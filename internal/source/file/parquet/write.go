@@ -11,10 +11,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// groupRows is how many rows a row group has; the writer holds one in memory.
+// groupRows is the maximum number of rows in a row group. The writer holds one row group in memory.
 const groupRows = 128 << 10
 
-// NewWriter begins a table in w, which stays open when it is closed.
+// NewWriter returns a writer of a Parquet table to w. Closing the writer does not close w.
 func NewWriter(w io.Writer, schema *arrow.Schema) (file.Writer, error) {
 	props := parquet.NewWriterProperties(parquet.WithCompression(compress.Codecs.Snappy), parquet.WithMaxRowGroupLength(groupRows))
 	f, err := pqarrow.NewFileWriter(schema, struct{ io.Writer }{w}, props, pqarrow.NewArrowWriterProperties(pqarrow.WithStoreSchema()))

@@ -19,9 +19,9 @@ type format int
 
 const (
 	plain    format = iota
-	date            // with or without a time of day
+	date            // a date, with or without a time of day
 	clock           // hours, minutes or seconds without a date
-	duration        // a clock that counts beyond a day, such as [h]:mm
+	duration        // elapsed time that can exceed a day, such as [h]:mm
 	percent
 )
 
@@ -30,12 +30,12 @@ type cells struct {
 	f         *excelize.File
 	sheet     string
 	since1904 bool
-	formats   map[int]format // by style
+	formats   map[int]format // cached formats, by style id
 	notices   []string
-	noticed   map[string]bool // by the notice's text without its cell
+	noticed   map[string]bool // notices already recorded, keyed by their text without the cell name
 }
 
-// notice records a remark about a cell or range, unless another one had the same remark.
+// notice records a remark about a cell or range. Each remark is recorded only for the first cell that has it.
 func (c *cells) notice(cell, remark string) {
 	if !c.noticed[remark] {
 		c.noticed[remark], c.notices = true, append(c.notices, fmt.Sprintf(remark, cell))
@@ -44,7 +44,7 @@ func (c *cells) notice(cell, remark string) {
 
 // cellName returns a name such as C7. Column and row count from 0.
 func cellName(column, row int) string {
-	name, _ := excelize.CoordinatesToCellName(column+1, row+1) // the cell is part of a sheet
+	name, _ := excelize.CoordinatesToCellName(column+1, row+1) // cannot fail, because the coordinates come from a sheet
 	return name
 }
 
@@ -58,13 +58,14 @@ func filled(row []string) (n int) {
 	return n
 }
 
-// convert replaces the raw values of rows by their texts. top is the first row that may be the header.
+// convert replaces the raw cell values in rows with their text form. top is the index of the first row that may be the
+// header.
 func (c *cells) convert(rows [][]string, top int) error {
 	for i, row := range rows {
 		for k, text := range row {
 			var err error
 			if text == "" {
-				// A title or a row of totals is no data.
+				// The title, the header and a final row of totals do not count as data.
 				err = c.checkEmpty(cellName(k, i), i > top && (i < len(rows)-1 || i == top+1))
 			} else {
 				row[k], err = c.value(k, i, text)
@@ -84,21 +85,22 @@ func (e *formulaError) Error() string {
 	return "cell " + e.cell + " has a formula without a stored result"
 }
 
-// checkEmpty finds an empty cell that a spreadsheet would compute. It refuses one among the data.
+// checkEmpty checks whether an empty cell has a formula without a stored result. That is an error in a data cell, and a
+// notice elsewhere.
 func (c *cells) checkEmpty(cell string, data bool) error {
 	formula, err := c.f.GetCellFormula(c.sheet, cell)
 	if err != nil || formula == "" {
 		return err
 	}
 	kind, err := c.f.GetCellType(c.sheet, cell)
-	if err == nil && data && kind != excelize.CellTypeFormula { // with that type, the result may be an empty text
+	if err == nil && data && kind != excelize.CellTypeFormula { // with CellTypeFormula, the stored result may be an empty string
 		return &formulaError{cell}
 	}
 	c.notice(cell, "formulas with an empty or no stored result, as in cell %s, are missing values")
 	return err
 }
 
-// value returns a cell as a program writes it.
+// value returns a cell's value in a plain, machine-readable form.
 func (c *cells) value(column, row int, text string) (string, error) {
 	number, err := strconv.ParseFloat(text, 64)
 	if err != nil {
@@ -113,13 +115,13 @@ func (c *cells) value(column, row int, text string) (string, error) {
 	case excelize.CellTypeBool:
 		return strconv.FormatBool(number != 0), nil
 	case excelize.CellTypeSharedString, excelize.CellTypeInlineString, excelize.CellTypeFormula:
-		return text, nil // 007
+		return text, nil // a string cell keeps its text, such as 007
 	}
 	shown, err := c.format(cell)
 	if err != nil {
 		return "", err
 	}
-	const year = 366 // days; a clock on a larger number hides a date
+	const year = 366 // in days; a larger number with a time-of-day format is treated as a date
 	switch {
 	case shown == percent:
 		c.notice(cell, "percentages, as in cell %s, are read as fractions: 20%% is 0.2")
@@ -128,7 +130,7 @@ func (c *cells) value(column, row int, text string) (string, error) {
 	case shown != plain && number >= 1:
 		at, err := excelize.ExcelDateToTime(number, c.since1904)
 		if err != nil {
-			break // beyond the calendar
+			break // the number is outside the range of dates, so keep it as a number
 		}
 		if number == math.Trunc(number) {
 			return at.Format(time.DateOnly), nil
@@ -148,7 +150,7 @@ func (c *cells) format(cell string) (format, error) {
 	if !ok {
 		if s, err := c.f.GetStyle(style); err == nil {
 			shown = formatOf(s.NumFmt, s.CustomNumFmt)
-		} else if style != 0 { // a workbook without styles lacks the default one too
+		} else if style != 0 { // a workbook without styles also lacks the default style 0, which is not an error
 			return plain, err
 		}
 		c.formats[style] = shown
@@ -165,7 +167,7 @@ var (
 	bracketed = regexp.MustCompile(`\[[^\]]*\]`)
 )
 
-// formatOf classifies a number format, by its number in Excel or as it is written.
+// formatOf classifies a number format, given as Excel's built-in format id or as a custom format string.
 func formatOf(number int, custom *string) format {
 	if custom != nil && *custom != "" {
 		code := strings.ToLower(literal.ReplaceAllString(*custom, ""))
@@ -197,8 +199,9 @@ func formatOf(number int, custom *string) format {
 	return plain
 }
 
-// unmerge gives the value of a merged range to each of its cells, in the rows that have other cells too. It does not spread a value sideways
-// down to row top, where that is a title or a heading over several columns. Rows grow to at most width cells.
+// unmerge copies the value of a merged range to each of its cells, but only in rows that have other values too. In the
+// rows up to top it does not copy sideways, because such a range is a title or a heading over several columns. Rows
+// grow to at most width cells.
 func (c *cells) unmerge(rows [][]string, top, width int) error {
 	ranges, err := c.f.GetMergeCells(c.sheet, true)
 	if err != nil {
@@ -223,7 +226,7 @@ func (c *cells) unmerge(rows [][]string, top, width int) error {
 		for i := first; value != "" && i < min(last, len(rows)); i++ {
 			row := slices.Concat(rows[i], make([]string, max(0, right-len(rows[i]))))
 			if filled(row) == filled(row[left:right]) {
-				continue // a note below the table, or the lower half of a tall row
+				continue // the row has no other values: it is a note below the table, or the lower half of a tall row
 			}
 			for k := left; k < right; k++ {
 				if row[k] != value {

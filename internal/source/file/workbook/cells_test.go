@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// book returns a workbook whose first sheet has rows, after edit has changed it.
-func book(t *testing.T, rows [][]any, edit func(f *excelize.File) error) io.Reader {
+// newWorkbook returns a workbook whose first sheet holds rows, after applying edit to it.
+func newWorkbook(t *testing.T, rows [][]any, edit func(f *excelize.File) error) io.Reader {
 	t.Helper()
 	f := excelize.NewFile()
 	defer f.Close()
@@ -51,7 +51,7 @@ func TestNumberFormats(t *testing.T) {
 		{20, "", 1.25, "1.25", "in days"}, {0, "h:mm AM/PM", 46214.5, "2026-07-11T12:00:00Z", ""}, {0, "mmm", 46214, "2026-07-11", ""},
 		{0, `[$-409]d "h" yyyy`, 46214, "2026-07-11", ""}, {0, `0 "[h]"`, 46214, "46214", ""}, {9, "", 0.2, "0.2", "20% is 0.2"},
 	} {
-		text, notices := read(t, book(t, [][]any{{"a", "b"}, {1, c.value}}, func(f *excelize.File) error {
+		text, notices := read(t, newWorkbook(t, [][]any{{"a", "b"}, {1, c.value}}, func(f *excelize.File) error {
 			s := &excelize.Style{NumFmt: c.builtIn}
 			if c.code != "" {
 				s.CustomNumFmt = &c.code
@@ -67,7 +67,7 @@ func TestNumberFormats(t *testing.T) {
 
 func TestMergedCells(t *testing.T) {
 	rows := [][]any{{"Sales"}, {"region", "a", "b"}, {}, {"north", 1, "x"}, {nil, 2}, {nil, 3}, {"south", 4}, {"a note"}}
-	text, notices := read(t, book(t, rows, func(f *excelize.File) (err error) {
+	text, notices := read(t, newWorkbook(t, rows, func(f *excelize.File) (err error) {
 		for _, m := range []string{"A1:C1", "A2:A3", "A4:A6", "C4:C5", "B7:C7", "A8:C8"} {
 			err = errors.Join(err, f.MergeCell("Sheet1", m[:2], m[3:]))
 		}
@@ -95,21 +95,21 @@ func withoutResult(f *excelize.File, cell string) error {
 
 func TestFormulasWithoutAResult(t *testing.T) {
 	rows := [][]any{{"a", "b"}, {1, 2}, {3}, {"Total"}}
-	_, err := CSV("t.xlsx", book(t, rows, func(f *excelize.File) error { return withoutResult(f, "B3") }), "", 1<<24)
+	_, err := CSV("t.xlsx", newWorkbook(t, rows, func(f *excelize.File) error { return withoutResult(f, "B3") }), "", 1<<24)
 	if err == nil || !strings.Contains(err.Error(), "cell B3 has a formula without a stored result") {
 		t.Errorf("among the data: %v", err)
 	}
-	if _, notices := read(t, book(t, rows, func(f *excelize.File) error { return withoutResult(f, "B4") })); !strings.Contains(notices, "cell B4") {
+	if _, notices := read(t, newWorkbook(t, rows, func(f *excelize.File) error { return withoutResult(f, "B4") })); !strings.Contains(notices, "cell B4") {
 		t.Errorf("in the last row: %q", notices)
 	}
-	if _, notices := read(t, book(t, rows, func(f *excelize.File) error { return f.SetCellFormula("Sheet1", "B3", `""`) })); !strings.Contains(notices, "cell B3") {
+	if _, notices := read(t, newWorkbook(t, rows, func(f *excelize.File) error { return f.SetCellFormula("Sheet1", "B3", `""`) })); !strings.Contains(notices, "cell B3") {
 		t.Errorf("with an empty text as its result: %q", notices)
 	}
 }
 
 func TestErrorsNameTheCell(t *testing.T) {
 	rows := [][]any{{"note", "n", "x"}, {"two\nlines", 1, 1.5}, {"a", 2, 2.5}, {"b, \"c\"\nd", 3, "#DIV/0!"}, {"e", 4, 3.5}}
-	rs, err := file.OpenRows("t.xlsx", book(t, rows, func(*excelize.File) error { return nil }), file.Options{Workbook: CSV})
+	rs, err := file.OpenRows("t.xlsx", newWorkbook(t, rows, func(*excelize.File) error { return nil }), file.Options{Workbook: CSV})
 	if err != nil {
 		t.Fatal(err)
 	}

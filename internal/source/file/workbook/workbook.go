@@ -1,6 +1,6 @@
-// Package workbook converts a sheet of an Excel workbook to csv, so that it gets the same handling
-// as text tables: titles above the header, units, missing values. Programs pass CSV as
-// file.Options.Workbook, so that the core does not link the Excel library.
+// Package workbook converts a sheet of an Excel workbook to CSV. The sheet then gets the same handling as text tables:
+// titles above the header, units and missing values. Programs set file.Options.Workbook to the function CSV, so that
+// the core does not link the Excel library.
 package workbook
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Sheet is a sheet as csv. It implements file.Sheet.
+// Sheet is a sheet converted to CSV. It implements file.Sheet.
 type Sheet struct {
 	io.Reader
 	name    string
@@ -31,14 +31,16 @@ func (s *Sheet) Name() string { return s.name }
 // Notices returns remarks on how the sheet was chosen and read.
 func (s *Sheet) Notices() []string { return s.notices }
 
-// Cell returns the row and the name of the cell that became a field of the csv. line is the first one of the field's record. All count from 1.
+// Cell maps a field of the CSV record that begins in line to its row in the sheet and its cell name. Lines, fields and
+// rows count from 1.
 func (s *Sheet) Cell(line, field int) (row int, name string) {
 	row, _ = slices.BinarySearch(s.lines, line+1)
 	return row, cellName(field-1, row-1)
 }
 
-// CSV returns a *Sheet in UTF-8: the one called sheet, or else the first one with a table that is not hidden. Numbers are written in
-// full, dates and times in ISO 8601, whatever the format that people see, and durations in days. limit bounds the unpacked workbook in bytes.
+// CSV converts a sheet to UTF-8 CSV and returns it as a *Sheet. It reads the named sheet, or else the first visible one
+// that contains a table. Regardless of their display format, numbers are written in full, dates and times in ISO 8601,
+// and durations in days. limit is the maximum size of the unpacked workbook, in bytes.
 func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error) {
 	damaged := func(what, remedy string, args ...any) error {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf(what, args...), Remedy: remedy}
@@ -58,7 +60,7 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 		}
 		names = []string{sheet}
 	}
-	asked := sheet != ""
+	named := sheet != ""
 	sheet, rows, err := choose(f, names)
 	if err == nil && rows == nil {
 		return nil, damaged("the workbook has no sheet with cells", "")
@@ -73,7 +75,7 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 	if err != nil {
 		return nil, damaged("sheet %q cannot be read: %v", "export it as csv", sheet, err)
 	}
-	if !asked {
+	if !named {
 		notice := fmt.Sprintf("sheet %q is read", sheet)
 		if len(names) > 1 {
 			notice += fmt.Sprintf("; --sheet names another of %q", names)
@@ -83,8 +85,8 @@ func CSV(name string, r io.Reader, sheet string, limit int64) (io.Reader, error)
 	return s, nil
 }
 
-// choose returns the first of the sheets that holds a table, or else the first with cells; no rows if none has any. Of several sheets,
-// hidden ones are passed over.
+// choose returns the first sheet that contains a table, or else the first that has any cells. rows is nil if all are
+// empty. If there are several sheets, hidden ones are skipped.
 func choose(f *excelize.File, names []string) (sheet string, rows [][]string, err error) {
 	for _, s := range names {
 		if visible, err := f.GetSheetVisible(s); len(names) > 1 && (err != nil || !visible) {
@@ -101,7 +103,7 @@ func choose(f *excelize.File, names []string) (sheet string, rows [][]string, er
 	return sheet, rows, nil
 }
 
-// isTable tells a table from a cover sheet, which has a few lines of one cell each.
+// isTable reports whether rows form a table rather than a cover sheet, which has a few rows of one cell each.
 func isTable(rows [][]string) bool {
 	const leastWide, mostOnCover = 3, 20
 	wide := 0
@@ -113,7 +115,7 @@ func isTable(rows [][]string) bool {
 	return wide >= leastWide || len(rows) > mostOnCover
 }
 
-// write converts the rows of a sheet.
+// write converts the rows of a sheet to CSV.
 func write(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
 	props, err := f.GetWorkbookProps()
 	if err != nil {
@@ -135,7 +137,7 @@ func write(f *excelize.File, name string, rows [][]string) (*Sheet, error) {
 	var out bytes.Buffer
 	w, line := csv.NewWriter(&out), 1
 	for _, row := range rows {
-		if len(row) > 0 { // else a blank line, which is no row of missing values
+		if len(row) > 0 { // an empty row stays a blank line, so that it is not read as a row of missing values
 			row = append(row, make([]string, width-len(row))...)
 		}
 		s.lines = append(s.lines, line)

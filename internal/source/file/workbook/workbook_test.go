@@ -10,7 +10,7 @@ import (
 	"github.com/xuri/excelize/v2"
 )
 
-// A sheet is read as csv: values in full, dates as dates, text that looks like a number as text.
+// A sheet is converted to CSV with numbers in full, dates as dates, and number-like text as text.
 func TestCSV(t *testing.T) {
 	f := excelize.NewFile()
 	defer f.Close()

@@ -20,18 +20,18 @@ import (
 	"github.com/tidemill/tidemill/internal/proctest"
 )
 
-// Jars names the environment variable with the directory of Kafka's jars.
+// Jars is the name of the environment variable that holds the directory of Kafka's jars.
 const Jars = "TIDEMILL_KAFKA_JARS"
 
-// patience bounds waiting for the broker; no test decides anything by it.
-const patience = 2 * time.Minute
+// startTimeout limits the wait for the broker to start. No test asserts on it.
+const startTimeout = 2 * time.Minute
 
-// Broker is a single broker in KRaft mode, with its data in a directory that goes with the test.
+// Broker is a single Kafka broker in KRaft mode. Its data directory is removed when the test ends.
 type Broker struct {
 	t    testing.TB
 	jars string
 	dir  string
-	Addr string // HOST:PORT, also after a restart
+	Addr string // HOST:PORT of the broker, unchanged by a restart
 
 	cmd    *exec.Cmd
 	output bytes.Buffer
@@ -45,7 +45,7 @@ func Start(t testing.TB) *Broker {
 		t.Skipf("%s names no directory with Kafka's jars", Jars)
 	}
 	b := &Broker{t: t, jars: jars, dir: t.TempDir()}
-	ports := free(t, 2)
+	ports := freePorts(t, 2)
 	b.Addr = "127.0.0.1:" + ports[0]
 	listeners := fmt.Sprintf("PLAINTEXT://127.0.0.1:%s,CONTROLLER://127.0.0.1:%s", ports[0], ports[1])
 	settings := strings.Join([]string{
@@ -84,9 +84,9 @@ func (b *Broker) tool(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// free returns ports that nobody uses now. They are chosen before the broker starts, since its
-// clients must find it again where it was.
-func free(t testing.TB, n int) []string {
+// freePorts returns n ports that are currently unused. The ports are fixed before the broker starts, so that clients
+// can reconnect after a restart.
+func freePorts(t testing.TB, n int) []string {
 	t.Helper()
 	var out []string
 	for range n {
@@ -101,7 +101,7 @@ func free(t testing.TB, n int) []string {
 	return out
 }
 
-// Restart starts the broker again after Kill, on what it had stored.
+// Restart starts the broker again after Kill, with its existing data.
 func (b *Broker) Restart() {
 	b.t.Helper()
 	b.output.Reset()
@@ -118,17 +118,17 @@ func (b *Broker) Restart() {
 	t := b.t
 	defer func() {
 		if t.Failed() {
-			t.Logf("the broker said:\n%s", b.output.String())
+			t.Logf("broker output:\n%s", b.output.String())
 		}
 	}()
-	proctest.Until(t, patience, "the broker to answer", func() bool {
+	proctest.Until(t, startTimeout, "the broker to answer", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		return cl.Ping(ctx) == nil
 	})
 }
 
-// Kill ends the broker at once, as kill -9 does.
+// Kill stops the broker immediately with SIGKILL.
 func (b *Broker) Kill() {
 	if b.cmd != nil {
 		_ = b.cmd.Process.Kill()

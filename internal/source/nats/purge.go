@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// open returns a partition of a topic, or nil when it is gone.
+// open returns a partition of a topic, or nil if it no longer exists.
 func (s *Stream) open(ctx context.Context, topicName string, number int) (*partition, error) {
 	t, err := s.Open(ctx, topicName)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -31,17 +31,19 @@ func (s *Stream) open(ctx context.Context, topicName string, number int) (*parti
 	return parts[number], nil
 }
 
-// Relieve drops rows that nobody needs, the oldest first, until bytes are free or there are no more, and
-// returns how much that was. Which may go, diskspace.Claims says. alone says that nobody else uses the server
-// and that it may have no room left: then rows go before it is written down that they do.
-func (s *Stream) Relieve(ctx context.Context, bytes int64, alone bool) (int64, error) {
+// Relieve drops the oldest rows that no job needs, until the given number of bytes is free or no such rows are left. It
+// returns the bytes freed. diskspace.Claims defines which rows may be dropped.
+//
+// exclusive means that no other process uses the server, which may be completely full. Rows are then purged before the
+// purge is recorded in the bucket.
+func (s *Stream) Relieve(ctx context.Context, bytes int64, exclusive bool) (int64, error) {
 	parts, err := s.Use(ctx, 0)
 	if err != nil {
 		return 0, err
 	}
 	freed := int64(0)
 	var failed error
-	// What partitions hold is known about: where less went than was thought, others are asked.
+	// The sizes in parts are estimates. If a plan frees less than expected, continue with other partitions.
 	for freed < bytes {
 		plan := diskspace.Choose(parts, bytes-freed)
 		if len(plan) == 0 {
@@ -57,10 +59,10 @@ func (s *Stream) Relieve(ctx context.Context, bytes int64, alone bool) (int64, e
 			p, err := s.open(ctx, g.Topic, g.Partition)
 			if p != nil {
 				var n int64
-				n, err = p.drop(ctx, dropping{bytes: g.Bytes, alone: alone})
+				n, err = p.drop(ctx, dropOptions{bytes: g.Bytes, exclusive: exclusive})
 				freed += n
 			}
-			if err != nil && !errors.Is(err, errHeld) && failed == nil { // the others may do
+			if err != nil && !errors.Is(err, errHeld) && failed == nil { // continue, because other partitions may free enough
 				failed = fmt.Errorf("drop old rows of topic %q: %w", g.Topic, err)
 			}
 		}
@@ -69,18 +71,18 @@ func (s *Stream) Relieve(ctx context.Context, bytes int64, alone bool) (int64, e
 	return freed, failed
 }
 
-// dropping says what of a partition may go.
-type dropping struct {
-	bytes  int64 // about as many; 0: all that may go
-	before int64 // offset; 0: any
-	unread bool  // also rows that no job has read
-	alone  bool  // see Relieve
+// dropOptions specifies which rows of a partition may be dropped.
+type dropOptions struct {
+	bytes     int64 // approximate number of bytes to drop; 0 means all that may be dropped
+	before    int64 // drop only rows below this offset; 0 means no limit
+	unread    bool  // also drop rows that no job has read
+	exclusive bool  // no other process uses the server; see Relieve
 }
 
-// drop drops the messages that lie wholly below every holder's cut, never the last one, and returns
-// about how many bytes they had.
-func (p *partition) drop(ctx context.Context, d dropping) (int64, error) {
-	floor, err := p.spared(ctx, d.unread)
+// drop purges messages that lie entirely below every holder's cut, but never the last message. It returns their
+// approximate size in bytes.
+func (p *partition) drop(ctx context.Context, d dropOptions) (int64, error) {
+	floor, err := p.retentionFloor(ctx, d.unread)
 	if err != nil || floor == 0 {
 		return 0, err
 	}
@@ -106,8 +108,8 @@ func (p *partition) drop(ctx context.Context, d dropping) (int64, error) {
 	each := int64(st.Bytes/max(1, st.Msgs)) + 1
 	if d.bytes > 0 {
 		if some := b.firstSeq + uint64(d.bytes/each) + 1; some < keep {
-			m, err := p.good(ctx, some)
-			if errors.Is(err, errNone) { // it has just gone, to somebody else who made room
+			m, err := p.nextValid(ctx, some)
+			if errors.Is(err, errNone) { // another process has just purged the message
 				return each, nil
 			}
 			if err != nil || m.seq > keep {
@@ -122,13 +124,13 @@ func (p *partition) drop(ctx context.Context, d dropping) (int64, error) {
 	return int64(keep-b.firstSeq) * each, nil
 }
 
-// errHeld means that a new holder or a running backup needs the rows that were to be dropped.
+// errHeld means that a new holder or a running backup needs the rows selected for dropping.
 var errHeld = errors.New("held")
 
-// purgeBelow drops the messages before sequence keep, which begins at offset floor. The floor is
-// announced first, and holders are looked for again: see Retain.
-func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d dropping) error {
-	if !d.alone {
+// purgeBelow drops the messages before sequence keep, whose first offset is floor. It first raises the floor and then
+// rechecks the holders; see Retain.
+func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d dropOptions) error {
+	if !d.exclusive {
 		if held, err := p.heldByBackup(ctx); err != nil {
 			return err
 		} else if held {
@@ -150,11 +152,11 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 		}
 		return nil
 	}
-	if !d.alone {
+	if !d.exclusive {
 		if err := announce(); err != nil {
 			return err
 		}
-		if now, err := p.spared(ctx, d.unread); err != nil || now < floor {
+		if now, err := p.retentionFloor(ctx, d.unread); err != nil || now < floor {
 			return errors.Join(err, errHeld)
 		}
 	}
@@ -162,15 +164,15 @@ func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d 
 		return wrap(err, "purge %v", p)
 	}
 	p.t.s.cfg.Logger.Info("dropped rows that no job needs", "topic", p.t.name, "partition", p.p, "below", floor)
-	if d.alone {
+	if d.exclusive {
 		return announce()
 	}
 	return nil
 }
 
-// spared returns the lowest offset that has to stay. unread says that rows which no job has read may go
-// whatever the topic is to keep.
-func (p *partition) spared(ctx context.Context, unread bool) (int64, error) {
+// retentionFloor returns the lowest offset that must be kept. If unread is true, rows that no job has read may be
+// dropped regardless of the topic's retention policy.
+func (p *partition) retentionFloor(ctx context.Context, unread bool) (int64, error) {
 	r, err := p.t.s.readers(ctx, p.t.name, p.t.identity)
 	if err != nil {
 		return 0, err
@@ -180,30 +182,31 @@ func (p *partition) spared(ctx context.Context, unread bool) (int64, error) {
 	return c.Floor(), nil
 }
 
-// done returns how far the holders that are gone had got; nil: there were none.
+// done returns the furthest cut that a topic's former holders reached, or nil if there were none. It also returns the
+// entry's revision.
 func (s *Stream) done(ctx context.Context, name, identity string) (tidemill.Cut, uint64, error) {
 	data, rev, err := s.value(ctx, doneKey(name, identity))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil, 0, nil
 	}
 	if err != nil {
-		return nil, 0, wrap(err, "read how far topic %q was read", name)
+		return nil, 0, wrap(err, "read the progress of former readers of topic %q", name)
 	}
 	var cut tidemill.Cut
 	if err := json.Unmarshal(data, &cut); err != nil {
-		return nil, rev, nil // as if nobody had read anything: more is kept
+		return nil, rev, nil // treat a corrupt entry as no progress, which keeps more rows
 	}
 	return cut, rev, nil
 }
 
-// leave notes how far a holder has got that is about to go.
-func (t *topic) leave(ctx context.Context, key string) error {
+// recordProgress merges the cut of a holder that is about to be removed into the progress of former holders.
+func (t *topic) recordProgress(ctx context.Context, key string) error {
 	data, _, err := t.s.value(ctx, key)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
 		return nil
 	}
 	if err != nil {
-		return wrap(err, "read what topic %q is held for", t.name)
+		return wrap(err, "read a retention hold on topic %q", t.name)
 	}
 	var cut tidemill.Cut
 	if json.Unmarshal(data, &cut) != nil {
@@ -235,13 +238,13 @@ func (t *topic) leave(ctx context.Context, key string) error {
 			_, err = kv.Update(ctx, doneKey(t.name, t.identity), b, rev)
 		}
 		if !errors.Is(err, jetstream.ErrKeyExists) && !errors.Is(err, jetstream.ErrKeyRevisionMismatch) && !isConflict(err) {
-			return wrap(err, "note how far topic %q was read", t.name)
+			return wrap(err, "record how far topic %q was read", t.name)
 		}
 	}
 }
 
-// kept is what the bucket says of a topic's source.Keep.
-type kept struct {
+// storedKeep is the JSON form of a topic's source.Keep in the bucket.
+type storedKeep struct {
 	Seconds float64 `json:"seconds,omitempty"`
 	Bytes   int64   `json:"bytes,omitempty"`
 	Room    bool    `json:"room,omitempty"`
@@ -250,7 +253,7 @@ type kept struct {
 // SetKeep implements source.Keeper.
 func (s *Stream) SetKeep(ctx context.Context, name string, k source.Keep) error {
 	if k.Age < 0 || k.Bytes < 0 {
-		return tidemill.Invalid("a negative amount to keep", "use 0 for no limit")
+		return tidemill.Invalid("the retention limit is negative", "use 0 for no limit")
 	}
 	r, _, err := s.load(ctx, name)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
@@ -263,12 +266,12 @@ func (s *Stream) SetKeep(ctx context.Context, name string, k source.Keep) error 
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(kept{k.Age.Seconds(), k.Bytes, k.Room})
+	b, err := json.Marshal(storedKeep{k.Age.Seconds(), k.Bytes, k.Room})
 	if err != nil {
-		return fmt.Errorf("encode what to keep: %w", err)
+		return fmt.Errorf("encode the retention policy: %w", err)
 	}
 	err = s.try(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, keepKey(name, r.Identity), b); return err })
-	return wrap(err, "note what topic %q keeps", name)
+	return wrap(err, "store the retention policy of topic %q", name)
 }
 
 // Keep implements source.Keeper.
@@ -289,20 +292,20 @@ func (s *Stream) keep(ctx context.Context, name, identity string) (source.Keep, 
 		return source.Keep{}, nil
 	}
 	if err != nil {
-		return source.Keep{}, wrap(err, "read what topic %q keeps", name)
+		return source.Keep{}, wrap(err, "read the retention policy of topic %q", name)
 	}
 	return parseKeep(name, data)
 }
 
 func parseKeep(name string, data []byte) (source.Keep, error) {
-	var k kept
+	var k storedKeep
 	if err := json.Unmarshal(data, &k); err != nil {
-		return source.Keep{}, fmt.Errorf("what topic %q keeps cannot be read: %w", name, tidemill.ErrCorrupt)
+		return source.Keep{}, fmt.Errorf("the retention policy of topic %q cannot be read: %w", name, tidemill.ErrCorrupt)
 	}
 	return source.Keep{Age: time.Duration(k.Seconds * float64(time.Second)), Bytes: k.Bytes, Room: k.Room}, nil
 }
 
-// Expire drops what topics are not to keep, but for rows that a live job has yet to train.
+// Expire drops the rows that exceed their topic's retention policy, except rows that a live job has yet to train on.
 func (s *Stream) Expire(ctx context.Context, now time.Time) error {
 	keeps, err := s.entries(ctx, "p.>")
 	if err != nil || len(keeps) == 0 {
@@ -346,13 +349,13 @@ func (t *topic) expire(ctx context.Context, data []byte, now time.Time) error {
 			if err != nil {
 				return err
 			}
-			if _, err := p.drop(ctx, dropping{before: before, unread: true}); err != nil && !errors.Is(err, errHeld) {
+			if _, err := p.drop(ctx, dropOptions{before: before, unread: true}); err != nil && !errors.Is(err, errHeld) {
 				return err
 			}
 		}
 		share := k.Bytes / int64(len(parts))
 		if over := int64(st.Bytes) - share; k.Bytes > 0 && over > 0 {
-			if _, err := p.drop(ctx, dropping{bytes: over, unread: true}); err != nil && !errors.Is(err, errHeld) {
+			if _, err := p.drop(ctx, dropOptions{bytes: over, unread: true}); err != nil && !errors.Is(err, errHeld) {
 				return err
 			}
 		}

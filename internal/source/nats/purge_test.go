@@ -37,8 +37,8 @@ func fill(t *testing.T, s *nats.Stream, name string) int64 {
 	}
 }
 
-// Rows that no job has read stay; those of a job that is over go when room is needed, and other topics
-// get it.
+// Rows that no job has read are kept. Rows that a finished job has read are dropped when space is needed, and other
+// topics can use that space.
 func TestRelieve(t *testing.T) {
 	b := start(t, broker.Config{MaxStore: 4 << 20})
 	s := stream(t, connect(t, b), nats.Config{})
@@ -67,7 +67,7 @@ func TestRelieve(t *testing.T) {
 	if err != nil || in.First[0] > next/2 || in.First[0] < next/2-8000 || in.Next[0] != next {
 		t.Fatalf("held [%d,%d) where half of %d had been read: %v", in.First[0], in.Next[0], next, err)
 	}
-	// What the topic had reserved is for others now.
+	// The space that the topic had reserved is now available to other topics.
 	if _, err := s.Settle(t.Context(), 1<<40); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,8 @@ func TestRelieve(t *testing.T) {
 	}
 }
 
-// A full stream names the topic that takes its room and what frees it; the operator's word lets its oldest rows go.
+// The error for a full stream names the largest topic and a remedy. A retention policy set by the operator allows its
+// oldest unread rows to be dropped.
 func TestUnreadRows(t *testing.T) {
 	s := stream(t, connect(t, start(t, broker.Config{MaxStore: 4 << 20})), nats.Config{})
 	next := fill(t, s, "old")
@@ -101,7 +102,8 @@ func TestUnreadRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all := diskspace.Topics(parts); len(all) != 1 || all[0].Topic != "old" || all[0].Stay != all[0].Bytes || all[0].Rows <= 0 || all[0].Rows > next { // the bucket follows the log by a moment
+	// the end stored in the bucket may lag behind the log
+	if all := diskspace.Topics(parts); len(all) != 1 || all[0].Topic != "old" || all[0].Stay != all[0].Bytes || all[0].Rows <= 0 || all[0].Rows > next {
 		t.Fatalf("%+v", all)
 	}
 	if parts, err = s.Use(t.Context(), 5<<20); err != nil || len(parts) != 0 {
@@ -113,7 +115,7 @@ func TestUnreadRows(t *testing.T) {
 	if n, err := s.Relieve(t.Context(), 1<<20, false); err != nil || n < 1<<20 || n > 3<<20/2 {
 		t.Fatalf("%d bytes went: %v", n, err)
 	}
-	// Its own producer makes room by itself, and a job that comes needs what is there.
+	// The topic's own producer frees space as it appends, and a new job holds the remaining rows.
 	for i := range 100 {
 		if _, err := old.Append(t.Context(), 0, block, ""); err != nil {
 			t.Fatalf("append %d: %v", i, err)
@@ -131,7 +133,7 @@ func TestUnreadRows(t *testing.T) {
 	}
 }
 
-// A stream that comes up with a smaller limit than it holds takes no rows, and drops what it may.
+// A stream that restarts with a limit below its size refuses appends, and drops the rows that no job needs.
 func TestSmallerLimit(t *testing.T) {
 	dir := t.TempDir()
 	b := start(t, broker.Config{Dir: dir, MaxStore: 8 << 20})
@@ -185,7 +187,7 @@ func TestKeep(t *testing.T) {
 	if got := first(); got[0] != 0 {
 		t.Fatalf("a topic that keeps all begins at %v", got)
 	}
-	// A live job needs its rows, whatever the topic is to keep.
+	// Rows that a live job needs are kept regardless of the retention policy.
 	if err := errors.Join(top.Retain(t.Context(), "job", tidemill.Cut{16000, 0}), s.SetKeep(t.Context(), "t", source.Keep{Bytes: 1 << 20})); err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +214,8 @@ func TestKeep(t *testing.T) {
 	}
 }
 
-// A disk that others fill leaves topics less than they have reserved. They give that back, and get no more than there is.
+// If other programs fill the disk, topics have less space than they reserved. They release the excess and cannot grow
+// beyond the available space.
 func TestSettleBelowABound(t *testing.T) {
 	b := start(t, broker.Config{MaxStore: 64 << 20})
 	s := stream(t, connect(t, b), nats.Config{})
@@ -258,7 +261,7 @@ func TestSettleBelowABound(t *testing.T) {
 	}
 }
 
-// What empty partitions have reserved keeps no other topic from being made, or from growing.
+// Reservations of empty partitions do not prevent other topics from being created or from growing.
 func TestEmptyPartitionsGiveWay(t *testing.T) {
 	s := stream(t, connect(t, start(t, broker.Config{MaxStore: 64 << 20})), nats.Config{})
 	block := ids(make([]int64, 8000)...)
@@ -272,7 +275,7 @@ func TestEmptyPartitionsGiveWay(t *testing.T) {
 		defer top.Close()
 		last = top
 	}
-	for i := range 160 { // 10 MB
+	for i := range 160 { // append 10 MB in total
 		if _, err := last.Append(t.Context(), 0, block, ""); err != nil {
 			t.Fatalf("append %d: %v", i, err)
 		}

@@ -19,9 +19,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// rotten returns a topic of messages with the ids {100, 200}, {101, 201} and so on, of which the
-// server finds that with id bad damaged on its disk. The last message has a key.
-func rotten(t *testing.T, messages int64, bad byte) source.Topic {
+// corruptedTopic returns a topic whose messages hold the ids {100, 200}, {101, 201} and so on. The message with the id
+// bad is damaged on the server's disk. The last message has a key.
+func corruptedTopic(t *testing.T, messages int64, bad byte) source.Topic {
 	t.Helper()
 	dir := t.TempDir()
 	b, err := broker.Start(broker.Config{Dir: dir, Listen: ":0"})
@@ -61,7 +61,7 @@ func rotten(t *testing.T, messages int64, bad byte) source.Topic {
 	return make1(t, stream(t, connect(t, start(t, broker.Config{Dir: dir})), nats.Config{}))
 }
 
-// readAll reads rows [from, to) and returns the ids, and the offsets of those that are lost.
+// readAll reads the rows [from, to) and returns their ids, and the offsets of lost rows.
 func readAll(t *testing.T, top source.Topic, from, to int64, limit int) (got, lost []int64) {
 	t.Helper()
 	ctx := within(t, 20*time.Second)
@@ -91,12 +91,12 @@ func readAll(t *testing.T, top source.Topic, from, to int64, limit int) (got, lo
 	return got, lost
 }
 
-// TestRot: a message that is damaged on the server's disk takes its rows with it, which a reader
-// says, and nothing else.
+// TestRot checks that a reader reports the rows of a message damaged on the server's disk as lost, and returns all
+// other rows.
 func TestRot(t *testing.T) {
 	for name, bad := range map[string]int64{"first": 0, "middle": 2} {
 		t.Run(name, func(t *testing.T) {
-			top := rotten(t, 5, byte(100+bad))
+			top := corruptedTopic(t, 5, byte(100+bad))
 			info, err := top.Info(within(t, 20*time.Second))
 			if err != nil || info.First[0] != 0 || info.Next[0] != 10 {
 				t.Fatalf("the topic holds [%v,%v), %v", info.First, info.Next, err)
@@ -123,9 +123,9 @@ func TestRot(t *testing.T) {
 	}
 }
 
-// TestRotAtTheEnd: where nobody knows how many rows were lost, nothing is guessed.
+// TestRotAtTheEnd checks that a damaged last message is an error, because the number of lost rows is unknown.
 func TestRotAtTheEnd(t *testing.T) {
-	top := rotten(t, 5, 104)
+	top := corruptedTopic(t, 5, 104)
 	ctx := within(t, 20*time.Second)
 	if info, err := top.Info(ctx); !errors.Is(err, tidemill.ErrCorrupt) || !strings.Contains(err.Error(), "sequence 5 of stream TIDEMILL_t_0") {
 		t.Errorf("the topic holds %v: %v", info.Next, err)
