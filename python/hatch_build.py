@@ -1,8 +1,9 @@
-"""Puts the program `tidemill` into the package, built from the Go sources around this folder.
+"""Builds the program `tidemill` from the Go sources in the parent folder, and adds it to the package.
 
-$TIDEMILL_PROGRAM says how: `auto` (the default) goes without it where it cannot be built, and the command
-`tidemill` then says why and what to do; `required` fails instead; `none` leaves it out; a path names one
-that is built already. $GOOS and $GOARCH name another platform, as for `go build`."""
+$TIDEMILL_PROGRAM selects the mode. `auto` (the default) omits the program if it cannot be built; the command `tidemill` then
+prints the reason and a remedy. `required` fails instead, and `none` always omits it. A path names a prebuilt program. $GOOS
+and $GOARCH select another platform, as for `go build`.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +18,8 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-# What the program runs on: any C library, since it uses none, and macOS from the version that Go needs.
+# The wheel tag of each platform. The program uses no C library, so it runs with both glibc and musl. The macOS version is Go's
+# minimum.
 TAGS = {
     "linux/amd64": "manylinux_2_17_x86_64.musllinux_1_1_x86_64",
     "linux/arm64": "manylinux_2_17_aarch64.musllinux_1_1_aarch64",
@@ -35,11 +37,11 @@ sys.exit(main({why!r}))
 
 
 class NoProgramError(Exception):
-    """Why the program cannot be built here."""
+    """The program cannot be built here. The message gives the reason."""
 
 
 class ProgramHook(BuildHookInterface):  # type: ignore[misc]
-    """Adds the program to the wheel's scripts, or a stand-in."""
+    """Adds the program to the wheel's scripts, or a placeholder script if it is not available."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         how = os.environ.get("TIDEMILL_PROGRAM", "auto")
@@ -59,7 +61,7 @@ class ProgramHook(BuildHookInterface):  # type: ignore[misc]
             if target in TAGS:
                 build_data["tag"] = f"py3-none-{TAGS[target]}"
             else:
-                build_data["infer_tag"] = True  # for this machine alone
+                build_data["infer_tag"] = True  # tag the wheel for this machine only
         except NoProgramError as e:
             if how == "required":
                 raise
@@ -73,7 +75,7 @@ class ProgramHook(BuildHookInterface):  # type: ignore[misc]
 
 
 def host() -> str:
-    """Returns the platform that $GOOS and $GOARCH name, or else this one."""
+    """Returns the platform that $GOOS and $GOARCH name, or else this machine's platform."""
     machine = platform.machine().lower()
     arch = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
     return f"{os.environ.get('GOOS') or sys.platform}/{os.environ.get('GOARCH') or arch}"
@@ -93,16 +95,16 @@ def build(sources: Path, out: Path) -> str:
     try:
         run([*command, "./cmd/tidemill"], sources, env)
     except NoProgramError as e:
-        if "VCS" not in str(e):  # such as a checkout that belongs to somebody else
+        if "VCS" not in str(e):  # VCS stamping fails, for example, in a checkout owned by another user
             raise
         run([*command, "-buildvcs=false", "./cmd/tidemill"], sources, env)
     return target
 
 
 def run(command: list[str], folder: Path, env: dict[str, str]) -> str:
-    """Runs a command of Go's and returns what it prints."""
+    """Runs a go command and returns its output."""
     done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True, check=False)
     if done.returncode:
-        said = done.stderr.strip().splitlines() or ["it said nothing"]
-        raise NoProgramError(f"`go {command[1]}` failed: {'; '.join(said[-3:])}")
+        lines = done.stderr.strip().splitlines() or ["it printed no error"]
+        raise NoProgramError(f"`go {command[1]}` failed: {'; '.join(lines[-3:])}")
     return done.stdout.strip()

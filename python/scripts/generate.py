@@ -1,10 +1,9 @@
-"""Generates src/tidemill/_pb from the repository's .proto files, and adds keys to the dataclasses of
-spec.py that model.go has and they lack; `--check` compares instead.
+"""Generates src/tidemill/_pb from the repository's .proto files, and adds the job keys of model.go that the dataclasses of
+spec.py lack. With `--check`, it only compares.
 
-The version of grpcio-tools is pinned in pyproject.toml (extra dev). Messages alone are generated:
-the client calls four methods, and names them itself. The generated code gets a descriptor pool of
-its own, because other clients of the Open Inference Protocol define the same messages in the
-process-wide one, and two definitions of a name there are an error.
+The version of grpcio-tools is pinned in pyproject.toml (extra dev). Only messages are generated, because the client names the
+methods that it calls itself. The generated code uses its own descriptor pool: other clients of the Open Inference Protocol
+define the same messages in the process-wide pool, where a duplicate name is an error.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ def generate(to: Path) -> None:
 
 SPEC = HERE / "src" / "tidemill" / "spec.py"
 MODEL = HERE.parent / "model.go"
-CLASSES = {  # by the Go types that they are
+CLASSES = {  # the dataclass for each Go type
     "Spec": "JobSpec",
     "StreamSpec": "Stream",
     "LabelSpec": "Label",
@@ -84,13 +83,13 @@ def python_type(go: str) -> str:
 
 
 def completed(spec: str, model: str) -> str:
-    """Returns spec.py with a field for every key of a job's file. New fields come below a class's KW_ONLY, so that the others
-    stay in the order that they were released in."""
+    """Returns spec.py with a field for every key of a job file. New fields go below a class's KW_ONLY marker, so that the
+    released order of the other fields is kept."""
     for go, name in CLASSES.items():
         struct = re.search(rf"^type {go} struct {{\n(.*?)^}}", model, re.S | re.M)
         place = re.search(rf"^class {name}:\n.*?(?=\n\n\n|\n\n    def )", spec, re.S | re.M)
         if struct is None or place is None:
-            sys.exit(f"{go} of model.go or {name} of spec.py is not to be found; adapt this script")
+            sys.exit(f"{go} of model.go or {name} of spec.py was not found; adapt this script")
         body = place[0]
         for kind, key, what in FIELD.findall(struct[1]):
             if re.search(rf"^    {key}_?:", body, re.M) is None:
@@ -119,7 +118,7 @@ def main() -> int:
             return 1
         stale = [n for n in names if (fresh / n).read_bytes() != (OUT / n).read_bytes()]
     for n in stale:
-        print(f"{n} is not what its .proto gives: run python scripts/generate.py")
+        print(f"{n} does not match its .proto file: run python scripts/generate.py")
     return 1 if stale else 0
 
 

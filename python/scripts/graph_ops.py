@@ -1,11 +1,11 @@
-"""Writes internal/graphfile/ops.txt, the table of ops that a graph file may use, from TensorFlow's registry, and what the
-export needs of it, src/tidemill/keras/_ops.py.
+"""Generates the table of ops that a graph file may use, from TensorFlow's registry. It writes internal/graphfile/ops.txt, and
+src/tidemill/keras/_ops.py for the export.
 
-    python scripts/graph_ops.py            writes it
-    python scripts/graph_ops.py --check    fails where it is not what would be written
+    python scripts/graph_ops.py            writes both files
+    python scripts/graph_ops.py --check    fails if either file is out of date
 
-Which ops are in it is decided here. They compute numbers from numbers and nothing else: no file, network, Python, resource,
-queue, string, output, random draw, function or loop.
+This script decides which ops are allowed. They only compute numbers from numbers: they use no file, network, Python,
+resource, queue, string, output, random draw, function or loop.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ UnsortedSegmentMax UnsortedSegmentMin UnsortedSegmentProd UnsortedSegmentSum Whe
 """
 OPS = NAMES.split()
 
-# Types of numbers that a graph may hold: float32, float64, int32, uint8, int16, int8, int64, bool, bfloat16, uint16, half,
+# The numeric types that a graph may hold: float32, float64, int32, uint8, int16, int8, int64, bool, bfloat16, uint16, half,
 # uint32, uint64.
 TYPES = {1, 2, 3, 4, 5, 6, 9, 10, 14, 17, 19, 22, 23}
-# Why other ops are refused and what to do, by a part of their name; the first that fits counts.
+# The reason and the remedy for refusing other ops, matched by a part of the op's name. The first match applies.
 REFUSED: list[tuple[str, str, str]] = [
     ("PyFunc NumpyFunction", "calls Python", "write the layer with keras.ops"),
     (
@@ -183,7 +183,7 @@ def main() -> int:
         if not check:
             path.write_text(text)
         elif path.read_text() != text:
-            print(f"{path.name} is not what {pathlib.Path(__file__).name} writes: run it", file=sys.stderr)
+            print(f"{path.name} is out of date: run {pathlib.Path(__file__).name}", file=sys.stderr)
             stale = 1
     return stale
 

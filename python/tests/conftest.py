@@ -1,4 +1,4 @@
-"""One node for all tests; without the program they are skipped, unless $TIDEMILL_REQUIRE is set."""
+"""Fixtures. All tests share one node. Without the program they are skipped, unless $TIDEMILL_REQUIRE is set."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def binary() -> Path:
 
 
 def with_engine(binary: Path) -> None:
-    """Skips the test where the program is built without the engine tensorflow, unless $TIDEMILL_REQUIRE_TENSORFLOW is set."""
+    """Skips the test if the program was built without the engine tensorflow, unless $TIDEMILL_REQUIRE_TENSORFLOW is set."""
     out = subprocess.run([str(binary), "doctor", "--data-dir", os.devnull], capture_output=True, text=True, timeout=120)
     if "engine tensorflow: version" not in out.stdout + out.stderr:
         if os.environ.get("TIDEMILL_REQUIRE_TENSORFLOW"):
@@ -51,13 +51,13 @@ def client(node: tidemill.LocalNode) -> tidemill.Client:
 
 
 def direct(node: tidemill.LocalNode) -> tidemill.Client:
-    """A client that speaks to the stream itself, as one does whose stream is not a node's."""
+    """Returns a client that writes directly to the stream, as it would with an external NATS server."""
     return tidemill.connect(node.data_dir, stream=node.client.addresses.stream)
 
 
 @pytest.fixture
 def topic() -> str:
-    """A name that no other test uses."""
+    """A topic name that no other test uses."""
     return f"topic-{next(numbers)}"
 
 
@@ -90,7 +90,7 @@ def clicks(rows: int, seed: int = 1) -> pa.Table:
 
 
 def spec(model: str, topic: str) -> tidemill.JobSpec:
-    """A job that publishes quickly on such rows."""
+    """Returns a spec that publishes versions quickly on the rows of `clicks`."""
     return tidemill.JobSpec(
         model=model,
         stream=tidemill.Stream(topic),
@@ -108,7 +108,7 @@ def spec(model: str, topic: str) -> tidemill.JobSpec:
 
 
 def trained(client: tidemill.Client, topic: str, rows: int = 2000) -> tidemill.Job:
-    """A finished job on `rows` such rows that serves, named as its topic."""
+    """Trains a job on `rows` rows of `clicks`, and returns it once it has finished. The job has the name of its topic."""
     client.produce(topic, clicks(rows), partitions=2)
     job = client.submit(spec(topic, topic), until_end=True)
     job.wait(timeout=120)
@@ -117,7 +117,7 @@ def trained(client: tidemill.Client, topic: str, rows: int = 2000) -> tidemill.J
 
 
 def await_version(client: tidemill.Client, model: str, examples: int) -> None:
-    """Waits until a version of so many examples serves: the last ones are published after the job's end."""
+    """Waits until a version trained on `examples` examples serves. The last versions are published after the job ends."""
     end = time.monotonic() + 60
     while True:
         try:

@@ -77,7 +77,7 @@ def test_columns_come_later_and_types_stay(client: tidemill.Client, topic: str) 
         (pa.table({"n": range(10_000), "b": ["x"] * 9_000 + ["x" * 1_000_000] + ["x"] * 999}), "row 9000 takes .* in column 'b'"),
         ({"n": [1], "b": 2}, "column 'n' is int64 .* and list"),
         ([], "no columns"),
-        ("rows.csv", "str is no table"),
+        ("rows.csv", "str is not a table"),
     ],
 )
 def test_what_is_refused_is_refused_whole(client: tidemill.Client, topic: str, rows: Any, text: str) -> None:
@@ -119,7 +119,7 @@ def test_many_at_once_add_each_row_once(client: tidemill.Client, topic: str) -> 
 
 
 def test_whole_numbers_take_decimals(client: tidemill.Client, topic: str) -> None:
-    """A column that began with whole numbers has decimals from then on."""
+    """A column that began with integers is widened when decimals arrive."""
     client.produce(topic, {"a": [1, 2], "s": ["x", "y"]})
     client.append(topic, {"a": [1.5, 2.0], "s": ["x", "y"]})
     client.append(topic, [{"a": 7, "s": "z"}])

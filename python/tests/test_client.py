@@ -130,7 +130,7 @@ def test_versions_have_labels(client: tidemill.Client, topic: str) -> None:
         try:
             assert client.predict(topic, clicks(600), version="canary").version == 1
             break
-        except (tidemill.InvalidError, tidemill.NotReadyError):  # serving has yet to hear of it
+        except (tidemill.InvalidError, tidemill.NotReadyError):  # the serving node has not seen the label yet
             assert time.monotonic() < deadline
             time.sleep(0.05)
     assert client.label(topic, "canary", None) == {}
@@ -154,13 +154,13 @@ def test_a_job_is_followed_and_shows_itself(client: tidemill.Client, topic: str)
     assert topic in [j.job for j in client.jobs()]
     with pytest.raises(tidemill.InvalidError, match="nothing runs"):
         job.pause()
-    with pytest.raises(tidemill.JobFailedError, match="will not be what was waited for"):
+    with pytest.raises(tidemill.JobFailedError, match="can no longer meet the condition"):
         job.wait("running")
     with pytest.raises(tidemill.InvalidError, match="unknown state"):
         job.wait("done")
 
 
-def test_who_waited_for_a_version_is_answered_at_once(client: tidemill.Client, topic: str) -> None:
+def test_a_version_answers_as_soon_as_wait_returns(client: tidemill.Client, topic: str) -> None:
     client.produce(topic, clicks(500))
     for k in range(5):
         name = f"{topic}-{k}"
@@ -168,7 +168,7 @@ def test_who_waited_for_a_version_is_answered_at_once(client: tidemill.Client, t
         assert len(client.predict(name, clicks(3))) == 3
 
 
-def test_a_job_is_paused_kept_and_gone_on_with(client: tidemill.Client, topic: str) -> None:
+def test_pause_savepoint_and_resume(client: tidemill.Client, topic: str) -> None:
     client.produce(topic, clicks(1000))
     job = client.submit(spec(topic, topic).to_dict())
     job.wait(examples=1000, timeout=60)
@@ -204,7 +204,7 @@ def test_a_spec_is_checked_whole_and_problems_name_the_field(client: tidemill.Cl
         client.submit(good)
     with pytest.raises(tidemill.InvalidError, match=r"stream.topic: .*nowhere.*produce rows into the topic first"):
         client.submit(spec("m", "nowhere"))
-    with pytest.raises(tidemill.InvalidError, match="int is no spec"):
+    with pytest.raises(tidemill.InvalidError, match="int is not a spec"):
         client.submit(3)  # type: ignore[arg-type]
 
 
@@ -246,13 +246,13 @@ def test_addresses(tmp_path: Path, node: tidemill.LocalNode, monkeypatch: pytest
     (tmp_path / "node.json").write_text("{")
     with pytest.raises(tidemill.CorruptError, match=r"node.json"):
         tidemill.connect(tmp_path)
-    with pytest.raises(tidemill.InvalidError, match="http:// is no way to a node"):
+    with pytest.raises(tidemill.InvalidError, match="http:// is not a supported URL scheme"):
         tidemill.connect("http://h:1")
     with pytest.raises(tidemill.InvalidError, match="is not an address"):
         tidemill.connect("tidemill://h:port")
 
 
-def test_nobody_answers() -> None:
+def test_unreachable_node() -> None:
     with tidemill.connect("127.0.0.1:9", serving="127.0.0.1:9") as c:
         with pytest.raises(tidemill.UnavailableError, match="no node answers at 127.0.0.1:9; start one"):
             c.jobs()
@@ -261,16 +261,14 @@ def test_nobody_answers() -> None:
 
 
 def test_the_shared_protocol_can_be_defined_by_others_too() -> None:
-    """Other clients of the Open Inference Protocol put messages of these names into the common pool."""
+    """Other clients of the Open Inference Protocol register messages with these names in the default descriptor pool."""
     from google.protobuf import descriptor_pool
 
     with pytest.raises(KeyError):
         descriptor_pool.Default().FindMessageTypeByName("inference.ModelInferRequest")
 
 
-def test_who_waits_for_a_version_that_will_not_come_is_told(
-    client: tidemill.Client, topic: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_wait_fails_if_no_version_will_serve(client: tidemill.Client, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tidemill.job.SETTLED", 0.3)
     client.produce(topic, clicks(30))
     s = spec(topic, topic)

@@ -61,14 +61,14 @@ def test_a_table_is_known_again_however_it_is_cut(seed: int) -> None:
     cuts = sorted({0, n, *rng.integers(0, n, 3).tolist()})
     pieces = [t.slice(a, b - a) for a, b in itertools.pairwise(cuts)]
     assert identity.of_table(pa.concat_tables(pieces)) == identity.of_table(t)
-    # What lies below nulls does not count.
+    # The bytes in null slots do not affect the hash.
     other = t.set_column(
         1,
         "f",
         pa.array(np.where(np.asarray(t["f"].is_null()), 7.0, t["f"].fill_null(0).to_numpy()), mask=np.asarray(t["f"].is_null())),
     )
     assert identity.of_table(other) == identity.of_table(t)
-    # One value does.
+    # Changing one value changes the hash.
     row = int(rng.integers(0, n))
     flags = t["b"].to_pylist()
     flags[row] = not flags[row]
@@ -78,7 +78,7 @@ def test_a_table_is_known_again_however_it_is_cut(seed: int) -> None:
 @pytest.mark.parametrize(
     ("data", "text"),
     [
-        (3, "int is no table"),
+        (3, "int is not a table"),
         ({"a": [1], "b": [1, 2]}, "different lengths"),
         ({"a": "text"}, "column 'a' is one value"),
         ({"a": [1, "x"]}, "column 'a' holds values of different types"),
@@ -87,11 +87,11 @@ def test_a_table_is_known_again_however_it_is_cut(seed: int) -> None:
         ([(1, "x"), (2, "y")], r"row 0 is a tuple.*iter_rows\(named=True\)"),
         (np.zeros(3), "1 dimensions"),
         (np.zeros((3, 2)), "no column names"),
-        (pd.Series([1]), "Series is no table"),
-        (pd.DataFrame(np.zeros((1, 2)), columns=["a", "a"]), "column .a. is there twice"),
+        (pd.Series([1]), "Series is not a table"),
+        (pd.DataFrame(np.zeros((1, 2)), columns=["a", "a"]), "column .a. appears twice"),
         (pd.DataFrame(np.zeros((1, 2))), "column name 0 is not text"),
         (pa.table({"a": pa.array([[{"x": 1}]])}), "column 'a' has type struct"),
-        (pa.table({"a.x": [1], "a": [{"x": 1}]}), "column 'a.x' is there twice"),
+        (pa.table({"a.x": [1], "a": [{"x": 1}]}), "column 'a.x' appears twice"),
         ({"a": [1, 2**64]}, "column 'a' has 18446744073709551616 in row 1"),
         ({"a": [-1, 2**63]}, "column 'a' has numbers from -1 to 9223372036854775808"),
         ({"a": [2**60 + 1, 0.5]}, "column 'a' holds values of different types"),
@@ -102,7 +102,7 @@ def test_a_table_is_known_again_however_it_is_cut(seed: int) -> None:
         (pd.DataFrame({"a": [1]}, index=pd.Index([1], name=5)), "index name 5 is not text"),
         (pl.DataFrame({"a": [object()]}, schema={"a": pl.Object}), "column 'a' holds values that Arrow"),
         (pl.DataFrame({"a": [1]}).lazy(), "LazyFrame has no rows"),
-        (pl.Series([1]), "Series is no table"),
+        (pl.Series([1]), "Series is not a table"),
     ],
 )
 def test_what_is_no_table_is_refused_with_a_reason(data: Any, text: str) -> None:
@@ -148,7 +148,7 @@ TOKYO = dt.timezone(dt.timedelta(hours=9))
         (pa.array([[1, 2]], pa.list_view(pa.int8())), "list<item: int8>", [[1, 2]]),
     ],
 )
-def test_values_are_what_their_owner_meant(values: Any, kind: str, want: list[Any]) -> None:
+def test_values_keep_their_meaning(values: Any, kind: str, want: list[Any]) -> None:
     frames = [{"a": values}]
     if not isinstance(values, (pa.Array, list, np.ndarray)):
         frames.append(pl.DataFrame({"a": values}) if isinstance(values, pl.Series) else pd.DataFrame({"a": values}))
@@ -209,7 +209,7 @@ def test_a_column_of_another_type_is_refused_by_name(name: str, values: list[Any
 
 def test_the_row_is_named() -> None:
     topic = pa.schema([("n", pa.int64()), ("l", pa.list_(pa.int64()))])
-    with pytest.raises(tidemill.InvalidError, match=r"0\.5 in row 700 cannot be that"):
+    with pytest.raises(tidemill.InvalidError, match=r"0\.5 in row 700 cannot be converted"):
         fit(to_table({"n": [1.0] * 700 + [0.5, 0.25]}), topic, "t")
-    with pytest.raises(tidemill.InvalidError, match=r"\[2\.0, 0\.5\] in row 2 cannot be that"):
+    with pytest.raises(tidemill.InvalidError, match=r"\[2\.0, 0\.5\] in row 2 cannot be converted"):
         fit(to_table({"l": [[1.0], None, [2.0, 0.5]]}), topic, "t")

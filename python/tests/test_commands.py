@@ -14,7 +14,7 @@ from tidemill.job import Job
 def test_oversized_files_are_refused_unread(client: tidemill.Client, tmp_path: Path) -> None:
     huge = tmp_path / "huge.yaml"
     huge.touch()
-    os.truncate(huge, 64 << 30)  # sparse
+    os.truncate(huge, 64 << 30)  # a sparse file, which takes no disk space
     with pytest.raises(InvalidError, match="more than 2 MiB"):
         client.submit(huge)
     with pytest.raises(InvalidError, match="more than 2 MiB"):
@@ -24,7 +24,7 @@ def test_oversized_files_are_refused_unread(client: tidemill.Client, tmp_path: P
 
 
 class Judged:
-    """A node whose job has finished, and whose last version is judged a moment later."""
+    """A fake node whose job has finished, and whose last version is judged a moment later."""
 
     def get(self, job: str) -> dict[str, Any]:
         return {"job": job, "state": "finished", "judging": True, "champion": 4}

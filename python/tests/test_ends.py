@@ -1,4 +1,4 @@
-"""Offsets go on when somebody else has taken rows away."""
+"""Offsets continue after messages have been purged or deleted on the NATS server."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ def test_a_purged_partition_goes_on(node: tidemill.LocalNode, topic: str) -> Non
         assert (again.rows, again.skipped, again.next) == (100, 700, [802])
 
 
-def test_rows_that_nobody_noted_are_passed_over(node: tidemill.LocalNode, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_offsets_of_unrecorded_rows_are_skipped(node: tidemill.LocalNode, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
     with direct(node) as c:
         with monkeypatch.context() as m:
-            m.setattr(ends.Notes, "tell", lambda *_: None)
+            m.setattr(ends.Notes, "record", lambda *_: None)
             c.append(topic, {"i": range(5)})
         purge(c, topic)
     with direct(node) as c:
@@ -50,13 +50,13 @@ def test_a_deleted_last_message_does_not_give_its_offsets_again(node: tidemill.L
 
 
 def test_a_note_of_a_lost_stream_skips_no_rows(node: tidemill.LocalNode, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    tell = ends.Notes.tell
+    record = ends.Notes.record
 
     def ahead(notes: ends.Notes, link: int, top: Topic, p: int, end: ends.End, prefix: str, number: int, rows: int) -> None:
-        tell(notes, link, top, p, ends.End(end.seq + 1, end.next + 50), prefix, number + 50, 50)
+        record(notes, link, top, p, ends.End(end.seq + 1, end.next + 50), prefix, number + 50, 50)
 
     with monkeypatch.context() as m, direct(node) as c:
-        m.setattr(ends.Notes, "tell", ahead)
+        m.setattr(ends.Notes, "record", ahead)
         c.produce(topic, {"i": range(700)}, id="a")
     with direct(node) as c, pytest.warns(UserWarning, match="700 of 800 rows were in topic"):
         assert c.produce(topic, {"i": range(800)}, id="a").next == [800]

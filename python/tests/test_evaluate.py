@@ -14,7 +14,7 @@ metrics = pytest.importorskip("sklearn.metrics")
 
 
 def trained(client: tidemill.Client, topic: str, frame: Any, **spec: Any) -> int:
-    """Trains a model on a frame, and returns its last version, which it gives the label `last`."""
+    """Trains a model on a frame, labels its last version `last`, and returns that version's number."""
     client.produce(topic, frame, partitions=3)
     job = client.submit({"model": topic, "stream": {"topic": topic}, "gate": {"mode": "off"}, **spec}, until_end=True)
     job.wait()

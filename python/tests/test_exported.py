@@ -25,7 +25,7 @@ def _no_data_directory(binary: Path, tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 
 def payments(rows: int) -> pa.Table:
-    """A card pays one to four times in a row; from the third time on it is fraud."""
+    """Returns payments. Each card pays one to four times in a row, and from the third payment on it is fraud."""
     rng = np.random.default_rng(1)
     turns = [(visit, k) for visit in range(rows) for k in range(rng.integers(1, 5))][:rows]
     ts = pa.array([1_700_000_000_000 + 600_000 * visit + 1000 * k for visit, k in turns], pa.timestamp("ms", "UTC"))

@@ -1,4 +1,4 @@
-"""Models that other libraries trained."""
+"""Imports of models that other libraries trained."""
 
 import re
 import subprocess
@@ -17,7 +17,7 @@ FILE = Path(__file__).parents[2] / "internal" / "foreign" / "testdata" / "lightg
 
 
 def payments(n: int, seed: int) -> pd.DataFrame:
-    """Rows as the file's model was trained on, with labels that follow its largest effects."""
+    """Returns rows like the training data of the model file, with labels that follow the model's largest effects."""
     rng = np.random.default_rng(seed)
     frame: pd.DataFrame = pd.DataFrame(
         {"amount": rng.lognormal(3, 1, n), "age": rng.integers(18, 80, n).astype(float), "score": rng.normal(size=n)}

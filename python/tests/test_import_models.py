@@ -187,7 +187,7 @@ class Rows:
 
 @pytest.fixture(scope="module")
 def rows(node: tidemill.LocalNode, command: Callable[..., str], tmp_path_factory: pytest.TempPathFactory) -> Rows:
-    """pandas and Tidemill each read the same two CSV files."""
+    """Writes two CSV files, and reads each with both pandas and Tidemill."""
     frames = []
     for topic, n in {"kinds": 800, "kinds-test": 300}.items():
         path = tmp_path_factory.mktemp("kinds") / "rows.csv"
@@ -273,7 +273,8 @@ def test_files_are_not_guessed_at(client: tidemill.Client, command: Callable[...
     x, asked = d[PLAIN], rows.test[PLAIN]
     model = linear.LogisticRegression().fit(x, d.y)
     want = model.predict_proba(asked)[:, 1]
-    graph.write_bytes(skl2onnx.to_onnx(model, np.asarray(x[:1], "float32")).SerializeToString())  # as in the guide
+    # The conversion that the guide shows.
+    graph.write_bytes(skl2onnx.to_onnx(model, np.asarray(x[:1], "float32")).SerializeToString())
     imported(graph, "y", want, columns=PLAIN)
     graph.write_bytes(skl2onnx.to_onnx(model, np.asarray(x[:1], "float32"), options={"raw_scores": True}).SerializeToString())
     imported(graph, "y", want, "--scale", PLAIN, scale="log-odds")

@@ -1,5 +1,5 @@
-"""Exports of Keras models. The export itself compares each graph with Keras; these tests look at what is in the file, and at
-what is refused."""
+"""Exports of Keras models. The export itself compares each graph with Keras; these tests check the file's contents and the
+refusals."""
 
 from __future__ import annotations
 
@@ -193,7 +193,7 @@ def exported(make: Make, path: pathlib.Path, **options: Any) -> tuple[Exported, 
 
 @pytest.fixture(scope="session")
 def inspected() -> Callable[[pathlib.Path], None]:
-    """Has the program check a file, where there is one."""
+    """Returns a function that checks a graph file with the program, if the program is available."""
     try:
         program = find_binary()
     except tidemill.NotFoundError:
@@ -233,9 +233,9 @@ def test_what_is_in_the_file(tmp_path: pathlib.Path) -> None:
     moving = [p for p in manifest["parameters"] if p["kind"] == "moving"]
     assert [p["momentum"] for p in moving] == [0.99, 0.99]
     values = np.frombuffer(parts["parameters.bin"], "<f4")
-    assert values[-8:].tolist() == [1.0] * 8  # the moving variance begins with ones
+    assert values[-8:].tolist() == [1.0] * 8  # the moving variance is initialized with ones
     again, _, _ = exported(two_tables, tmp_path / "again.graph")
-    assert again.hash != made.hash  # Keras numbers the layers on
+    assert again.hash != made.hash  # Keras gives the new layers higher numbers in their names
 
 
 def test_the_same_model_gives_the_same_bytes(tmp_path: pathlib.Path) -> None:
@@ -463,7 +463,7 @@ REFUSED: dict[str, tuple[Make, dict[str, Any], str]] = {
     "unknown input": (over_numbers(sigmoid), {"features": {"y": "a"}}, "'y' that the model does not have.*x"),
     "label type": (over_numbers(sigmoid), ABC | {"label": "multiclass"}, "does not fit an output of width 1"),
     "prediction": (over_numbers(sigmoid), ABC | {"prediction": "classes"}, "use probability or value"),
-    "no model": (lambda: "model.keras", {}, "no Keras model"),
+    "no model": (lambda: "model.keras", {}, "not a Keras model"),
 }
 
 
@@ -487,7 +487,7 @@ def test_the_result_is_printed(tmp_path: pathlib.Path, capsys: pytest.CaptureFix
 
 
 def trained(weights: dict[str, Any], tables: dict[str, dict[int, list[float]]], hashed: dict[str, int]) -> tidemill.Snapshot:
-    """A snapshot with such tensors, and rows of tables by id."""
+    """Returns a snapshot with the given tensors, and with table rows by id."""
     rows = {
         name: pa.table(
             {
@@ -511,7 +511,7 @@ def test_weights_go_back_into_the_model() -> None:
     table = keras.ops.convert_to_numpy(model.get_layer("users").embeddings)
     assert table[0].tolist() == [2.0] * 4
     assert table[2].tolist() == [0.0] * 4
-    assert np.abs(table[1]).max() <= 0.05  # as it was
+    assert np.abs(table[1]).max() <= 0.05  # this row keeps its initial values
     other = keras.ops.convert_to_numpy(model.get_layer("items").embeddings)
     assert other[0].tolist() == [9.0, 8.0, 7.0]
     begun = first_row({"kind": "uniform", "scale": 0.05}, 3, 7, "items", id_of("item", 10))

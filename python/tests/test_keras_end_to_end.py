@@ -1,5 +1,5 @@
-"""A Keras model trained through the engine tensorflow: workers and parameter servers in processes of their own, one of which is
-killed; the gate decides; what is served are Keras' predictions with the same weights."""
+"""Trains a Keras model with the engine tensorflow. Workers and parameter servers run in separate processes, and one of them
+is killed. The gate chooses a version, whose served predictions must equal Keras' predictions with the same weights."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ import tidemill  # noqa: E402
 import tidemill.keras  # noqa: E402
 
 L = keras.layers
-PATIENCE = 240.0  # seconds
+PATIENCE = 240.0  # time limit for each wait, in seconds
 
 
 @pytest.fixture(scope="module")
 def program(binary: Path) -> Path:
-    """The program, built with the engine."""
+    """The program, which must be built with the engine tensorflow."""
     with_engine(binary)
     return binary
 
 
 def ratings() -> pa.Table:
-    """MovieLens-100k where it lies beside the project, else ratings that follow from hidden tastes."""
+    """Returns MovieLens-100k if the file exists next to the repository, else synthetic ratings from latent factors."""
     rows = int(os.environ.get("TIDEMILL_TEST_ROWS", "20000"))
     path = REPOSITORY.parent / "shared" / "data" / "ml-100k-events.csv"
     if path.exists():
@@ -48,7 +48,7 @@ def ratings() -> pa.Table:
     rng = np.random.default_rng(3)
     taste, kind = rng.normal(size=(300, 3)), rng.normal(size=(200, 3))
     user, item = rng.integers(0, 300, rows), rng.integers(0, 200, rows)
-    # The first dimension of each also acts alone: one pass over few rows cannot learn the products.
+    # The first factor of users and items also has a direct effect, because one pass over few rows cannot learn the products.
     score = taste[user, 0] + kind[item, 0] + 0.5 * (taste[user] * kind[item]).sum(1) + rng.normal(scale=0.5, size=rows)
     return pa.table(
         {
@@ -73,7 +73,7 @@ def model(users: int, items: int) -> Any:
 
 
 class Cluster:
-    """Nodes of this machine, each a process of its own."""
+    """A cluster of nodes on this machine, each in its own process."""
 
     def __init__(self, program: Path, folder: Path) -> None:
         self.program, self.folder = program, folder
@@ -161,18 +161,18 @@ def test_a_model_is_trained_gated_and_served(victim: str, cluster: Cluster, tmp_
         cluster.until(lambda: job.status().snapshot >= 2, "there are two snapshots")
         cluster.kill(f"{victim}2")
         status = job.wait(timeout=PATIENCE)
-        assert status.examples == rows.num_rows  # each row once, whatever was killed
+        assert status.examples == rows.num_rows  # each row is trained once, whichever process was killed
         assert status.progress.loss < status.progress.prior_loss
 
         some = rows.slice(rows.num_rows - 500)
         got: list[tuple[tidemill.Predictions, tidemill.Explanation, tidemill.Snapshot]] = []
 
         def answered() -> bool:
-            # No version yet; one that was withdrawn since; or another one took over meanwhile, and the snapshot of this one went.
+            # Retry if there is no version yet, if it was withdrawn, or if a newer one took over and the snapshot was deleted.
             with contextlib.suppress(tidemill.NotFoundError, tidemill.CorruptError):
                 answer = client.predict("ratings", some.drop_columns(["rating"]))
                 version = client.explain("ratings", answer.version)
-                # Only what was published ever answers; a constant takes the place of what falls behind it.
+                # Only published versions answer. The constant baseline replaces a version that falls behind it.
                 assert any(d.decision == "published" for d in version.decisions), version
                 if not version.withdrawn:
                     taken = tidemill.load_snapshot(tmp_path / "main", job="ratings", number=version.snapshot)

@@ -1,4 +1,4 @@
-"""Labels far from 0 give the same model as those around it, through every way of asking."""
+"""Labels far from 0 give the same model as labels around 0, through every prediction interface."""
 
 from __future__ import annotations
 

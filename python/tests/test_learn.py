@@ -15,7 +15,7 @@ pd = pytest.importorskip("pandas")
 
 
 def flowers(rows: int, seed: int = 1) -> Any:
-    """Three kinds that `length` mostly tells apart, in no order."""
+    """Returns shuffled rows of three kinds of flower, which `length` mostly separates."""
     rng = np.random.default_rng(seed)
     kind = rng.integers(0, 3, rows)
     return pd.DataFrame(
@@ -102,7 +102,7 @@ def test_too_few_rows_say_so(client: tidemill.Client) -> None:
     [
         ({"label": "hight"}, "no column 'hight'"),
         ({"label": "tall", "ignore": ["x"]}, "no column 'x'"),
-        ({"label": "nothing"}, "'nothing' holds no value at all"),
+        ({"label": "nothing"}, "'nothing' holds no values"),
         ({"label": "tall", "task": "ranking"}, "unknown task 'ranking'"),
         ({"label": "one"}, "every row has the same label"),
     ],

@@ -71,12 +71,12 @@ def test_a_node_ends_with_its_process(binary: Path, how: str) -> None:
 
 def test_what_is_wrong_is_said(binary: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "file").write_text("")
-    with pytest.raises(tidemill.InvalidError, match="no directory"):
+    with pytest.raises(tidemill.InvalidError, match="not a directory"):
         tidemill.local(tmp_path / "file")
-    with tidemill.local(tmp_path / "d", binary=binary), pytest.raises(tidemill.UnavailableError, match="ended while it started"):
+    with tidemill.local(tmp_path / "d", binary=binary), pytest.raises(tidemill.UnavailableError, match="exited during startup"):
         tidemill.local(tmp_path / "d", binary=binary)
     monkeypatch.setenv("TIDEMILL_BINARY", str(tmp_path / "none"))
-    with pytest.raises(tidemill.NotFoundError, match="which is no program"):
+    with pytest.raises(tidemill.NotFoundError, match="which is not an executable file"):
         find_binary()
     monkeypatch.delenv("TIDEMILL_BINARY")
     monkeypatch.setattr("tidemill._program.places", lambda: iter([str(tmp_path)]))  # the package may contain the program

@@ -1,4 +1,4 @@
-"""Topics that the package makes in a NATS cluster are replicated as those of a node are."""
+"""Topics that the package creates in a NATS cluster have as many replicas as topics that a node creates."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def servers(n: int, folder: Path) -> Iterator[str]:
 
 
 async def wait_for_peers(url: str, n: int) -> None:
-    """Waits until a stream can have n replicas. A new leader may not have heard from all servers yet."""
+    """Waits until a stream can have n replicas. A new leader may not be in contact with all servers yet."""
     deadline = time.monotonic() + 60
     async with await nats.connect(url) as nc:
         js = nc.jetstream(timeout=10)
@@ -79,7 +79,7 @@ def test_topics_have_three_replicas_in_a_cluster(n: int, want: int, tmp_path: Pa
     with servers(n, tmp_path) as url, tidemill.connect(f"127.0.0.1:{free_ports(1)[0]}", stream=url) as client:
         client.produce("t", {"x": [1, 2, 3]}, partitions=2)
         assert sorted(client.read("t")["x"].to_pylist()) == [1, 2, 3]
-        assert asyncio.run(replicas(url)) == [want] * 3  # the bucket of topics, and two partitions
+        assert asyncio.run(replicas(url)) == [want] * 3  # the topics bucket and two partitions
 
 
 def test_a_server_that_is_offline_for_a_moment_is_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -94,4 +94,4 @@ def test_a_server_that_is_offline_for_a_moment_is_waited_for(tmp_path: Path, mon
     with servers(1, tmp_path) as url, tidemill.connect(f"127.0.0.1:{free_ports(1)[0]}", stream=url) as client:
         monkeypatch.setattr(nats.aio.client.Client, "request", refuse_once)
         assert client.produce("t", {"x": [1, 2, 3]}, partitions=2).rows == 3
-    assert len(refused) == 3  # the bucket of topics, and two partitions
+    assert len(refused) == 3  # the topics bucket and two partitions

@@ -14,7 +14,7 @@ from tidemill.predict import Predictor, Question, Tensor, spelling
 
 @pytest.mark.parametrize("lists", [[[], []], [["a"], ["b"]], [["a", "b"], ["c", "d"]]])
 def test_lists_have_two_dimensions(lists: list[list[str]]) -> None:
-    """Also those without a value: a server tells them from plain text by their shape."""
+    """Empty lists are two-dimensional too, because the server distinguishes lists from plain text by their shape."""
     t = Tensor("tags", "BYTES", pa.array(lists, pa.list_(pa.string())))
     assert t.shape(2) == [2, len(lists[0])]
     assert t.rows(1, 1) == b"".join(b"\x01\0\0\0" + v.encode() for v in lists[1])

@@ -49,7 +49,7 @@ def test_rows_are_there_once_in_turn(client: tidemill.Client, topic: str) -> Non
     got = client.produce(topic, table, partitions=3, progress=seen.append)
     assert (got.rows, got.skipped, sum(got.next)) == (10_000, 0, 10_000)
     assert seen[-1] == tidemill.Progress(10_000, 0, 10_000)
-    again = client.produce(topic, table.slice(0, 4000))  # another table
+    again = client.produce(topic, table.slice(0, 4000))  # a different table is a different input
     assert again.rows == 4000
     once_more = client.produce(topic, pa.concat_tables([table.slice(0, 17), table.slice(17)]))
     assert (once_more.rows, once_more.skipped, once_more.next) == (0, 10_000, [0, 0, 0])
@@ -93,10 +93,10 @@ def test_the_command_and_the_package_know_each_others_inputs(
     got = client.produce(topic, other, key="user")
     assert (got.rows, got.skipped) == (2000, 0)
     assert '"skipped":2000' in command("produce", topic, str(other), "--key", "user", "--json")
-    # The command's partitions by key are the package's.
+    # The command and the package assign keys to the same partitions.
     users = [set(part["user"].to_pylist()) for part in read(client, topic)]
     assert users[0].isdisjoint(users[1])
-    # An id counts the same way too.
+    # An id identifies the same input for the command and the package.
     client.produce(topic, file, id="mine")
     assert '"skipped":3000' in command("produce", topic, str(file), "--id", "mine", "--json")
 
@@ -115,10 +115,10 @@ def test_keys_go_where_the_command_sends_them(
         assert a["i"].equals(b["i"])
 
 
-def test_a_lost_answer_is_no_doubt(
+def test_a_lost_reply_does_not_duplicate_rows(
     client: tidemill.Client, node: tidemill.LocalNode, topic: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Every third append's answer is lost, after the rows were stored or before."""
+    """The reply to every third append is lost, either before or after the rows are stored."""
     real, calls = Stream.send, [0]
 
     async def lossy(self: Stream, subject: str, data: bytes, headers: dict[str, str] | None) -> dict[str, Any]:
@@ -174,7 +174,7 @@ def test_new_columns_are_added_and_old_rows_have_none(client: tidemill.Client, t
 
 def test_a_partition_grows_beyond_what_it_begins_with(client: tidemill.Client, topic: str) -> None:
     rng = np.random.default_rng(3)
-    blob = [rng.bytes(400_000) for _ in range(52)]  # 20 MB; a partition begins with 16
+    blob = [rng.bytes(400_000) for _ in range(52)]  # 20 MB in total; a new partition reserves 16 MB
     got = client.produce(topic, {"x": pa.array(blob, pa.binary())})
     assert got.rows == 52
     assert read(client, topic)[0]["x"].to_pylist() == blob
@@ -269,12 +269,12 @@ def test_the_id_of_a_text_is_not_another_input(client: tidemill.Client, topic: s
     t = opened(client, topic)
     n, body = encoded(table, 0)
     client._loop.run(t.append(0, n, body, "mine/0:rows", (1 << 27) + 5, 0, 5.0))
-    with pytest.raises(InvalidError, match="id .mine. is that of a text"):
+    with pytest.raises(InvalidError, match="id .mine. belongs to a text file"):
         client.produce(topic, table, id="mine")
 
 
 def test_both_ways_are_one_input(client: tidemill.Client, node: tidemill.LocalNode, topic: str) -> None:
-    """What went to the stream is known to the node, and the other way round."""
+    """Rows written directly to the stream are skipped when the same input is sent through the node, and vice versa."""
     rows = clicks(3000)
     with direct(node) as c:
         assert c.produce(topic, rows.slice(0, 2000), id="x", partitions=3).rows == 2000

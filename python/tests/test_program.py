@@ -34,7 +34,7 @@ def test_a_stand_in_is_passed_over(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 def test_without_the_program_the_command_says_what_to_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     own = script(tmp_path / "tidemill", STAND_IN.format(python=sys.executable))
     monkeypatch.setenv("TIDEMILL_BINARY", str(tmp_path / "none"))
-    with pytest.raises(NotFoundError, match="names 'none', which is no program"):
+    with pytest.raises(NotFoundError, match="names 'none', which is not an executable file"):
         find_binary()
     done = subprocess.run([str(own)], capture_output=True, text=True, check=False)
     assert done.returncode == 1

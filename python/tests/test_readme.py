@@ -34,7 +34,7 @@ def test_the_manual_has_examples() -> None:
 
 @pytest.mark.parametrize("code", EXAMPLES)
 def test_the_examples_of_the_manual(binary: Path, code: str) -> None:
-    """As somebody pastes them: a program of its own, in the repository's folder."""
+    """Runs each example as a user would: as a separate program, in the repository's folder."""
     pytest.importorskip("pandas")
     assert len(code.splitlines()) <= 5
     done = subprocess.run(

@@ -1,4 +1,4 @@
-"""Columns that remember: rows are of now, or of the time that they have."""
+"""Windowed aggregates in predictions are computed as of the row's event time, or as of now if it has none."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ gate: {{mode: "off"}}
 def test_time_of_a_row(client: tidemill.Client, topic: str) -> None:
     start = datetime.datetime(2026, 5, 1, tzinfo=datetime.timezone.utc)
     rows: list[dict[str, Any]] = []
-    for hour in range(300):  # a card of each hour's own, which every third hour pays five times, and is stolen then
+    for hour in range(300):  # each hour has its own card; every third card pays five times, and is stolen
         for n in range(5 if hour % 3 == 0 else 1):
             rows.append({"ts": start + datetime.timedelta(hours=hour, minutes=10 * n), "card": f"c{hour}", "fraud": int(n > 1)})
     client.produce(topic, pa.Table.from_pylist(rows))
@@ -38,12 +38,12 @@ def test_time_of_a_row(client: tidemill.Client, topic: str) -> None:
     now = client.predict(topic, {"card": [card, "nobody"]}).values
     assert then[0] > then[1] + 0.1
     assert now[0] == now[1] == then[1]
-    table = {"card": ["x", "x"], "card_1h": [1, 9]}  # as `tidemill features` writes them
+    table = {"card": ["x", "x"], "card_1h": [1, 9]}  # aggregates supplied by the caller, as `tidemill features` writes them
     assert client.predict(topic, table).values.tolist() == [then[1], then[0]]
     seen = client.predict(topic, {"card": [card, "nobody"], "ts": [last + datetime.timedelta(minutes=1)] * 2}, explain=True)
     assert seen.values.tolist() == then.tolist()
     assert seen.made is not None
-    assert seen.made.to_pydict() == {"card_1h": [6, 1]}  # with the row itself
+    assert seen.made.to_pydict() == {"card_1h": [6, 1]}  # the counts include the row itself
     assert seen.memory_through is not None
     assert seen.memory_through > datetime.datetime(2026, 1, 1, tzinfo=datetime.timezone.utc)
     assert client.predict(topic, {"card": ["x"]}).made is None

@@ -1,4 +1,4 @@
-"""Contributions are those of the package shap, on the same model and the same other rows. Skipped where that is not installed."""
+"""Contributions equal those of the package shap, on the same model and background. Skipped if shap is not installed."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ shap = pytest.importorskip("shap")
 pd = pytest.importorskip("pandas")
 
 COLUMNS = ["age", "income", "visits", "noise", "debt"]
-OTHERS = 64  # the size of the background
+OTHERS = 64  # number of background rows
 
 
 def people(rows: int) -> Any:
-    """Who buys follows from sums and from a product of columns."""
+    """Returns rows whose label depends on a sum of columns and on a product of two columns."""
     rng = np.random.default_rng(7)
     frame = pd.DataFrame(rng.normal(size=(rows, len(COLUMNS))), columns=COLUMNS)
     score = 2 * frame.age - frame.income + 1.5 * frame.visits * frame.debt
@@ -42,14 +42,14 @@ def test_contributions_are_those_of_shap(client: tidemill.Client, topic: str, ar
     }
     job = client.submit(spec, until_end=True)
     job.wait()
-    # The model goes on with a topic of so few rows that all of them are the background.
+    # Warm-start the model on a topic with so few rows that all of them form the background.
     trained, topic = f"{topic}@{job.versions()[-1].number}", f"{topic}-few"
     client.produce(topic, frame.head(OTHERS), partitions=1)
     job = client.submit(
         {**spec, "model": topic, "stream": {"topic": topic, "from": "earliest"}}, until_end=True, start_from=trained, yes=True
     )
     job.wait()
-    client.label(topic, "asked", job.versions()[-1].number)  # it stays loaded, whichever serves by then
+    client.label(topic, "asked", job.versions()[-1].number)  # a labelled version stays loaded even if it does not serve
     asked = frame[COLUMNS].iloc[-40:]
     got = client.contributions(topic, asked, version="asked")
 

@@ -21,7 +21,7 @@ from sklearn.utils.estimator_checks import parametrize_with_checks
 
 from tidemill.sklearn import TidemillClassifier, TidemillRegressor
 
-# What the checks ask for and these estimators do not do, with the reason.
+# The scikit-learn checks that these estimators are expected to fail, with the reasons.
 STEPS = "rows are steps of gradient descent: one of weight 2 is a longer step, two rows are two"
 EXPECTED = {
     "check_sample_weight_equivalence_on_dense_data": STEPS,
@@ -62,7 +62,7 @@ def test_partial_fit_goes_on() -> None:
         scores.append(c.score(X, y))
         assert c.examples_ == at + 200
     assert scores[-1] > 0.75
-    with pytest.raises(ValueError, match=r"labels \[7\] that are none of the classes"):
+    with pytest.raises(ValueError, match=r"labels \[7\] that are not among the classes"):
         c.partial_fit(X[:2], [0, 7])
     with pytest.raises(ValueError, match="classes must be passed"):
         TidemillClassifier().partial_fit(X, y)

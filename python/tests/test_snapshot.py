@@ -23,7 +23,7 @@ LAYOUT = {"dim": 2, "state": 1, "average": True}
 
 @pytest.fixture(scope="module")
 def store(node: tidemill.LocalNode, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A copy of a store with a job of many snapshots, most of which write what changed alone."""
+    """A copy of a store with a job of many snapshots, most of which are incremental."""
     client, name = node.client, "layers"
     rng = np.random.default_rng(1)
     first = clicks(6000).append_column("wide", pa.array([f"w{i}" for i in range(6000)]))
@@ -39,7 +39,7 @@ def store(node: tidemill.LocalNode, tmp_path_factory: pytest.TempPathFactory) ->
     job = client.submit(s, until_end=True)
     job.wait("finished", timeout=120)
     deadline = time.monotonic() + 120
-    while job.status().judging:  # old snapshots are deleted until then
+    while job.status().judging:  # old snapshots may be deleted until judging ends
         assert time.monotonic() < deadline
         time.sleep(0.02)
     to = tmp_path_factory.mktemp("copy") / "store"
@@ -48,7 +48,7 @@ def store(node: tidemill.LocalNode, tmp_path_factory: pytest.TempPathFactory) ->
 
 
 def kept(store: Path) -> list[int]:
-    """Returns the numbers of the snapshots in a store, without fences and those that were let go."""
+    """Returns the numbers of the snapshots in a store, without fences and garbage-collected snapshots."""
     folder = store / "jobs" / "layers"
     numbers = [int(m.parent.name) for m in sorted(folder.glob("snapshot/*/manifest.json"))]
     fences = {n for n in numbers if read_record(folder / "snapshot" / f"{n:09d}" / "manifest.json", "manifest").get("fence")}
@@ -88,7 +88,7 @@ def test_a_snapshot_can_be_named_in_all_ways(store: Path, node: tidemill.LocalNo
         tidemill.load_snapshot(store, job="other", number=1)
     with pytest.raises(tidemill.NotFoundError, match="no snapshot yet"):
         tidemill.load_snapshot(store, job="other")
-    with pytest.raises(tidemill.NotFoundError, match="say which"):
+    with pytest.raises(tidemill.NotFoundError, match="choose one with job="):
         tidemill.load_snapshot(store)
     shutil.rmtree(store / "jobs" / "other")
     with pytest.raises(tidemill.NotFoundError, match="no snapshot 999"):
@@ -97,7 +97,7 @@ def test_a_snapshot_can_be_named_in_all_ways(store: Path, node: tidemill.LocalNo
         tidemill.load_snapshot(store, job="x")
     with pytest.raises(tidemill.NotFoundError, match="no savepoint"):
         tidemill.load_snapshot(store, savepoint="x")
-    with pytest.raises(tidemill.InvalidError, match="one snapshot already"):
+    with pytest.raises(tidemill.InvalidError, match="already names one snapshot"):
         tidemill.load_snapshot(folder, number=3)
     with pytest.raises(tidemill.InvalidError, match="there is no store"):
         tidemill.load_snapshot(store.parent.parent)
@@ -190,7 +190,7 @@ def test_ids_are_those_of_the_server(client: tidemill.Client, node: tidemill.Loc
 
 
 def test_ids_and_transforms_have_names(client: tidemill.Client, node: tidemill.LocalNode, topic: str) -> None:
-    """All ids in the table are those of the rows' values, by every transform that has ids."""
+    """For every transform that has ids, each id in the table is the id of a value in the rows."""
     pd = pytest.importorskip("pandas")
     rng = np.random.default_rng(0)
     n = 2000

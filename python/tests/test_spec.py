@@ -52,7 +52,7 @@ def test_values(value: Any, text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "text"), [(float("nan"), "nan is not a finite number"), (object(), "a object is no value of a spec")]
+    ("value", "text"), [(float("nan"), "nan is not a finite number"), (object(), "a object is not allowed in a spec")]
 )
 def test_what_is_no_value_names_its_field(value: Any, text: str) -> None:
     with pytest.raises(tidemill.InvalidError, match=f"a\\[1\\].b: {text}") as e:
@@ -92,13 +92,13 @@ def test_the_dataclasses_have_the_keys_of_a_spec(go: str, python: type) -> None:
     assert {f.name.rstrip("_") for f in dataclasses.fields(python)} == keys
 
 
-TRAIN: Any = tidemill.Train  # type checkers know one order of arguments
+TRAIN: Any = tidemill.Train  # typed Any, because type checkers accept only one argument order
 FEATURE: Any = tidemill.Feature
 
 
 @pytest.mark.parametrize(
     ("got", "want"),
-    [  # as fields were released first, then with others between them
+    [  # calls in the field order of the first release, then in the later order with inserted fields
         (TRAIN(256, "5s"), TRAIN(batch=256, linger="5s")),
         (TRAIN(256, "5s", "sum", 2), TRAIN(batch=256, linger="5s", reduction="sum", staleness=2)),
         (TRAIN(256, None, "sum"), TRAIN(batch=256, reduction="sum")),

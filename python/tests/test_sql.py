@@ -1,4 +1,4 @@
-"""Random statements of the language that docs/guide/sql.md lists: `tidemill features` and DuckDB agree."""
+"""`tidemill features` and DuckDB agree on random statements in the SQL subset of docs/guide/sql.md."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def chosen_seed() -> int:
 
 
 def payments(r: random.Random) -> pa.Table:
-    """Rows in the order of their times, which lie on whole hours: there windows are exact. Some rows have the same time."""
+    """Returns rows in time order. Times are whole hours, at which windows are exact. Some rows share a time."""
 
     def some(values: list[Any], missing: float = 0.15) -> list[Any]:
         return [None if r.random() < missing else v for v in values]
@@ -68,7 +68,7 @@ def payments(r: random.Random) -> pa.Table:
 
 
 class Grammar:
-    """Writes expressions. Those of DOUBLE are exact in both, so that no last bit decides a comparison."""
+    """Generates random expressions. DOUBLE expressions are exact in both engines, so rounding never decides a comparison."""
 
     def __init__(self, r: random.Random) -> None:
         self.r = r
@@ -157,12 +157,12 @@ class Grammar:
         return f"EPOCH_MS(1000 * ({e(INT)}))"
 
     def smooth(self) -> str:
-        """A function whose last bits may differ."""
+        """Returns a call of a function whose last bits may differ between the engines."""
         x = self.of(FLOAT, 1)
         return str(self.r.choice([f"LN(1 + ABS({x}))", f"EXP(-ABS({x}))", f"POWER(1 + ABS({x}), 0.3)", f"POWER({x}, 2)"]))
 
     def measure(self) -> str:
-        """What is counted or summed of an expression. Sums are exact in both: of numbers with few digits."""
+        """Returns a count or sum over an expression. Summed numbers have few digits, so sums are exact in both engines."""
         r, when = self.r, self.of(BOOL, 1)
         return str(
             r.choice(
@@ -179,7 +179,7 @@ class Grammar:
         )
 
     def window(self) -> tuple[str, str]:
-        """Returns a window's PARTITION BY, and all of its definition."""
+        """Returns a window's PARTITION BY clause, and its whole definition."""
         by = self.r.choice(["", "PARTITION BY card ", "PARTITION BY card, country ", "PARTITION BY merchant "])
         span = self.r.choice(["'1' HOUR", "'6' HOUR", "'12' HOUR", "'1' DAY", "'720' MINUTE"])
         return by, f"({by}ORDER BY ts RANGE BETWEEN INTERVAL {span} PRECEDING AND CURRENT ROW)"
@@ -193,7 +193,7 @@ class Grammar:
         for i in range(r.randrange(1, 5)):
             kind = r.choice([INT, FLOAT, BOOL, TEXT, TIME])
             text = self.smooth() if r.random() < 0.2 else self.of(kind, r.randrange(1, 4))
-            if text.isidentifier():  # another name for a column of the topic is one for the model, and not in the table
+            if text.isidentifier():  # an alias of a topic column is visible to the model, but is not in the output
                 text = f"COALESCE({text}, {text})"
             items.append(f"{text} AS c{i}")
         windows = []
@@ -211,7 +211,7 @@ class Grammar:
 
 
 def in_log_order(query: str) -> str:
-    """Tells DuckDB what the guide says of rows with the same time: each sees only those before it."""
+    """Rewrites a query so that DuckDB treats rows with equal times as Tidemill does: each sees only earlier rows of the log."""
     query = query.replace("ORDER BY ts)", "ORDER BY ts, id)")
     return re.sub(
         r"ORDER BY ts RANGE BETWEEN (INTERVAL \S+ \w+)",
@@ -229,7 +229,7 @@ def same(a: Any, b: Any) -> bool:
 
 
 class Both:
-    """Runs statements here and in DuckDB, on the same rows."""
+    """Runs statements in Tidemill and in DuckDB, on the same rows."""
 
     def __init__(self, binary: Path, folder: Path, rows: pa.Table) -> None:
         self.binary, self.folder = binary, folder
@@ -252,7 +252,7 @@ class Both:
         return pq.read_table(out)
 
     def compare(self, query: str, table: pa.Table) -> int:
-        """Compares the columns of the query, by its column id, and returns how many values there were."""
+        """Compares the table with DuckDB's result, matching rows by the column id. Returns the number of values compared."""
         answer = self.db.execute(in_log_order(query))
         names = ["fraud" if d[0] == "label" else d[0] for d in answer.description]
         want = sorted((dict(zip(names, row, strict=True)) for row in answer.fetchall()), key=lambda row: int(row["id"]))
@@ -277,7 +277,7 @@ def test_features_and_duckdb_agree(binary: Path, tmp_path: Path) -> None:
 
 
 def test_pipes_and_duckdb_agree(client: tidemill.Client, topic: str, binary: Path, tmp_path: Path) -> None:
-    """What pipes write, and not only what `features` computes: the rows of each topic are DuckDB's."""
+    """The rows that pipes write to their topics equal DuckDB's results."""
     seed = chosen_seed()
     r = random.Random(seed)
     rows = payments(r)
@@ -296,7 +296,7 @@ def test_pipes_and_duckdb_agree(client: tidemill.Client, topic: str, binary: Pat
 
 
 def test_changed_jobs_and_duckdb_agree(client: tidemill.Client, topic: str) -> None:
-    """Each job goes on from the one before with some windows changed under their names, and is paused while rows arrive."""
+    """Each job continues the previous one with some windows redefined under the same names. It is paused while rows arrive."""
     seed = chosen_seed()
     r = random.Random(seed)
     grammar, db, steps = Grammar(r), duckdb.connect(), 5
@@ -331,7 +331,7 @@ def test_changed_jobs_and_duckdb_agree(client: tidemill.Client, topic: str) -> N
 
 
 def served_columns(client: tidemill.Client, model: str, row: pa.Table, want: dict[str, Any]) -> dict[str, Any]:
-    """Returns the columns that serving makes of a row, once they are as wanted or serving has had time to catch up."""
+    """Returns the columns that serving computes for a row, once they equal `want` or the deadline has passed."""
     deadline = time.monotonic() + 30
     while True:
         late = time.monotonic() > deadline

@@ -1,4 +1,4 @@
-"""TensorFlow Serving's own client stubs, unchanged, against a node: they get what tidemill's client gets."""
+"""TensorFlow Serving's unmodified client stubs get the same predictions from a node as tidemill's client."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_stubs_get_the_same_predictions(node: tidemill.LocalNode, client: tidemi
     np.testing.assert_array_equal(tf.make_ndarray(answer.outputs["prediction"]), np.asarray(want, np.float32))
     assert answer.model_spec.version.value == want.version
 
-    # One value for a whole column: the client sends it once.
+    # If a whole column has one value, TensorFlow's client sends that value only once.
     request.inputs["hour"].CopyFrom(tf.make_tensor_proto(3, dtype=tf.int64, shape=[7]))
     same = stub.Predict(request, timeout=30)
     ones = client.predict(topic, {"user": rows["user"].to_pylist(), "hour": [3] * 7})
@@ -101,7 +101,7 @@ def test_every_datatype_and_asyncio(node: tidemill.LocalNode, client: tidemill.C
         async with grpc.aio.insecure_channel(addresses(node)["grpc"]) as channel:
             stub = prediction_service_pb2_grpc.PredictionServiceStub(channel)
             for datatype in NUMBERS:
-                for n in (1, 7):  # one value travels in a field of its type, several as bytes
+                for n in (1, 7):  # one value is sent in a typed field, and several values as raw bytes
                     answer = await stub.Predict(request(datatype, rows["hour"].to_pylist()[:n]), timeout=30)
                     got = tf.make_ndarray(answer.outputs["prediction"])
                     np.testing.assert_array_equal(got, np.asarray(want, np.float32)[:n], datatype)

@@ -14,7 +14,7 @@ import tidemill
 
 @pytest.fixture(scope="module")
 def secured(binary: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, Path]]:
-    """A node with certificates: its data directory, and that of the certificates."""
+    """Starts a node with TLS, and yields its data directory and the directory of the certificates."""
     home = tmp_path_factory.mktemp("secured")
     certs, data = home / "certs", home / "data"
     subprocess.run([str(binary), "certs", "--dir", str(certs)], check=True, capture_output=True, timeout=60)
@@ -88,7 +88,7 @@ def test_without_certificates_it_says_what_is_missing(secured: tuple[Path, Path]
         with pytest.raises(tidemill.TidemillError):
             c.produce("t", clicks(1))
     subprocess.run([str(binary), "certs", "--dir", str(tmp_path)], check=True, capture_output=True, timeout=60)
-    with tidemill.connect(data, **files(tmp_path, "admin")) as c:  # another authority's
+    with tidemill.connect(data, **files(tmp_path, "admin")) as c:  # certificates from another authority
         with pytest.raises(tidemill.UnavailableError, match="check tls_ca, tls_cert and tls_key"):
             c.jobs()
         with pytest.raises(tidemill.UnavailableError, match="check tls_ca, tls_cert and tls_key"):

@@ -1,4 +1,4 @@
-"""The header of a write has the bytes that the Go code gives it (TestWriteFormat in internal/source)."""
+"""The Tidemill-Write header has the same bytes as in the Go code (TestWriteFormat in internal/source)."""
 
 import numpy as np
 import pytest

@@ -1,4 +1,4 @@
-"""Tidemill from Python: rows into the stream, jobs, versions, predictions.
+"""The Python client of Tidemill: append rows, run jobs, manage versions and request predictions.
 
     import tidemill
 
@@ -8,9 +8,10 @@
         job.wait(champion=1)
         print(client.predict("clicks", table))
 
-`learn` makes a served model from a table and the name of its label, `connect` finds a node, `local`
-starts one for this process, `load` reads an exported model, `load_snapshot` trained parameters, and `tidemill.sklearn` has
-estimators. Errors are the kinds of `tidemill.errors`."""
+`learn` trains and serves a model, given a table and the name of its label. `connect` connects to a node, and `local` starts a
+node for this process. `load` reads an exported model, and `load_snapshot` reads trained parameters. `tidemill.sklearn`
+provides estimators, and `tidemill.errors` defines the exceptions.
+"""
 
 from ._stream.produce import Produced, Progress
 from ._version import __version__

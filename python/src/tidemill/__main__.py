@@ -1,4 +1,4 @@
-"""`python -m tidemill` is the command `tidemill`."""
+"""`python -m tidemill` runs the command `tidemill`."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Where a node is: what it wrote to node.json in its data directory, or an address."""
+"""Finds a node's addresses, either from node.json in its data directory or from a host and port."""
 
 from __future__ import annotations
 
@@ -20,17 +20,18 @@ DEFAULT_STREAM = 4222
 
 @dataclass(frozen=True)
 class Addresses:
-    """Where commands, the stream and predictions are. "" where the node has none to offer."""
+    """The addresses of a node's RPC port, stream and serving port. An address is "" if the node does not offer it."""
 
     rpc: str  # host:port
     stream: str  # nats://host:port
     serving: str  # host:port
-    source: str  # where they come from, for texts
+    source: str  # origin of the addresses, for use in messages
 
 
 @dataclass(frozen=True)
 class TLS:
-    """PEM files. `ca` is whom to believe; `cert` and `key`, both or none, are the own certificate."""
+    """Paths of PEM files. `ca` is the trusted certificate authority. `cert` and `key` are the client's certificate and
+    private key; give both or neither."""
 
     ca: str = ""
     cert: str = ""
@@ -38,13 +39,13 @@ class TLS:
 
     def __post_init__(self) -> None:
         if bool(self.cert) != bool(self.key):
-            raise InvalidError("tls_cert and tls_key belong together (give both, or none)")
+            raise InvalidError("tls_cert and tls_key belong together (give both or neither)")
 
     def __bool__(self) -> bool:
         return bool(self.ca or self.cert)
 
     def read(self) -> tuple[bytes | None, bytes | None, bytes | None]:
-        """Returns ca, key and cert, None where there is none."""
+        """Returns the contents of ca, key and cert, with None for each file that is not set."""
         return (
             read_pem("tls_ca", self.ca),
             read_pem("tls_key", self.key),
@@ -52,8 +53,8 @@ class TLS:
         )
 
     def context(self) -> ssl.SSLContext:
-        """Returns the same for the stream's connection."""
-        self.read()  # for its texts
+        """Returns an SSL context with these files, for the connection to the stream."""
+        self.read()  # raises clearer errors than ssl does
         ctx = ssl.create_default_context(cafile=self.ca or None)
         ctx.minimum_version = ssl.TLSVersion.TLSv1_3
         if self.cert:
@@ -77,7 +78,7 @@ def read_pem(what: str, name: str) -> bytes | None:
 
 
 def default_data_dir() -> Path:
-    """Returns where a node keeps its data unless told otherwise, as the command does."""
+    """Returns the default data directory, which is the same as that of the command `tidemill`."""
     if d := os.environ.get("TIDEMILL_DATA_DIR"):
         return Path(d)
     if sys.platform == "darwin":
@@ -88,7 +89,7 @@ def default_data_dir() -> Path:
 
 
 def split(address: str, port: int, what: str) -> tuple[str, int]:
-    """Splits HOST[:PORT]; an IPv6 host stands in brackets."""
+    """Splits HOST[:PORT] into host and port. An IPv6 host is written in brackets."""
     try:
         u = urlsplit("//" + address)
         host, given = u.hostname, u.port
@@ -104,9 +105,9 @@ def join(host: str, port: int) -> str:
 
 
 def resolve(url: str | os.PathLike[str] | None, stream: str, serving: str) -> Addresses:
-    """Finds the addresses. `url` is a node's data directory, `HOST:PORT` (its RPC port), with or
-    without `tidemill://`, or None for the default data directory; an address leaves stream and
-    serving at the default ports of that host unless they are given."""
+    """Returns a node's addresses. `url` is the node's data directory, `HOST:PORT` of its RPC port with or without
+    `tidemill://`, or None for the default data directory. With `HOST:PORT`, `stream` and `serving` default to the standard
+    ports of that host."""
     text = "" if url is None else os.fspath(url)
     if text.startswith("tidemill://"):
         found = at_host(text.removeprefix("tidemill://").rstrip("/"))
@@ -114,7 +115,9 @@ def resolve(url: str | os.PathLike[str] | None, stream: str, serving: str) -> Ad
         found = in_directory(Path(unquote(urlsplit(text).path)))
     elif "://" in text:
         scheme = text.split("://", 1)[0]
-        raise InvalidError(f"{scheme}:// is no way to a node (give a data directory, HOST:PORT or tidemill://HOST:PORT)")
+        raise InvalidError(
+            f"{scheme}:// is not a supported URL scheme (give a data directory, HOST:PORT or tidemill://HOST:PORT)"
+        )
     elif isinstance(url, str) and looks_like_host(text):
         found = at_host(text)
     elif text:
@@ -130,8 +133,7 @@ def resolve(url: str | os.PathLike[str] | None, stream: str, serving: str) -> Ad
 
 
 def announced(url: str | os.PathLike[str] | None) -> Path | None:
-    """Returns the file in which a node that is found by its data directory says where it is; None for
-    an address."""
+    """Returns the path of node.json if `url` names a data directory, or None if it is an address."""
     text = "" if url is None else os.fspath(url)
     if text.startswith("file://"):
         return Path(unquote(urlsplit(text).path)).absolute() / "node.json"
@@ -141,8 +143,8 @@ def announced(url: str | os.PathLike[str] | None) -> Path | None:
 
 
 def sign_in(folder: Path) -> dict[str, str]:
-    """Returns how the node in a data directory signs in to a stream that somebody else runs, as the
-    stream's client takes it; nothing where it need not, or where the file is its owner's alone."""
+    """Returns the credentials that the node of a data directory uses for an external NATS server, as options for the NATS
+    client. The result is empty if the node needs none, or if this user may not read stream-access.json."""
     try:
         o = json.loads((folder / "stream-access.json").read_text())
     except OSError:
@@ -157,7 +159,7 @@ def sign_in(folder: Path) -> dict[str, str]:
             return Path(o[file]).read_text().rstrip("\r\n")
         except OSError as e:
             raise InvalidError(
-                f"the file that signs in to the stream cannot be read: {e.strerror} (check who may read it)"
+                f"the file with the stream's credentials cannot be read: {e.strerror} (check its permissions)"
             ) from e
 
     out = {
@@ -168,12 +170,12 @@ def sign_in(folder: Path) -> dict[str, str]:
         "user_credentials": o.get("credentials_file", ""),
     }
     if (out["nkeys_seed"] or out["user_credentials"]) and importlib.util.find_spec("nkeys") is None:
-        raise InvalidError("the stream is signed in to by a key, which takes the package nkeys (pip install nkeys)")
+        raise InvalidError("the stream authenticates with a key, which needs the package nkeys (pip install nkeys)")
     return {k: v for k, v in out.items() if v}
 
 
 def stamp(path: Path | None) -> tuple[int, int] | None:
-    """Returns what differs after a file was written again; None where there is none."""
+    """Returns a file's inode and modification time, which change when it is rewritten; None if the file is missing."""
     if path is None:
         return None
     try:
@@ -184,7 +186,7 @@ def stamp(path: Path | None) -> tuple[int, int] | None:
 
 
 def looks_like_host(text: str) -> bool:
-    """Tells HOST:PORT from a directory: a directory exists, or has a separator in its name."""
+    """Reports whether text is HOST:PORT. An existing path, or a name with a path separator, counts as a directory."""
     if "/" in text or os.sep in text or Path(text).exists():
         return False
     host, colon, port = text.rpartition(":")

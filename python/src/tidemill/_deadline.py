@@ -17,9 +17,9 @@ from .errors import InvalidError, UnavailableError
 P = ParamSpec("P")
 T = TypeVar("T")
 
-LONGEST = 1e6  # seconds; the system cannot wait for much longer
+LONGEST = 1e6  # longest timeout in seconds; the operating system cannot wait much longer
 
-_end: ContextVar[float | None] = ContextVar("tidemill deadline", default=None)  # by time.monotonic
+_end: ContextVar[float | None] = ContextVar("tidemill deadline", default=None)  # a time.monotonic value
 
 
 def checked(timeout: Any) -> float | None:
@@ -63,12 +63,12 @@ def left(default: float | None = None) -> float | None:
 
 
 def expired() -> UnavailableError:
-    return UnavailableError("the call has not ended in time; it may still take effect (check the node, or raise timeout=)")
+    return UnavailableError("the call did not finish in time; it may still take effect (check the node, or raise timeout=)")
 
 
 @contextlib.contextmanager
 def aborting(abort: Callable[[], Any], default: float | None = None) -> Iterator[None]:
-    """Calls `abort` at the deadline, which has to unblock the body, and then raises UnavailableError."""
+    """Calls `abort` at the deadline and then raises UnavailableError. `abort` must unblock the body of the `with`."""
     seconds = left(default)
     if seconds is None:
         yield

@@ -6,8 +6,8 @@ import errno
 import os
 from pathlib import Path
 
-JOB_LIMIT = 2 << 20  # bytes of a job's file
-MODEL_LIMIT = 512 << 20  # bytes of a graph file or a model file
+JOB_LIMIT = 2 << 20  # largest job file, in bytes
+MODEL_LIMIT = 512 << 20  # largest graph file or model file, in bytes
 
 
 def read_whole(path: Path, limit: int) -> bytes:

@@ -1,4 +1,4 @@
-"""Graph files and model files that specs name."""
+"""Uploads the graph files and model files that a spec names."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from .spec import Document, JobSpec, Spec
 
 
 def graph_of(jobs: Jobs, spec: Spec, doc: Document, folder: Path) -> str:
-    """Sends the graph file that a spec names, and returns how a submission names it; "" where the spec names none. Its path
-    is relative to `folder`."""
+    """Uploads the graph file that a spec names, and returns its hash for the submit request; "" if the spec names none. The
+    file's path is relative to `folder`."""
     if isinstance(spec, str):
         if "graph" not in spec:
             return ""
@@ -23,11 +23,11 @@ def graph_of(jobs: Jobs, spec: Spec, doc: Document, folder: Path) -> str:
         architecture = whole.get("architecture")
         file = architecture.get("file", "") if isinstance(architecture, Mapping) and architecture.get("kind") == "graph" else ""
     if not file or not isinstance(file, str):
-        return ""  # what is wrong with it, the server says
+        return ""  # the server reports an invalid architecture.file
     path = folder / file
     try:
         if path.is_dir():
-            raise bad(f"{file} is a folder, such as a SavedModel is (make a graph file with tidemill.keras.export)")
+            raise bad(f"{file} is a directory, perhaps a SavedModel (make a graph file with tidemill.keras.export)")
         data = read_whole(path, MODEL_LIMIT)
     except OSError as e:
         raise bad(f"graph file {file}: {e.strerror} (make it with tidemill.keras.export)") from e
@@ -35,8 +35,8 @@ def graph_of(jobs: Jobs, spec: Spec, doc: Document, folder: Path) -> str:
 
 
 def models_of(jobs: Jobs, doc: Document, folder: Path) -> dict[str, str]:
-    """Sends the model files that a spec's columns compute with, and returns how a submission names each. Paths are
-    relative to `folder`."""
+    """Uploads the model files that a spec's score columns use, and returns their hashes by file name. Paths are relative to
+    `folder`."""
     sent: dict[str, str] = {}
     if "score" not in doc.text.lower():
         return sent

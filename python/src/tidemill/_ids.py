@@ -1,4 +1,4 @@
-"""The 64-bit ids of features' values, and the rows that ids have before they are trained."""
+"""Computes the 64-bit ids of feature values, and the initial parameter row of an id."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ def id_of(feature: str, value: Any, buckets: int = 0) -> int:
     elif isinstance(value, (int, np.integer)) and not isinstance(value, bool):
         h = mix(seed + int(value) * GOLDEN & MASK)
     else:
-        raise InvalidError(f"{value!r} is no value of a feature with ids (give whole numbers or text)")
+        raise InvalidError(f"{value!r} is not a valid value for a feature with ids (give integers or text)")
     return mix(seed + (h * buckets >> 64) * GOLDEN & MASK) if buckets else h
 
 
 def name_hash(name: str) -> int:
-    """64-bit FNV-1a, mixed: what tables are known by."""
+    """Returns the hash that identifies a table: 64-bit FNV-1a of its name, passed through `mix`."""
     h = 14695981039346656037
     for c in name.encode():
         h = (h ^ c) * 1099511628211 & MASK
@@ -45,7 +45,7 @@ def name_hash(name: str) -> int:
 
 
 def first_row(begin: Mapping[str, Any], dim: int, seed: int, table: str, row: int) -> npt.NDArray[np.float32]:
-    """Returns the row that an id has before it is trained."""
+    """Returns the initial parameter row of an id, before any training."""
     kind, scale = begin["kind"], np.float32(begin.get("scale", 0))
     if kind in ("zero", "constant"):
         return np.full(dim, scale if kind == "constant" else 0, np.float32)
@@ -55,7 +55,7 @@ def first_row(begin: Mapping[str, Any], dim: int, seed: int, table: str, row: in
         u = mix(key + k * GOLDEN & MASK)
         if kind == "uniform":
             out[k] = scale * np.float32((u >> 11) / (1 << 52) - 1)
-        else:  # Box–Muller from two halves
+        else:  # normal distribution: Box–Muller transform of the two 32-bit halves of u
             r, a = ((u >> 32) + 0.5) / (1 << 32), (u & 0xFFFFFFFF) / (1 << 32)
             out[k] = scale * np.float32(np.sqrt(-2 * np.log(r)) * np.cos(2 * np.pi * a))
     return out

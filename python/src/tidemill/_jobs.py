@@ -1,6 +1,7 @@
-"""The job API: a call for each thing that a job can be told or asked.
+"""The client of the Jobs RPC service.
 
-A node of the first release has none of the calls; it is told the same by commands."""
+Nodes of the first release lack that service. For them, each call falls back to the equivalent trainer command.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +19,8 @@ from . import _rpc
 from ._pb import trainer_pb2 as pb
 from .errors import ConflictError, InvalidError, MissingError, NotReadyError, TidemillError, UnavailableError
 
-PART = 1 << 20  # bytes of a piece of a graph file, as the trainer takes them
-ASKED = 0.25  # seconds between questions to a node that tells nothing by itself
+PART = 1 << 20  # size of one uploaded piece of a file, in bytes, as the trainer expects it
+POLL_INTERVAL = 0.25  # seconds between status requests to a node that lacks the Watch call
 
 
 def method(name: str, request: Any, answer: Any) -> tuple[str, Any, Any]:
@@ -45,7 +46,7 @@ DELETE_SAVEPOINT = method("DeleteSavepoint", pb.SavepointOrder, pb.SavepointReco
 
 
 def plain(m: Any) -> dict[str, Any]:
-    """Returns a message as commands answer in JSON: every field by its name, but for messages that are not there."""
+    """Converts a protobuf message to a dict like the JSON replies of commands. Unset optional fields are omitted."""
     out: dict[str, Any] = {}
     for f in m.DESCRIPTOR.fields:
         value = getattr(m, f.name)
@@ -59,15 +60,15 @@ def plain(m: Any) -> dict[str, Any]:
 
 
 class Jobs:
-    """What a cluster is told of jobs, through any of its nodes. Answers are as commands have them."""
+    """Manages a cluster's jobs through any of its nodes. Results have the form of the JSON replies of commands."""
 
     def __init__(self, line: Callable[[], _rpc.Line], command: Callable[..., Any], by: Callable[[], str]) -> None:
         self.line, self.command, self.by = line, command, by
         self.old = False
-        """Whether the node is of the first release."""
+        """Whether the node is of the first release, which lacks the Jobs service."""
 
     def call(self, m: tuple[str, Any, Any], request: Any, verb: str, **args: str) -> Any:
-        """Makes a call; `verb` and `args` are the command that does the same."""
+        """Calls method `m`. If the node lacks it, runs the equivalent command `verb` with `args` instead."""
         # A model with late labels and an end starts only once its pipe has written all rows, which can take any time.
         unlimited = m is SUBMIT and re.search(r"\bexists\s*\(", args["yaml"], re.IGNORECASE) is not None
         if not self.old:
@@ -97,11 +98,11 @@ class Jobs:
         return str(name["job"] if isinstance(name, dict) else name)
 
     def needs(self, yaml: str, file: str) -> dict[str, Any]:
-        """Returns the files that a spec needs beside itself."""
+        """Returns the files that a spec refers to, which must be uploaded with it."""
         return dict(self.call(NEEDS, pb.NeedsRequest(yaml=yaml.encode(), file=file), "needs", yaml=yaml, file=file))
 
     def upload(self, data: bytes, file: str) -> str:
-        """Has the cluster store a graph file, unless it has it, and returns how a submission names it."""
+        """Uploads a graph or model file unless the cluster has it, and returns the SHA-256 by which requests name it."""
         graph = hashlib.sha256(data).hexdigest()
         if not self.old:
 
@@ -118,33 +119,33 @@ class Jobs:
         return upload_parts(self.command, graph, data, file)
 
     def preview_import(self, fields: dict[str, Any], rows_of: str = "") -> pb.ImportPreview:
-        """Matches the inputs of an import. The result has rows if `rows_of` names the model's topic."""
+        """Matches an import's inputs to topic columns. The result includes sample rows if `rows_of` names the model's topic."""
         preview: pb.ImportPreview = self.line().call(PREVIEW_IMPORT, pb.ImportRequest(**fields, rows_of=rows_of))
         return preview
 
     def import_model(self, fields: dict[str, Any]) -> dict[str, Any]:
-        """Makes a version of a file that was uploaded. `fields` are those of an ImportRequest."""
+        """Creates a version from an uploaded file. `fields` are the fields of an ImportRequest."""
         request = pb.ImportRequest(**fields, by=self.by())
         try:
             return plain(self.line().call(IMPORT, request))
         except MissingError as e:
-            raise InvalidError("the node that leads is of an older release, which imports no models (upgrade it)") from e
+            raise InvalidError("the leading trainer runs an older release, which cannot import models (upgrade it)") from e
 
     def jobs(self) -> list[dict[str, Any]]:
-        """Returns how all jobs stand."""
+        """Returns the status of every job."""
         all_ = self.call(LIST, pb.ListRequest(), "jobs")
         return list(all_["jobs"] if isinstance(all_, dict) else all_ or [])
 
     def get(self, job: str) -> dict[str, Any]:
-        """Returns how a job stands."""
+        """Returns a job's status."""
         return dict(self.call(GET, pb.JobRequest(job=job), "job", job=job))
 
     def watch(self, job: str) -> News:
-        """Returns how a job stands from now on."""
+        """Returns a subscription to changes of a job's status."""
         return News(self, job)
 
     def spec(self, job: str) -> str:
-        """Returns a job's file with every choice written out."""
+        """Returns a job's spec as YAML, with all defaults and automatic choices filled in."""
         text = self.call(SPEC, pb.JobRequest(job=job), "spec", job=job)
         return str(text["yaml"] if isinstance(text, dict) else text)
 
@@ -156,17 +157,17 @@ class Jobs:
         return dict(self.call(RESUME, request, "resume", job=job, max_bad_rows=max_bad_rows))
 
     def stop(self, job: str, cancel: bool) -> dict[str, Any]:
-        """Ends a job, with a last snapshot unless it is cancelled."""
+        """Ends a job. It takes a final snapshot unless `cancel` is set."""
         return dict(
             self.call(STOP, pb.StopOrder(job=job, by=self.by(), cancel=cancel), "cancel" if cancel else "finish", job=job)
         )
 
     def delete(self, kind: str, name: str) -> dict[str, Any]:
-        """Deletes a job or a model, and returns what went."""
+        """Deletes a job or a model, and returns a summary of the deleted data."""
         return dict(self.call(DELETE, pb.DeleteOrder(name=name, kind=kind, by=self.by()), "delete", job=name, kind=kind))
 
     def savepoint(self, job: str, label: str, why: str) -> dict[str, Any]:
-        """Takes a savepoint and returns how the job stands, with its record beside that."""
+        """Takes a savepoint. Returns the job's status, with the savepoint's record under the key "savepoint"."""
         request = pb.SavepointOrder(job=job, by=self.by(), label=label, why=why)
         out = dict(self.call(SAVEPOINT, request, "savepoint", job=job, label=label, why=why))
         return out["job"] | {"savepoint": out["savepoint"]} if isinstance(out["job"], dict) else out
@@ -182,11 +183,11 @@ class Jobs:
 
 
 class News:
-    """How a job stands whenever that changes. Use it in a `with`, by one thread."""
+    """A subscription to changes of a job's status. Use it in a `with` statement, from one thread."""
 
     def __init__(self, jobs: Jobs, job: str) -> None:
         self.jobs, self.job = jobs, job
-        self.told: queue.SimpleQueue[dict[str, Any] | TidemillError] = queue.SimpleQueue()
+        self.updates: queue.SimpleQueue[dict[str, Any] | TidemillError] = queue.SimpleQueue()
         self.call: Any = None
 
     def __enter__(self) -> News:
@@ -197,40 +198,40 @@ class News:
             self.call.cancel()
 
     def next(self, most: float) -> dict[str, Any] | None:
-        """Waits for a change, `most` seconds at most, and returns how the job stands then; None: there was none."""
+        """Waits up to `most` seconds for a change. Returns the new status, or None if nothing changed."""
         if self.jobs.old:
-            time.sleep(min(most, ASKED))
+            time.sleep(min(most, POLL_INTERVAL))
             return self.jobs.get(self.job)
         if self.call is None:
-            self.told = queue.SimpleQueue()
+            self.updates = queue.SimpleQueue()
             self.call = self.jobs.line().follow(WATCH, pb.JobRequest(job=self.job))
-            threading.Thread(target=pump, args=[self.call, self.jobs.line(), self.told], daemon=True).start()
+            threading.Thread(target=pump, args=[self.call, self.jobs.line(), self.updates], daemon=True).start()
         try:
-            news = self.told.get(timeout=max(most, 0.001))
+            news = self.updates.get(timeout=max(most, 0.001))
         except queue.Empty:
             return None
         if not isinstance(news, TidemillError):
             return news
-        self.call = None  # begins anew with the next question
+        self.call = None  # the next call opens a new stream
         if isinstance(news, MissingError):
             self.jobs.old = True
         elif not isinstance(news, (NotReadyError, UnavailableError)):
             raise news
-        return self.jobs.get(self.job)  # waits for a trainer that leads, or says what is wrong
+        return self.jobs.get(self.job)  # waits for a leading trainer, or raises the underlying error
 
 
-def pump(call: Any, line: _rpc.Line, told: queue.SimpleQueue[Any]) -> None:
-    """Passes on what a call brings, and why it ended."""
+def pump(call: Any, line: _rpc.Line, updates: queue.SimpleQueue[Any]) -> None:
+    """Puts each status from a Watch stream into the queue, followed by the error that ended the stream."""
     try:
         for m in call:
-            told.put(plain(m))
-        told.put(UnavailableError(f"the {line.who} at {line.address} tells no more"))
+            updates.put(plain(m))
+        updates.put(UnavailableError(f"the {line.who} at {line.address} has stopped sending status updates"))
     except grpc.RpcError as e:
-        told.put(_rpc.error_of(e, line.who, line.address))
+        updates.put(_rpc.error_of(e, line.who, line.address))
 
 
 def upload_parts(command: Callable[..., Any], graph: str, data: bytes, file: str) -> str:
-    """Sends a graph file by commands, which carry text."""
+    """Uploads a graph file through trainer commands. Commands carry only text, so the pieces are sent as base64."""
     import base64
 
     if command("upload", graph=graph)["done"]:
@@ -242,6 +243,6 @@ def upload_parts(command: Callable[..., Any], graph: str, data: bytes, file: str
                 piece = base64.b64encode(data[k * PART : (k + 1) * PART]).decode()
                 if command("upload", graph=graph, file=file, part=str(k), parts=str(parts), data=piece)["done"]:
                     return graph
-        except ConflictError:  # another trainer leads by now, and has none of it
+        except ConflictError:  # a new trainer has become leader and lacks the earlier pieces
             continue
     raise UnavailableError(f"graph file {file} was sent, and the trainer does not have it (try again)")

@@ -1,4 +1,4 @@
-"""An event loop in a thread of its own, for callers that have none."""
+"""An asyncio event loop in a background thread, for synchronous callers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class Loop:
-    """Runs coroutines for other threads until it is closed. Started by the first `run`."""
+    """Runs coroutines for other threads until it is closed. The loop starts on first use."""
 
     def __init__(self) -> None:
         self.lock = threading.Lock()
@@ -33,7 +33,7 @@ class Loop:
         asyncio.run_coroutine_threadsafe(c, self.started())
 
     def run(self, c: Coroutine[Any, Any, T]) -> T:
-        """Runs c and returns what it returns. An interrupt of the caller ends c."""
+        """Runs c and returns its result. If the caller is interrupted, c is cancelled."""
         future = asyncio.run_coroutine_threadsafe(c, self.started())
         try:
             with _deadline.aborting(future.cancel):

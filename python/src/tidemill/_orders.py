@@ -1,7 +1,8 @@
-"""Dataclasses whose fields were released in two orders, because new ones came between old ones.
+"""Supports dataclasses whose field order changed between two releases, because new fields were inserted.
 
-Calls by position are told apart by the types of their arguments, so that those written for either release
-mean what they did. New fields are keyword-only."""
+The types of the positional arguments determine which order a call uses, so that code written for either release keeps its
+meaning. Fields added since then are keyword-only.
+"""
 
 from __future__ import annotations
 
@@ -35,13 +36,13 @@ def one_of(*words: str) -> Fits:
 
 
 def keys(*names: str, least: int = 0) -> Fits:
-    """Returns what a mapping with some of these keys fits, `least` or more."""
+    """Returns a predicate that accepts a mapping with at least `least` keys, all of which are among `names`."""
     return lambda v: isinstance(v, Mapping) and set(v) <= set(names) and len(v) >= least
 
 
 def released(first: Sequence[str], then: Sequence[str], fits: Mapping[str, Fits]) -> Callable[[type[C]], type[C]]:
-    """Returns a decorator for a dataclass that was released with its fields in the order `first`, later `then`. Arguments that
-    fit both have the meaning of the first release."""
+    """Returns a decorator for a dataclass whose field order was `first` in one release and `then` in a later one. Arguments
+    that fit both orders are read in the order `first`."""
 
     def decorate(cls: type[C]) -> type[C]:
         init = cls.__init__

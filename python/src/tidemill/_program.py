@@ -1,4 +1,4 @@
-"""Where the program `tidemill` is."""
+"""Finds and runs the program `tidemill`."""
 
 from __future__ import annotations
 
@@ -16,38 +16,38 @@ WAYS = (
     "--force-reinstall --no-cache-dir, or build it with `go build ./cmd/tidemill` and put it into the PATH or name it in "
     "$TIDEMILL_BINARY"
 )
-STAND_IN = b"tidemill._program"  # what the script in the program's place imports
+STAND_IN = b"tidemill._program"  # marks the placeholder script of a package built without the program
 
-# The node ends when its standard input does, so also when this process is killed and cannot say so.
+# SCRIPT runs a node and terminates it when standard input closes. The node therefore ends even if this process is killed.
 SCRIPT = 'exec 3<&0; "$@" 3<&- & node=$!; { cat <&3 >/dev/null; kill -TERM "$node" 2>/dev/null; } >/dev/null & wait "$node"'
 
 
 def find_binary() -> Path:
-    """Returns the program: $TIDEMILL_BINARY, or else `tidemill` in the PATH, or else the one that was
-    installed with this package."""
+    """Returns the path of the program: $TIDEMILL_BINARY, else `tidemill` in the PATH, else the copy that was installed with
+    this package."""
     named = os.environ.get("TIDEMILL_BINARY")
     if named:
         p = Path(named)
         if not (p.is_file() and os.access(p, os.X_OK)):
-            raise NotFoundError(f"$TIDEMILL_BINARY names {p.name!r}, which is no program: not found")
+            raise NotFoundError(f"$TIDEMILL_BINARY names {p.name!r}, which is not an executable file")
         return p.resolve()
     for folder in places():
         found = shutil.which("tidemill", path=folder)
-        if found is not None and not stands_in(Path(found)):
+        if found is not None and not is_placeholder(Path(found)):
             return Path(found).resolve()
-    raise NotFoundError(f"the program tidemill is not found ({WAYS})")
+    raise NotFoundError(f"the program tidemill was not found ({WAYS})")
 
 
 def places() -> Iterator[str]:
-    """Yields folders: those of the PATH, then where pip may have put scripts."""
+    """Yields the directories to search: first the PATH, then the directories where pip installs scripts."""
     yield from filter(None, os.environ.get("PATH", "").split(os.pathsep))
     yield sysconfig.get_path("scripts")
     yield sysconfig.get_path("scripts", f"{os.name}_user")
-    yield str(Path(__file__).parents[1] / "bin")  # pip install --target
+    yield str(Path(__file__).parents[1] / "bin")  # used by pip install --target
 
 
-def stands_in(program: Path) -> bool:
-    """Whether it is the script that a package without the program has in its place."""
+def is_placeholder(program: Path) -> bool:
+    """Reports whether a file is the placeholder script of a package that was built without the program."""
     try:
         with program.open("rb") as f:
             head = f.read(512)
@@ -57,9 +57,9 @@ def stands_in(program: Path) -> bool:
 
 
 def failure(code: int, said: Sequence[str]) -> TidemillError:
-    """Returns the error that the program ended with."""
+    """Converts the program's exit code and the lines of its standard error to an exception."""
     at = next((i for i, line in enumerate(said) if line.startswith("tidemill: ")), max(0, len(said) - 1))
-    text = "\n".join(said[at:]).removeprefix("tidemill: ") or f"tidemill ended with code {code} and said nothing"
+    text = "\n".join(said[at:]).removeprefix("tidemill: ") or f"tidemill exited with code {code} and printed no error"
     if code == 2:
         return InvalidError(text)
     if "not found" in text:
@@ -68,7 +68,7 @@ def failure(code: int, said: Sequence[str]) -> TidemillError:
 
 
 def main(why: str = "") -> int:
-    """Becomes the program. Where there is none it says so, and why."""
+    """Replaces this process with the program. If the program is missing, prints an error with the reason `why`."""
     try:
         program = find_binary()
     except NotFoundError as e:

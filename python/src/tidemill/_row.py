@@ -1,6 +1,7 @@
-"""Encodes a request of one row without Arrow, whose fixed costs are most of such a request's time.
+"""Encodes a request of one row without Arrow, whose fixed costs would take most of such a request's time.
 
-Only plain values of the expected type are encoded here. Anything else takes the general path, which also words the errors."""
+Only plain values of the expected type are encoded here. All other values take the general path, which also reports errors.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ from typing import Any
 
 import numpy as np
 
-BLANK = {"BYTES": bytes(4), "BOOL": bytes(1)}  # in place of a missing value
+BLANK = {"BYTES": bytes(4), "BOOL": bytes(1)}  # placeholder bytes for a missing value, by datatype
 ISO_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d{3})?Z?")
 
 
@@ -22,7 +23,7 @@ def single(rows: Any) -> dict[str, Any] | None:
     elif type(rows).__module__.partition(".")[0] == "pandas" and getattr(rows, "ndim", 0) == 2 and len(rows) == 1:
         if rows.index.names != [None] or not rows.columns.is_unique:
             return None
-        first = rows.iloc[0]  # quicker, but it turns integers into floats in a frame of numbers only
+        first = rows.iloc[0]  # iloc is faster, but turns integers into floats in an all-numeric frame
         values = first.tolist() if first.dtype == object else rows.to_numpy(dtype=object)[0]
         rows = dict(zip(rows.columns.tolist(), values, strict=True))
     return rows if type(rows) is dict and all(type(name) is str for name in rows) else None
@@ -44,7 +45,7 @@ def encode(value: Any, datatype: str) -> tuple[str, bytes, bool] | None:
             return datatype, bytes([value]), False
         if kind is str and datatype == "INT64" and ISO_TIME.fullmatch(value):
             value = datetime.datetime.fromisoformat(value.removesuffix("Z"))
-        if isinstance(value, datetime.datetime) and value == value and datatype == "INT64":  # NaT differs from itself
+        if isinstance(value, datetime.datetime) and value == value and datatype == "INT64":  # the self-comparison excludes NaT
             utc = value if value.tzinfo is None else value.astimezone(datetime.timezone.utc).replace(tzinfo=None)
             value, kind, datatype = utc.isoformat() + "Z", str, "BYTES"
         if kind is str and datatype == "BYTES":

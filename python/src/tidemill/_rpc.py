@@ -1,4 +1,4 @@
-"""gRPC to nodes: channels, and statuses that become the errors of this package."""
+"""Manages gRPC channels to nodes, and converts gRPC statuses to this package's exceptions."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ from .errors import (
 
 T = TypeVar("T")
 
-MAX_MESSAGE = 64 << 20  # bytes, as the servers have it
-PROTOCOLS = "1"  # versions of the cluster's protocol that this package speaks
-CALL_TIMEOUT = 120.0  # seconds of one command; pausing and savepoints wait for a barrier
+MAX_MESSAGE = 64 << 20  # largest message in bytes; the servers have the same limit
+PROTOCOLS = "1"  # versions of the cluster protocol that this package supports
+CALL_TIMEOUT = 120.0  # time limit of one request in seconds; pauses and savepoints wait for a barrier
 READY_TIMEOUT = 20.0  # seconds that a cluster may take to elect its leader
 
 OPTIONS = [
@@ -82,7 +82,7 @@ BY_CODE: dict[grpc.StatusCode, type[TidemillError]] = {
 
 
 class Metadata(Protocol):
-    """What both kinds of grpc.RpcError have."""
+    """The methods that the synchronous and the asyncio variant of grpc.RpcError share."""
 
     def code(self) -> grpc.StatusCode: ...
     def details(self) -> str | None: ...
@@ -102,7 +102,7 @@ def aio_channel(address: str, tls: TLS) -> Any:
 
 
 def error_of(e: Metadata, who: str, address: str) -> TidemillError:
-    """Turns a failed call into an error of this package, with the text of who answered."""
+    """Converts a failed call to an exception of this package, keeping the server's message."""
     text = e.details() or str(e.code().name).lower().replace("_", " ")
     reason = ""
     for key, value in e.trailing_metadata() or ():
@@ -119,7 +119,7 @@ def error_of(e: Metadata, who: str, address: str) -> TidemillError:
 
 
 def kind_of(details: bytes) -> str:
-    """Returns the reason in a status's ErrorInfo of Tidemill's own, or ""."""
+    """Returns the reason from the status's ErrorInfo with the domain "tidemill", or "" if it has none."""
     try:
         for d in status_pb2.Status.FromString(details).details:
             if d.type_url.endswith("/google.rpc.ErrorInfo"):
@@ -132,7 +132,7 @@ def kind_of(details: bytes) -> str:
 
 
 def unreachable(text: str, who: str, address: str) -> UnavailableError:
-    """Says what to do about a connection that was never made."""
+    """Returns the error for a connection that could not be established, with a remedy."""
     low = text.lower()
     absent = ("refused", "no route", "unreachable", "dns", "resol", "not known", "timed out", "deadline")
     if any(w in low for w in absent):
@@ -140,15 +140,15 @@ def unreachable(text: str, who: str, address: str) -> UnavailableError:
         e.absent = True
         return e
     why = text.split("last error: ", 1)[-1]
-    return UnavailableError(f"the {who} at {address} cannot be talked to: {why}; check tls_ca, tls_cert and tls_key")
+    return UnavailableError(f"cannot connect to the {who} at {address}: {why}; check tls_ca, tls_cert and tls_key")
 
 
 class Line:
-    """A connection to one address. Safe for use by several threads.
+    """A gRPC connection to one address. Safe for use by several threads.
 
-    A channel that could not connect waits before it tries again, up to seconds, and fails all calls
-    meanwhile; since the other side may have come back, a call that finds it so tries once more by a new
-    one."""
+    A channel that failed to connect backs off for up to a few seconds, and fails all calls meanwhile. The server may be back
+    by then, so a call that fails in this way is retried once on a new channel.
+    """
 
     def __init__(self, who: str, address: str, tls: TLS, *, timeout: float | None = None) -> None:
         self.timeout = timeout  # seconds for each request of a call without a deadline; None means CALL_TIMEOUT
@@ -158,15 +158,16 @@ class Line:
         self.loops: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()
 
     def open(self, failed: Any = None) -> Any:
-        """Returns the channel, a new one in the place of one that has failed. That is not closed:
-        others may be at it."""
+        """Returns the channel, and first replaces it if it is `failed`. The failed channel stays open, because other threads
+        may still use it."""
         with self.lock:
             if self.channel is None or self.channel is failed:
                 self.channel = channel(self.address, self.tls)
             return self.channel
 
     def call(self, m: tuple[str, Any, Any], request: Any, *, unlimited: bool = False) -> Any:
-        """Calls a method: its name, and what writes requests and reads answers. `unlimited` lifts the default time limit."""
+        """Calls a unary method. `m` holds the method's name, request serializer and response parser. `unlimited` lifts the
+        default time limit."""
         timeout = self.timeout or (None if unlimited else CALL_TIMEOUT)
         before = self.channel
         used = self.open()
@@ -178,7 +179,7 @@ class Line:
             return calling(method(self.open(used), m), request, self.who, self.address, timeout)
 
     async def call_async(self, m: tuple[str, Any, Any], request: Any) -> Any:
-        """Is `call` for the caller's event loop, which has a channel of its own."""
+        """Like `call`, but runs in the caller's event loop. Each event loop has its own channel."""
         loop = asyncio.get_running_loop()
         fresh = loop not in self.loops
         if fresh:
@@ -192,17 +193,17 @@ class Line:
             return await calling_async(method(self.loops[loop], m), request, self.who, self.address, self.timeout or CALL_TIMEOUT)
 
     def send(self, m: tuple[str, Any, Any], requests: Callable[[], Any]) -> Any:
-        """Makes a call that takes several messages, and returns its one answer. `requests` gives them anew for each try."""
+        """Makes a client-streaming call and returns its response. `requests` returns a fresh iterator for each attempt."""
         call = self.open().stream_unary(m[0], request_serializer=m[1], response_deserializer=m[2])
         return calling(lambda _, **more: call(requests(), **more), None, self.who, self.address, self.timeout or CALL_TIMEOUT)
 
     def follow(self, m: tuple[str, Any, Any], request: Any) -> Any:
-        """Makes a call that is answered again and again until it is cancelled."""
+        """Starts a server-streaming call, which yields responses until it is cancelled."""
         call = self.open().unary_stream(m[0], request_serializer=m[1], response_deserializer=m[2])
         return call(request, metadata=(("tidemill-protocol", PROTOCOLS),))
 
-    def talk(self, m: tuple[str, Any, Any], requests: Any) -> Any:
-        """Makes a call with messages both ways; `requests` gives this side's."""
+    def exchange(self, m: tuple[str, Any, Any], requests: Any) -> Any:
+        """Starts a bidirectional streaming call that sends the messages of `requests`."""
         call = self.open().stream_stream(m[0], request_serializer=m[1], response_deserializer=m[2])
         return call(requests, metadata=(("tidemill-protocol", PROTOCOLS),))
 
@@ -219,7 +220,7 @@ def method(channel: Any, m: tuple[str, Any, Any]) -> Any:
 
 
 class Pauses:
-    """Grows the pauses between tries, at most for as long as given in all."""
+    """Exponential back-off with jitter, for at most `most` seconds in total."""
 
     def __init__(self, most: float = READY_TIMEOUT) -> None:
         self.end = time.monotonic() + most
@@ -235,7 +236,7 @@ class Pauses:
 
 
 def retrying(call: Callable[[], T], most: float = READY_TIMEOUT) -> T:
-    """Calls again while the answer is that the moment is wrong."""
+    """Retries `call` with back-off while it raises NotReadyError, for at most `most` seconds."""
     pauses = Pauses(most)
     while True:
         try:

@@ -1,4 +1,4 @@
-"""What clients would have got from jobs and model files on past rows."""
+"""Backtests: the predictions that jobs and model files would have served on past rows."""
 
 from __future__ import annotations
 
@@ -30,21 +30,21 @@ class Difference:
 
 @dataclass(frozen=True)
 class BacktestLoss:
-    """The result of one job or model file on a stretch of rows."""
+    """The result of one job or model file on a range of rows."""
 
     loss: float
-    """The loss of the answers that clients would have got."""
+    """The loss of the predictions that clients would have received."""
     ungated: float
     """The loss of the newest state of the model, whatever the gate decided."""
     constant_share: float
-    """The share of the rows that the constant answered."""
+    """The share of the rows that the constant baseline answered."""
     against: dict[str, Difference]
     """The differences to `"constant"`, to `"last known label"`, and to each earlier contender by its name."""
 
 
 @dataclass(frozen=True)
 class BacktestScore:
-    """The mean losses on a stretch of rows."""
+    """The mean losses on a range of rows."""
 
     first: datetime | int
     """The time of the first row, or its number if the rows have no time."""
@@ -53,7 +53,7 @@ class BacktestScore:
     constant: float
     last_label: float
     contenders: dict[str, BacktestLoss]
-    """By name, in the order in which they were given."""
+    """The result of each contender by name, in the order in which they were given."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +67,7 @@ class Backtest:
     periods: tuple[BacktestScore, ...]
     notes: tuple[str, ...]
     figures: dict[str, Any] = field(default_factory=dict, repr=False)
-    """All that `tidemill backtest --json` prints, such as the gate's decisions in `replays`."""
+    """The full output of `tidemill backtest --json`, including the gate's decisions in `replays`."""
 
 
 Contenders: TypeAlias = Spec | os.PathLike[str] | Sequence[Spec | os.PathLike[str]]
@@ -92,15 +92,18 @@ def backtest(
     html: str | os.PathLike[str] | None = None,
     flags: Sequence[str] = (),
 ) -> Backtest:
-    """Replays labelled rows in event time, and measures what clients would have got. It changes no cluster, and needs
-    none for files and tables. `Client.backtest` also takes the names of jobs and topics.
+    """Replays labelled rows in event time, and measures the predictions that clients would have received. It does not change
+    a cluster, and needs none for files and tables. `Client.backtest` also accepts the names of jobs and topics.
 
-    `jobs` is one or a list of: a spec as for `Client.submit`, the path of a job file, the path of a model file. A spec that is no
-    file is named job1.yaml or job1.sql by its position, and has to name other files by absolute paths. `data` is a table or the
-    path of a file. Rows from `start` up to `until` are scored, and earlier ones only train. Each is a time, a number of rows, or
-    a share such as "70%". `delay` is how late labels arrive, such as "7d" or a number of rows; by default as the jobs say.
-    `labels` has the labels of a statement's label join. `html` names a file for the charts. The other arguments are the flags of
-    `tidemill backtest` with the same names, and `flags` adds further ones."""
+    `jobs` is one contender or a list of them. A contender is a spec as for `Client.submit`, the path of a job file, or the
+    path of a model file. A spec that is not a file is named job1.yaml or job1.sql after its position, and must refer to other
+    files by absolute paths. `data` is a table or the path of a file.
+
+    Rows from `start` up to `until` are scored, and earlier rows are only trained on. Each bound is a time, a number of rows,
+    or a share such as "70%". `delay` is how late labels arrive, such as "7d" or a number of rows; it defaults to the jobs'
+    own setting. `labels` holds the labels for a statement's label join. `html` names a file for the charts. The other
+    arguments are the flags of `tidemill backtest` with the same names, and `flags` adds further flags.
+    """
     given = [jobs] if isinstance(jobs, (str, os.PathLike, JobSpec, Mapping)) else list(jobs)
     with tempfile.TemporaryDirectory(prefix="tidemill-backtest-") as name:
         folder = Path(name)
@@ -128,7 +131,7 @@ def backtest(
 
 
 def job_argument(job: Spec | os.PathLike[str], stem: Path) -> str:
-    """Returns a path or a name as it is, and writes any other spec to a file."""
+    """Returns a job as a command-line argument. A path or name is returned unchanged; a spec is written to a file."""
     statement = isinstance(job, str) and re.match(r"(\s|--.*\n)*create\s", job, re.IGNORECASE) is not None
     if isinstance(job, os.PathLike) or (isinstance(job, str) and not statement and "\n" not in job and ": " not in job):
         return os.fspath(job)
@@ -138,7 +141,7 @@ def job_argument(job: Spec | os.PathLike[str], stem: Path) -> str:
 
 
 def source(data: Any, path: Path) -> str | None:
-    """Returns a path or a topic's name as it is, and writes a table to a file."""
+    """Returns rows as a command-line argument. A path or topic name is returned unchanged; a table is written to `path`."""
     if data is None or isinstance(data, (str, os.PathLike)):
         return None if data is None else str(os.fspath(data))
     table = to_table(data)

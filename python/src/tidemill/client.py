@@ -1,4 +1,4 @@
-"""A connection to a node, or to a cluster through one."""
+"""The client, which connects to a node and through it to the node's cluster."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ from .predict import Predictions, Predictor, Question
 from .remembered import plain, remembered
 from .spec import Spec, document
 
-DIAL_TIMEOUT = 10.0  # seconds until a stream that does not answer is given up
+DIAL_TIMEOUT = 10.0  # time limit for connecting to the stream, in seconds
 
 
 def connect(
@@ -66,24 +66,25 @@ def connect(
     tls_key: str | os.PathLike[str] = "",
     timeout: float | None = None,
 ) -> Client:
-    """Returns a client of the node at `url`: its data directory on this machine, or the address of
-    its RPC port, `HOST:PORT` or `tidemill://HOST:PORT`. Without one it is the node in the default
-    data directory, as for the command `tidemill`.
+    """Returns a client of the node at `url`, which is either the node's data directory on this machine or the address of its
+    RPC port (`HOST:PORT` or `tidemill://HOST:PORT`). Without `url`, the client uses the node in the default data directory,
+    as the command `tidemill` does.
 
-    A data directory says where stream and serving are, also after the node was started again; beside
-    an address they are taken to be at the default ports of the same host unless `stream`
-    (`nats://HOST:PORT`) and `serving` (`HOST:PORT`) say otherwise. Nothing is dialled before it is
-    needed.
+    With a data directory, the client reads the addresses of the stream and of serving from there, and reads them again when
+    the node restarts. With an address, it assumes the default ports of the same host. `stream` (`nats://HOST:PORT`) and
+    `serving` (`HOST:PORT`) override these addresses. Connections are opened on first use.
 
-    `tls_…` name PEM files: the authority to believe, and the own certificate with its key.
+    `tls_ca`, `tls_cert` and `tls_key` name PEM files: the trusted certificate authority, the client's certificate and its
+    private key.
 
     `timeout` is the number of seconds that each request to the node may take, 120 by default. The `timeout=` of a method
-    replaces it, and limits that whole call. Both raise UnavailableError."""
+    replaces it, and limits that whole call. Both raise UnavailableError.
+    """
     tls = TLS(os.fspath(tls_ca), os.fspath(tls_cert), os.fspath(tls_key))
     tls.read()
     found = resolve(url, stream, serving)
     file = announced(url)
-    # By its full name: the caller may go to another folder.
+    # The path of node.json is absolute, because the caller may change its working directory.
     again = None
     if file is not None:
         again = Whereabouts(file, stamp(file), partial(resolve, file.parent, stream, serving), not (stream or serving))
@@ -92,17 +93,18 @@ def connect(
 
 @dataclass
 class Whereabouts:
-    """The file in which a node says where it is, and how to read it."""
+    """A node's node.json, and the function that reads the addresses from it again after a restart."""
 
     file: Path
     seen: tuple[int, int] | None
     read: Callable[[], Addresses]
     whole: bool
-    """Whether all addresses are from there."""
+    """Whether all addresses come from the file, because the caller overrode none."""
 
 
 class Client:
-    """What `connect` returns. Safe for use by several threads; `close` it, or use it in a `with`."""
+    """A connection to a node, as returned by `connect`. Safe for use by several threads. Call `close`, or use the client in a
+    `with` statement."""
 
     def __init__(
         self,
@@ -114,14 +116,14 @@ class Client:
         timeout: float | None = None,
     ) -> None:
         self._timeout = checked(timeout)
-        self._through = through  # rows go through the node
+        self._through = through  # whether rows are sent through the node, not directly to the stream
         self._addresses, self._tls, self._whereabouts = addresses, tls, whereabouts
         self._lock = threading.Lock()
         self._at_exit = False
-        self._forget()
+        self._reset_connections()
 
-    def _forget(self) -> None:
-        """Begins without connections. Those there are end when nobody is at them any more."""
+    def _reset_connections(self) -> None:
+        """Drops all connections without closing them. They end once no other thread uses them."""
         self._pid = os.getpid()
         self._loop = Loop()
         self._node: _rpc.Line | None = None
@@ -134,18 +136,18 @@ class Client:
 
     @property
     def addresses(self) -> Addresses:
-        """Where the node is."""
+        """The node's current addresses."""
         with self._lock:
             if self._pid != os.getpid():
-                # A fork has none of the threads that its connections need, and may not use gRPC where its parent did: what is
-                # the parent's is kept as it is, and rows go to the stream itself.
+                # A forked child lacks the threads that the connections need, and cannot use gRPC if its parent did. It therefore
+                # leaves the parent's connections untouched, and sends rows directly to the stream.
                 self._parents = (self._node, self._hosted, self._predictor)
                 self._through = False
                 self._lock = threading.Lock()
-                self._forget()
+                self._reset_connections()
             w = self._whereabouts
             if w is not None and (now := stamp(w.file)) != w.seen and now is not None:
-                # The node was started again. What cannot be read is being written, or its reader says so later.
+                # The node has restarted. If node.json cannot be read, it may be half written; the next call tries again.
                 with contextlib.suppress(TidemillError):
                     found = w.read()
                     w.seen = now
@@ -168,11 +170,11 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Ends all connections. The client makes new ones when it is used again."""
+        """Closes all connections. The client opens new ones if it is used again."""
         if self._pid != os.getpid():
             return
         if self._nc is not None:
-            self._noted()
+            self._flush_ends()
             self._loop.run(self._nc.close())
         self._hosted.close()
         if self._predictor is not None:
@@ -180,11 +182,10 @@ class Client:
         if self._node is not None:
             self._node.close()
         self._loop.close()
-        self._forget()
+        self._reset_connections()
 
     def command(self, verb: str, job: str = "", **args: str) -> Any:
-        """Carries out a verb of the trainer, and returns its answer. Further methods give the usual
-        ones a form of their own."""
+        """Runs the trainer command `verb` and returns its parsed JSON reply. Common commands have their own methods."""
         reply = self._line().call(_rpc.COMMAND, trainer_pb2.CommandRequest(job=job, verb=verb, args=args, by=operator()))
         return json.loads(reply.json) if reply.json else None
 
@@ -198,11 +199,11 @@ class Client:
 
     @property
     def data_dir(self) -> Path | None:
-        """The node's data directory, where the client was made from it."""
+        """The node's data directory, or None if the client was created from an address."""
         return None if self._whereabouts is None else self._whereabouts.file.parent
 
     def flags(self) -> list[str]:
-        """Returns how the program `tidemill` is told to use the same node."""
+        """Returns the flags that make the program `tidemill` use the same node."""
         found, w = self.addresses, self._whereabouts
         if not found.stream:
             raise no_stream(found)
@@ -216,7 +217,7 @@ class Client:
         names = {"--tls-ca": self._tls.ca, "--tls-cert": self._tls.cert, "--tls-key": self._tls.key}
         return [word for flag, path in names.items() if path for word in (flag, path)]
 
-    # Rows.
+    # Methods for topics and rows.
 
     @limited
     def produce(
@@ -224,33 +225,31 @@ class Client:
         topic: str,
         rows: Any,
         *,
-        id: str | None = None,  # noqa: A002 - the command's word
+        id: str | None = None,  # noqa: A002  # the name matches the flag of `tidemill produce`
         partitions: int = 0,
         key: str | None = None,
         progress: bool | Callable[[Progress], None] | None = None,
         timeout: float | None = None,
     ) -> Produced:
-        """Appends rows to a topic, which is made when there is none. Columns that the topic lacks
-        are added to it; one of another type is converted when no value changes by that, and
-        refused by name otherwise.
+        """Appends rows to a topic, and creates the topic if it does not exist. Columns that the topic lacks are added to it.
+        A column of another type is converted if no value changes; otherwise the error names the column.
 
-        `rows` is a table (pandas, polars, pyarrow), a dict of columns, a list of dicts, the path of
-        a Parquet or Arrow file, or an iterator of tables or of rows, which needs an `id`. Levels of a
-        pandas index that have names are columns.
+        `rows` is a table (pandas, polars, pyarrow), a dict of columns, a list of dicts, the path of a Parquet or Arrow file,
+        or an iterator of tables or rows. An iterator needs an `id`. Named levels of a pandas index become columns.
 
-        Run again, it goes on: an input whose rows are there is added no second time, with a warning
-        that says how many, and one that was interrupted goes on where it ended. Which input it is says
-        `id`, or else a hash of the rows; give an `id` to go on with rows that have grown at their end.
-        `tidemill produce` counts Parquet and Arrow files, and `id`s, in the same way. Events, which may
-        be equal and count each, are for `append`.
+        The call is safe to repeat. Rows of the same input that are already stored are skipped, with a warning that gives
+        their number, and an interrupted call resumes where it stopped. An input is identified by `id`, or else by a hash of
+        its rows; give an `id` to continue an input that has grown at its end. `tidemill produce` identifies Parquet files,
+        Arrow files and `id`s in the same way. Use `append` for events that may be equal and must all be stored.
 
-        `key` names a column whose equal values go to one partition; without it rows go to the
-        partitions in turn. `partitions` is how many a new topic has. `progress` is a function to
-        call after each append, or whether to show a line; by default on a terminal only."""
+        `key` names a column; rows with equal values in it go to the same partition. Without it, rows are distributed
+        round-robin. `partitions` is the number of partitions of a new topic. `progress` is a function to call after each
+        append, or a bool that turns the progress line on or off. By default the line is shown on a terminal only.
+        """
         source = as_input(rows, id, key)
         run: Sending | Run | None = None
         if self._by_node():
-            with self._released():
+            with self._fall_back_to_stream():
                 run = Sending(self._hosted, topic, source, partitions, key)
         if run is None:
             run = Run(self._loop, self._stream(), topic, source, partitions, key)
@@ -264,19 +263,19 @@ class Client:
             if bar is not None:
                 bar.done()
         for text in done.remarks(id):
-            warnings.warn(text, stacklevel=3)  # the caller, beyond @limited
+            warnings.warn(text, stacklevel=3)  # attribute the warning to the caller, skipping the @limited wrapper
         return done
 
     @limited
     def append(
         self, topic: str, rows: Any, *, partitions: int = 0, key: str | None = None, timeout: float | None = None
     ) -> Produced:
-        """Appends events as they happen: each call adds its rows, also those that are there already.
+        """Appends events as they happen. Every call adds its rows, even if equal rows are already stored.
 
-        `rows` is one row (a dict of values) or what `produce` takes, but for files; of an iterator they
-        are appended as it gives them. The topic is made, gets new columns, and has `partitions` and a
-        `key` as there. When this returns the rows are stored; after an `UnavailableError` some of them
-        may be or not."""
+        `rows` is one row (a dict of values) or anything that `produce` accepts except a file. The rows of an iterator are
+        appended as it yields them. Topic creation, new columns, `partitions` and `key` work as in `produce`. When the call
+        returns, the rows are stored. After an `UnavailableError`, some of them may have been stored.
+        """
         tables = grouped(iter(rows)) if isinstance(rows, (Iterator, pa.RecordBatchReader)) else iter([as_rows(rows)])
         done = Produced(topic)
         for table in tables:
@@ -285,7 +284,7 @@ class Client:
 
     def _append(self, topic: str, table: pa.Table, partitions: int, key: str | None) -> Produced:
         if self._by_node():
-            with self._released():
+            with self._fall_back_to_stream():
                 return self._hosted.append(topic, table, partitions, key)
         stream = self._stream()
         if self._appender is None:
@@ -293,12 +292,12 @@ class Client:
         return self._loop.run(self._appender.append(topic, table, partitions, key))
 
     def _by_node(self) -> bool:
-        """Whether rows go through the node, as it is known by now."""
+        """Reports whether rows are currently sent through the node, not directly to the stream."""
         return bool(self.addresses) and self._through
 
     @contextlib.contextmanager
-    def _released(self) -> Iterator[None]:
-        """Remembers that the node is of a release that has no calls for topics: then the stream is spoken to."""
+    def _fall_back_to_stream(self) -> Iterator[None]:
+        """Catches the error of a node that lacks the Topics service, and switches the client to using the stream directly."""
         try:
             yield
         except MissingError:
@@ -306,22 +305,22 @@ class Client:
 
     @limited
     def read(self, topic: str, *, timeout: float | None = None) -> pa.Table:
-        """Returns the rows that a topic holds, by partition and there in their order: all that were there when it was called."""
+        """Returns all rows that a topic holds at the time of the call, ordered by partition and then by offset."""
         return remembered(self, plain(topic), topic)
 
     @limited
     def topics(self, *, timeout: float | None = None) -> list[str]:
         """Returns the names of all topics."""
         if self._by_node():
-            with self._released():
+            with self._fall_back_to_stream():
                 return self._hosted.names()
         return self._loop.run(self._stream().names())
 
     @limited
     def delete_topic(self, topic: str, *, timeout: float | None = None) -> None:
-        """Deletes a topic with all its rows, whoever reads it."""
+        """Deletes a topic with all its rows, even if jobs are reading it."""
         if self._by_node():
-            with self._released():
+            with self._fall_back_to_stream():
                 self._hosted.delete(topic)
                 return
         self._loop.run(self._stream().delete(topic))
@@ -340,12 +339,12 @@ class Client:
                 self._at_exit = True
         return self._topics
 
-    def _noted(self) -> None:
-        """Waits until the stream knows where its partitions end."""
+    def _flush_ends(self) -> None:
+        """Waits until pending partition ends have been written to the topics bucket."""
         if self._topics is not None and self._pid == os.getpid() and not self._nc.is_closed:
             self._loop.run(self._topics.notes.written())
 
-    # Jobs.
+    # Methods for jobs.
 
     @limited
     def submit(
@@ -359,19 +358,21 @@ class Client:
         rival_of: str = "",
         timeout: float | None = None,
     ) -> Job:
-        """Checks a spec whole, against its topic, and starts the job, which is named as its model.
+        """Validates a spec against its topic and starts the job, which has the name of its model.
 
-        The spec is a `JobSpec`, a dict, YAML, a statement in SQL, or the path of a file with one of the
-        last two, beside which the files are looked for that it may name (else in the working directory). `sql=` takes a
-        statement alone: CREATE MODEL trains a model, INSERT INTO fills a topic, and its job is named as that.
-        Everything that is wrong with it is in one InvalidError, whose `problems` name field or line. `until_end` ends the
-        job at the end of the topic as it is now. `start_from` is a savepoint (LABEL, JOB/LABEL), a
-        snapshot (JOB/NUMBER) or a version (MODEL@V) to begin with; `yes` agrees to the loss of
-        what does not carry over. `rival_of` names a model that the job competes with: it serves under
-        that name while it is proven better (see `rivals`)."""
+        The spec is a `JobSpec`, a dict, YAML text, an SQL statement, or the path of a YAML or SQL file. Files that the spec
+        names are looked up next to that file, or else in the working directory. `sql=` accepts only a statement: CREATE MODEL
+        trains a model, and INSERT INTO fills a topic with a job that has the topic's name. All problems with the spec are
+        reported in one InvalidError, whose `problems` name the field or line.
+
+        `until_end` stops the job at the current end of the topic. `start_from` is a savepoint (LABEL, JOB/LABEL), a snapshot
+        (JOB/NUMBER) or a version (MODEL@V) for a warm start; `yes` accepts the loss of any state that cannot be carried over.
+        `rival_of` names a model that the job competes with. The job serves under that name while it is proven better (see
+        `rivals`).
+        """
         given = sql if spec is None else spec
         if given is None or (spec is not None and sql is not None):
-            raise TypeError("submit takes a spec or sql=, one of them")
+            raise TypeError("submit takes either a spec or sql= (give exactly one of them)")
         spec, file, folder = read_spec(given)
         doc = document(spec, file)
         try:
@@ -384,45 +385,46 @@ class Client:
 
     @limited
     def features(self, job: Spec | os.PathLike[str], data: Any, *, timeout: float | None = None) -> pa.Table:
-        """Returns rows with the columns that a job remembers beside their own: each row with what was known when it came.
+        """Returns the rows with the job's computed columns added. Each row's windowed aggregates are as of its arrival.
 
-        `job` is what `submit` takes. `data` is a table of rows in their order, the path of a file, or the name of a topic, whose
-        rows come by partition."""
+        `job` is a spec as for `submit`. `data` is a table of rows in order, the path of a file, or the name of a topic. A
+        topic's rows are returned partition by partition.
+        """
         spec, file, _ = read_spec(job)
         return remembered(self, document(spec, file), data)
 
     @limited
     def backtest(self, jobs: Contenders, data: Any = None, *, timeout: float | None = None, **options: Any) -> Backtest:
-        """Is `tidemill.backtest`, where `jobs` may also name jobs of the cluster, and `data` and `labels` its topics. Without
-        `data` the jobs' own topic is replayed. The cluster is not changed."""
+        """Like `tidemill.backtest`, but `jobs` may also name jobs of the cluster, and `data` and `labels` may name its
+        topics. Without `data`, the jobs' own topic is replayed. The cluster is not changed."""
         return backtest(jobs, data, **{**options, "flags": [*self.flags(), *options.get("flags", ())]})
 
     def job(self, name: str) -> Job:
-        """Returns a job by its name; whether there is one says its first use."""
+        """Returns a handle for the named job. Whether the job exists is checked only when the handle is used."""
         return Job(self._jobs, name, self.versions, self.loaded)
 
     @limited
     def jobs(self, *, timeout: float | None = None) -> list[JobStatus]:
-        """Returns how all jobs stand."""
+        """Returns the status of every job."""
         return [JobStatus.of(o) for o in self._jobs.jobs()]
 
     @limited
     def delete_job(self, name: str, *, timeout: float | None = None) -> dict[str, Any]:
-        """Deletes a job that is over, with its snapshots, savepoints and dead letters, for good; returns what went.
+        """Permanently deletes an ended job with its snapshots, savepoints and dead letters, and returns a summary.
 
-        The model and its versions stay. A job that is not over is refused.
+        The model and its versions are kept. A job that has not ended is refused.
         """
         return self._jobs.delete("job", name)
 
     @limited
     def delete_model(self, name: str, *, timeout: float | None = None) -> dict[str, Any]:
-        """Deletes all versions of a model, for good; returns what went. The job that trains it has to be over.
+        """Permanently deletes all versions of a model, and returns a summary. The model's job must have ended.
 
-        Nothing serves the model any more. Versions that are made later go on counting where these ended.
+        The model is no longer served. Later versions continue the numbering of the deleted ones.
         """
         return self._jobs.delete("model", name)
 
-    # Versions.
+    # Methods for versions.
 
     @limited
     def versions(self, model: str, *, evidence: bool = False, timeout: float | None = None) -> list[Version]:
@@ -436,31 +438,31 @@ class Client:
 
     @limited
     def explain(self, model: str, version: int | None = None, *, timeout: float | None = None) -> Explanation:
-        """Says why a version, by default the one that serves, is or is not live."""
+        """Explains why a version is or is not live. The default is the serving version."""
         return Explanation.of(self.command("explain", model=model, version=digits(version)))
 
     @limited
     def promote(self, model: str, version: int, *, why: str, timeout: float | None = None) -> Champion:
-        """Makes a version serve, whatever the gate said of it. Who did it and why is kept."""
-        return self._by_hand("promote", model, version, why)
+        """Makes a version serve, regardless of the gate's decision. The user's name and `why` are recorded."""
+        return self._set_champion("promote", model, version, why)
 
     @limited
     def rollback(self, model: str, version: int | None = None, *, why: str, timeout: float | None = None) -> Champion:
-        """Makes an earlier version serve again: the one that served before, or the one given."""
-        return self._by_hand("rollback", model, version, why)
+        """Makes an earlier version serve again: `version`, or by default the version that served before the current one."""
+        return self._set_champion("rollback", model, version, why)
 
-    def _by_hand(self, verb: str, model: str, version: int | None, why: str) -> Champion:
+    def _set_champion(self, verb: str, model: str, version: int | None, why: str) -> Champion:
         if not why.strip():
-            raise InvalidError("why is missing (say why; it is kept with the record)")
+            raise InvalidError("why is missing (give a reason; it is stored with the decision)")
         return Champion.of(self.command(verb, model=model, version=digits(version), why=why))
 
     @limited
     def label(self, model: str, name: str, version: int | None, *, why: str = "", timeout: float | None = None) -> dict[str, int]:
-        """Gives a version a name that requests may ask for, or with None takes the name away, and returns
-        the versions with names."""
+        """Gives a version the label `name`, by which requests can select it. With `version` None, removes the label. Returns
+        the version number of each label."""
         return dict(self.command("label", model=model, name=name, version=digits(version), why=why))
 
-    # A model from a table.
+    # Methods that create a model from a table or a file.
 
     @limited
     def learn(
@@ -476,18 +478,19 @@ class Client:
         delay: str | timedelta | None = None,
         timeout: float | None = None,
     ) -> Learned:
-        """Learns to predict the column `label` of a table, serves the model and returns it, with how
-        well it does beside a constant. What each column is, and how it is learned, is chosen from the
-        data; the answer's `spec` has all choices.
+        """Trains a model that predicts the column `label` of a table, and serves it. The result holds the model's loss next
+        to that of a constant baseline. Column types and training settings are inferred from the data; the result's `spec`
+        lists all choices.
 
-        `data` is what `produce` takes, but for iterators, or the path of a file that `tidemill produce`
-        reads, CSV too. The same table again gives the same model at once. `model` is its name, by which
-        a table that has grown goes on learning; `task` is binary, regression or multiclass where the
-        label does not say; `ignore` names columns to leave out, such as one that is known only after the
-        label. A table without times that is sorted by its label is shuffled, by `seed`.
+        `data` is anything that `produce` accepts except an iterator, or the path of any file that `tidemill produce` reads,
+        including CSV. Learning the same table again returns the same model at once. `model` is the model's name; reuse it to
+        continue training on a table that has grown. `task` is binary, regression or multiclass, and is inferred from the
+        label by default. `ignore` names columns to leave out, such as a column that is known only after the label. A table
+        that has no times and is sorted by its label is shuffled, using `seed`.
 
-        `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default,
-        "forever", trains a model that answers without learning further labels."""
+        `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default, "forever",
+        trains a model that answers without learning further labels.
+        """
         return learn(self, data, label, model, task, ignore, seed, progress, delay=delay)
 
     @limited
@@ -509,20 +512,22 @@ class Client:
         categorical: Sequence[str] = (),
         timeout: float | None = None,
     ) -> Imported:
-        """Makes a version of `model` of what another library trained, and has it compared with what serves: it
-        takes over where it proves better. `source` is a file (ONNX, LightGBM's text, XGBoost's JSON or UBJSON), or
-        a fitted model of LightGBM, XGBoost, CatBoost or scikit-learn.
+        """Imports a model that another library trained as a version of `model`. The version is compared with the serving one,
+        and takes over if it proves better. `source` is a file (ONNX, LightGBM's text, XGBoost's JSON or UBJSON), or a fitted
+        model of LightGBM, XGBoost, CatBoost or scikit-learn.
 
-        `columns` are those that it reads, in order, where the file does not name them. `positive` is its class that
-        the label's positive one is, where both have names of their own. `topic` and `label` begin a new model.
-        `unseen_from` is a time from which on no row was used to train it, such as 2026-12-01T00:00:00Z; else now.
+        `columns` lists the model's input columns in order, if the file does not name them. `positive` is the imported model's
+        class that corresponds to the label's positive class, if their names differ. `topic` and `label` create a new model.
+        `unseen_from` is a time such as 2026-12-01T00:00:00Z; rows from then on were not used in training. It defaults to now.
 
-        A fitted model predicts some hundred of the topic's rows, and is refused if Tidemill's answers differ.
-        `check=False` skips that. `classes` to `categorical` give facts that a file lacks, like the flags of `tidemill import`."""
+        A fitted model predicts a few hundred of the topic's rows, and is refused if Tidemill's predictions differ.
+        `check=False` skips that comparison. `classes`, `scale`, `missing`, `codes` and `categorical` supply facts that a file
+        lacks, like the flags of `tidemill import`.
+        """
         facts = {"classes": classes, "scale": scale, "missing": missing, "codes": codes, "categorical": categorical}
         return import_model(self._jobs, model, source, columns, positive, topic, label, unseen_from, check=check, **facts)
 
-    # Predictions.
+    # Methods that export, evaluate and predict.
 
     @limited
     def export(
@@ -554,21 +559,22 @@ class Client:
         share: float | None = None,
         timeout: float | None = None,
     ) -> Evaluation:
-        """Replays labelled rows in order, and measures one stored version's predictions as scikit-learn does: log loss,
-        AUC and average precision, or the errors of a regression. `data` is a table, the path of a file, or a topic, of
-        which only the rows count that the version was not trained on. `version` may be any retained one.
+        """Replays labelled rows in order, and measures one stored version's predictions as scikit-learn does: log loss, AUC
+        and average precision, or the errors of a regression. `data` is a table, the path of a file, or a topic. For a topic,
+        only rows that the version was not trained on are used. `version` may be any retained version.
 
-        `label` names the label's column if it differs from the job's. `by` names a column: `figures["slices"]` then has
-        the metrics for each of its values, or for `bins` ranges of its numbers, and `group_auc` is their mean AUC.
-        `precision`, `recall` and `share` (of the rows to flag) each ask for a threshold, which the answer has in `chosen`."""
+        `label` names the label's column if it differs from the job's. `by` names a column: `figures["slices"]` then has the
+        metrics for each of its values, or for `bins` ranges of its numbers, and `group_auc` is their mean AUC. `precision`,
+        `recall` and `share` (of the rows to flag) are targets; the result's `chosen` has a threshold for each.
+        """
         return evaluate(self, model, data, version, by, bins=bins, label=label, precision=precision, recall=recall, share=share)
 
     @limited
     def importance(
         self, model: str, data: Any, *, version: int | str | None = None, label: str | None = None, timeout: float | None = None
     ) -> Importance:
-        """Measures by how much the loss grows when the values of each column are shuffled among labelled rows, a random sample of
-        `data`, which is as for `evaluate`: rows that the version has learned make columns look better than they are."""
+        """Measures permutation importance: how much the loss grows when a column's values are shuffled among the rows. It
+        uses a random sample of `data`, which is as for `evaluate`. Rows that the version was trained on inflate the result."""
         return importance(self, model, data, version, label=label)
 
     @limited
@@ -581,9 +587,9 @@ class Client:
         label: str | None = None,
         timeout: float | None = None,
     ) -> dict[str, Any]:
-        """Draws how a model has done so far, as the node's page does: loss over time, calibration, lag and freshness. With
-        labelled rows, `data` as for `evaluate`, also calibration, curves and the importance of columns. Returns matplotlib's
-        axes by the name of the chart; `axes["loss"].figure.savefig("loss.png")` keeps the picture."""
+        """Draws the charts of the node's web page for a model: loss over time, calibration, lag and freshness. With labelled
+        rows in `data` (as for `evaluate`), it also draws their calibration, curves and column importance. Returns
+        matplotlib's axes by chart name; `axes["loss"].figure.savefig("loss.png")` saves the figure."""
         return plot(self, model, data, version, label=label)
 
     @limited
@@ -598,20 +604,23 @@ class Client:
         context: Mapping[str, Any] | None = None,
         timeout: float | None = None,
     ) -> Predictions:
-        """Asks for predictions on rows with the stream's own columns, or on one row, a dict of values;
-        columns that the model does not want are left out. A two-dimensional numpy array has the model's columns in its order
-        (`inputs`). All of one call are by one version: the one given, by its number or a label, or the one that serves.
-        `batch_rows` is how many rows one request carries; a model may allow fewer than 1024. With `explain` the answer's
-        `made` has the columns that the model made of each row, such as how often a card paid within the hour. `context` has
-        the columns that all rows share, such as the user for whom the rows are candidates; it is sent once per request."""
+        """Requests predictions for rows that have the topic's columns, or for one row given as a dict of values. Columns that
+        the model does not use are ignored. A two-dimensional numpy array must have the model's columns in the order of
+        `inputs`.
+
+        One version answers all rows of a call: `version`, which is a number or a label, or else the serving version.
+        `batch_rows` is the number of rows per request; a model may allow fewer than 1024. With `explain`, the result's `made`
+        holds the computed columns of each row, such as a card's number of payments in the last hour. `context` holds the
+        columns that all rows share, such as the user for whom the rows are candidates; it is sent once per request.
+        """
         return self._serving().ask(Question(model, version, rows, batch_rows, explain, context=context))
 
     @limited
     def contributions(
         self, model: str, rows: Rows, *, version: int | str | None = None, words: bool = False, timeout: float | None = None
     ) -> Contributions:
-        """Says what each column adds to the predictions on rows, which are as for `predict`: Shapley values, which take as long
-        as thousands of predictions a row. With `words`, the answer also has the contribution of each word of a text."""
+        """Returns each column's contribution to the predictions, as Shapley values. `rows` is as for `predict`. Each row
+        costs as much as thousands of predictions. With `words`, the result also has the contribution of each word of a text."""
         answer = self._serving().ask(Question(model, version, rows, BATCH_ROWS, contributions=True, words=words)).contributions
         assert answer is not None
         return answer
@@ -627,17 +636,17 @@ class Client:
         context: Mapping[str, Any] | None = None,
         timeout: float | None = None,
     ) -> Predictions:
-        """Is `predict` for the caller's event loop."""
+        """Like `predict`, but runs in the caller's event loop."""
         with within(timeout):
             return await self._serving().ask_async(Question(model, version, rows, batch_rows, explain, context=context))
 
     @limited
     def inputs(self, model: str, version: int | None = None, *, timeout: float | None = None) -> dict[str, str]:
-        """Returns the columns that a model wants, in its order, with their datatypes."""
+        """Returns a model's input columns in order, with their datatypes."""
         return {i.name: i.datatype for i in self._serving().inputs(model, version).inputs}
 
     def loaded(self, model: str, version: int) -> bool:
-        """Whether serving has a version loaded; also where there is no serving to ask."""
+        """Reports whether the serving node has loaded a version. Also returns True if no serving node can be queried."""
         try:
             return str(version) in self._serving().inputs(model, None).versions
         except (NotFoundError, NotReadyError):
@@ -648,7 +657,9 @@ class Client:
     def _serving(self) -> Predictor:
         address = self.addresses.serving
         if not address:
-            raise InvalidError(f"the node of {self.addresses.source} does not serve (name one that does by serving=…)")
+            raise InvalidError(
+                f"the node of {self.addresses.source} does not serve predictions (pass a serving node's address as serving=…)"
+            )
         predictor = self._predictor
         if predictor is None:
             predictor = self._predictor = Predictor(address, self._tls, timeout=self._timeout)
@@ -657,20 +668,20 @@ class Client:
 
 def no_stream(found: Addresses) -> InvalidError:
     return InvalidError(
-        f"the node of {found.source} offers no stream to others (start it without --stream-listen -, or give stream=…)"
+        f"the node of {found.source} does not expose its stream (start it without --stream-listen -, or give stream=…)"
     )
 
 
 def ended(client: weakref.ref[Client]) -> None:
-    """Is run when the process ends."""
+    """Writes a client's pending partition ends when the process exits."""
     c = client()
     if c is not None:
         with contextlib.suppress(Exception):
-            c._noted()
+            c._flush_ends()
 
 
 def operator() -> str:
-    """Returns who gives commands, for records of what was done by hand."""
+    """Returns the user's name, which is recorded with manual actions."""
     try:
         return getpass.getuser()
     except (OSError, KeyError, ImportError):
@@ -681,19 +692,19 @@ def digits(version: int | None) -> str:
     if version is None:
         return ""
     if isinstance(version, bool) or not isinstance(version, int) or version < 1:
-        raise InvalidError(f"version {version!r} (give a number from 1 on)")
+        raise InvalidError(f"version {version!r} is invalid (give a number of 1 or more)")
     return str(version)
 
 
 def read_spec(spec: Spec | os.PathLike[str]) -> tuple[Spec, str, Path]:
-    """Returns a spec with the name of its file, and the folder that this is in."""
+    """Returns a spec, its file name and the file's directory. If `spec` is a path, the file is read."""
     if isinstance(spec, os.PathLike) or (isinstance(spec, str) and looks_like_path(spec)):
         path = Path(spec)
         try:
             text = io.TextIOWrapper(io.BytesIO(read_whole(path, JOB_LIMIT)), encoding="utf-8").read()
             return text, path.name, path.parent
         except UnicodeDecodeError as e:
-            raise InvalidError(f"{path.name} is not text in UTF-8 (give a job in YAML or SQL)") from e
+            raise InvalidError(f"{path.name} is not UTF-8 text (give a job in YAML or SQL)") from e
         except OSError as e:
             if e.errno == errno.EFBIG:
                 raise InvalidError(f"{path.name}: {e.strerror} (give a job in YAML or SQL)") from e
@@ -712,13 +723,13 @@ def terminal() -> bool:
 
 
 async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
-    """Connects to the stream. A loss later on is mended by itself."""
+    """Connects to the stream. Once established, the connection reconnects automatically."""
     nc = nats.NATS()
-    told: list[Exception] = []
+    errors: list[Exception] = []
 
     async def note(e: Exception) -> None:
-        told.append(e)
-        del told[:-8]
+        errors.append(e)
+        del errors[:-8]
 
     try:
         await asyncio.wait_for(
@@ -736,17 +747,17 @@ async def dial(url: str, tls: TLS, access: dict[str, str]) -> Any:
             DIAL_TIMEOUT,
         )
     except (OSError, nats.errors.Error, asyncio.TimeoutError) as e:
-        with contextlib.suppress(Exception):  # versions of the library differ in what a half-open one raises
+        with contextlib.suppress(Exception):  # versions of nats-py raise different errors for a half-open connection
             await asyncio.wait_for(nc.close(), 1.0)
-        text = next((str(t) for t in reversed([e, *told]) if str(t)), type(e).__name__)
+        text = next((str(t) for t in reversed([e, *errors]) if str(t)), type(e).__name__)
         low = text.lower()
         if "authorization" in low:
             raise DeniedError(
-                "the stream does not let this certificate or these credentials in; a node's own stream needs the role admin, "
-                f"and its log says more: {text}"
+                "the stream rejected this certificate or these credentials; a node's embedded stream requires the role "
+                f"admin, and its log has details: {text}"
             ) from e
         if tls or any(w in low for w in ("tls", "ssl", "certificate", "secure", "eof")):
-            raise UnavailableError(f"the stream at {url} cannot be talked to: {text}; check tls_ca, tls_cert and tls_key") from e
+            raise UnavailableError(f"cannot connect to the stream at {url}: {text}; check tls_ca, tls_cert and tls_key") from e
         raise UnavailableError(
             f"no stream answers at {url}; start a node with `tidemill start`, or connect to another address"
         ) from e

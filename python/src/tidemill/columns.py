@@ -1,4 +1,4 @@
-"""Rows as people have them, as Arrow tables: pandas, polars, pyarrow, numpy, dicts."""
+"""Converts rows from pandas, polars, pyarrow, numpy and dicts to Arrow tables."""
 
 from __future__ import annotations
 
@@ -17,34 +17,37 @@ from ._stream.schema import type_name
 from .errors import InvalidError
 
 Rows = Any
-"""A pyarrow Table or RecordBatch, a pandas or polars DataFrame (or whatever else offers
-`__arrow_c_stream__`), a mapping of columns, a sequence of such tables, or one of rows that are mappings,
-named tuples or dataclasses."""
+"""A pyarrow Table or RecordBatch, a pandas or polars DataFrame, any other object with `__arrow_c_stream__`, a mapping of
+columns, or a sequence of such tables. A sequence of rows is accepted too; each row is a mapping, a named tuple or a
+dataclass."""
 
 ACCEPTED = "pandas, polars or pyarrow tables, a dict of columns, or a list of dicts"
 
-EXACT = 2.0**53  # from here on a float64 stands for several whole numbers
+EXACT = 2.0**53  # from this magnitude on, a float64 cannot represent every integer
 
 WRONG = (pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError, TypeError, ValueError)
 
 
 def write_arrow(table: pa.Table, path: Path) -> None:
-    """Writes a table to a file that the program reads."""
+    """Writes a table to an Arrow file, as input for the program `tidemill`."""
     with pa.OSFile(str(path), "wb") as out, pa.ipc.new_file(out, table.schema) as writer:
         writer.write_table(table, max_chunksize=65_536)
 
 
 def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None = None, *, empty_lists: bool = False) -> pa.Table:
-    """Returns rows as a table of plain types: no dictionaries, no views, no 64-bit offsets, no
-    metadata; members of structs are columns `a.b`. A two-dimensional numpy array gets the column names
-    `names`, one for each of its columns. Columns of types that topics do not have are refused, or with
-    `odd` left out: it gets the reasons by name. `empty_lists` keeps columns of lists without any element."""
+    """Returns rows as a table of plain types, without dictionaries, views, 64-bit offsets or metadata. Struct members become
+    columns named `a.b`.
+
+    `names` are the column names for a two-dimensional numpy array. A column whose type topics do not support is refused; if
+    `odd` is given, the column is omitted instead and `odd` receives the reason under its name. `empty_lists` keeps list
+    columns that have no elements.
+    """
     try:
         t = convert(data, names, odd)
     except InvalidError:
         raise
     except WRONG as e:
-        raise InvalidError(f"the rows cannot be made a table: {e}") from e
+        raise InvalidError(f"the rows cannot be converted to a table: {e}") from e
     while any(pa.types.is_struct(f.type) and f.type.num_fields for f in t.schema):
         t = t.flatten()
     seen: set[str] = set()
@@ -52,7 +55,7 @@ def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None =
         if name == "":
             raise InvalidError("a column has no name (name it)")
         if name in seen:
-            raise InvalidError(f"column {name!r} is there twice (rename one)")
+            raise InvalidError(f"column {name!r} appears twice (rename one)")
         seen.add(name)
     fields, columns = [], []
     for f, c in zip(t.schema, t.columns, strict=True):
@@ -71,7 +74,7 @@ def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None =
 
 
 def simple(f: pa.Field, column: Any) -> Any:
-    """Returns a column in its plain type."""
+    """Casts a column to its plain type; see `plain`."""
     want = plain(f.name, f.type)
     if want == f.type:
         return column
@@ -83,10 +86,10 @@ def simple(f: pa.Field, column: Any) -> Any:
         if pa.types.is_list_view(f.type) or pa.types.is_large_list_view(f.type):
             return pa.chunked_array([column.to_pylist()], want)
         if pa.types.is_decimal(f.type) and pa.types.is_floating(want):
-            column = column.cast(pa.string())  # which is read as the nearest float; Arrow's own way is off by a digit
+            column = column.cast(pa.string())  # text parses to the nearest float; a direct cast is less exact
         return column.cast(want)
     except WRONG as e:
-        raise InvalidError(f"column {f.name!r} cannot be made {want}: {e}") from e
+        raise InvalidError(f"column {f.name!r} cannot be converted to {want}: {e}") from e
 
 
 def convert(data: Rows, names: Sequence[str], odd: dict[str, str] | None) -> pa.Table:
@@ -106,18 +109,18 @@ def convert(data: Rows, names: Sequence[str], odd: dict[str, str] | None) -> pa.
     if kind == "polars" and hasattr(data, "columns"):
         return pa.table(arrays({name: data[name] for name in data.columns}, odd))
     if kind == "polars":
-        raise InvalidError("a Series is no table (give a DataFrame, such as series.to_frame())")
+        raise InvalidError("a Series is not a table (give a DataFrame, such as series.to_frame())")
     if hasattr(data, "__arrow_c_stream__") and not hasattr(data, "__arrow_c_array__"):
         return pa.table(data)
     if isinstance(data, Sequence) and not isinstance(data, (str, bytes)):
         if data and as_mapping(data[0]) is None and hasattr(data[0], "columns"):
             return pa.concat_tables([to_table(piece, names, odd) for piece in data], promote_options="permissive")
         return from_rows(data, odd)
-    raise InvalidError(f"{type(data).__name__} is no table (give {ACCEPTED})")
+    raise InvalidError(f"{type(data).__name__} is not a table (give {ACCEPTED})")
 
 
 def arrays(data: Mapping[str, Any], odd: dict[str, str] | None, missing: bool = False) -> dict[str, Any]:
-    """Returns columns as Arrow has them; with `odd`, without those that it has no type for."""
+    """Converts columns to Arrow arrays. If `odd` is given, unconvertible columns are omitted and recorded in it."""
     out = {}
     for name, values in data.items():
         try:
@@ -143,7 +146,7 @@ def from_columns(data: Mapping[Any, Any], odd: dict[str, str] | None = None) -> 
 
 
 def one_value(v: Any) -> bool:
-    """Tells a value from a list of them."""
+    """Reports whether v is a single value, not a collection of values."""
     return (
         isinstance(v, (str, bytes, Mapping))
         or getattr(v, "ndim", 1) == 0
@@ -152,13 +155,12 @@ def one_value(v: Any) -> bool:
 
 
 def array(name: str, values: Any, missing: bool = False) -> Any:
-    """Returns a column's values as Arrow has them. Among text and the like, NaN, NaT and pandas' NA
-    stand for no value; among numbers NaN does where `missing` says so. Whole numbers beyond int64 are
-    uint64."""
+    """Converts a column's values to an Arrow array. In non-numeric columns, NaN, NaT and pandas' NA become null. In numeric
+    columns, NaN becomes null if `missing` is set. Integers too large for int64 become uint64."""
     if isinstance(values, (pa.Array, pa.ChunkedArray)):
         return values
     if type(values).__module__.startswith("polars"):
-        if str(values.dtype) in ("Object", "Int128", "UInt128"):  # which Arrow has no type for
+        if str(values.dtype) in ("Object", "Int128", "UInt128"):  # Arrow lacks these polars types
             return array(name, values.to_list(), missing)
         return values.to_arrow()
     if str(getattr(values, "dtype", "")).startswith("Sparse"):
@@ -169,7 +171,7 @@ def array(name: str, values: Any, missing: bool = False) -> Any:
         values = values.astype(values.dtype.newbyteorder("="))
     if getattr(values, "dtype", None) == np.longdouble:
         values = values.astype(np.float64)
-    if getattr(values, "ndim", 1) == 2:  # a vector for each row
+    if getattr(values, "ndim", 1) == 2:  # each row is a vector
         return pa.FixedSizeListArray.from_arrays(array(name, np.ascontiguousarray(values).reshape(-1)), values.shape[1])
     for from_pandas in (missing, True):
         with contextlib.suppress(*WRONG):
@@ -186,28 +188,28 @@ def array(name: str, values: Any, missing: bool = False) -> Any:
 
 
 def absent(v: Any) -> bool:
-    """Whether a value stands for none: None, NaN, NaT or pandas' NA."""
+    """Reports whether a value is missing: None, NaN, NaT or pandas' NA."""
     if isinstance(v, (float, np.floating, np.datetime64)):
         return bool(v != v)
     return v is None or type(v).__name__ in ("NAType", "NaTType")
 
 
 def mixture(values: Any) -> str:
-    """Says what is wrong with values that are no column."""
+    """Returns the reason why values cannot form one Arrow column, for an error message."""
     firsts: dict[str, tuple[int, Any]] = {}
     numbers = []
     for i, v in enumerate(values):
         if isinstance(v, int):
             numbers.append(v)
             if not -(2**63) <= v < 2**64:
-                return f"has {v} in row {i}, which no 64-bit number holds (make it text)"
+                return f"has {v} in row {i}, which does not fit in 64 bits (make it text)"
         if not absent(v):
             firsts.setdefault(type(v).__name__, (i, v))
     if len(firsts) > 1:
         seen = ", ".join(f"{kind} ({str(v)[:40]!r} in row {i})" for kind, (i, v) in list(firsts.items())[:3])
-        return f"holds values of different types: {seen} (make them one, such as text by astype(str))"
+        return f"holds values of different types: {seen} (convert them to one type, for example with astype(str))"
     if numbers:
-        return f"has numbers from {min(numbers)} to {max(numbers)}, which no one type of 64 bits holds (make them text)"
+        return f"has numbers from {min(numbers)} to {max(numbers)}, which no single 64-bit type can hold (make them text)"
     return f"holds values that Arrow has no type for: {', '.join(firsts) or 'none'} (make them numbers, text or times)"
 
 
@@ -228,7 +230,7 @@ def from_rows(data: Sequence[Any], odd: dict[str, str] | None) -> pa.Table:
     return pa.table(arrays({n: [row.get(n) for row in rows] for n in names}, odd, missing=True))
 
 
-NAMED = "its values have no column names: give dicts or named tuples, of a polars frame those of iter_rows(named=True)"
+NAMED = "its values have no column names: give dicts or named tuples; with polars, use iter_rows(named=True)"
 
 
 def is_bare(row: Any) -> bool:
@@ -237,14 +239,14 @@ def is_bare(row: Any) -> bool:
 
 
 def as_mapping(row: Any) -> Mapping[Any, Any] | None:
-    """Returns a row by column names; None where it has none."""
+    """Returns a row as a mapping from column names to values, or None if its values have no names."""
     if isinstance(row, Mapping):
         return row
     if isinstance(row, tuple) and len(row) == 2 and type(row[1]).__name__ == "Series" and hasattr(row[1], "items"):
-        return dict(row[1].items())  # of pandas' iterrows(), with the index before it
+        return dict(row[1].items())  # pandas' iterrows() yields (index, Series)
     if isinstance(row, tuple) and hasattr(row, "_asdict"):
         named: dict[Any, Any] = row._asdict()
-        if type(row).__name__ == "Pandas":  # of itertuples(), with the index beside the columns
+        if type(row).__name__ == "Pandas":  # pandas' itertuples() adds the index as a field
             named.pop("Index", None)
         return named
     if dataclasses.is_dataclass(row) and not isinstance(row, type):
@@ -253,7 +255,7 @@ def as_mapping(row: Any) -> Mapping[Any, Any] | None:
 
 
 def is_row(v: Any) -> bool:
-    """Tells a row from a table: a mapping of values from one of columns."""
+    """Reports whether v is one row and not a table. A mapping is a row if it is empty or has a scalar value."""
     row = as_mapping(v)
     return row is not None and (not isinstance(v, Mapping) or not row or any(map(one_value, row.values())))
 
@@ -262,24 +264,26 @@ def from_array(data: np.ndarray[Any, Any], names: Sequence[str]) -> pa.Table:
     if data.dtype.names:
         return from_columns({n: data[n] for n in data.dtype.names})
     if data.ndim != 2:
-        raise InvalidError(f"an array of {data.ndim} dimensions is no table (give one of [rows, columns])")
+        raise InvalidError(f"an array of {data.ndim} dimensions is not a table (give one of shape [rows, columns])")
     if not names:
         raise InvalidError(f"an array has no column names (give {ACCEPTED})")
     if data.shape[1] != len(names):
-        raise InvalidError(f"the array has {data.shape[1]} columns where {len(names)} are wanted: {', '.join(names)}")
+        raise InvalidError(f"the array has {data.shape[1]} columns, but {len(names)} are expected: {', '.join(names)}")
     return from_columns({n: np.ascontiguousarray(data[:, i]) for i, n in enumerate(names)})
 
 
 def from_pandas(data: Any, odd: dict[str, str] | None) -> pa.Table:
-    """Returns a frame's columns, and before them those levels of its index that have names."""
+    """Converts a pandas DataFrame to a table. Named index levels become the first columns."""
     if not hasattr(data, "columns"):
-        raise InvalidError("a Series is no table (give a DataFrame: series.to_frame(), or for one row of a frame df.iloc[[0]])")
+        raise InvalidError(
+            "a Series is not a table (give a DataFrame: series.to_frame(), or df.iloc[[0]] for one row of a frame)"
+        )
     for name in data.columns:
         if not isinstance(name, str):
             join = 'df.columns = ["_".join(map(str, c)) for c in df.columns]' if isinstance(name, tuple) else "df.columns = …"
             raise InvalidError(f"column name {name!r} is not text (rename it: {join})")
     if not data.columns.is_unique:
-        raise InvalidError(f"column {data.columns[data.columns.duplicated()][0]!r} is there twice (rename one)")
+        raise InvalidError(f"column {data.columns[data.columns.duplicated()][0]!r} appears twice (rename one)")
     levels = {name: array(name, data.index.get_level_values(name).to_series()) for name in index_columns(data)}
     try:
         table = pa.Table.from_pandas(data, preserve_index=False)
@@ -289,7 +293,7 @@ def from_pandas(data: Any, odd: dict[str, str] | None) -> pa.Table:
 
 
 def index_columns(data: Any) -> list[str]:
-    """Returns the levels of a frame's index that are columns: those with a name that no column has."""
+    """Returns the index levels of a pandas frame that become columns: named levels whose name no column has."""
     if type(data).__module__.partition(".")[0] != "pandas" or not hasattr(data, "columns"):
         return []
     out = [name for name in data.index.names if name is not None and name not in data.columns]
@@ -299,12 +303,12 @@ def index_columns(data: Any) -> list[str]:
                 f"index name {name!r} is not text (rename it: df.index.name = …, or leave it out: df.reset_index(drop=True))"
             )
         if out.count(name) > 1:
-            raise InvalidError(f"index name {name!r} is there twice (rename one: df.index.names = …)")
+            raise InvalidError(f"index name {name!r} appears twice (rename one: df.index.names = …)")
     return out
 
 
 def plain(column: str, t: pa.DataType) -> pa.DataType:
-    """Returns the plain type with the same values as t."""
+    """Returns the simplest type that topics support for the values of type t, such as string for a string dictionary."""
     if pa.types.is_dictionary(t):
         return plain(column, t.value_type)
     if pa.types.is_large_string(t) or t == pa.string_view():
@@ -320,20 +324,19 @@ def plain(column: str, t: pa.DataType) -> pa.DataType:
     if isinstance(t, pa.UuidType):
         return pa.string()
     if pa.types.is_struct(t) or pa.types.is_map(t) or pa.types.is_union(t):
-        raise InvalidError(f"column {column!r} has type {t}, which is no feature or label (cast it, or leave it out)")
+        raise InvalidError(f"column {column!r} has type {t}, which cannot be a feature or label (cast it, or leave it out)")
     if pa.types.is_duration(t):
         raise InvalidError(f"column {column!r} holds durations (make them seconds: df[{column!r}].dt.total_seconds())")
     if isinstance(t, pa.BaseExtensionType):
         raise InvalidError(
-            f"column {column!r} has type {t.extension_name}, which is no feature or label (make it text or numbers)"
+            f"column {column!r} has type {t.extension_name}, which cannot be a feature or label (make it text or numbers)"
         )
     return t
 
 
 def fit(table: pa.Table, schema: pa.Schema, topic: str, *, widen: bool = False) -> pa.Table:
-    """Returns the table with the types that `schema` has for its columns. Numbers and text become
-    another type where no value changes by that; else the column is named. With `widen` decimals for a
-    column of whole numbers stay: the topic's column takes them."""
+    """Casts the table's columns to the types in `schema`. A cast that would change a value raises an error that names the
+    column. With `widen`, fractional values for an integer column stay float64, and the topic's column is widened later."""
     fields, columns = [], []
     for f, c in zip(table.schema, table.columns, strict=True):
         at = schema.get_field_index(f.name)
@@ -348,7 +351,8 @@ def fit(table: pa.Table, schema: pa.Schema, topic: str, *, widen: bool = False) 
 
 
 def decimals(column: Any, want: pa.DataType) -> bool:
-    """Tells numbers with a fraction from those that are not a number, which a column of whole numbers does not take."""
+    """Reports whether a float column has fractional values that justify widening the integer type `want`. NaN, infinities and
+    values from 2^53 on do not."""
     if kept(column, want) is not None or beyond(column) is not None:
         return False
     return bool(pc.all(pc.is_finite(column.drop_null())).as_py())
@@ -363,21 +367,23 @@ def recast(name: str, column: Any, want: pa.DataType, topic: str) -> Any:
     if not (pa.types.is_null(have) or (numeric and to_number) or moments or same_kind(have, want)):
         raise InvalidError(f"{wrong} (cast it, or use another column name)")
     if whole(want) and (large := beyond(column)) is not None:
-        raise InvalidError(f"{wrong}: {large[1]:.0f} in row {large[0]} may have lost digits, as a float from 2^53 on ({KEEP})")
+        raise InvalidError(
+            f"{wrong}: {large[1]:.0f} in row {large[0]} may have lost digits, because floats are inexact from 2^53 on ({KEEP})"
+        )
     out = kept(column, want)
     if out is not None:
         return out
     at = first_lost(column, want)
     value = column[at].as_py()
-    nan = ", or give None where there is no value" if value != value else ""
-    raise InvalidError(f"{wrong}: {value!r} in row {at} cannot be that (cast the column, or use another name{nan})")
+    nan = ", or use None for missing values" if value != value else ""
+    raise InvalidError(f"{wrong}: {value!r} in row {at} cannot be converted (cast the column, or use another name{nan})")
 
 
 def kept(column: Any, want: pa.DataType) -> Any | None:
-    """Returns a column in another type; None where a value would change by that."""
+    """Casts a column to type `want`. Returns None if the cast would change a value."""
     try:
         out = column.cast(want, safe=True)
-        # Arrow rounds a number to a narrower float without a word.
+        # Arrow silently rounds when it casts to a narrower float, so cast back and compare.
         rounds = pa.types.is_floating(want) and not pa.types.is_null(column.type)
         return None if rounds and not same(out.cast(column.type, safe=True), column) else out
     except pa.ArrowInvalid:
@@ -385,11 +391,11 @@ def kept(column: Any, want: pa.DataType) -> Any | None:
 
 
 def first_lost(column: Any, want: pa.DataType) -> int:
-    """Returns the first row whose value would change in another type, of a column that has one."""
+    """Returns the first row whose value a cast to `want` would change. The column must have such a row."""
     at, end = 0, len(column)
     while end - at > 1:
         middle = (at + end) // 2
-        # Not a slice: of lists Arrow casts what lies outside it too.
+        # Use take, not a slice: for a slice of lists, Arrow also casts the values outside the slice.
         if kept(column.take(pa.array(range(at, middle))), want) is None:
             end = middle
         else:
@@ -404,7 +410,7 @@ KEEP = (
 
 
 def same(a: Any, b: Any) -> bool:
-    """Whether two columns of numbers are equal; NaN is NaN."""
+    """Reports whether two numeric columns are equal, treating NaN as equal to NaN."""
     equal = pc.equal(a, b)
     if pa.types.is_floating(b.type):
         equal = pc.or_(equal, pc.is_nan(b))
@@ -412,12 +418,12 @@ def same(a: Any, b: Any) -> bool:
 
 
 def whole(t: pa.DataType) -> bool:
-    """Whether it is a type of whole numbers, or of lists of them."""
+    """Reports whether t is an integer type or a list of integers."""
     return bool(pa.types.is_integer(t) or (is_list(t) and whole(t.value_type)))
 
 
 def beyond(column: Any) -> tuple[int, float] | None:
-    """Returns the row and value of the first float that may be a rounded whole number."""
+    """Returns the row and value of the first float of magnitude 2^53 or more, which may be a rounded integer; else None."""
     if is_list(column.type):
         found = beyond(pc.list_flatten(column))
         return found and (pc.list_parent_indices(column.combine_chunks())[found[0]].as_py(), found[1])

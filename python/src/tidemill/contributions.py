@@ -1,4 +1,4 @@
-"""What each column adds to a prediction."""
+"""Shapley values: the contribution of each column to a prediction."""
 
 from __future__ import annotations
 
@@ -16,33 +16,36 @@ from .errors import CorruptError
 OUTPUT = "contributions"
 WORDS = "word_contributions"
 BATCH_ROWS = 16
-"""Of a request: each row takes as long as thousands of predictions."""
+"""The number of rows per request. It is small because each row costs as much as thousands of predictions."""
 
 
 @dataclass(frozen=True, eq=False)
 class Contributions:
-    """Shapley values of one version, in the order of the rows. With `base` they add up to `scores`: the log-odds of a
-    probability, the logarithms of several classes' probabilities less their mean, or the predicted number itself."""
+    """Shapley values of one version, in the order of the rows. Together with `base` they add up to `scores`.
+
+    A score is the log-odds for a binary model, the log-probability minus the mean over all classes for a multiclass model,
+    and the predicted number for a regression.
+    """
 
     model: str
     version: int
     columns: tuple[str, ...]
     values: npt.NDArray[np.float64]
-    """`[rows, columns]`, or `[rows, columns, classes]` of a multiclass model."""
+    """The contributions, with shape `[rows, columns]`, or `[rows, columns, classes]` for a multiclass model."""
     base: Any
-    """The mean score of the background, a sample of the topic's recent rows: a number, or one for each class."""
+    """The mean score of the background, which is a sample of the topic's recent rows: one number, or one per class."""
     index: Any = None
-    """The index of the pandas rows that were asked about, else None."""
+    """The index of the request's rows if they were a pandas DataFrame, else None."""
     classes: tuple[str, ...] = field(default=(), kw_only=True)
-    """The classes along the last axis of `values`. Of a binary model: the negative class and the positive one, whose log-odds
-    `values` has. Empty for regression."""
+    """The classes along the last axis of `values`. For a binary model these are the negative and the positive class, and
+    `values` refers to the log-odds of the positive one. Empty for regression."""
     words: tuple[tuple[tuple[str, str, Any], ...], ...] = field(default=(), repr=False, kw_only=True)
     """With `words=True`, for each row: `(column, word, contribution)` for each word of its texts, compared with an empty text.
     A multiclass model has one contribution for each class."""
 
     @property
     def scores(self) -> npt.NDArray[np.float64]:
-        """What the predictions are made of."""
+        """The score of each row: the sum of its contributions and `base`."""
         out: npt.NDArray[np.float64] = self.values.sum(axis=1) + self.base
         return out
 
@@ -50,7 +53,7 @@ class Contributions:
         return len(self.values)
 
     def to_pandas(self) -> Any:
-        """Returns a DataFrame with the model's columns; of several classes one with a column for each pair."""
+        """Returns a DataFrame with one column per model column, or one per (column, class) pair for a multiclass model."""
         import pandas as pd
 
         if self.values.ndim == 2:
@@ -62,7 +65,7 @@ class Contributions:
 def contributed(
     model: str, version: int, answers: Sequence[inference_pb2.ModelInferResponse], index: Any, *, words: Sequence[str] = ()
 ) -> Contributions:
-    """Reads the last output of each answer. `words` has the output `WORDS` of each row."""
+    """Builds Contributions from the last output of each response. `words` holds the output `WORDS` of each row."""
     parts, columns, classes = [], (), ()
     for a in answers:
         out, raw = a.outputs[-1], a.raw_output_contents[-1]

@@ -1,4 +1,4 @@
-"""What notebooks show: inline SVG, which needs no plotting library and no network."""
+"""Renders jobs and versions for notebooks. Charts are inline SVG, which needs no plotting library and no network."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ COLOURS = {"published": "#1a7f37", "held": "#9a6700", "rejected": "#cf222e", "su
 
 
 def in_notebook() -> bool:
-    """Whether a notebook's kernel runs this process."""
+    """Reports whether this process is a notebook kernel."""
     ipython = sys.modules.get("IPython")
     if ipython is None:
         return False
@@ -26,7 +26,7 @@ def in_notebook() -> bool:
 
 
 class Live:
-    """A picture of a job that changes where it was shown."""
+    """A notebook display of a job that is updated in place."""
 
     def __init__(self, job: Job) -> None:
         self.job, self.handle = job, None
@@ -43,14 +43,14 @@ class Live:
 
 
 def number(x: float) -> str:
-    """Writes a number with few digits."""
+    """Formats an integer in full, and any other number with four significant digits."""
     if x == int(x) and abs(x) < 1e15:
         return f"{int(x):,}"
     return f"{x:.4g}"
 
 
 class Plot:
-    """Maps values to places of the picture."""
+    """Maps data values to SVG coordinates."""
 
     def __init__(self, xs: Sequence[float], ys: Sequence[float]) -> None:
         self.x1 = max([*xs, 1.0])
@@ -80,7 +80,7 @@ class Plot:
 
 
 def loss_svg(history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
-    """Draws the loss as it was seen and the versions, each where its examples end."""
+    """Draws the observed loss over the number of examples, and marks each version at its number of examples."""
     seen = [st for st in history if st.progress.examples]
     points = [(st.progress.examples, st.recent.loss or st.progress.loss) for st in seen]
     prior = seen[-1].progress.prior_loss if seen else 0.0
@@ -91,7 +91,7 @@ def loss_svg(history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
         y = plot.y(prior)
         body.append(
             f'<line x1="{LEFT}" x2="{WIDTH - RIGHT}" y1="{y:.1f}" y2="{y:.1f}" stroke="#8c959f" stroke-dasharray="4 3">'
-            "<title>knowing only the labels</title></line>"
+            "<title>constant baseline</title></line>"
         )
     for v in versions:
         colour = COLOURS.get(v.decision, "#8c959f")
@@ -120,7 +120,7 @@ def table_html(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> str:
 
 
 def job_html(st: JobStatus, history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
-    """Returns a job as notebooks show it."""
+    """Returns a job's status, chart and latest versions as HTML for notebooks."""
     live = f"v{st.champion}" if st.champion else "none yet"
     line = f"<b>{escape(st.job)}</b> is {escape(st.state)}"
     if st.reason:
@@ -141,7 +141,7 @@ def job_html(st: JobStatus, history: Sequence[JobStatus], versions: Sequence[Ver
 
 
 def explanation_html(e: Explanation) -> str:
-    """Returns an explanation as notebooks show it."""
+    """Returns an explanation as HTML for notebooks."""
     serves = "serves" if e.serves else "does not serve"
     line = f"<b>{escape(e.model)} v{e.number}</b> {serves}: {escape(e.decision)}, {escape(e.reason)}"
     line += f" · {e.examples:,} examples up to {list(e.cut)} · snapshot {e.snapshot} of job {escape(e.job)}"

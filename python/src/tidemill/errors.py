@@ -1,4 +1,4 @@
-"""Kinds of error. Each says what the caller does next; the texts are the server's own."""
+"""The exceptions of this package. Each docstring states how the caller should react. Messages come from the server."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 
 
 class TidemillError(Exception):
-    """What every error of this package derives from."""
+    """The base class of all exceptions of this package."""
 
-    reason = ""  # as it is written on the wire
+    reason = ""  # name of the error class in gRPC status details
 
 
 class InvalidError(TidemillError, ValueError):
@@ -24,7 +24,7 @@ class InvalidError(TidemillError, ValueError):
 
 
 class MissingError(InvalidError):
-    """The node is of a release that does not know the call."""
+    """The node runs an older release that lacks this call."""
 
     reason = ""
 
@@ -36,25 +36,25 @@ class NotFoundError(TidemillError, LookupError):
 
 
 class ExistsError(TidemillError):
-    """A create-only name is taken. Read what is there, then decide."""
+    """An object with this name already exists. Read it before deciding what to do."""
 
     reason = "EXISTS"
 
 
 class FencedError(TidemillError):
-    """Somebody else owns it by now. Read what is there again."""
+    """Another process has taken over ownership. Read the current state again."""
 
     reason = "FENCED"
 
 
 class NotReadyError(TidemillError):
-    """Right request, wrong moment (starting, no version yet). Retry."""
+    """The request is valid but too early: the node is starting, or the model has no version yet. Retry."""
 
     reason = "NOT_READY"
 
 
 class ConflictError(TidemillError):
-    """Somebody else was faster. Read again, then decide again."""
+    """A concurrent change came first. Read the current state again before retrying."""
 
     reason = "CONFLICT"
 
@@ -66,16 +66,16 @@ class CorruptError(TidemillError):
 
 
 class FullError(TidemillError):
-    """A stated limit is reached. Free space or raise it; what was there before is intact."""
+    """A limit has been reached. Free space or raise the limit; existing data is intact."""
 
     reason = "FULL"
 
 
 class UnavailableError(TidemillError, ConnectionError):
-    """The other side cannot be reached. Retry; the request may have been carried out."""
+    """The server cannot be reached. Retry, but note that the request may have been carried out."""
 
     reason = "UNAVAILABLE"
-    absent = False  # whether no connection was made, so that nothing was carried out
+    absent = False  # True if no connection was made, so that the request had no effect
 
 
 class DeniedError(TidemillError, PermissionError):
@@ -85,7 +85,7 @@ class DeniedError(TidemillError, PermissionError):
 
 
 class JobFailedError(TidemillError):
-    """A job that was waited for ended otherwise. `job.status()` says how it stands."""
+    """A job did not reach the condition that `Job.wait` waited for. `job.status()` returns its status."""
 
 
 KINDS: tuple[type[TidemillError], ...] = (
@@ -104,12 +104,12 @@ KINDS: tuple[type[TidemillError], ...] = (
 
 @dataclass(frozen=True)
 class Problem:
-    """One thing wrong with a spec."""
+    """One problem that was found in a spec."""
 
-    text: str  # what is wrong and what to do about it
-    field: str = ""  # where, as `features[2].clip`; "" where the spec was given as text
-    line: int = 0  # 1-based, in the text that was given; 0 unknown
-    column: int = 0  # 1-based, in characters
+    text: str  # description of the problem, with a remedy
+    field: str = ""  # path of the field, such as `features[2].clip`; "" if the spec was given as text
+    line: int = 0  # 1-based line in the given text; 0 if unknown
+    column: int = 0  # 1-based column, counted in characters
 
     def __str__(self) -> str:
         if self.field:
@@ -120,7 +120,7 @@ class Problem:
 
 
 def problems_of(message: str, file: str) -> list[Problem]:
-    """Reads the server's list of problems with a spec, one a line, each `FILE:LINE:COLUMN: TEXT`."""
+    """Parses the server's list of problems with a spec. Each has one line of the form `FILE:LINE:COLUMN: TEXT`."""
     found: list[Problem] = []
     place = re.compile(re.escape(file) + r":(\d+)(?::(\d+))?: (.*)$")
     for line in message.split("\n"):

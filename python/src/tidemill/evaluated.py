@@ -1,4 +1,4 @@
-"""How good a model's predictions are on labelled rows."""
+"""Evaluates a model's predictions on labelled rows."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ class Threshold:
 
 @dataclass(frozen=True)
 class Evaluation:
-    """What a version's predictions are worth on some rows. What has no meaning for the label, or what the
-    rows do not tell, is None."""
+    """The metrics of a version on a set of rows. A metric is None if it does not apply to the label, or cannot be computed
+    from these rows."""
 
     model: str
     version: int
@@ -47,7 +47,7 @@ class Evaluation:
     mae: float | None = None
     r2: float | None = None
     figures: dict[str, Any] = field(default_factory=dict, repr=False)
-    """All that `tidemill evaluate --json` prints, such as `confusion_matrix`, `calibration` and `slices`."""
+    """The full output of `tidemill evaluate --json`, including `confusion_matrix`, `calibration` and `slices`."""
     average_precision: float | None = field(default=None, kw_only=True)
     curve: tuple[Threshold, ...] = field(default=(), repr=False, kw_only=True)
     """About 200 points of the precision-recall and ROC curves, from the highest threshold to the lowest."""
@@ -56,32 +56,33 @@ class Evaluation:
     notes: tuple[str, ...] = field(default=(), kw_only=True)
     """Warnings about the rows, such as windows that had no history."""
     group_auc: float | None = field(default=None, kw_only=True)
-    """With `by`: the mean AUC of the rows with the same value, each value weighted by its rows."""
+    """With `by`: the mean of the AUCs within each group of equal values, weighted by the groups' row counts."""
 
 
 @dataclass(frozen=True)
 class ColumnImportance:
-    """What one column is worth to a model."""
+    """The permutation importance of one column."""
 
     column: str
     importance: float
-    """By how much the loss grows, on average, when the column's values are shuffled among the rows."""
+    """The mean increase in loss when the column's values are shuffled among the rows."""
     spread: float
-    """The standard deviation of that over the repeats."""
+    """The standard deviation of that increase over the repeated shuffles."""
     dependence: tuple[tuple[Any, tuple[float, ...]], ...] = ()
-    """Of the first columns: values, and what the model would predict on average, by output, if all rows had them."""
+    """The partial dependence, for the most important columns only: pairs of a value and the mean prediction per output if all
+    rows had that value."""
 
 
 @dataclass(frozen=True)
 class Importance:
-    """What the columns of a model are worth to it, the most important one first."""
+    """The permutation importance of a model's columns, most important first."""
 
     model: str
     version: int
     loss: str
     """`log_loss`, or `rmse` in the label's own unit."""
     value: float
-    """The loss on the sampled rows as they are."""
+    """The loss on the sampled rows without shuffling."""
     rows: int
     columns: tuple[ColumnImportance, ...]
 
@@ -132,7 +133,7 @@ def importance(
 
 
 def rows_file(data: Any, folder: str) -> str:
-    """Returns rows as an argument of the program. A table is written to a file in `folder`."""
+    """Returns rows as a command-line argument. A table is written to a file in `folder`."""
     if isinstance(data, (str, Path)):
         return str(data)
     table, path = to_table(data), Path(folder) / "rows.arrow"
@@ -143,10 +144,12 @@ def rows_file(data: Any, folder: str) -> str:
 def measured(
     client: Client | None, model: str, data: Any, version: int | str | None, more: list[str], verb: str = "evaluate"
 ) -> dict[str, Any]:
-    """Returns what `tidemill evaluate --json` prints, or another verb that takes labelled rows. `report` can do without.
-    Without a client, `model` is the path of an exported model."""
+    """Runs `tidemill evaluate --json`, or another `verb` that takes labelled rows, and returns the parsed output. For the
+    verb `report`, `data` may be None. Without a client, `model` is the path of an exported model."""
     if client is not None and not client.addresses.serving and data is not None:
-        raise InvalidError(f"the node of {client.addresses.source} does not serve (name one that does by serving=…)")
+        raise InvalidError(
+            f"the node of {client.addresses.source} does not serve predictions (pass a serving node's address as serving=…)"
+        )
     with tempfile.TemporaryDirectory(prefix="tidemill-evaluate-") as folder:
         command = [str(find_binary()), verb, model if version is None else f"{model}@{version}", "--json", *more]
         if client is not None:

@@ -70,7 +70,8 @@ def run(verb: str, *args: str) -> Any:
 
 
 class Server:
-    """A `tidemill serve` process on a loopback port. It ends with `stop`, with this object, or with this process."""
+    """A `tidemill serve` process on a loopback port. It ends on `stop`, when this object is garbage collected, or when this
+    process ends."""
 
     def __init__(self, data: bytes, name: str) -> None:
         program, self.pid = find_binary(), os.getpid()
@@ -113,7 +114,7 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 
 
 def close_in(pid: int, cleanup: contextlib.ExitStack) -> None:
-    """Cleans up, but not in a fork: the server belongs to the parent."""
+    """Runs the cleanup, except in a forked child, because the server belongs to the parent."""
     if os.getpid() == pid:
         cleanup.close()
 
@@ -178,27 +179,28 @@ class ExportedModel:
         context: Mapping[str, Any] | None = None,
         timeout: float | None = None,
     ) -> Predictions:
-        """Is `Client.predict`. If the model has windows, the rows must contain the aggregates. With `replay` these are computed
-        along the rows instead, from empty windows: begin one window before the first row of interest."""
+        """Like `Client.predict`. If the model has windowed aggregates, the rows must contain them. With `replay`, the
+        aggregates are instead computed from the rows, starting with empty windows; so begin one window before the first row
+        of interest."""
         s = self._server()
         q = Question(s.model, None, rows, batch_rows, context=context)
         if not replay:
             return s.predictor.ask(q)
         if context:
-            raise InvalidError("a replay takes no context (add its columns to the rows)")
+            raise InvalidError("replay=True cannot be combined with context (add the context's columns to the rows)")
         empty = q.answer(s.predictor.inputs(s.model, None), [], s.version)
         with tempfile.TemporaryDirectory(prefix="tidemill-replay-") as folder:
             source, out = rows_file([rows] if is_row(rows) else rows, folder), str(Path(folder) / "scored.arrow")
             if not run("predict", str(s.path), "--replay", "--file", source, "--output", out)["rows"]:
                 return empty
             with pa.OSFile(out) as f:
-                columns = pa.ipc.open_file(f).read_all().columns[-1 - len(empty.names()) : -1]  # the last one is the version
+                columns = pa.ipc.open_file(f).read_all().columns[-1 - len(empty.names()) : -1]  # the last column is the version
         values = np.column_stack([c.to_numpy() for c in columns])
         return dataclasses.replace(empty, values=values.reshape(-1, *empty.values.shape[1:]))
 
     @limited
     def contributions(self, rows: Rows, *, words: bool = False, timeout: float | None = None) -> Contributions:
-        """Is `Client.contributions`, with the file's probe rows as the background."""
+        """Like `Client.contributions`, with the file's probe rows as the background."""
         s = self._server()
         answer = s.predictor.ask(Question(s.model, None, rows, BATCH_ROWS, contributions=True, words=words)).contributions
         assert answer is not None
@@ -208,10 +210,10 @@ class ExportedModel:
     def evaluate(
         self, data: Any, *, by: str | None = None, timeout: float | None = None, **options: str | float | None
     ) -> Evaluation:
-        """Is `Client.evaluate` on a table or a file, with the same options."""
+        """Like `Client.evaluate` on a table or a file, with the same options."""
         return evaluate(None, str(self._server().path), data, None, by, **options)
 
     @limited
     def importance(self, data: Any, *, label: str | None = None, timeout: float | None = None) -> Importance:
-        """Is `Client.importance` on a table or a file."""
+        """Like `Client.importance` on a table or a file."""
         return importance(None, str(self._server().path), data, None, label=label)

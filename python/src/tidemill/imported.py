@@ -1,4 +1,4 @@
-"""Models that other libraries trained, as versions."""
+"""Imports models that other libraries trained, as versions."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Imported:
-    """A version that was made of a file."""
+    """A version that was imported from a model file."""
 
     model: str
     version: int
     joins: dict[str, str]
-    """Which column goes into which input."""
+    """The topic column that feeds each input of the model, by input name."""
     answers: list[float] = field(default_factory=list)
-    """What it says of some of the topic's first rows."""
+    """The model's predictions for some of the topic's first rows."""
     against: int = 0
-    """The version that serves, with which it is compared; 0: none."""
+    """The serving version with which the import is compared; 0 if none serves."""
     notes: list[str] = field(default_factory=list)
 
 
@@ -47,7 +47,7 @@ def import_model(
     check: bool = True,
     **facts: Any,
 ) -> Imported:
-    """Sends a file, or a fitted model as a file. `facts` are further fields of the request."""
+    """Uploads a model file, or a fitted model exported as a file, and imports it. `facts` are further request fields."""
     given = {k: v for k, v in (facts | {"columns": list(columns)}).items() if v or (k == "missing" and v is not None)}
     fitted = None
     if isinstance(source, (str, os.PathLike)):
@@ -66,16 +66,16 @@ def import_model(
         if check and fitted:
             notes = _add_check(jobs, fitted, fields)
         elif given.keys() & {"scale", "missing", "categorical"} or facts.get("classes"):
-            jobs.preview_import(fields)  # an older leader would ignore them
+            jobs.preview_import(fields)  # fails on an older leader, which would silently ignore these fields
     except MissingError as e:
-        raise InvalidError("the leading node is of an older release, which cannot check imports (upgrade it)") from e
+        raise InvalidError("the leading trainer runs an older release, which cannot check imports (upgrade it)") from e
     a = jobs.import_model(fields)
     joins = {str(j["input"] or i + 1): str(j["column"]) for i, j in enumerate(a["joins"])}
     return Imported(a["model"], a["version"], joins, list(a["answers"]), a["against"], notes + list(a["notes"]))
 
 
 def _add_check(jobs: Jobs, fitted: Exported, fields: dict[str, Any]) -> list[str]:
-    """Adds rows of the topic with the model's own predictions to a request. Returns notes on the rows that it left out."""
+    """Adds sample rows of the topic and the model's own predictions for them to a request. Returns notes on omitted rows."""
     topic = jobs.preview_import(fields).topic
     try:
         preview = jobs.preview_import(fields, topic)
@@ -98,7 +98,7 @@ def _add_check(jobs: Jobs, fitted: Exported, fields: dict[str, Any]) -> list[str
 
 
 def written(model: Any) -> tuple[str, bytes, list[str]]:
-    """Returns a fitted model's file, and the columns that it reads where the file does not name them."""
+    """Returns a fitted model's file name and content, and its input columns if the file does not name them."""
     fitted = export(model, [])
     return fitted.file, fitted.data, fitted.columns
 
@@ -109,10 +109,11 @@ def onnx(model: Any) -> tuple[bytes, list[str]]:
 
 
 def named_inputs(model: Any, names: list[str]) -> dict[str, str]:
-    """Returns String, Int64 or Float for each column that a pipeline's first step, a ColumnTransformer, reads. Other
-    models take a matrix of numbers, and have none.
+    """Returns the type (String, Int64 or Float) of each column that a pipeline's first step reads, if that step is a
+    ColumnTransformer. For other models, which take a matrix of numbers, the result is empty.
 
-    Deprecated: imports no longer use it."""
+    Deprecated: imports no longer use it.
+    """
     first = model.steps[0][1] if hasattr(model, "steps") else None
     kinds: dict[str, str] = {}
     for _, transformer, chosen in getattr(first, "transformers_", []) if names else []:

@@ -1,4 +1,4 @@
-"""Jobs: how they stand, following them, and acting on them."""
+"""Job handles, which report a job's status, watch it and control it."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ SUBMITTED, VALIDATING, RUNNING, PAUSED = "submitted", "validating", "running", "
 FINISHED, FAILED, CANCELLED = "finished", "failed", "cancelled"
 STATES = (SUBMITTED, VALIDATING, RUNNING, PAUSED, FINISHED, FAILED, CANCELLED)
 ENDED = (FINISHED, FAILED, CANCELLED)
-SETTLED = 10.0  # seconds without anything to decide until a finished job is known to publish no more
+SETTLED = 10.0  # seconds without a pending decision after which a finished job is assumed to publish no more versions
 
 
 @dataclass(frozen=True)
 class Report:
-    """Progressive validation: of predictions made before each label was used. What does not apply
-    to the label is 0."""
+    """Metrics of progressive validation, in which each row is predicted before its label is trained on. A metric that does
+    not apply to the label is 0."""
 
     examples: int = 0
     loss: float = 0.0
     prior_loss: float = 0.0
-    """Of knowing only how often each label comes."""
+    """The loss of the constant baseline."""
     normalized_entropy: float = 0.0
     auc: float = 0.0
     accuracy: float = 0.0
@@ -40,12 +40,12 @@ class Report:
         return cls(**{k: o[k] for k in cls.__dataclass_fields__ if k in o})
 
 
-KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served")  # fields of a status that take a form of their own
+KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served")  # fields that JobStatus.of converts
 
 
 @dataclass(frozen=True)
 class JobStatus:
-    """How a job stands."""
+    """The status of a job."""
 
     job: str
     state: str
@@ -55,32 +55,32 @@ class JobStatus:
     reason: str = ""
     generation: int = 0
     snapshot: int = 0
-    """The newest committed one."""
+    """The number of the newest committed snapshot."""
     cut: tuple[int, ...] = ()
-    """Of it: one offset per partition."""
+    """The cut of that snapshot: one offset per partition."""
     examples: int = 0
-    """Trained: so far while the job runs, else up to the last snapshot."""
+    """The number of examples trained: so far if the job is running, otherwise up to its last snapshot."""
     digest: str = ""
     snapshot_examples: int = 0
     champion: int = 0
-    """The version that serves; 0 none."""
+    """The serving version; 0 if none serves."""
     constant: tuple[float, ...] = ()
-    """What answers, by output, where no version does better than it any more."""
+    """The constant baseline's prediction per output, if it serves because no version beats it any more."""
     provisional: bool = False
     """The champion is not proven yet."""
     judging: bool = False
-    """Of a job that is over: versions of it are still under test."""
+    """Whether the job has ended while some of its versions are still being evaluated."""
     gate: tuple[str, ...] = ()
-    """What serves unproven, and what the newest version under test waits for."""
+    """Messages from the gate: whether an unproven version serves, and what the newest candidate is waiting for."""
     bad_rows: int = 0
-    """Put aside so far."""
+    """The number of bad rows that were skipped so far."""
     progress: Report = field(default_factory=Report)
     recent: Report = field(default_factory=Report)
-    """Of the last 5000 examples or so."""
+    """The progressive metrics of about the last 5000 examples."""
     trouble: str = ""
-    """What of the job is damaged or cannot be read; its figures are then missing."""
+    """Describes job data that is damaged or unreadable. If it is set, the job's figures are missing."""
     raw: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
-    """Everything that the server said."""
+    """The server's complete reply."""
     served: ServedLoss | None = field(default=None, kw_only=True)
     """The headline figure; None until the gate has scored rows. `progress` and `recent` are progressive losses."""
 
@@ -100,11 +100,11 @@ class JobStatus:
 
     @property
     def ended(self) -> bool:
-        """Whether it never changes any more."""
+        """Whether the job has reached a final state."""
         return self.state in ENDED
 
     def line(self) -> str:
-        """Returns it in one line."""
+        """Returns a one-line summary of the status."""
         s = f"{self.job} {self.state}  {self.examples:,} examples  snapshot {self.snapshot}  live "
         s += f"v{self.champion}" if self.champion else "–"
         if f := self.served:
@@ -117,7 +117,7 @@ class JobStatus:
 
 
 class Job:
-    """A job by its name. In a notebook it shows itself: loss and versions over examples."""
+    """A handle for a job, identified by name. In a notebook it is displayed as a chart of loss and versions."""
 
     def __init__(
         self,
@@ -135,10 +135,10 @@ class Job:
 
     @limited
     def status(self, *, timeout: float | None = None) -> JobStatus:
-        """Asks how it stands."""
-        return self._note(self._jobs.get(self.name))
+        """Returns the job's current status."""
+        return self._record_status(self._jobs.get(self.name))
 
-    def _note(self, o: Mapping[str, Any]) -> JobStatus:
+    def _record_status(self, o: Mapping[str, Any]) -> JobStatus:
         st = JobStatus.of(o)
         last = self._history[-1] if self._history else None
         if last is None or (last.examples, last.champion, last.state) != (st.examples, st.champion, st.state):
@@ -148,9 +148,11 @@ class Job:
         return st
 
     def watch(self, interval: float = 0.5, timeout: float | None = None, display_: bool | None = None) -> Iterator[JobStatus]:
-        """Yields how the job stands whenever that has changed, until it ends; the last one says how.
-        In a notebook a picture of it is kept up to date, unless `display_` is False. `timeout`, in
-        seconds, is how long to follow it at most, and `interval` how often to look whether that is over."""
+        """Yields the job's status whenever it changes, until the job ends. The last status has the final state.
+
+        In a notebook a chart of the job is kept up to date, unless `display_` is False. `timeout` is the longest time to
+        watch, in seconds, and `interval` is how often that limit is checked.
+        """
         begun, last = time.monotonic(), ""
         picture = display.Live(self) if display_ or (display_ is None and display.in_notebook()) else None
         with self._jobs.watch(self.name) as news:
@@ -163,15 +165,17 @@ class Job:
                     yield st
                 if (st is not None and st.ended) or (timeout is not None and time.monotonic() - begun > timeout):
                     return
-                told = news.next(interval)
-                st = None if told is None else self._note(told)
+                update = news.next(interval)
+                st = None if update is None else self._record_status(update)
 
     def wait(self, state: str = "", *, examples: int = 0, champion: int = 0, timeout: float | None = None) -> JobStatus:
-        """Waits until the job is in a state (finished, unless another condition is given), has
-        trained so many examples, or a version, this one or a later one, serves and is loaded where
-        this client asks for predictions. If the job has finished, this also waits for the decision on
-        its last version. It raises JobFailedError if the job will never meet the condition, or has not
-        met it after `timeout` seconds."""
+        """Waits until the job meets all given conditions, or by default until it has finished.
+
+        `state` is a state that the job must reach, and `examples` a number of trained examples. With `champion`, that version
+        or a later one must serve and be loaded on this client's serving node. If the job has finished, this also waits for
+        the decision on its last version. Raises JobFailedError if the job can no longer meet the conditions, or has not met
+        them after `timeout` seconds.
+        """
         if state and state not in STATES:
             raise InvalidError(f"unknown state {state!r} (use {', '.join(STATES)})")
         if not state and not examples and not champion:
@@ -180,7 +184,7 @@ class Job:
             return self._until(news, state, examples, champion, timeout)
 
     def _until(self, news: News, state: str, examples: int, champion: int, timeout: float | None) -> JobStatus:
-        """Is `wait`, by what is told of the job."""
+        """Implements `wait`, using the status updates from `news`."""
         begun, pause, over = time.monotonic(), 0.02, 0.0
         st = self.status()
         while True:
@@ -190,55 +194,59 @@ class Job:
                 return st
             how = f"job {self.name!r} is {st.state} with {st.examples:,} examples, champion {st.champion or '–'}"
             why = f": {st.reason}" if st.reason else "" if judged else ": its last version is still being judged"
-            # Decisions on a finished job's last candidates may still come; states and examples not.
+            # A finished job may still get a new champion, but its state and its number of examples are final.
             if not met and st.ended and (not champion or st.state != FINISHED):
-                raise JobFailedError(f"{how}, and will not be what was waited for{why}")
+                raise JobFailedError(f"{how}, and can no longer meet the condition{why}")
             over = 0.0 if met or st.state != FINISHED or st.judging else over or time.monotonic()
             if over and time.monotonic() - over > SETTLED:
                 last = next((v for v in reversed(self.versions()) if not v.serves), None)
-                why = f": version {last.number} is {last.decision}: {last.reason}" if last else ": its rows are too few for one"
+                why = (
+                    f": version {last.number} is {last.decision}: {last.reason}"
+                    if last
+                    else ": the job has too few rows to make a version"
+                )
                 raise JobFailedError(f"{how}, and no version will serve{why}")
             if timeout is not None and time.monotonic() - begun > timeout:
                 raise JobFailedError(f"{how}, after {timeout:g} s{why}")
-            # A change is told at once; whether a version answers has to be asked.
-            told = news.next(pause)
-            st = st if told is None else self._note(told)
+            # Status changes are pushed at once, but whether the version is loaded must be polled.
+            update = news.next(pause)
+            st = st if update is None else self._record_status(update)
             pause = min(1.5 * pause, 0.25)
 
     @limited
     def pause(self, *, timeout: float | None = None) -> JobStatus:
-        """Stops training; the state stays."""
-        return self._note(self._jobs.pause(self.name))
+        """Pauses training. The job keeps its state."""
+        return self._record_status(self._jobs.pause(self.name))
 
     @limited
     def resume(self, max_bad_rows: int | str | None = None, *, timeout: float | None = None) -> JobStatus:
-        """Goes on after a pause. Rows put aside so far are accepted; `max_bad_rows`, a number or a
-        share such as "1%", is a new budget."""
-        return self._note(self._jobs.resume(self.name, "" if max_bad_rows is None else str(max_bad_rows)))
+        """Resumes a paused job, and accepts the bad rows skipped so far. `max_bad_rows` sets a new limit on bad rows: a
+        number, or a share such as "1%"."""
+        return self._record_status(self._jobs.resume(self.name, "" if max_bad_rows is None else str(max_bad_rows)))
 
     @limited
     def finish(self, *, timeout: float | None = None) -> JobStatus:
-        """Ends it after a last snapshot."""
-        return self._note(self._jobs.stop(self.name, cancel=False))
+        """Ends the job after a final snapshot."""
+        return self._record_status(self._jobs.stop(self.name, cancel=False))
 
     @limited
     def cancel(self, *, timeout: float | None = None) -> JobStatus:
-        """Ends it without a last snapshot."""
-        return self._note(self._jobs.stop(self.name, cancel=True))
+        """Ends the job without a final snapshot."""
+        return self._record_status(self._jobs.stop(self.name, cancel=True))
 
     @limited
     def savepoint(self, label: str = "", why: str = "", *, timeout: float | None = None) -> dict[str, Any]:
-        """Takes a snapshot now and keeps it by name until it is deleted. Returns its record."""
+        """Takes a snapshot now, and keeps it under `label` until the savepoint is deleted. Returns the savepoint's record."""
         return self._jobs.savepoint(self.name, label, why)
 
     @limited
     def savepoints(self, *, timeout: float | None = None) -> list[dict[str, Any]]:
-        """Lists what is kept."""
+        """Returns the records of the job's savepoints."""
         return self._jobs.savepoints(self.name)
 
     @limited
     def delete_savepoint(self, label: str, *, timeout: float | None = None) -> None:
-        """Lets go what a label keeps."""
+        """Deletes a savepoint, so that its snapshot is no longer protected from removal."""
         self._jobs.delete_savepoint(self.name, label)
 
     @limited

@@ -1,4 +1,4 @@
-"""A served model from a table and the name of its label."""
+"""Trains and serves a model, given a table and the name of its label."""
 
 from __future__ import annotations
 
@@ -52,9 +52,9 @@ class NoClient:
 
 @dataclass(frozen=True)
 class Learned:
-    """A model that was learned from a table, and how well. `served` is the loss to expect on new rows. The other
-    figures are progressive: means over all rows, each predicted before it was learned. A figure without meaning
-    for the label is None."""
+    """A model that was learned from a table, with its metrics. `served` is the loss to expect on new rows. The other metrics
+    are progressive: means over all rows, each predicted before it was learned. A metric that does not apply to the label is
+    None."""
 
     model: str
     rows: int
@@ -62,28 +62,28 @@ class Learned:
     """The headline figure; None if the rows were too few to score a version."""
     loss: float
     constant_loss: float
-    """The loss of always predicting what is best without looking at a row."""
+    """The loss of the constant baseline."""
     accuracy: float | None
     auc: float | None
     relative_error: float | None
-    """Of numbers: the squared error by that of a constant."""
+    """For regression: the squared error divided by that of the constant baseline."""
     served_version: int
-    """0: none has proven itself yet; `client.explain(model)` says what is missing."""
+    """The serving version; 0 if none has passed the gate yet. `client.explain(model)` shows the reason."""
     decision: str
     reason: str
-    """Of the decision."""
+    """The reason for the gate's decision."""
     columns: dict[str, str]
-    """What each column was taken for."""
+    """The inferred type of each column."""
     notes: list[str]
     task: str
     classes: list[Any]
     """The label's values in the order of predictions."""
     client: Client = field(repr=False)
     _file: ExportedModel | None = field(default=None, kw_only=True, repr=False, compare=False)
-    """Answers in place of the node after unpickling."""
+    """The exported model that answers instead of the node after unpickling."""
 
     def __getstate__(self) -> dict[str, Any]:
-        """A pickle contains the serving version, and needs no node."""
+        """Returns the state to pickle. It contains the serving version, so that the pickle needs no node."""
         return {**self.__dict__, "client": NoClient(), "_file": self._exported()}
 
     def __copy__(self) -> Learned:
@@ -102,18 +102,19 @@ class Learned:
 
     @property
     def job(self) -> Job:
-        """The job that learned it."""
+        """The job that trained the model."""
         return self.client.job(self.model)
 
     @property
     def spec(self) -> str:
-        """The job as YAML, with every choice written out, to change and submit."""
+        """The job's spec as YAML with all choices filled in, which can be edited and submitted."""
         return self.client._jobs.spec(self.model)
 
     @limited
     def predict(self, rows: Any, *, replay: bool = False, timeout: float | None = None) -> Predictions:
-        """Returns numbers, the probabilities of the last of two `classes`, or those of each class. With `replay`, windowed
-        aggregates are computed from these rows alone; see `ExportedModel.predict`."""
+        """Returns the predicted numbers for a regression, the probability of the second of two `classes`, or the
+        probabilities of all classes. With `replay`, windowed aggregates are computed from these rows alone; see
+        `ExportedModel.predict`."""
         if self._file is not None or replay:
             return self._exported().predict(rows, replay=replay)
         if not self.served_version:
@@ -121,7 +122,7 @@ class Learned:
         return self.client.predict(self.model, rows)
 
     def check(self) -> None:
-        """Says why no version serves, where none does."""
+        """Raises NotReadyError with the reason if no version serves."""
         versions = self.job.versions()
         if any(v.serves for v in versions):
             return
@@ -129,8 +130,8 @@ class Learned:
             raise NotReadyError(f"{self.rows:,} rows are too few for a version of model {self.model!r} (learn from more)")
         v = versions[-1]
         raise NotReadyError(
-            f"no version of model {self.model!r} serves: version {v.number} is {v.decision}: {v.reason} (learn from more rows, "
-            f"or serve it all the same by client.promote({self.model!r}, {v.number}, why=…))"
+            f"no version of model {self.model!r} serves: version {v.number} is {v.decision}: {v.reason} (learn from more "
+            f"rows, or serve it anyway with client.promote({self.model!r}, {v.number}, why=…))"
         )
 
     @limited
@@ -155,34 +156,34 @@ class Learned:
 
     @limited
     def importance(self, data: Any, *, label: str | None = None, timeout: float | None = None) -> Importance:
-        """Measures what each column is worth to the predictions on rows whose labels are known; see `Client.importance`."""
+        """Measures each column's permutation importance on labelled rows; see `Client.importance`."""
         if self._file is not None:
             return self._file.importance(data, label=label)
         return self.client.importance(self.model, data, label=label)
 
     @limited
     def contributions(self, rows: Any, *, words: bool = False, timeout: float | None = None) -> Contributions:
-        """Says what each column adds to the predictions on rows; see `Client.contributions`."""
+        """Returns each column's contribution to the predictions; see `Client.contributions`."""
         if self._file is not None:
             return self._file.contributions(rows, words=words)
         return self.client.contributions(self.model, rows, words=words)
 
     @limited
     def plot(self, data: Any = None, *, label: str | None = None, timeout: float | None = None) -> dict[str, Any]:
-        """Draws how the model has done so far, and with labelled rows what its columns are worth; see `Client.plot`."""
+        """Draws the model's performance so far, and column importance if labelled rows are given; see `Client.plot`."""
         return self.client.plot(self.model, data, label=label)
 
     @limited
     def classify(self, rows: Any, *, replay: bool = False, timeout: float | None = None) -> npt.NDArray[Any]:
-        """Returns the likeliest class of each row, as the label has it."""
+        """Returns the most likely class of each row, as a value of the label's own type."""
         if not self.classes:
             raise InvalidError(
                 f"model {self.model!r} predicts {'numbers' if self.task == 'regression' else 'no named classes'} (use predict)"
             )
         answer = self.predict(rows, replay=replay)
         values, classes = answer.values, self.classes
-        if added := list(answer.classes[len(classes) :]):  # a job that went on from this one has found them
-            with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # else they stay text
+        if added := list(answer.classes[len(classes) :]):  # a later job that continued this one added classes
+            with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # if the cast fails, the classes stay text
                 added = pa.array(added, pa.string()).cast(pa.array(classes).type).to_pylist()
             classes = [*classes, *added]
         index = (values > 0.5).astype(np.intp) if values.ndim == 1 else values.argmax(axis=1)
@@ -202,7 +203,7 @@ def learn(
     *,
     delay: str | timedelta | None = None,
 ) -> Learned:
-    """Has the program learn the table on the client's node."""
+    """Runs `tidemill learn` on a table or file, using the client's node."""
     if task not in TASKS:
         raise InvalidError(f"unknown task {task!r} (use binary, regression or multiclass, or leave it out)")
     if isinstance(ignore, str):
@@ -220,7 +221,7 @@ def learn(
             raise InvalidError(f"there is no column {name!r} (name one of {', '.join(table.column_names)})")
     table = table.select(schema.filled(table.schema).names)
     if label not in table.column_names:
-        raise InvalidError(f"column {label!r} holds no value at all, so there is nothing to learn")
+        raise InvalidError(f"column {label!r} holds no values, so there is nothing to learn")
     model = model or name_of(table, label, task, ignore, seed, delay=late)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
@@ -232,15 +233,15 @@ def learn(
 
 
 def delay_text(delay: str | timedelta | None) -> str:
-    """Returns a label delay as the program reads it, or "" for None."""
+    """Formats a label delay for the flag --delay; None becomes ""."""
     if isinstance(delay, timedelta):
         return f"{delay // timedelta(milliseconds=1)}ms"
     return "" if delay is None else str(delay)
 
 
 def name_of(table: pa.Table, label: str, task: str, ignore: Sequence[str], seed: int, *, delay: str = "") -> str:
-    """Names a model that the caller has not named. Another table or other settings give another model: under the same name,
-    a version that was trained with the old settings could keep serving."""
+    """Returns the default name of a model. The name depends on the table and the settings, because under an unchanged name a
+    version that was trained with old settings could keep serving."""
     name = f"{re.sub(r'[^A-Za-z0-9_.-]+', '-', label).strip('-._')[:60] or 'model'}-{identity.of_table(table)[:8]}"
     late = [] if delay in ("", "forever") else [delay]
     if task or ignore or seed != 1 or late:
@@ -261,7 +262,7 @@ def run(
     *,
     delay: str = "",
 ) -> Learned:
-    """Runs `tidemill learn`. `kind` is the type that classes have in the caller's table."""
+    """Runs `tidemill learn`. `kind` is the type of the label column in the caller's table."""
     command = [str(find_binary()), "learn", *files, "--label", label, "--exit", "--json", "--seed", str(seed)]
     command += client.flags()
     if model:
@@ -273,7 +274,7 @@ def run(
     for name in ignore:
         command += ["--ignore", f'"{name}"' if "," in name else name]
     show = progress if progress is not None else sys.stderr is not None and sys.stderr.isatty()
-    said: list[str] = []
+    stderr_lines: list[str] = []
     with (
         subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, encoding="utf-8") as p,
         _deadline.aborting(p.kill),
@@ -282,7 +283,7 @@ def run(
         assert p.stderr is not None
         try:
             for line in p.stderr:
-                said.append(line.rstrip())
+                stderr_lines.append(line.rstrip())
                 if show and not line.startswith("tidemill: "):
                     print(line, end="", file=sys.stderr)
             answer = p.stdout.read()
@@ -290,10 +291,10 @@ def run(
             p.terminate()
             raise
     if p.returncode:
-        raise failure(p.returncode, said)
+        raise failure(p.returncode, stderr_lines)
     o = json.loads(answer)
     classes = list(o.get("classes") or [])
-    with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # else they stay text
+    with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # if the cast fails, the classes stay text
         classes = pa.array(classes, pa.string()).cast(kind).to_pylist()
     done = Learned(
         **{k: o[k] for k in ("model", "rows", "loss", "constant_loss", "accuracy", "auc", "relative_error", "served_version")},

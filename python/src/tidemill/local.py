@@ -1,4 +1,4 @@
-"""An embedded node: the command `tidemill start`, with ports and a directory of its own."""
+"""Runs a local node: the command `tidemill start`, with its own ports and data directory."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ from .client import Client, connect
 from .errors import InvalidError, TidemillError, UnavailableError
 from .learned import Learned
 
-START_TIMEOUT = 60.0  # seconds
+START_TIMEOUT = 60.0  # seconds that a node may take to become ready
 STOP_TIMEOUT = 20.0  # seconds that a node may take to drain
 
 
 _lock = threading.Lock()
-_shared: dict[int, LocalNode | Client] = {}  # by process: a fork has its own
+_shared: dict[int, LocalNode | Client] = {}  # keyed by process id, so that a forked child gets its own node
 
 
 def shared() -> Client:
-    """Returns a client of the node that this process starts once for whoever names none, or of that of
-    the process that has sent it work."""
+    """Returns a client of this process's default node, and starts that node on first use. After `adopt`, the default is the
+    node of another process."""
     with _lock:
         node = _shared.get(os.getpid())
         if node is None or (isinstance(node, LocalNode) and not node.running):
@@ -43,7 +43,7 @@ def shared() -> Client:
 
 
 def started() -> Client | None:
-    """Is `shared`, but returns None instead of starting a node."""
+    """Like `shared`, but returns None instead of starting a node."""
     with _lock:
         node = _shared.get(os.getpid())
         if isinstance(node, LocalNode):
@@ -52,7 +52,7 @@ def started() -> Client | None:
 
 
 def adopt(folder: str) -> None:
-    """Has `shared` use the node of another process, if it is there and this one has none yet."""
+    """Makes `shared` use another process's node in `folder`, if that node is running and this process has none yet."""
     with _lock:
         if _shared.get(os.getpid()) is None:
             with contextlib.suppress(TidemillError):
@@ -74,14 +74,14 @@ def learn(
     delay: str | timedelta | None = None,
     timeout: float | None = None,
 ) -> Learned:
-    """Is `Client.learn` on a node that this process starts and that ends with it. To keep the model,
-    save or pickle it, or use a node that lasts: `tidemill.connect(…).learn(…)`."""
+    """Like `Client.learn`, on a node that starts and ends with this process. To keep the model, save or pickle it, or use a
+    permanent node: `tidemill.connect(…).learn(…)`."""
     return shared().learn(data, label=label, model=model, task=task, ignore=ignore, seed=seed, progress=progress, delay=delay)
 
 
 class LocalNode:
-    """A node that this process started. It ends with `stop`, at the end of a `with`, and at the end
-    of the process, however that ends."""
+    """A node that this process started. It ends on `stop`, at the end of a `with` statement, or when the process exits or is
+    killed."""
 
     def __init__(self, data_dir: str | os.PathLike[str] | None = None, binary: str | os.PathLike[str] | None = None) -> None:
         program = Path(binary) if binary is not None else find_binary()
@@ -93,10 +93,11 @@ class LocalNode:
         self.data_dir.mkdir(parents=True, exist_ok=True)
         log = self.data_dir / "node.log"
         info = self.data_dir / "node.json"
-        # A node that was here before has left one, and one that still runs here is found by it.
+        # An existing node.json is kept, because another node may still be running here. Its stamp shows when the new node has
+        # replaced it.
         self._before = stamp(info)
         with log.open("ab") as out:
-            self._said = out.tell()
+            self._log_start = out.tell()
             self._process = subprocess.Popen(
                 [
                     "/bin/sh", "-c", SCRIPT, "tidemill", str(program), "start", "--listen", "127.0.0.1:0",
@@ -105,7 +106,7 @@ class LocalNode:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
                 stderr=out,
-                start_new_session=True,  # an interrupt at the terminal is Python's own
+                start_new_session=True,  # Ctrl-C at the terminal must reach only Python
             )  # fmt: skip
         atexit.register(self.stop)
         try:
@@ -118,11 +119,13 @@ class LocalNode:
         end = time.monotonic() + START_TIMEOUT
         while True:
             if self._process.poll() is not None:
-                said = last_line(log, self._said)
+                reason = last_line(log, self._log_start)
                 taken = (
-                    f" (tidemill.connect({str(self.data_dir)!r}) reaches the node that runs there)" if "in use by" in said else ""
+                    f" (tidemill.connect({str(self.data_dir)!r}) reaches the node that runs there)"
+                    if "in use by" in reason
+                    else ""
                 )
-                raise UnavailableError(f"the node has ended while it started: {said}{taken}")
+                raise UnavailableError(f"the node exited during startup: {reason}{taken}")
             if stamp(info) not in (None, self._before):
                 try:
                     self.client.command("members")
@@ -131,14 +134,14 @@ class LocalNode:
                     pass
                 except TidemillError as e:
                     if time.monotonic() > end:
-                        raise UnavailableError(f"the node does not get ready: {e}") from e
+                        raise UnavailableError(f"the node did not become ready: {e}") from e
             if time.monotonic() > end:
-                raise UnavailableError(f"the node is not ready after {START_TIMEOUT:g} s: {last_line(log, self._said)}")
+                raise UnavailableError(f"the node is not ready after {START_TIMEOUT:g} s: {last_line(log, self._log_start)}")
             time.sleep(0.05)
 
     @property
     def client(self) -> Client:
-        """A client of the node; it is closed with it."""
+        """A client of the node. It is closed when the node stops."""
         with self._lock:
             if self._client is None:
                 self._client = connect(self.data_dir)
@@ -149,9 +152,9 @@ class LocalNode:
         return self._process.poll() is None
 
     def stop(self) -> None:
-        """Ends the node: it drains, and its directory goes unless it was given."""
+        """Drains and stops the node. A temporary data directory is deleted; a directory given by the caller is kept."""
         if os.getpid() != self.pid:
-            return  # a fork's copy of somebody else's node
+            return  # this is a forked child, and the node belongs to the parent
         atexit.unregister(self.stop)
         with self._lock:
             client, self._client = self._client, None
@@ -180,17 +183,17 @@ class LocalNode:
 
 
 def last_line(log: Path, at: int) -> str:
-    """Returns the last line of a log that grew from a position on."""
+    """Returns the last line that was written to a log after byte offset `at`."""
     lines: list[str] = []
     with contextlib.suppress(OSError), log.open("rb") as f:
         f.seek(at)
         lines = f.read().decode(errors="replace").strip().splitlines()
-    return lines[-1] if lines else "it said nothing"
+    return lines[-1] if lines else "its log is empty"
 
 
 def local(data_dir: str | os.PathLike[str] | None = None, *, binary: str | os.PathLike[str] | None = None) -> LocalNode:
-    """Starts a node with all roles on free ports, in a temporary directory unless one is given, and
-    returns it once it is ready. `binary` names the program; see `find_binary`."""
+    """Starts a node with all roles on free ports, and returns it once it is ready. The node uses a temporary directory unless
+    `data_dir` is given. `binary` names the program; see `find_binary`."""
     if data_dir is not None and Path(data_dir).exists() and not Path(data_dir).is_dir():
-        raise InvalidError(f"{Path(data_dir).name!r} is no directory")
+        raise InvalidError(f"{Path(data_dir).name!r} is not a directory")
     return LocalNode(data_dir, binary)

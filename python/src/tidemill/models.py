@@ -1,4 +1,4 @@
-"""Versions of a model, the decisions on them, and what serves."""
+"""A model's versions, the decisions on them, and its champion records."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from . import display
 
 @dataclass(frozen=True)
 class Check:
-    """One gate's finding."""
+    """The result of one check of the gate."""
 
     name: str
     status: str
-    """passed, failed, missing or skipped"""
+    """One of passed, failed, missing or skipped."""
     detail: str = ""
     values: Mapping[str, float] = field(default_factory=dict)
 
@@ -26,19 +26,19 @@ class Check:
 
 @dataclass(frozen=True)
 class Decision:
-    """The gate's word, or somebody's, on one version."""
+    """A decision on one version, made by the gate or by an operator."""
 
     decision: str
-    """published, held, rejected or superseded"""
+    """One of published, held, rejected or superseded."""
     reason: str
     by: str
     at: str
-    """RFC 3339"""
+    """The time of the decision, in RFC 3339 format."""
     evidence: tuple[Check, ...] = ()
     provisional: bool = False
-    """Published before it was proven, since nothing proven served."""
+    """Whether the version was published before it was proven, because no proven version was serving."""
     withdrawn: bool = False
-    """It served, fell behind a constant prediction, and serves no more."""
+    """Whether the version stopped serving because it became worse than the constant baseline."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> Decision:
@@ -56,21 +56,21 @@ class Decision:
 
 @dataclass(frozen=True)
 class Champion:
-    """A record of what serves, and who made it so."""
+    """A champion record: which version serves, and on whose decision."""
 
     model: str
     version: int
     seq: int
     kind: str
-    """gate, promote, rollback or withdraw"""
+    """The kind of decision: gate, promote, rollback or withdraw."""
     by: str
     why: str
     at: str
-    """RFC 3339"""
+    """The time of the record, in RFC 3339 format."""
     provisional: bool = False
     """The version is not proven yet."""
     constant: tuple[float, ...] = ()
-    """What is answered in the place of a withdrawn version, by output."""
+    """The constant baseline's prediction per output, if it serves in place of a withdrawn version."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> Champion:
@@ -89,13 +89,13 @@ class Champion:
 
 @dataclass(frozen=True)
 class Quality:
-    """How good predictions were on the newest labelled rows."""
+    """The quality of predictions on the newest labelled rows."""
 
     rows: int
     loss: float
-    """The log loss; of a regression the RMSE."""
+    """The log loss, or the RMSE for a regression."""
     baseline_loss: float
-    """That of the best constant prediction for the same rows."""
+    """The loss of the best constant prediction on the same rows."""
     accuracy: float | None = None
     auc: float | None = None
 
@@ -111,18 +111,19 @@ class ServedLoss:
 
     loss: float
     baseline_loss: float
-    """The loss of a constant prediction on the same rows."""
+    """The loss of the constant baseline on the same rows."""
     rows: int
     version: int
     """The serving version; 0 if none serves."""
     source: str
-    """`versions`: the job's successive versions. `version`: the serving one alone. `constant`: no version serves."""
+    """Which predictions were scored. `versions`: those of the job's successive versions. `version`: those of the serving
+    version alone. `constant`: those of the constant baseline, because no version serves."""
     delay: str
     """The job's `label.delay`."""
     at_delay: bool
-    """False if the rows were scored sooner after training than the delay, so that clients may get a higher loss."""
+    """False if the rows were scored sooner after training than the label delay. Clients may then see a higher loss."""
     versions_loss: float | None = None
-    """The loss of the job's versions while the constant serves."""
+    """The loss of the job's versions while the constant baseline serves."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
@@ -153,23 +154,23 @@ class ServedLoss:
         elif self.delay != "0":
             basis += f", at the label delay of {self.delay}"
         if self.source == "constant":
-            versions = f"the job's versions have {self.versions_loss or 0:.4g} and do not serve"
+            versions = f"the job's versions have loss {self.versions_loss or 0:.4g} and do not serve"
             return f"loss {self.loss:.4g}, the baseline's, {basis}; {versions}"
         return f"loss {self.loss:.4g}, baseline {self.baseline_loss:.4g} (ratio {self.ratio:.3f}), {basis}"
 
 
 @dataclass(frozen=True)
 class Contender:
-    """A model's own job, or a rival, an import or a labelled version beside it."""
+    """One of the competitors for a model's name: its own job, a rival, an import or a labelled version."""
 
     kind: str
-    """job, rival, import or labelled"""
+    """One of job, rival, import or labelled."""
     name: str
     version: int
-    """The one that is scored at present; of a rival, in its own model."""
+    """The version that is currently scored. For a rival, this is the number in the rival's own model."""
     serves: bool
     state: str = ""
-    """How its comparison with the champion stands."""
+    """The state of the contender's comparison with the champion."""
     recent: Quality | None = None
 
     @classmethod
@@ -192,32 +193,32 @@ class Version:
     snapshot: int
     lineage: str
     parent: int
-    """The version before it; 0 none."""
+    """The preceding version; 0 if there is none."""
     spec_hash: str
     digest: str
     profile: str
     created: str
-    """RFC 3339"""
+    """The time of creation, in RFC 3339 format."""
     watermark_ms: int
-    """It has seen every event up to this Unix time; 0 unknown."""
+    """The version was trained on every event up to this time, in Unix milliseconds; 0 if unknown."""
     by: str = ""
     evidence: tuple[Check, ...] = ()
     provisional: bool = False
-    """Published before it was proven, since nothing proven served."""
+    """Whether the version was published before it was proven, because no proven version was serving."""
     withdrawn: bool = False
-    """It served, fell behind a constant prediction, and serves no more."""
+    """Whether the version stopped serving because it became worse than the constant baseline."""
     waits: str = ""
-    """What is missing, of a version under test."""
+    """For a candidate: the evidence that the gate is still waiting for."""
     constant: tuple[float, ...] = ()
-    """What is answered in its place, by output, while no version does better."""
+    """The constant baseline's prediction per output, if it serves in place of this version."""
     labels: tuple[str, ...] = ()
-    """Names that people have given it."""
+    """The labels that users have given the version."""
     recent: Quality | None = field(default=None, kw_only=True)
-    """How an imported or labelled version does on the newest rows, whether it serves or not."""
+    """The quality of an imported or labelled version on the newest rows, whether it serves or not."""
     copy_of: int = field(default=0, kw_only=True)
-    """Of a rival's version that served here: its number in the rival's own model, which `job` names."""
+    """For a copy of a rival's version: its number in the rival's own model, which `job` names."""
     served: ServedLoss | None = field(default=None, kw_only=True)
-    """The model's headline figure. The serving version has it, or the newest one if none serves."""
+    """The model's headline figure. It is set on the serving version, or on the newest version if none serves."""
 
     @classmethod
     def fields(cls, o: Mapping[str, Any]) -> dict[str, Any]:
@@ -257,12 +258,12 @@ class Version:
 
 @dataclass(frozen=True)
 class Explanation(Version):
-    """Why a version is, or is not, live."""
+    """A version with all decisions on it, which explain why it is or is not live."""
 
     decisions: tuple[Decision, ...] = ()
-    """All of them, oldest first."""
+    """All decisions on the version, oldest first."""
     champion: Champion | None = None
-    """The record that made it serve; None where none did."""
+    """The champion record that made the version serve; None if there is none."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> Explanation:

@@ -1,4 +1,4 @@
-"""Draws a model's charts with matplotlib: what the program puts into a report."""
+"""Draws the charts of `tidemill report` with matplotlib."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ COLUMNS = 3
 
 
 def plot(client: Client, model: str, data: Any, version: int | str | None, *, label: str | None = None) -> dict[str, Any]:
-    """Has the program ask the client's node, and draws what it says."""
+    """Runs `tidemill report` against the client's node, and draws its charts."""
     try:
         from matplotlib import pyplot
     except ImportError as e:
@@ -29,7 +29,7 @@ def plot(client: Client, model: str, data: Any, version: int | str | None, *, la
     report = measured(client, model, data, version, flags(label=label), "report")
     figures = [f for f in report["figures"] if "lines" in f or "bars" in f]
     if not figures:
-        raise InvalidError(f"there is nothing to draw of model {model!r} yet (let it learn more rows)")
+        raise InvalidError(f"model {model!r} has no data to plot yet (train it on more rows)")
     wide = [f for f in figures if f["id"] == "loss"]
     others = [f for f in figures if f["id"] != "loss"]
     lines = len(wide) + -(-len(others) // COLUMNS)
@@ -85,5 +85,5 @@ def draw(ax: Any, figure: dict[str, Any]) -> None:
 
 
 def plain(text: str) -> str:
-    """Keeps matplotlib from reading a text between dollars as a formula."""
+    """Escapes dollar signs, so that matplotlib does not read the text as a formula."""
     return text.replace("$", r"\$")

@@ -1,4 +1,4 @@
-"""Predictions over the Open Inference Protocol, with the version that made them."""
+"""Requests predictions over the Open Inference Protocol."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from .errors import CorruptError, InvalidError, NotFoundError
 
 WHO = "serving node"
 KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
-MOST_KNOWN = 256  # models and versions whose metadata are kept
+MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 
 @dataclass(frozen=True, eq=False)
@@ -35,21 +35,20 @@ class Predictions:
 
     model: str
     version: int
-    """0: nothing does better than a constant prediction, which has answered."""
+    """The version that answered; 0 if the constant baseline answered because no version beats it."""
     values: npt.NDArray[np.floating[Any]]
-    """`[rows]` probabilities of the positive class or values; `[rows, classes]` of a multiclass model.
-
-    They are float32, but float64 for a model with `label.offset`."""
+    """Probabilities of the positive class or predicted numbers, with shape `[rows]`; `[rows, classes]` for a multiclass
+    model. The type is float32, or float64 for a model with `label.offset`."""
     index: Any = None
-    """The index of the pandas rows that were asked about, else None."""
+    """The index of the request's rows if they were a pandas DataFrame, else None."""
     made: pa.Table | None = None
-    """The columns that the model made of each row, where `predict` was to explain: counts of the rows before, expressions."""
+    """With `explain=True`: the computed columns of each row, such as windowed aggregates and expressions."""
     memory_through: datetime.datetime | None = None
-    """When the newest row was appended that those columns remember; None where none do."""
+    """The append time of the newest row that the windowed aggregates include; None if the model has no aggregates."""
     contributions: Contributions | None = None
-    """What each column adds, where that was asked for."""
+    """The contribution of each column, if contributions were requested."""
     classes: tuple[str, ...] = field(default=(), kw_only=True)
-    """The classes along the last axis of `values`, of a multiclass model. A later version may have further ones after these."""
+    """For a multiclass model: the classes along the last axis of `values`. A later version may append further classes."""
 
     def __len__(self) -> int:
         return len(self.values)
@@ -62,7 +61,7 @@ class Predictions:
 
     def __array__(self, dtype: Any = None, copy: bool | None = None) -> npt.NDArray[Any]:
         if copy is False and dtype is not None and dtype != self.values.dtype:
-            raise ValueError("another dtype takes a copy")
+            raise ValueError("converting to another dtype requires a copy")
         return np.array(self.values, dtype=dtype) if copy else np.asarray(self.values, dtype=dtype)
 
     def names(self) -> list[str]:
@@ -79,7 +78,7 @@ class Predictions:
         return pa.table(dict(zip([*self.names(), "version"], arrays, strict=True)))
 
     def to_pandas(self) -> Any:
-        """Returns the same as a DataFrame, with the index of the rows that were asked about."""
+        """Returns the columns of `to_arrow` as a DataFrame, with the index of the request's rows."""
         df = self.to_arrow().to_pandas()
         if self.index is not None:
             df.index = self.index
@@ -87,8 +86,8 @@ class Predictions:
 
 
 class Question:
-    """One request of any number of rows: in chunks, all answered by the version that answers the
-    first, so that a swap in between is not seen."""
+    """One call of `predict` with any number of rows. The rows are sent in chunks. The version that answers the first chunk
+    answers all of them, even if another version takes over meanwhile."""
 
     def __init__(
         self,
@@ -108,7 +107,7 @@ class Question:
         self.explain = explain
         self.model, self.rows, self.batch_rows = model, rows, batch_rows
         self.wanted = "" if version is None else str(version)
-        self.number = int(self.wanted) if self.wanted.isdigit() else 0  # a label may move
+        self.number = int(self.wanted) if self.wanted.isdigit() else 0  # 0 for a label, which may move between versions
 
     def about(self) -> inference_pb2.ModelMetadataRequest:
         return inference_pb2.ModelMetadataRequest(name=self.model, version=self.wanted)
@@ -135,11 +134,11 @@ class Question:
         return req if req.inputs else None
 
     def requests(self, meta: inference_pb2.ModelMetadataResponse) -> list[inference_pb2.ModelInferRequest]:
-        """Returns the requests, without rows none. Their version is the one wanted."""
-        fills = [i.name for i in meta.optional_inputs]  # the server does, unless the rows have them
-        wants = [i for i in meta.inputs if i.name not in fills]  # the event time is listed as both
+        """Returns one request per chunk of rows, each for the wanted version. Without rows the list is empty."""
+        fills = [i.name for i in meta.optional_inputs]  # the server computes these unless the rows have them
+        wants = [i for i in meta.inputs if i.name not in fills]  # the event time is listed as required and as optional
         names = [i.name for i in wants]
-        odd: dict[str, str] = {}  # which matter only where the model wants them
+        odd: dict[str, str] = {}  # errors of unconvertible columns, raised only if the model uses the column
         own = [name for name in names if spelling(name, list(self.context), names) is None]
         table = to_table([self.rows] if is_row(self.rows) else self.rows, own, odd, empty_lists=True)
         shared = to_table([self.context], [], odd, empty_lists=True) if self.context else pa.table({})
@@ -153,11 +152,11 @@ class Question:
                 raise InvalidError(odd[c])
         missing = [n for n in names if n not in have]
         if missing:
-            raise InvalidError(f"the rows have no column {missing[0]!r} (the model wants {', '.join(names)})")
+            raise InvalidError(f"the rows have no column {missing[0]!r} (the model needs {', '.join(names)})")
         inputs = [*wants, *(i for i in meta.optional_inputs if i.name in have)]
-        once = {i.name for i in inputs if have[i.name] in shared.column_names}  # the server repeats these
+        once = {i.name for i in inputs if have[i.name] in shared.column_names}  # the server repeats these for each row
         if len(once) == len(inputs) and len(table) > 1:
-            raise InvalidError("the context has all columns that the model wants (leave those of the candidates in the rows)")
+            raise InvalidError("the context contains all of the model's columns (keep the candidates' columns in the rows)")
         tensors = [Tensor(i.name, i.datatype, column_of(shared if i.name in once else table, have[i.name], i)) for i in inputs]
         out = []
         for begin in range(0, len(table), self.batch_rows):
@@ -226,20 +225,20 @@ def decode(a: inference_pb2.ModelInferResponse) -> npt.NDArray[np.floating[Any]]
 
 
 def column(a: inference_pb2.ModelInferResponse, i: int, rows: int) -> Any:
-    """Returns output i, a column that the model made of the rows."""
+    """Decodes output i of a response, which is one of the model's computed columns."""
     if i >= len(a.outputs):
         raise CorruptError(f"the answer has {len(a.outputs)} outputs")
     out, raw = a.outputs[i], a.raw_output_contents[i]
     if len(out.shape) != 2:
         return elements(out, raw, rows)
-    padded = elements(out, raw, rows * out.shape[1])  # a history: each row is filled with nulls to the greatest length
+    padded = elements(out, raw, rows * out.shape[1])  # a history: each row is padded with nulls to the greatest length
     lengths = np.asarray(padded.is_valid(), dtype=bool).reshape(rows, out.shape[1]).sum(axis=1)
     offsets = pa.array(np.append(0, lengths.cumsum()), pa.int32())
     return pa.ListArray.from_arrays(offsets, padded.drop_null(), mask=pa.array(lengths == 0))
 
 
 def elements(out: inference_pb2.ModelInferResponse.InferOutputTensor, raw: bytes, rows: int) -> Any:
-    """Returns the elements of an output, of which there are `rows`."""
+    """Decodes the raw bytes of an output that has `rows` elements."""
     nulls = out.parameters["nulls"].string_param if "nulls" in out.parameters else ""
     missing = np.zeros(rows, dtype=bool)
     missing[[int(at) for at in nulls.split(",") if at]] = True
@@ -263,13 +262,14 @@ def answered(a: inference_pb2.ModelInferResponse) -> int:
 
 
 def first(q: Question, requests: Sequence[inference_pb2.ModelInferRequest]) -> str:
-    """Returns the version to ask for first. What was learned since the last version changes all the time, so that
-    several requests ask for the version as it is stored."""
+    """Returns the version to request for the first chunk. Live updates change the serving model continuously, so a call with
+    several requests pins the stored champion."""
     return q.wanted or ("champion" if len(requests) > 1 else "")
 
 
 def one(answers: Sequence[inference_pb2.ModelInferResponse]) -> bool:
-    """Whether all are by one version. A constant has none to ask for, so a version may follow it."""
+    """Reports whether one version made all answers. The constant baseline cannot be pinned, so a version may replace it
+    between two chunks."""
     return len({a.model_version for a in answers}) <= 1
 
 
@@ -282,8 +282,9 @@ def is_list(t: pa.DataType) -> bool:
 
 
 def spelling(name: str, columns: Sequence[str], others: Sequence[str]) -> str | None:
-    """Returns the one of columns that stands for the input name, by the server's rule: an equal name, or else the only one that
-    differs in case, surrounding spaces or the form of accents. The model's other inputs keep their own columns."""
+    """Returns the column that matches the input `name`, by the server's rule: the column with the same name, or else the only
+    one that differs just in case, surrounding spaces or Unicode normalization. Columns named like the model's other inputs
+    (`others`) never match."""
     if name in columns:
         return name
 
@@ -295,7 +296,7 @@ def spelling(name: str, columns: Sequence[str], others: Sequence[str]) -> str | 
 
 
 def column_of(table: pa.Table, column: str, spec: inference_pb2.ModelMetadataResponse.TensorMetadata) -> Any:
-    """Returns a table's column for an input. A column of nothing but nulls gets lists if the input has them."""
+    """Returns a table's column for an input. An all-null column is given a list type if the input expects lists."""
     values = table.column(column).combine_chunks()
     if len(spec.shape) == 2 and not is_list(values.type) and values.null_count == len(values):
         return pa.nulls(len(values), pa.list_(BLANK.get(spec.datatype, pa.int64())))
@@ -303,7 +304,7 @@ def column_of(table: pa.Table, column: str, spec: inference_pb2.ModelMetadataRes
 
 
 class Tensor:
-    """A column as the protocol carries it."""
+    """A column converted to a tensor of the Open Inference Protocol."""
 
     NUMBERS: ClassVar = {
         "FP64": "<f8",
@@ -315,7 +316,7 @@ class Tensor:
     def __init__(self, name: str, datatype: str, column: Any) -> None:
         self.name, self.datatype = name, datatype
         self.sizes: Any = None  # the length of each row's list, or -1 for a missing one; None for a column without lists
-        self.offsets: Any = None  # the first value of each row's list in data, and the end of the last
+        self.offsets: Any = None  # start of each row's list in data, plus the end of the last list
         if isinstance(column, pa.ChunkedArray):
             column = pa.concat_arrays(column.chunks) if column.num_chunks else pa.array([], column.type)
         if is_list(column.type):
@@ -327,7 +328,7 @@ class Tensor:
         if pa.types.is_string(column.type) and datatype == "INT64":
             column = as_times(column)
         if pa.types.is_floating(column.type) and datatype in ("FP32", "FP64") and pc.any(pc.is_nan(column)).as_py():
-            column = pc.if_else(pc.is_nan(column), pa.scalar(None, column.type), column)  # no model takes NaN
+            column = pc.if_else(pc.is_nan(column), pa.scalar(None, column.type), column)  # models do not accept NaN, so send null
         self.nulls = np.flatnonzero(np.asarray(column.is_null())) if column.null_count else np.empty(0, dtype=np.int64)
         t = column.type
         if column.null_count:
@@ -350,8 +351,8 @@ class Tensor:
             self.data = self.numbers(column, t)
 
     def numbers(self, column: Any, t: pa.DataType) -> Any:
-        """Converts where the server would: it says itself which row cannot be, so floats for a
-        whole number stay floats."""
+        """Converts a numeric column to the tensor's data. Floats for an integer input stay floats: the server converts them,
+        and reports the row if a value does not fit."""
         if pa.types.is_floating(t) and self.datatype in ("INT64", "UINT64"):
             self.datatype = "FP64"
         if pa.types.is_integer(t) and self.datatype in ("FP32", "FP64"):
@@ -363,23 +364,23 @@ class Tensor:
         return np.asarray(column).astype(self.NUMBERS[self.datatype])
 
     def wrong(self, t: pa.DataType, want: str) -> InvalidError:
-        return InvalidError(f"column {self.name!r} has values of type {t}, and the model wants {want}")
+        return InvalidError(f"column {self.name!r} has values of type {t}, but the model expects {want}")
 
     def shape(self, rows: int, at: int = 0) -> list[int]:
         return [rows] if self.sizes is None else [rows, int(self.sizes[at : at + rows].max(initial=0))]
 
     def lengths(self, at: int, n: int) -> str:
-        """Returns the server's parameter `lengths` for rows whose lists differ in length or are missing, else an empty text."""
+        """Returns the request parameter `lengths` if the rows' lists differ in length or some are missing; otherwise ""."""
         if self.sizes is None or np.all(self.sizes[at : at + n] == self.shape(n, at)[1]):
             return ""
         return ",".join(map(str, self.sizes[at : at + n].tolist()))
 
     def span(self, at: int, n: int) -> tuple[int, int]:
-        """Returns the part of data that holds the rows."""
+        """Returns the start and end in `data` of the n rows from row `at`."""
         return (at, at + n) if self.offsets is None else (int(self.offsets[at]), int(self.offsets[at + n]))
 
     def missing(self, at: int, n: int) -> str:
-        """Returns which values of the rows are missing, as the server's parameter `nulls` has them."""
+        """Returns the request parameter `nulls`: the positions of missing values in the n rows from row `at`."""
         first, end = self.span(at, n)
         lo, hi = np.searchsorted(self.nulls, [first, end])
         return ",".join(map(str, (self.nulls[lo:hi] - first).tolist()))
@@ -393,7 +394,7 @@ class Tensor:
 
 
 def filled(column: Any, datatype: str) -> Any:
-    """Returns a column with anything where a value is missing: the request says which those are."""
+    """Replaces a column's nulls with placeholder values. The request lists the null positions separately."""
     t = column.type
     if pa.types.is_null(t):
         t = BLANK.get(datatype, pa.int64())
@@ -403,7 +404,7 @@ def filled(column: Any, datatype: str) -> Any:
 
 
 def as_times(column: Any) -> Any:
-    """Returns times that are written as text, all with a zone or all without, and other text as it is."""
+    """Parses a text column as timestamps, if all values have a time zone or none has. Other text is returned unchanged."""
     for zone in ("UTC", None):
         with contextlib.suppress(pa.ArrowInvalid):
             return column.cast(pa.timestamp("ms", zone))
@@ -411,7 +412,7 @@ def as_times(column: Any) -> Any:
 
 
 def moments(column: Any) -> list[bytes]:
-    """Returns times as RFC 3339 text, which a server reads in whatever unit its column has."""
+    """Formats times as RFC 3339 text, which the server converts to the unit of its column."""
     t = column.type
     if pa.types.is_timestamp(t):
         zone = "UTC" if t.tz is None else t.tz
@@ -423,11 +424,12 @@ def moments(column: Any) -> list[bytes]:
 
 
 class Predictor:
-    """Asks one serving node. Safe for concurrent use."""
+    """Requests predictions from one serving node. Safe for concurrent use."""
 
     def __init__(self, address: str, tls: TLS, *, timeout: float | None = None) -> None:
         self.line = _rpc.Line(WHO, address, tls, timeout=timeout)
-        # By model and wanted version: the metadata, the version that answered with them, and when they expire.
+        # The metadata cache, keyed by model and wanted version. An entry holds the metadata, the version that answered, and the
+        # expiry time.
         self.known: dict[tuple[str, str], tuple[inference_pb2.ModelMetadataResponse, int, float]] = {}
 
     def inputs(self, model: str, version: int | str | None) -> inference_pb2.ModelMetadataResponse:
@@ -435,13 +437,13 @@ class Predictor:
         return got
 
     def steps(self, q: Question) -> Generator[tuple[Any, Any], Any, Predictions]:
-        """Yields each method and request that a question needs, and is sent the reply or thrown the error."""
+        """Yields each (method, request) pair that `q` needs. The caller sends in the reply, or throws in the error."""
         key = (q.model, q.wanted)
         sent = reply = None
         if known := self.known.get(key):
             meta, version, expires = known
             if time.monotonic() < expires and (sent := q.row_request(meta)) is not None:
-                with contextlib.suppress(InvalidError):  # a new version may want other columns
+                with contextlib.suppress(InvalidError):  # a new version may need other columns
                     reply = yield _rpc.INFER, sent
                     if answered(reply) == version:
                         return q.answer(meta, [reply], version)
@@ -456,7 +458,7 @@ class Predictor:
         return q.answer(meta, [reply], answered(reply))
 
     def chunks(self, q: Question, meta: inference_pb2.ModelMetadataResponse) -> Generator[tuple[Any, Any], Any, Predictions]:
-        """Is `steps` for any number of rows."""
+        """Like `steps`, for any number of rows and without the metadata cache."""
         requests = q.requests(meta)
         while True:
             answers: list[inference_pb2.ModelInferResponse] = []
@@ -470,7 +472,7 @@ class Predictor:
                 if one(answers):
                     return q.answer(meta, answers, version)
             except NotFoundError:
-                # The version of the first chunk was let go meanwhile: begin again with the next.
+                # The version that answered the first chunk has been unloaded. Start again with the current version.
                 if q.number or not answers:
                     raise
 

@@ -1,4 +1,4 @@
-"""Rows with the columns that a job remembers."""
+"""Adds a job's computed columns, such as windowed aggregates, to rows."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def remembered(client: Client, doc: Document, data: Any) -> pa.Table:
-    """Has the program make the table, which is the one that `tidemill features` writes."""
+    """Runs `tidemill features` and returns the table that it writes."""
     with tempfile.TemporaryDirectory(prefix="tidemill-features-") as name:
         out = Path(name) / "table.arrow"
         flags: list[str] = []
@@ -44,12 +44,12 @@ def remembered(client: Client, doc: Document, data: Any) -> pa.Table:
 
 
 def plain(topic: str) -> Document:
-    """A job that adds nothing to a topic's rows."""
+    """Returns a spec without computed columns, for which `tidemill features` returns the topic's rows unchanged."""
     return Document(json.dumps({"model": "read", "stream": {"topic": topic}, "label": {"column": "(none)"}}), "read")
 
 
 def stream_flags(client: Client) -> list[str]:
-    """Returns the client's flags without the address for commands, which a stream does not need."""
+    """Returns the client's flags without --server, because reading the stream does not need the RPC address."""
     flags = client.flags()
     if "--server" in flags:
         at = flags.index("--server")

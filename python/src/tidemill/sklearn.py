@@ -1,11 +1,12 @@
 """Estimators with scikit-learn's interface that train and predict on a Tidemill node.
 
-Each `fit` is a job: the rows go into a topic of its own, as often as `epochs` says, the job ends with
-them, its last version serves, and the topic is deleted. `partial_fit` is a job that starts from what
-the one before has trained. Predictions come from serving, by the version of the fit.
+Each `fit` runs a job. The rows are written `epochs` times to a temporary topic, the job trains to the end of that topic, its
+last version serves, and the topic is deleted. `partial_fit` runs a job that starts from the previous job's snapshot. The
+serving node answers predictions with the version of the latest fit.
 
-Without a `url` the node is one that this process starts and shares between all estimators. A pickle contains
-the fitted model, and predicts without that node. Models of earlier fits stay on the node until it ends."""
+Without a `url`, all estimators share one node that this process starts. A pickle contains the fitted model, and predicts
+without that node. Models of earlier fits stay on the node until it ends.
+"""
 
 from __future__ import annotations
 
@@ -37,17 +38,17 @@ from .spec import Architecture, Feature, Gate, JobSpec, Label, Optimizers, Serve
 TIMEOUT = 600.0  # seconds that one fit may take
 LOAD_TIMEOUT = 60.0  # seconds that serving may take to load a version
 LABEL, WEIGHT = "y", "weight"
-MOST = MAX_COLUMNS - 2  # features
-CHUNK = 8192  # rows of one table
-NUMBER, NAME, WORDS = "number", "name", "words"  # what a feature is
-MOST_WORDS = 64  # that count of one text
+MOST = MAX_COLUMNS - 2  # maximum number of features; the label and the weight take two columns
+CHUNK = 8192  # rows per table that is sent to the topic
+NUMBER, NAME, WORDS = "number", "name", "words"  # kinds of features
+MOST_WORDS = 64  # maximum number of words used from one text
 
 _lock = threading.Lock()
-_clients: dict[tuple[int, str], Client] = {}  # by process: a fork has its own
+_clients: dict[tuple[int, str], Client] = {}  # keyed by process id and URL, so that a forked child gets its own
 
 
 def client_at(url: str | None) -> Client:
-    """Returns the client of a node, one for each process; None is the process's own node."""
+    """Returns this process's cached client for `url`. None selects the node that this process starts."""
     pid = os.getpid()
     with _lock:
         if url is None:
@@ -59,15 +60,17 @@ def client_at(url: str | None) -> Client:
 
 
 class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
-    """What the classifier and the regressor share. X is a matrix of numbers, or a pandas DataFrame in which columns
-    may be text: names, of which each counts as it is, or longer texts, whose words count.
+    """The base class of the classifier and the regressor. X is a matrix of numbers, or a pandas DataFrame that may have text
+    columns. A text column is treated as categories, or as a bag of words if it holds longer texts.
 
     architecture: "auto" (linear), a kind such as "mlp", or a mapping as in a spec.
-    epochs: how often `fit` goes over the rows, each time in another order.
-    batch: rows of one step. learning_rate: of Adagrad.
-    standardize: whether features get mean 0 and deviation 1, of the rows so far.
-    random_state: decides the orders and the initial parameters; with an int equal fits give equal bits.
-    url: of the node, as for `tidemill.connect`; None starts one."""
+    epochs: the number of passes that `fit` makes over the rows, each in a different order.
+    batch: the number of rows per step.
+    learning_rate: the learning rate of Adagrad.
+    standardize: whether features are scaled to mean 0 and standard deviation 1, using the rows seen so far.
+    random_state: seeds the row orders and the initial parameters; with an int, equal fits give identical models.
+    url: the node, as for `tidemill.connect`; None starts a local node.
+    """
 
     def __init__(
         self,
@@ -94,8 +97,8 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         return tags
 
     def __getstate__(self) -> dict[str, Any]:
-        """Sends along where this process's node is: joblib's workers train there, so that what they
-        return can be asked here. The fitted model goes along too, for a process without the node."""
+        """Returns the state to pickle. It includes the data directory of this process's node, so that joblib's workers train
+        on that node and their results can be used here. It also includes the fitted model, for a process without the node."""
         state: dict[str, Any] = dict(super().__getstate__())
         if getattr(self, "version_", 0):
             try:
@@ -120,8 +123,8 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         client = started()
         if client is None or client.addresses.rpc != self.node_:
             raise NotFoundError(
-                "this estimator was fitted on the node of another process, which has ended or is not known here "
-                "(fit it with url=… of a node that lasts)"
+                "this estimator was fitted on the node of another process, which has ended or cannot be found (fit it "
+                "with the url= of a permanent node)"
             )
         return client
 
@@ -129,8 +132,8 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         return getattr(self, "_file", None) or fetch(self._node(), self.model_, self.version_)
 
     def save(self, path: str | os.PathLike[str]) -> None:
-        """Exports the model as the node has it, for `tidemill.load` and `tidemill serve`. Its columns are x0, x1, …, its classes
-        are positions in `classes_`, and a regressor's output is `(y - y_mean_) / y_scale_`. To keep the estimator, pickle it."""
+        """Exports the node's model for `tidemill.load` and `tidemill serve`. Its columns are x0, x1, …, its classes are
+        positions in `classes_`, and a regressor's output is `(y - y_mean_) / y_scale_`. To keep the estimator, pickle it."""
         check_is_fitted(self)
         if not self.version_:
             raise InvalidError("this estimator has seen one class, and has no model to export (pickle it instead)")
@@ -173,7 +176,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         )
 
     def _kinds(self) -> list[str]:
-        """Returns what each feature is."""
+        """Returns the kind of each feature: NUMBER, NAME or WORDS."""
         kinds: list[str] = getattr(self, "kinds_", None) or [NUMBER] * int(self.n_features_in_)
         return kinds
 
@@ -188,7 +191,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
             out: tuple[Any, Any] = validate_data(self, X, y, dtype=np.float64, reset=reset, accept_sparse="csr", **checks)
             return out
         if not hasattr(X, "iloc"):
-            raise ValueError("X has to be a DataFrame, as the one that this estimator was fitted on, which has columns of text")
+            raise ValueError("X has to be a DataFrame, because this estimator was fitted on one with text columns")
         validate_data(self, X, reset=reset, skip_check_array=True)
         if y is not None:
             y = column_or_1d(y, warn=True)
@@ -197,7 +200,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         return Columns([column(X.iloc[:, i], kind) for i, kind in enumerate(kinds)]), y
 
     def _begin(self) -> None:
-        """Opens a model that nobody has."""
+        """Starts a new, untrained model under a unique name."""
         for name in ("epochs", "batch"):
             if int(getattr(self, name)) < 1:
                 raise InvalidError(f"{name}={getattr(self, name)} (give 1 or more)")
@@ -209,7 +212,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         self.seed_ = int(self._random_state.randint(1, 2**31 - 1))
 
     def _weights(self, X: Any, y: Any, sample_weight: Any) -> tuple[Any, Any, npt.NDArray[np.float64] | None]:
-        """Returns the rows that weigh anything, and what they weigh; None where all weigh the same."""
+        """Drops the rows with weight 0, and returns X, y and the weights. The weights are None without `sample_weight`."""
         if X.shape[1] > MOST:
             raise InvalidError(
                 f"X has {X.shape[1]} features, more than {MOST} (choose some, such as by SelectKBest or TruncatedSVD)"
@@ -223,7 +226,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         return X[kept], y[kept], w[kept]
 
     def _train(self, X: Any, y: npt.NDArray[Any], w: npt.NDArray[np.float64] | None, epochs: int) -> None:
-        """Trains the model on rows, from where it stands."""
+        """Trains the model on rows, continuing from its latest snapshot if it has one."""
         client = self._node() if self.snapshot_ else client_at(self.url)
         topic = f"{self.model_}-{self.snapshot_}"
         self._weighted = w is not None
@@ -245,12 +248,12 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         finally:
             with contextlib.suppress(NotFoundError):
                 client.delete_topic(topic)
-        self.__dict__.pop("_file", None)  # of an earlier fit
+        self.__dict__.pop("_file", None)  # the exported model of an earlier fit is now stale
         self.version_, self.snapshot_, self.examples_ = version, st.snapshot, st.examples
         self.node_: str = os.fspath(self.url) if self.url is not None else client.addresses.rpc
 
     def _published(self, client: Client, snapshot: int) -> int:
-        """Waits until serving has the version of a snapshot."""
+        """Waits until the version made from a snapshot is loaded for serving, and returns its number."""
         end = time.monotonic() + LOAD_TIMEOUT
         pause = 0.01
         while True:
@@ -263,11 +266,11 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
                 if time.monotonic() > end:
                     raise
             if time.monotonic() > end:
-                raise NotFoundError(f"the job of model {self.model_} has published no version: not found")
+                raise NotFoundError(f"the job of model {self.model_} has published no version")
             time.sleep(pause)
             pause = min(1.5 * pause, 0.2)
 
-    def _ask(self, X: Any) -> npt.NDArray[np.floating[Any]]:
+    def _raw_predictions(self, X: Any) -> npt.NDArray[np.floating[Any]]:
         check_is_fitted(self)
         X, _ = self._read(X, None, reset=False)
         if not self.version_:
@@ -276,7 +279,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
         return np.concatenate([self._predict(by_name(X[at : at + 16 * CHUNK])) for at in pieces])
 
     def _predict(self, columns: dict[str, npt.NDArray[Any]]) -> npt.NDArray[np.floating[Any]]:
-        """Asks the node if it still has the model, so that an ensemble does not need a process for each member."""
+        """Predicts on the node if it still has the model, so that an ensemble does not need a process for each member."""
         file: ExportedModel | None = getattr(self, "_file", None)
         if file is None or file._running is None:
             try:
@@ -288,7 +291,7 @@ class TidemillEstimator(BaseEstimator):  # type: ignore[misc]
 
 
 class Columns:
-    """Rows of a frame in which some columns are text; rows are chosen as of a matrix."""
+    """The columns of a frame that contains text. Indexing selects rows, as it does for a matrix."""
 
     def __init__(self, columns: list[npt.NDArray[Any]]) -> None:
         self.columns = columns
@@ -302,7 +305,7 @@ class Columns:
 
 
 def kinds_of(X: Any) -> list[str] | None:
-    """Returns what the columns of a frame are, None if X is none or all are numbers."""
+    """Returns the kind of each column of a frame; None if X is not a frame or has only numbers."""
     if not hasattr(X, "iloc") or not hasattr(X, "dtypes"):
         return None
     kinds = [NUMBER if numeric(dtype) else text_kind(X.iloc[:, i]) for i, dtype in enumerate(X.dtypes)]
@@ -314,7 +317,7 @@ def numeric(dtype: Any) -> bool:
 
 
 def text_kind(values: Any) -> str:
-    """Returns NUMBER for objects that are all numbers, WORDS for texts of several words that hardly come again, else NAME."""
+    """Returns NUMBER if all values are numeric, WORDS for mostly unique texts of several words, and otherwise NAME."""
     known = values.dropna()
     if not len(known) or not all(isinstance(v, str) for v in known):
         with contextlib.suppress(TypeError, ValueError):
@@ -337,12 +340,12 @@ def column(values: Any, kind: str) -> npt.NDArray[Any]:
 
 
 def names(features: int) -> list[str]:
-    """Returns the columns of so many features."""
+    """Returns the column names x0, x1, … for the given number of features."""
     return [f"x{i}" for i in range(features)]
 
 
 def by_name(X: Any) -> dict[str, npt.NDArray[Any]]:
-    """Returns the columns of a matrix."""
+    """Returns the columns of a matrix, keyed by the names x0, x1, …."""
     if isinstance(X, Columns):
         return dict(zip(names(X.shape[1]), X.columns, strict=True))
     if issparse(X):
@@ -351,7 +354,7 @@ def by_name(X: Any) -> dict[str, npt.NDArray[Any]]:
 
 
 def whole(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
-    """Joins small tables, so that passes over few rows are few appends."""
+    """Concatenates small tables, so that many passes over few rows need few appends."""
     parts: list[pa.Table] = []
     for t in tables:
         parts.append(t)
@@ -363,10 +366,11 @@ def whole(tables: Iterator[pa.Table]) -> Iterator[pa.Table]:
 
 
 class TidemillClassifier(ClassifierMixin, TidemillEstimator):  # type: ignore[misc]
-    """Classifies by logistic or softmax regression, or by any architecture of Tidemill.
+    """A classifier that uses logistic or softmax regression, or any other architecture of Tidemill.
 
-    Attributes after `fit`: `classes_`, `n_features_in_`, and on the node `model_`, `version_`,
-    `snapshot_` and `examples_`. One class alone is predicted without a model."""
+    `fit` sets `classes_` and `n_features_in_`. It also sets `model_`, `version_`, `snapshot_` and `examples_`, which describe
+    the model on the node. If y has only one class, that class is predicted without a model.
+    """
 
     def _label(self) -> Label:
         if len(self.classes_) == 2:
@@ -387,7 +391,7 @@ class TidemillClassifier(ClassifierMixin, TidemillEstimator):  # type: ignore[mi
         return self
 
     def partial_fit(self, X: Any, y: Any, classes: Sequence[Any] | None = None, sample_weight: Any = None) -> TidemillClassifier:
-        """Goes on with the model, once over the rows. The first call names all `classes`."""
+        """Continues training with one pass over the rows. The first call must list all `classes`."""
         first = not hasattr(self, "classes_")
         X, y = self._checked(X, y, reset=first)
         if first:
@@ -399,7 +403,7 @@ class TidemillClassifier(ClassifierMixin, TidemillEstimator):  # type: ignore[mi
             raise ValueError(f"classes={classes!r} is not the same as on the last call to partial_fit: {self.classes_!r}")
         unknown = np.setdiff1d(y, self.classes_)
         if len(unknown):
-            raise ValueError(f"y has labels {unknown.tolist()} that are none of the classes {self.classes_.tolist()}")
+            raise ValueError(f"y has labels {unknown.tolist()} that are not among the classes {self.classes_.tolist()}")
         X, y, w = self._weights(X, y, sample_weight)
         if len(self.classes_) > 1:
             self._train(X, np.searchsorted(self.classes_, y), w, 1)
@@ -414,7 +418,7 @@ class TidemillClassifier(ClassifierMixin, TidemillEstimator):  # type: ignore[mi
     def predict_proba(self, X: Any) -> npt.NDArray[np.float64]:
         """Returns the probability of each class, `[rows, classes]`."""
         check_is_fitted(self)
-        p = self._ask(X).astype(np.float64)
+        p = self._raw_predictions(X).astype(np.float64)
         if len(self.classes_) == 1:
             return np.ones((len(p), 1))
         if len(self.classes_) == 2:
@@ -430,8 +434,8 @@ class TidemillClassifier(ClassifierMixin, TidemillEstimator):  # type: ignore[mi
 
 
 class TidemillRegressor(RegressorMixin, TidemillEstimator):  # type: ignore[misc]
-    """Regresses by a linear model, or by any architecture of Tidemill. The model on the node predicts
-    the target less `y_mean_`, in units of `y_scale_`, both of the first rows that it was given."""
+    """A regressor that uses a linear model, or any other architecture of Tidemill. The model on the node predicts `(y -
+    y_mean_) / y_scale_`. The mean and the scale come from the rows of the first fit."""
 
     def _label(self) -> Label:
         return Label(LABEL, type="regression")
@@ -449,7 +453,7 @@ class TidemillRegressor(RegressorMixin, TidemillEstimator):  # type: ignore[misc
         return self
 
     def partial_fit(self, X: Any, y: Any, sample_weight: Any = None) -> TidemillRegressor:
-        """Goes on with the model, once over the rows."""
+        """Continues training with one pass over the rows."""
         first = not hasattr(self, "y_mean_")
         X, y = self._checked(X, y, reset=first)
         X, y, w = self._weights(X, y, sample_weight)
@@ -471,7 +475,7 @@ class TidemillRegressor(RegressorMixin, TidemillEstimator):  # type: ignore[misc
     def predict(self, X: Any) -> npt.NDArray[np.float64]:
         """Returns a value for each row."""
         check_is_fitted(self)
-        out: npt.NDArray[np.float64] = self._ask(X).astype(np.float64) * self.y_scale_ + self.y_mean_
+        out: npt.NDArray[np.float64] = self._raw_predictions(X).astype(np.float64) * self.y_scale_ + self.y_mean_
         return out
 
 

@@ -1,4 +1,4 @@
-"""Snapshots from a store in a directory: docs/format/snapshot.md."""
+"""Reads snapshots from an object store in a directory. See docs/format/snapshot.md."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from . import transforms
 from .errors import CorruptError, InvalidError, NotFoundError
 from .transforms import Start
 
-FORMATS = (1, 2, 3, 6)  # of manifests; 6 is that of a job with lanes
+FORMATS = (1, 2, 3, 6)  # supported manifest formats; a job with lanes writes format 6
 BEGIN = b'{"checksum":"'
 MASK = (1 << 64) - 1
 
 
 @dataclass(frozen=True, eq=False)
 class Snapshot:
-    """A job's state as of a cut: exactly the effect of all examples before it, of none after."""
+    """A job's state at a cut. It reflects every example before the cut and none after it."""
 
     job: str
     number: int
@@ -40,16 +40,15 @@ class Snapshot:
     digest: str
     spec: Mapping[str, Any]
     tables: Mapping[str, pa.Table]
-    """By name: `id` uint64 ascending, `weight` fixed_size_list<float>, `state`, `average` and
-    `average_at` where the optimizer has them, and `uses` where rows expire."""
+    """The sparse tables by name. Their columns are `id` (uint64, ascending) and `weight` (fixed_size_list<float>); `state`,
+    `average` and `average_at` if the optimizer has them; and `uses` if rows expire."""
     weights: Mapping[str, npt.NDArray[np.float32]]
-    """Dense tensors by name, in their shape. Of a classifier, `bias` has what scores start from, as in
+    """The dense tensors by name, each in its shape. For a classifier, `bias` includes the initial scores, as it does in
     versions."""
     averages: Mapping[str, npt.NDArray[np.float32]]
-    """The same of their averages; empty where averaging is off."""
+    """The averages of the dense tensors by name; empty if averaging is off."""
     aux: Mapping[str, bytes]
-    """What else the job keeps, by name (`transforms`, `progress`, …); of the home shard where
-    several have one."""
+    """The job's other state by name (`transforms`, `progress`, …). If several shards have an entry, this is the home shard's."""
     manifest: Mapping[str, Any] = field(repr=False)
     blocks: Sequence[Mapping[str, Any]] = field(repr=False)
     aux_all: Sequence[tuple[str, bytes]] = field(repr=False)
@@ -61,32 +60,32 @@ class Snapshot:
 
     @cached_property
     def transforms(self) -> dict[str, transforms.Learned]:
-        """What features have learned, by name: means and deviations, edges of buckets, vocabularies."""
+        """The learned state of each feature, by name: mean and deviation, bucket edges, or vocabulary."""
         return transforms.read(self.aux["transforms"], self.spec) if "transforms" in self.aux else {}
 
     @cached_property
     def start(self) -> Start | None:
-        """Where scores start, which a regression's predictions need; None for jobs that start from 0."""
+        """The initial scores, which are needed to compute a regression's predictions; None for jobs that start from 0."""
         return transforms.start(self.aux["transforms"], self.spec) if "transforms" in self.aux else None
 
     def ids(self, feature: str, values: Sequence[Any]) -> npt.NDArray[np.uint64]:
-        """Returns the ids that tables have for values of a feature; of a cross those are tuples."""
+        """Returns the table ids for values of a feature. For a cross, each value is a tuple."""
         features = {f["name"]: f for f in self.spec.get("features") or ()}
-        if int(self.spec.get("rules", 0)) >= 2:  # accents count alike in their letters and behind them
+        if int(self.spec.get("rules", 0)) >= 2:  # composed and decomposed accents get the same id
             values = [transforms.composed(v) for v in values]
         return np.array([transforms.id_in(features, self.transforms, feature, v) for v in values], dtype=np.uint64)
 
     @cached_property
     def served(self) -> dict[str, npt.NDArray[np.float32]]:
-        """The dense tensors that a version of this snapshot answers with: averages where there are some."""
+        """The dense tensors that a version of this snapshot predicts with: the averages if they exist, else the weights."""
         return {**self.weights, **self.averages}
 
     def weights_of(
         self, feature: str, values: Sequence[Any], table: str = "", *, served: bool = False
     ) -> npt.NDArray[np.float32]:
-        """Returns the trained weights of values of a feature, `[values, dim]`, NaN where a value was
-        never trained. `table` is needed where the model has several. With `served` they are those that
-        a version answers with: averages where the table has some."""
+        """Returns the trained weights for values of a feature, with shape `[values, dim]` and NaN for a value that was never
+        trained. `table` is required if the model has several tables. With `served`, it returns the weights that a version
+        predicts with, which are the averages if the table has them."""
         if table not in self.tables:
             if table or len(self.tables) != 1:
                 raise InvalidError(f"there is no table {table!r} (name one of {', '.join(self.tables)})")
@@ -117,57 +116,54 @@ class Snapshot:
 
 
 def load_snapshot(path: Any, *, job: str = "", number: int | None = None, savepoint: str = "") -> Snapshot:
-    """Reads a snapshot. `path` is a node's data directory, a store's directory, or the folder of one
-    snapshot, `…/jobs/JOB/snapshot/NNNNNNNNN`. Without a number or a savepoint's label it is the
-    newest one; `job` is needed where the store holds several. Size and SHA-256 of everything are
-    verified before any of it is used; what does not match is a CorruptError."""
+    """Reads a snapshot. `path` is a node's data directory, a store's directory, or the folder of one snapshot,
+    `…/jobs/JOB/snapshot/NNNNNNNNN`. Without `number` or `savepoint` it reads the newest snapshot. `job` is required if the
+    store holds several jobs. The size and SHA-256 of every file are verified before use; a mismatch is a CorruptError."""
     given = Path(path)
     root, named = find_store(given)
     if named is not None:
         if job or number is not None or savepoint:
-            raise InvalidError(f"{given.name} is one snapshot already (leave job, number and savepoint out)")
+            raise InvalidError(f"{given.name} already names one snapshot (leave out job, number and savepoint)")
         job, number = named
     jobs = sorted(p.name for p in (root / "jobs").iterdir()) if (root / "jobs").is_dir() else []
     if not job:
         if len(jobs) != 1:
             raise NotFoundError(
-                "the store holds no jobs: not found"
-                if not jobs
-                else f"the store holds jobs {', '.join(jobs)} (say which by job=…)"
+                "the store holds no jobs" if not jobs else f"the store holds jobs {', '.join(jobs)} (choose one with job=…)"
             )
         job = jobs[0]
     if job not in jobs:
-        raise NotFoundError(f"no job {job!r} in the store: not found" + (f" (there are: {', '.join(jobs)})" if jobs else ""))
+        raise NotFoundError(f"no job {job!r} in the store" + (f" (there are: {', '.join(jobs)})" if jobs else ""))
     folder = root / "jobs" / job
     if savepoint:
         record = folder / "savepoint" / f"{savepoint}.json"
         if not record.exists():
-            raise NotFoundError(f"job {job!r} has no savepoint {savepoint!r}: not found")
+            raise NotFoundError(f"job {job!r} has no savepoint {savepoint!r}")
         number = int(read_record(record, "savepoint")["snapshot"])
     if number is not None:
         m = manifest(folder, job, number)
         if m.get("fence"):
-            raise NotFoundError(f"number {number} of job {job!r} is no snapshot, it only fences a former leader: not found")
+            raise NotFoundError(f"number {number} of job {job!r} is not a snapshot: it only fences a former leader")
         try:
             return assemble(root, m)
         except CorruptError as e:
             if not was_taken(folder, number):
                 raise
             raise NotFoundError(
-                f"snapshot {number} of job {job!r} is no longer kept: not found (take one of the newest, or a savepoint)"
+                f"snapshot {number} of job {job!r} is no longer kept (use a recent snapshot or a savepoint)"
             ) from e
     while True:
         m = newest(folder, job)
         try:
             return assemble(root, m)
         except CorruptError:
-            # A node at work may have let it go meanwhile, for a newer one.
+            # A running node may have deleted this snapshot after it committed a newer one.
             if newest(folder, job)["number"] == m["number"]:
                 raise
 
 
 def find_store(path: Path) -> tuple[Path, tuple[str, int] | None]:
-    """Returns a store's directory, and the job and number where path is one snapshot."""
+    """Returns the store's directory, and also the job and number if path is the folder of one snapshot."""
     for d in (path, path / "store"):
         if (d / "jobs").is_dir() or (d / "FORMAT").exists() or (d / "models").is_dir():
             fmt = d / "FORMAT"
@@ -179,11 +175,13 @@ def find_store(path: Path) -> tuple[Path, tuple[str, int] | None]:
         return p.parent.parent.parent.parent, (p.parent.parent.name, int(p.name))
     if not path.exists():
         raise NotFoundError(f"{path.name}: not found")
-    raise InvalidError(f"there is no store in {path.name!r} (name a node's data directory, its folder store, or a snapshot's)")
+    raise InvalidError(
+        f"there is no store in {path.name!r} (name a node's data directory, its subfolder store, or a snapshot's folder)"
+    )
 
 
 def read_record(path: Path, what: str) -> dict[str, Any]:
-    """Reads a JSON object whose first member is the SHA-256 of what follows it."""
+    """Reads and verifies a JSON object whose first member is the SHA-256 of the remaining bytes."""
     data = path.read_bytes()
     start = len(BEGIN)
     digits = data[start : start + 64]
@@ -199,7 +197,7 @@ def read_record(path: Path, what: str) -> dict[str, Any]:
 def manifest(folder: Path, job: str, number: int) -> dict[str, Any]:
     path = folder / "snapshot" / f"{number:09d}" / "manifest.json"
     if not path.exists():
-        raise NotFoundError(f"job {job!r} has no snapshot {number}: not found")
+        raise NotFoundError(f"job {job!r} has no snapshot {number}")
     m = read_record(path, f"manifest of snapshot {number} of job {job!r}")
     if m.get("format") not in FORMATS:
         raise InvalidError(
@@ -218,23 +216,23 @@ def newest(folder: Path, job: str) -> dict[str, Any]:
             m = manifest(folder, job, n)
             if not m.get("fence"):
                 return m
-    raise NotFoundError(f"job {job!r} has no snapshot yet: not found")
+    raise NotFoundError(f"job {job!r} has no snapshot yet")
 
 
 def was_taken(folder: Path, number: int) -> bool:
-    """Says whether a node let go what a snapshot consists of: its manifest may stay for longer."""
+    """Reports whether a node has garbage-collected a snapshot's files. The manifest may outlast them."""
     records = sorted((p for p in folder.glob("collected/*.json") if p.stem.isdigit()), key=lambda p: int(p.stem))
     if not records:
         return False
     try:
-        last = read_record(records[-1], "record of what is no longer kept")
+        last = read_record(records[-1], "garbage collection record")
     except (CorruptError, FileNotFoundError):
         return False
     return number < int(last.get("below") or 0) or number in (last.get("snapshots") or ())
 
 
 def read_blob(root: Path, blob: Mapping[str, Any]) -> pa.Table:
-    """Reads an Arrow file after its size and SHA-256 were compared."""
+    """Verifies the size and SHA-256 of an Arrow file, and reads it."""
     name = blob["name"]
     parts = name.split("/")
     if any(p in ("", ".", "..") for p in parts) or "\\" in name:
@@ -263,7 +261,7 @@ def assemble(root: Path, m: Mapping[str, Any]) -> Snapshot:
             t = read_blob(root, blob)
             kind = blob["kind"]
             if "shards" in blob and blob["shards"] is not None:
-                # A file can hold rows of shards that its entry does not list: written whole since.
+                # A file can hold rows of shards that its entry no longer lists, because those were rewritten in full since.
                 t = t.filter(pc.is_in(t["shard"], value_set=pa.array(blob["shards"], pa.uint16())))
             if kind in ("table", "removed"):
                 layers[blob_table(blob, names)].append((blob["name"], t, kind == "removed"))
@@ -298,7 +296,7 @@ def assemble(root: Path, m: Mapping[str, Any]) -> Snapshot:
 
 
 def based(tensors: dict[str, npt.NDArray[np.float32]], first: Start | None) -> dict[str, npt.NDArray[np.float32]]:
-    """Adds to the bias of classes what their scores start from."""
+    """Adds a classifier's initial scores to its tensor `bias`."""
     if first is not None and first.rows and first.bias and "bias" in tensors:
         tensors["bias"] = tensors["bias"] + np.array(first.bias, np.float32)
     return tensors
@@ -318,8 +316,7 @@ def blob_table(blob: Mapping[str, Any], names: Sequence[str]) -> str:
 
 
 def merge(layers: Sequence[tuple[str, pa.Table, bool]], spec: Mapping[str, Any]) -> pa.Table:
-    """Puts a table's layers on top of each other, the oldest first: of a row that several have, the
-    last one counts, and a removal takes it away."""
+    """Merges a table's layers, oldest first. If several layers have a row, the newest wins. A removal deletes the row."""
     dim, state = int(spec["dim"]), int(spec.get("state", 0))
     fields = [pa.field("id", pa.uint64()), pa.field("weight", pa.list_(pa.float32(), dim))]
     if state:
@@ -339,7 +336,7 @@ def merge(layers: Sequence[tuple[str, pa.Table, bool]], spec: Mapping[str, Any])
     if not ids:
         return whole
     every, dead = np.concatenate(ids), np.concatenate(gone)
-    # Where each row lies in `whole`; removals lie nowhere.
+    # place is each row's index in `whole`, or -1 for a removal.
     place = np.where(dead, -1, np.cumsum(~dead) - 1)
     order = np.lexsort((np.arange(len(every)), every))
     last = np.ones(len(every), dtype=bool)
@@ -375,7 +372,7 @@ def rows_of(batch: pa.RecordBatch) -> list[dict[str, Any]]:
 
 
 def tensor(blocks: Sequence[Mapping[str, Any]], spec: Mapping[str, Any], column: str) -> npt.NDArray[np.float32]:
-    """Puts the blocks of a dense tensor together."""
+    """Assembles a dense tensor from its blocks."""
     shape = tuple(int(n) for n in spec["shape"])
     out = np.full(int(np.prod(shape)), np.nan, dtype=np.float32)
     have = 0

@@ -1,8 +1,9 @@
-"""A job's spec as dataclasses, and as the YAML that the server checks.
+"""A job's spec as dataclasses, and its conversion to the YAML that the server validates.
 
-The dataclasses have the keys of the YAML; what is left None is left out, and the server fills in its
-defaults. What is wrong is found by the server, for every client the same: errors of a spec that was
-not given as text name the field, as `features[2].clip`."""
+The dataclasses have the same keys as the YAML. Fields that are None are omitted, and the server fills in their defaults. The
+server does all validation, so every client gets the same errors. If a spec was not given as text, its errors name the field,
+such as `features[2].clip`.
+"""
 
 from __future__ import annotations
 
@@ -25,13 +26,13 @@ Optimizer: TypeAlias = str | Mapping[str, Mapping[str, Any] | None]
 
 @dataclass
 class Stream:
-    """What a job reads, and from where."""
+    """The topic that a job reads, and its start position."""
 
     topic: str
     from_: str | None = None
-    """earliest (the default), latest, or an RFC 3339 time"""
+    """The start position: earliest (the default), latest, or an RFC 3339 time."""
     offsets: Sequence[int] | None = None
-    """One per partition; wins over from_."""
+    """The start offset of each partition. It overrides from_."""
     kafka: Mapping[str, Any] | None = None
     follow: str | None = None
     _: KW_ONLY
@@ -40,77 +41,77 @@ class Stream:
 
 @dataclass
 class Label:
-    """What the model predicts."""
+    """The column that the model predicts."""
 
     column: str
     type: str | None = None
-    """binary (the default), regression or multiclass"""
+    """One of binary (the default), regression or multiclass."""
     positive: Sequence[Any] | Any = None
     negative: Sequence[Any] | Any = None
     at_least: float | None = None
     classes: Sequence[Any] | None = None
-    """multiclass: in the order of the predictions."""
+    """For multiclass: the classes, in the order of the predictions."""
     missing: str | None = None
-    """skip: rows without a label are passed over; else they are bad rows"""
+    """With "skip", rows without a label are skipped. Otherwise they are bad rows."""
     _: KW_ONLY
     offset: float | None = None
-    """regression: a number near labels that lie far from 0; the model learns their difference from it"""
+    """For regression on labels far from 0: a number close to them. The model learns the difference from it."""
     delay: str | int | None = None
-    """how late labels arrive: 0, a duration such as 7d, a number of rows such as 50 rows, or forever"""
+    """How late labels arrive: 0, a duration such as 7d, a number of rows such as 50 rows, or forever."""
     max_classes: int | None = None
-    """multiclass: new values of the label become further classes until there are so many"""
+    """For multiclass: new label values become additional classes, up to this many classes."""
 
 
 @dataclass
 class Time:
-    """The event time; without it an example's time is its arrival."""
+    """The event time. Without it, an example's time is its arrival time."""
 
     column: str
     max_out_of_order: str | None = None
-    """a duration such as "5s" """
+    """How far event times may be out of order, as a duration such as `"5s"`."""
     _: KW_ONLY
     zone: str | None = None
 
 
 @dataclass
 class Memory:
-    """A column that the job makes: of the row itself by `expr`, or a count, a sum or a mean over the rows of one key within a
-    time."""
+    """A computed column: either an expression over the row (`expr`), or a windowed aggregate such as a count, sum or mean
+    over the rows with the same key."""
 
     name: str
     by: Sequence[str] | str | None = None
     within: str | None = None
-    """how far it looks back, such as `"1h"` or `"7d"`"""
+    """The length of the window, such as `"1h"` or `"7d"`."""
     count: str | None = None
-    """`"*"` for rows, or a column whose values are counted"""
+    """`"*"` to count rows, or the column whose values are counted."""
     sum: str | None = None
     mean: str | None = None
     tile: str | None = None
-    """what time is counted in, such as `"1m"`"""
+    """The time resolution of the window, such as `"1m"`."""
     expr: str | None = None
-    """`"ln(1 + amount)"`"""
+    """An expression over the row, such as `"ln(1 + amount)"`."""
     _: KW_ONLY
     min: str | None = None
     max: str | None = None
     first: str | None = None
     last: str | None = None
     lag: str | None = None
-    """of the key's row before"""
+    """The column whose value is taken from the key's previous row."""
     since: str | None = None
     distinct: str | None = None
-    """about how many different values"""
+    """The column whose distinct values are counted, approximately."""
     score: str | None = None
     class_: str | None = None
-    """whose log-odds the score is, of a model with several"""
+    """For a multiclass model in `score`: the class whose log-odds are the score."""
     inputs: Sequence[str] | None = None
-    """the columns that it reads, in order, where the file does not name them"""
+    """The input columns of the model in `score`, in order, if its file does not name them."""
     rows: int | None = None
-    """replaces `within` in a window over the label: the number of rows whose labels it holds"""
+    """Replaces `within` in a window over the label: the number of rows whose labels the window holds."""
     recent: str | None = None
-    """a history: the key's last `n` values of a column or an expression before the row, newest first"""
+    """A column or expression. Its history is the key's last `n` values before the row, newest first."""
     n: int | None = None
     max_bytes: int | None = None
-    """the longest text that `recent`, `lag`, `first` or `last` keeps; 64 by default"""
+    """The longest text that `recent`, `lag`, `first` or `last` keeps, in bytes; 64 by default."""
 
 
 @_orders.released(
@@ -147,32 +148,32 @@ class Feature:
     clip: tuple[float, float] | None = None
     log1p: bool | None = None
     standardize: Mapping[str, Any] | bool | None = None
-    """numbers are, unless this is False"""
+    """Numbers are standardized unless this is False."""
     raw: bool | None = None
-    """the same as standardize=False"""
+    """True is the same as standardize=False."""
     bucketize: Mapping[str, Any] | None = None
     hash: Mapping[str, Any] | None = None
     vocabulary: Mapping[str, Any] | None = None
     multi_hot: Mapping[str, Any] | None = None
     part: str | None = None
-    """of a time: hour, weekday, week (of the year) or month"""
+    """The part of a time to use: hour, weekday, week (of the year) or month."""
     cross: Sequence[str] | None = None
     _: KW_ONLY
     zone: str | None = None
     ids: str | None = None
-    """features with the same ids share their embeddings; the default is the feature's name"""
+    """Features with the same `ids` share their embeddings. The default is the feature's name."""
     length: int | None = None
-    """the number of elements of a vector; submit finds it for a list of floats"""
+    """The number of elements of a vector. For a list of floats, submit infers it."""
 
 
 @dataclass
 class Architecture:
-    """What computes a prediction."""
+    """The architecture of the model."""
 
     kind: str
-    """linear, logistic, softmax, fm, mlp, wide_deep, deepfm, dlrm, dcn, graph or auto"""
+    """One of linear, logistic, softmax, fm, mlp, wide_deep, deepfm, dlrm, dcn, graph or auto."""
     file: str | None = None
-    """graph: what tidemill.keras.export wrote"""
+    """For the kind graph: the file that tidemill.keras.export wrote."""
     dim: int | None = None
     hidden: Sequence[int] | None = None
     bottom: Sequence[int] | None = None
@@ -181,18 +182,18 @@ class Architecture:
     layer_norm: bool | None = None
     dropout: float | None = None
     precision: str | None = None
-    """float32 or bfloat16"""
+    """The numeric precision: float32 or bfloat16."""
     loss: str | None = None
     huber_delta: float | None = None
     init: str | None = None
-    """normal or uniform"""
+    """The distribution of initial parameters: normal or uniform."""
     init_scale: float | None = None
     _: KW_ONLY
 
 
 @dataclass
 class Optimizers:
-    """How gradients become parameters."""
+    """The optimizers that apply gradients to the parameters."""
 
     sparse: Optimizer | None = None
     dense: Optimizer | None = None
@@ -229,20 +230,20 @@ class Optimizers:
 )
 @dataclass
 class Train:
-    """How the job is run."""
+    """The training settings of a job."""
 
     batch: int | None = None
     first_batch: int | None = None
-    """rows of the first batches, which grow to `batch`; default 1"""
+    """The size of the first batches, in rows; 1 by default. Batches then grow to `batch`."""
     linger: str | None = None
     reduction: str | None = None
-    """`mean` or `sum` of a batch's losses; default: the sum for optimizers that scale gradients"""
+    """How a batch's losses are combined: `mean` or `sum`. The default is `sum` for optimizers that scale gradients."""
     staleness: int | None = None
     hot_rows: int | None = None
-    """rows that a worker may use again within the staleness"""
+    """The number of frequently used parameter rows that a worker may cache within the staleness bound."""
     hot_batches: int | None = None
     snapshot: Mapping[str, str] | None = None
-    """`{"every": "500 rows"}` or `{"every": "2s"}`"""
+    """The snapshot interval, such as `{"every": "500 rows"}` or `{"every": "2s"}`."""
     max_rows: int | None = None
     max_bad_rows: int | str | None = None
     parallelism: int | None = None
@@ -256,18 +257,18 @@ class Train:
 
 @dataclass
 class Gate:
-    """What a candidate has to prove."""
+    """The tests that a candidate must pass before it serves."""
 
     mode: str | None = None
     prove: str | None = None
     margin: float | None = None
     alpha: float | None = None
     clip: float | None = None
-    """without effect: losses count whole"""
+    """Has no effect, because losses are not clipped."""
     min_examples: int | None = None
     max_examples: int | None = None
     every: str | None = None
-    """time between candidates, at least, such as `"10m"`; else each snapshot is one"""
+    """The minimum time between candidates, such as `"10m"`. By default every snapshot is a candidate."""
     _: KW_ONLY
     history: str | None = None
 
@@ -280,12 +281,12 @@ class Serve:
     keep: int | None = None
     _: KW_ONLY
     every: str | None = None
-    """least time between two updates of what serves, such as `"1s"`; else as often as their cost allows"""
+    """The minimum time between live updates, such as `"1s"`. By default they are as frequent as their cost allows."""
 
 
 @dataclass
 class JobSpec:
-    """A job. Without features and architecture both are chosen from the topic's rows."""
+    """The spec of a job. If features and architecture are omitted, they are inferred from the topic's rows."""
 
     model: str
     stream: Stream
@@ -293,33 +294,32 @@ class JobSpec:
     features: Sequence[Feature] | None = None
     architecture: Architecture | None = None
     engine: str | None = None
-    """native (the default) or tensorflow, which graphs need"""
+    """The engine: native (the default), or tensorflow, which graph files need."""
     time: Time | None = None
     weight: str | None = None
     optimizer: Optimizers | None = None
     tables: Mapping[str, Mapping[str, Any]] | None = None
-    """which rows tables have, by name: `{"embeddings": {"admit": {"after": 3}}}`"""
+    """Admission, expiry and storage settings by table name, such as `{"embeddings": {"admit": {"after": 3}}}`."""
     train: Train | None = None
     gate: Gate | None = None
     serve: Serve | None = None
     seed: int | None = None
     shards: int | None = None
     ignore: Sequence[str] | None = None
-    """columns that a job without features leaves out"""
+    """The columns to leave out when features are inferred."""
     rules: int | None = None
-    """how a model learns where no other key says it: 0 starts from 0 on the numbers as they are, 1 (the default) from what
-    the labels say"""
+    """The edition of the built-in learning defaults. The default is the newest edition; see docs/guide/job.md."""
     device: str | None = None
-    """what computes gradients: cpu (the default), cuda, cuda:N or auto"""
+    """The device that computes gradients: cpu (the default), cuda, cuda:N or auto."""
     columns: Sequence[Memory] | None = None
-    """that the job makes; `client.features` writes the table that it is trained on"""
+    """The computed columns. `client.features` returns rows with these columns, as the job trains on them."""
     where: str | None = None
-    """a condition, such as `"country <> 'test'"`: other rows are passed over"""
+    """A condition, such as `"country <> 'test'"`. Rows that do not meet it are skipped."""
     _: KW_ONLY
     dedup: Mapping[str, Any] | None = None
 
     def to_dict(self) -> dict[str, Any]:
-        """Returns the spec as its YAML has it, without what is None."""
+        """Returns the spec as a dict with the keys of its YAML, omitting fields that are None."""
         out: dict[str, Any] = bare(self)
         return out
 
@@ -337,15 +337,15 @@ def bare(v: Any) -> Any:
 
 @dataclass
 class Document:
-    """A spec as text, and which field each of its lines is about."""
+    """A spec as text, with the field that each line describes."""
 
     text: str
     file: str
     fields: list[str] = field(default_factory=list)
-    """By line, from 0; empty for a text that somebody wrote."""
+    """The field path of each line, indexed from 0. Empty if the caller gave the spec as text."""
 
     def explain(self, e: InvalidError) -> InvalidError:
-        """Returns the server's error with its problems, and with fields for places."""
+        """Returns the server's error with its `problems` parsed. For generated YAML, field paths replace line numbers."""
         problems = problems_of(str(e), self.file)
         if self.fields:
             problems = [Problem(p.text, self.fields[p.line - 1] if 0 < p.line <= len(self.fields) else "") for p in problems]
@@ -357,13 +357,13 @@ Spec: TypeAlias = JobSpec | Mapping[str, Any] | str
 
 
 def document(spec: Spec, file: str = "spec") -> Document:
-    """Returns a spec as a document. Text is YAML, and is sent as it is."""
+    """Converts a spec to a Document. A spec that is already text is kept unchanged."""
     if isinstance(spec, str):
         return Document(spec, file)
     if isinstance(spec, JobSpec):
         spec = spec.to_dict()
     if not isinstance(spec, Mapping):
-        raise InvalidError(f"{type(spec).__name__} is no spec (give a JobSpec, a dict, or YAML)")
+        raise InvalidError(f"{type(spec).__name__} is not a spec (give a JobSpec, a dict, or YAML)")
     d = Document("", file)
     lines: list[str] = []
     write(lines, d.fields, spec, "", 0)
@@ -375,7 +375,7 @@ KEY = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 
 
 def write(lines: list[str], fields: list[str], v: Any, path: str, depth: int) -> None:
-    """Writes a mapping or a list in block style, a value on each line, so that a line is a field."""
+    """Writes a mapping or a list in YAML block style, one value per line, so that each line maps to one field."""
     pad = "  " * depth
     if isinstance(v, Mapping):
         items: list[tuple[str, str, Any]] = []
@@ -406,7 +406,7 @@ BREAKS = re.compile("[\x7f-\x9f\u2028\u2029\ufeff]")
 
 
 def quoted(text: str) -> str:
-    """Quotes as JSON does, but for characters that YAML takes for the end of a line."""
+    """Quotes text as JSON does, and also escapes the characters that YAML would treat as line breaks or reject."""
     return BREAKS.sub(lambda m: f"\\u{ord(m[0]):04x}", json.dumps(text, ensure_ascii=False))
 
 
@@ -426,6 +426,6 @@ def scalar(v: Any, path: str) -> str:
     if isinstance(v, str):
         return quoted(v)
     raise InvalidError(
-        f"{path}: a {type(v).__name__} is no value of a spec (give text, numbers, lists and dicts)",
-        [Problem(f"a {type(v).__name__} is no value of a spec", path)],
+        f"{path}: a {type(v).__name__} is not allowed in a spec (give text, numbers, lists and dicts)",
+        [Problem(f"a {type(v).__name__} is not allowed in a spec", path)],
     )

@@ -1,4 +1,4 @@
-"""Versions from a store in a directory: docs/format/version.md."""
+"""Reads versions from an object store in a directory. See docs/format/version.md."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class StoredVersion:
     examples: int
     spec: Mapping[str, Any]
     tables: Mapping[str, tuple[Ids, Weights]]
-    """By name: the ids, `[rows]` and ascending, and their weights, `[rows, dim]`."""
+    """The sparse tables by name: ascending ids with shape `[rows]`, and their weights with shape `[rows, dim]`."""
     tensors: Mapping[str, Weights]
     """The dense tensors by name, in their shape."""
     manifest: Mapping[str, Any] = field(repr=False)
@@ -46,13 +46,13 @@ def load_version(path: Any, *, model: str = "", number: int | None = None) -> St
     if not model and len(models) == 1:
         model = models[0]
     if model not in models:
-        raise NotFoundError(f"no model {model!r} in the store: not found (give model=, one of: {', '.join(models)})")
+        raise NotFoundError(f"no model {model!r} in the store (give model=, one of: {', '.join(models)})")
     folder = root / "models" / model / "version"
     numbers = sorted(int(p.parent.name) for p in folder.glob("*/manifest.json"))
     if number is None and numbers:
         number = numbers[-1]
     if number is None or number not in numbers:
-        raise NotFoundError(f"model {model!r} has no version{'' if number is None else f' {number}'}: not found")
+        raise NotFoundError(f"model {model!r} has no version{'' if number is None else f' {number}'}")
     what = f"version {number} of model {model!r}"
     m = read_record(folder / f"{number:09d}" / "manifest.json", f"manifest of {what}")
     if m.get("format") not in FORMATS:
@@ -62,7 +62,7 @@ def load_version(path: Any, *, model: str = "", number: int | None = None) -> St
     except CorruptError as e:
         if not (folder / f"{number:09d}" / "retired.json").exists():
             raise
-        raise NotFoundError(f"the files of {what} are no longer retained: not found") from e
+        raise NotFoundError(f"the files of {what} are no longer retained") from e
 
 
 def assemble(root: Path, m: Mapping[str, Any]) -> StoredVersion:
@@ -91,7 +91,7 @@ def assemble(root: Path, m: Mapping[str, Any]) -> StoredVersion:
 
 
 def read_table(root: Path, layers: Sequence[Mapping[str, Any]], dim: int) -> tuple[Ids, Weights]:
-    """Merges a table's layers, which come oldest first. The newest layer that mentions an id decides."""
+    """Merges a table's layers, which are given oldest first. For each id, the newest layer that has it wins."""
     ids, weights, live = [np.zeros(0, np.uint64)], [np.zeros((0, dim), np.float32)], [np.zeros(0, bool)]
     for layer in reversed(layers):
         for blob in layer["blobs"]:

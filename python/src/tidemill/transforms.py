@@ -1,4 +1,4 @@
-"""What a job's features have learned, and the ids of their values: docs/format/transform-state.md."""
+"""Reads the learned state of a job's features, and computes the ids of values. See docs/format/transform-state.md."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FLOAT, UINT, CROSS = 0x139408DCBBF7A44D, 0x2545F4914F6CDD1D, 0xFF51AFD7ED558CCD
 
 @dataclass(frozen=True)
 class Moments:
-    """Of `standardize`: a number counts as (x - mean) / deviation, and as 0 where the deviation is 0."""
+    """The state of `standardize`. A number x becomes (x - mean) / deviation, or 0 if the deviation is 0."""
 
     rows: float
     mean: float
@@ -33,18 +33,18 @@ class Moments:
 
 @dataclass(frozen=True)
 class Edges:
-    """Of `bucketize` with quantiles. Bucket k holds numbers from edge k-1 up to below edge k."""
+    """The state of `bucketize` with quantiles. Bucket k holds the numbers x with edges[k-1] <= x < edges[k]."""
 
     edges: tuple[float, ...] | None
-    """None while they are being learned."""
+    """The bucket edges; None while they are still being learned."""
 
 
 @dataclass(frozen=True)
 class Words:
-    """Of a learned `vocabulary`: the ids of the values that it holds."""
+    """The state of a learned `vocabulary`."""
 
     ids: frozenset[int] | None
-    """None while they are being learned."""
+    """The ids of the vocabulary's values; None while they are still being learned."""
 
 
 Learned = Moments | Edges | Words
@@ -52,15 +52,15 @@ Learned = Moments | Edges | Words
 
 @dataclass(frozen=True)
 class Start:
-    """Where a model's scores start: what the labels said so far, of up to 100,000 rows."""
+    """A model's initial scores, estimated from the labels of up to 100,000 rows."""
 
     rows: float
     mean: float
-    """Of a number; of two classes the share of ones."""
+    """The mean label for regression, or the share of positive labels for a binary model."""
     unit: float
-    """Of a number: where the model's sum is z, it predicts mean + unit * z. 1 for classes."""
+    """For regression: the scale. If the model's raw output is z, it predicts mean + unit * z. It is 1 for classifiers."""
     bias: tuple[float, ...]
-    """Of classes: the logarithms of their odds or shares, which the tensor `bias` begins with. Empty for numbers."""
+    """For classifiers: the log-odds or log-shares of the classes, which initialize the tensor `bias`. Empty for regression."""
 
 
 class Reader:
@@ -70,7 +70,7 @@ class Reader:
     def take(self, n: int) -> bytes:
         out = self.data[self.at : self.at + n]
         if len(out) < n:
-            raise CorruptError("the state of the transforms is cut short: corrupt")
+            raise CorruptError("the transform state is corrupt: it is truncated")
         self.at += n
         return out
 
@@ -94,19 +94,19 @@ class Reader:
 
 
 def begin(data: bytes) -> tuple[Reader, int]:
-    """Returns a reader behind the header of a full state, and its version."""
+    """Checks the header of a full state. Returns a reader positioned after the header, and the format version."""
     r = Reader(data)
     if r.take(4) != b"TMtf":
-        raise CorruptError("the state of the transforms is none: corrupt")
+        raise CorruptError("the transform state is corrupt: it does not begin with TMtf")
     version, form = r.byte(), r.byte()
     if version not in (1, 2) or form != 0:
-        raise InvalidError(f"the state of the transforms has version {version}, and this package reads 1 and 2 (upgrade it)")
-    r.unsigned()  # fingerprint
+        raise InvalidError(f"the transform state has version {version}, and this package reads 1 and 2 (upgrade it)")
+    r.unsigned()  # skip the fingerprint
     return r, version
 
 
 def start(data: bytes, spec: Mapping[str, Any]) -> Start | None:
-    """Reads where scores start; None where they start from 0, or the architecture learns that itself."""
+    """Reads the initial scores. Returns None if scores start from 0, or if the architecture learns its own start."""
     r, version = begin(data)
     arch = spec.get("architecture") or {}
     if version == 1 or arch.get("kind") in ("graph", "auto"):
@@ -129,7 +129,7 @@ def read(data: bytes, spec: Mapping[str, Any]) -> dict[str, Learned]:
     r, version = begin(data)
     weighs = version == 2 and bool(spec.get("weight"))
     label = spec.get("label") or {}
-    if version == 2:  # what the labels say: see start
+    if version == 2:  # skip the label statistics, which `start` reads
         r.take(8 * (4 + (len(label.get("classes") or ()) if label.get("type") == "multiclass" else 0)))
     features = spec.get("features") or ()
     out: dict[str, Learned] = {}
@@ -151,7 +151,7 @@ def read(data: bytes, spec: Mapping[str, Any]) -> dict[str, Learned]:
             if r.byte():
                 out[f["name"]] = Words(frozenset(r.unsigned() for _ in range(r.count())))
                 continue
-            r.count()  # rows
+            r.count()  # skip the row count
             for _ in range(r.count()):
                 r.unsigned()
                 if weighs:
@@ -160,7 +160,7 @@ def read(data: bytes, spec: Mapping[str, Any]) -> dict[str, Learned]:
                     r.count()
             out[f["name"]] = Words(None)
     if r.at != len(data):
-        raise CorruptError("the state of the transforms does not end where it should: corrupt")
+        raise CorruptError("the transform state is corrupt: it has trailing bytes")
     return out
 
 
@@ -173,14 +173,14 @@ def number_id(seed: int, c: int) -> int:
 
 
 def canonical(x: float) -> int:
-    """Returns what a number is hashed as: equal ones alike, whatever their column's type."""
+    """Returns the 64 bits under which a number is hashed. Equal numbers give equal bits, whatever their type."""
     if math.isfinite(x) and x == int(x) and -(2**63) <= x < 2**64:
         return int(x) & MASK if x < 2**63 else mix(int(x) ^ UINT)
     return mix(struct.unpack("<Q", struct.pack("<d", x))[0] ^ FLOAT)
 
 
 def composed(v: Any) -> Any:
-    """Returns text with each accent in its letter, and anything else as it is."""
+    """Returns text in Unicode normalization form C, also inside tuples. Other values are returned unchanged."""
     if isinstance(v, tuple):
         return tuple(composed(x) for x in v)
     return unicodedata.normalize("NFC", v) if isinstance(v, str) else v
@@ -196,7 +196,7 @@ def value_id(seed: int, v: Any) -> int:
         return number_id(seed, unix_ms(v) & MASK)
     if isinstance(v, (int, float, np.integer, np.floating, np.bool_)):
         return number_id(seed, canonical(v.item() if isinstance(v, np.generic) else v))
-    raise InvalidError(f"{v!r} is no value of a feature with ids (give text, numbers or times)")
+    raise InvalidError(f"{v!r} is not a valid value for a feature with ids (give text, numbers or times)")
 
 
 def unix_ms(v: Any) -> int:
@@ -217,7 +217,7 @@ def part_of(part: str, v: Any) -> int:
 
 
 def id_in(features: Mapping[str, Mapping[str, Any]], learned: Mapping[str, Learned], name: str, v: Any) -> int:
-    """Returns the id of a value of a feature; of a cross it is a tuple, a value for each part."""
+    """Returns the id of a feature's value. For a cross, the value is a tuple with one element per part."""
     f = features.get(name)
     if f is None:
         raise InvalidError(f"the job has no feature {name!r} (it has {', '.join(features)})")
@@ -252,7 +252,7 @@ def id_in(features: Mapping[str, Mapping[str, Any]], learned: Mapping[str, Learn
 
 
 def other_id(seed: int, known: frozenset[int]) -> int:
-    """Returns the id of what is not in a learned vocabulary, which depends on it."""
+    """Returns the id for values outside a learned vocabulary. The id depends on the vocabulary's contents."""
     h = special(seed, OTHER)
     for i in sorted(known):
         h = mix(h * GOLDEN + i & MASK)

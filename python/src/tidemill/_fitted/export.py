@@ -19,13 +19,13 @@ class Exported:
     file: str
     data: bytes
     columns: list[str]
-    """The columns that the file reads, in order; empty if it names them itself or reads them by position."""
+    """The file's input columns, in order. Empty if the file names them itself or reads them by position."""
     facts: dict[str, Any] = field(default_factory=dict)
     """Fields of the import request."""
     positions: list[int] | None = None
-    """For each input of the file, its position among the model's columns; None if they are the same."""
+    """For each input of the file, its position among the model's columns; None if inputs and columns correspond one to one."""
     categories: dict[int, list[Any]] = field(default_factory=dict)
-    """The categories that an encoder knows, by position among the model's columns."""
+    """The categories of each encoded column, keyed by its position among the model's columns."""
 
 
 def library_of(model: Any) -> str:

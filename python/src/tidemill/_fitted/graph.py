@@ -16,13 +16,13 @@ DOUBLE, FLOAT, STRING = onnx.TensorProto.DOUBLE, onnx.TensorProto.FLOAT, onnx.Te
 
 @dataclass(frozen=True)
 class Column:
-    """One column of a tensor. If `tensor` is empty, it is the model's input at `position`, whose type is still open."""
+    """One column of a tensor. If `tensor` is empty, it is the model's input at `position`, whose type is not yet decided."""
 
     tensor: str
     position: int
     width: int = 1
     fill: Any = None
-    """Of an input: the value that an imputer gives to missing ones."""
+    """For an input: the value with which an imputer replaces missing values."""
 
 
 class Graph:
@@ -46,7 +46,7 @@ class Graph:
         return out
 
     def input(self, position: int, kind: int) -> str:
-        """Declares an input."""
+        """Declares a graph input of the given type, and returns its tensor's name."""
         return self.inputs.setdefault((position, kind), f"input{position}_{kind}")
 
     def matrix(self, columns: list[Column]) -> str:
@@ -76,7 +76,7 @@ class Graph:
         return list(inner.output)
 
     def write(self, outputs: list[Any], names: list[str], metadata: dict[str, str]) -> bytes:
-        """Returns the file. Its inputs are in the order of their positions. Without `names` they are one matrix."""
+        """Returns the serialized ONNX model. Its inputs are ordered by position. Without `names` they form one matrix."""
         ports: list[Any] = []
         first = []
         for k, ((position, kind), tensor) in enumerate(sorted(self.inputs.items())):

@@ -79,7 +79,7 @@ class _Converter(Graph):
             self.facts["scale"] = "log"
             return self.predictor(model.regressor_, columns)
         if kind.startswith("HistGradientBoosting"):
-            if encoders := getattr(model, "_preprocessor", None):  # it puts the categories first
+            if encoders := getattr(model, "_preprocessor", None):  # the preprocessor moves categorical columns first
                 chosen = [
                     [c for c, is_one in zip(columns, model.is_categorical_, strict=True) if is_one == want]
                     for want in (True, False)
@@ -91,7 +91,7 @@ class _Converter(Graph):
             self.facts |= booster_facts(model)
             return self.embed(onnx.load_from_string(booster_file(model)[1]), x)
         if library:
-            # XGBoost takes the zeros that a sparse matrix leaves out for missing values.
+            # XGBoost treats the zeros that a sparse matrix omits as missing values.
             for mark in [*booster_facts(model).values(), *([0.0] if self.sparse and library == "xgboost" else [])]:
                 x = self.op("Where", self.op("Equal", x, mark), np.nan, x)
             return self._trees(booster_file(model, "json")[1].decode(), x, len(columns))
@@ -162,14 +162,14 @@ class _Converter(Graph):
         return out
 
     def _encode(self, step: Any, columns: list[Column]) -> list[Column]:
-        """Asks the encoder for its output for each value of each column, and adds these tables."""
+        """Adds an encoder as lookup tables, built by running the encoder on every value of each column."""
         total = len(step.get_feature_names_out())
         widths = getattr(step, "_n_features_outs", [total // len(columns)] * len(columns))
         out: list[Column] = []
         for i, (c, width) in enumerate(zip(columns, widths, strict=True)):
             known = list(step.categories_[i])
             values = [v for v in known if not _is_missing(v)]
-            # Large ids go in as text, because a float would round them.
+            # Large ids are passed as text, because a float would round them.
             text = (
                 any(isinstance(v, str) or (isinstance(v, (int, np.integer)) and abs(v) >= 2**53) for v in values) and not c.tensor
             )
@@ -181,7 +181,7 @@ class _Converter(Graph):
             for rows in (slice(-2), slice(-2, -1), slice(-1, None)):
                 try:
                     encoded = step.transform(probe[rows])
-                except (ValueError, TypeError):  # it refuses missing or unknown values
+                except (ValueError, TypeError):  # the encoder refuses missing or unknown values
                     continue
                 self.sparse = hasattr(encoded, "toarray")
                 table[rows] = _dense((encoded if self.sparse else _dense(encoded))[:, len(out) : len(out) + width])
@@ -199,10 +199,10 @@ class _Converter(Graph):
         return out
 
     def _look_up(self, table: Any, row: str) -> str:
-        """Returns the rows of a table. One-hot rows are stored as positions, so that the file stays small."""
+        """Adds a lookup of `row` in a table. One-hot rows are stored as positions, so that the file stays small."""
         known = table[~np.isnan(table).any(axis=1)]
         if table.shape[1] < 2 or not (np.isin(known, (0, 1)).all() and (known.sum(axis=1) <= 1).all()):
             return self.op("Flatten", self.op("Gather", table, row))
         hot = self.op("Gather", np.where(table.sum(axis=1) == 1, table.argmax(axis=1), -1), row)
         ones = self.op("Cast", self.op("Equal", hot, np.arange(table.shape[1], dtype=np.int64)), to=DOUBLE)
-        return self.op("Add", ones, self.op("Gather", 0 * table[:, 0], row))  # NaN for a refused value
+        return self.op("Add", ones, self.op("Gather", 0 * table[:, 0], row))  # adds NaN for a value that the encoder refuses

@@ -20,7 +20,7 @@ def route_missing(model: Any, converted: Any) -> None:
 
 
 def lightgbm_text(model: Any) -> str:
-    """Returns a HistGradientBoosting model in LightGBM's format, which has its categorical splits and link functions."""
+    """Returns a HistGradientBoosting model in LightGBM's format, which supports its categorical splits and link functions."""
     outputs = model.n_trees_per_iteration_
     objective = "poisson" if model.loss in ("poisson", "gamma") else "regression"
     if hasattr(model, "classes_"):
@@ -39,7 +39,7 @@ def _tree(predictor: Any) -> dict[str, list[Any]]:
     number = np.where(leaf, -np.cumsum(leaf), np.cumsum(~leaf) - 1)
     splits = predictor.nodes[~leaf]
     categorical, missing_left = splits["is_categorical"] != 0, splits["missing_go_to_left"] != 0
-    # LightGBM sends a missing category to the right, so such a split is mirrored where it has to go left.
+    # LightGBM always sends a missing category right, so a split that sends it left is mirrored.
     mirrored = categorical & missing_left
     sets = predictor.raw_left_cat_bitsets[splits["bitset_idx"][categorical]]
     sets = np.where(mirrored[categorical, None], ~sets, sets)

@@ -1,4 +1,4 @@
-"""Predicts rows of a topic with a fitted model, as its own library would be asked."""
+"""Predicts rows of a topic with a fitted model's own library, to verify an import."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ READ_AS_MISSING = {"", "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "None",
 
 
 def with_predictions(fitted: Exported, rows: pa.Table, joins: list[tuple[str, bool]]) -> tuple[pa.Table, str]:
-    """Returns the rows that the model can predict, with its predictions, and its error for the other rows.
+    """Returns the rows that the model can predict, with its predictions added, and the model's error for the other rows.
 
-    `joins` has the column of each input of the file, and whether it is a category."""
+    `joins` holds the column of each input of the file, and whether that input is categorical.
+    """
     kept: list[int] = []
     parts, failure = [], ""
     with warnings.catch_warnings():
@@ -56,7 +57,7 @@ def _predict(model: Any, inputs: Any) -> Any:
 
 
 def _inputs(fitted: Exported, rows: pa.Table, joins: list[tuple[str, bool]]) -> Any:
-    """Returns the rows as the model was given its training rows: a DataFrame, or else a matrix."""
+    """Returns the rows in the form that the model was trained on: a DataFrame, or else a matrix."""
     model, library = fitted.model, library_of(fitted.model)
     categories, names = fitted.categories, list(getattr(model, "feature_names_in_", ()))
     if library == "lightgbm":
@@ -70,7 +71,7 @@ def _inputs(fitted: Exported, rows: pa.Table, joins: list[tuple[str, bool]]) -> 
             categories = {i: values for i, (_, values) in enumerate(lists) if values is not None}
         names = booster.feature_names or []
     width = len(joins) if fitted.positions is None else model.n_features_in_
-    columns: list[Any] = [np.zeros(rows.num_rows)] * width  # for columns that the model drops
+    columns: list[Any] = [np.zeros(rows.num_rows)] * width  # zeros stand in for columns that the model drops
     for i, (name, _) in zip(fitted.positions or range(width), joins, strict=True):
         if i in categories:
             columns[i] = _categories(rows[name].to_pylist(), categories[i], typed=bool(library))
@@ -84,7 +85,7 @@ def _inputs(fitted: Exported, rows: pa.Table, joins: list[tuple[str, bool]]) -> 
 
 
 def _categories(values: list[Any], categories: Any, *, typed: bool) -> Any:
-    """Returns a topic's values in the spelling of the categories; with `typed`, as a pandas category."""
+    """Maps a topic's values to the model's matching categories. With `typed`, returns a pandas Categorical."""
     arrow = isinstance(categories, pa.Array)
     known = categories.to_pylist() if arrow else list(categories)
     spelling = {key: c for c in reversed(known) for key in _keys(c)} | {c: c for c in known}
@@ -122,6 +123,6 @@ def _keys(category: Any) -> list[Any]:
 
 
 def _moment(text: str) -> str:
-    """Returns an ISO time in UTC without its separator, zone and midnight. Other texts stay as they are."""
+    """Normalizes an ISO time in UTC by removing the T, the zone and a time of 00:00:00. Other text is returned unchanged."""
     found = re.fullmatch(r"(\d{4}-\d\d-\d\d)(?:[T ]([\d:.]+))?(?:Z|\+00:00)?", text)
     return f"{found[1]} {found[2] or ''}".removesuffix("00:00:00") if found else text

@@ -1,1 +1,1 @@
-"""Rows into the stream, as the command `tidemill produce` writes them."""
+"""Writes rows to the stream, in the same way as the command `tidemill produce`."""

@@ -1,7 +1,8 @@
-"""Rows into topics as they happen: each call adds its rows, whatever was added before.
+"""Appends events directly to the stream. Every call adds its rows, regardless of earlier calls.
 
-An append has no key, so that nothing is known again by its content. Topics stay open between calls:
-one event costs one message and its answer."""
+These appends have no append key, so they are not deduplicated. Topics stay open between calls, so one event costs one message
+and its acknowledgement.
+"""
 
 from __future__ import annotations
 
@@ -21,22 +22,22 @@ from .produce import BATCH_ROWS, Produced, check_sizes, encoded
 from .topic import Stream, Topic, check_name
 from .write import Write, begin
 
-KNOWN = 5.0  # seconds until a topic's record is read again: others add columns and partitions
+KNOWN = 5.0  # seconds for which a topic's record is cached; other clients may add columns and partitions
 
 
 class Appender:
-    """Appends by one connection. It belongs to the event loop of its stream."""
+    """Appends events over one connection. Use it only in the event loop of its stream."""
 
     def __init__(self, stream: Stream) -> None:
         self.stream = stream
         self.topics: dict[str, Topic] = {}
         self.read: dict[str, float] = {}
-        """When each one's record was read."""
+        """The time at which each topic's record was last read."""
         self.turns: dict[str, int] = {}
         self.locks: dict[tuple[str, int], asyncio.Lock] = {}
 
     async def append(self, name: str, rows: pa.Table, partitions: int, key: str | None) -> Produced:
-        """Appends all rows, to a topic that is made when there is none."""
+        """Appends all rows, and creates the topic if it does not exist."""
         check_name(name)
         if len(rows.schema) == 0:
             schema.check(rows.schema)
@@ -49,7 +50,7 @@ class Appender:
             self.topics.pop(name, None)
             if not known:
                 raise
-        # It was deleted since the last call, and perhaps made again.
+        # The topic was deleted since the last call, and perhaps created again.
         return await self.put(await self.topic(name, rows, partitions), rows, key)
 
     async def topic(self, name: str, rows: pa.Table, partitions: int) -> Topic:
@@ -72,7 +73,7 @@ class Appender:
         fitted = columns.fit(rows, t.schema, t.name)
         fitted = fitted.select(schema.filled(fitted.schema, t.schema).names)
         new = schema.grown(t.schema, fitted.schema)
-        check_sizes(schema.align(fitted, new, t.name))  # all or none: no later row is refused
+        check_sizes(schema.align(fitted, new, t.name))  # refuse oversized rows before any row is stored
         if len(new) > len(t.schema):
             schema.check(new)
             await t.evolve(fitted.schema)
@@ -107,5 +108,5 @@ class Appender:
 
 
 def as_rows(data: Any) -> pa.Table:
-    """Returns what is to be appended as a table: one row, or whatever `columns.to_table` takes."""
+    """Converts one row, or any input that `columns.to_table` accepts, to a table."""
     return columns.to_table([data] if columns.is_row(data) else data)

@@ -1,9 +1,9 @@
-"""Where partitions end, noted in the bucket of topics.
+"""Records the end of each partition in the topics bucket.
 
-A partition's last message says which offset the next row gets. On a server that somebody else runs it
-can go, by a purge or a limit of age, and offsets go on nevertheless
-(docs/design/nats.md#offsets-survive-a-purge). Whoever appends
-notes the end a moment later; nothing waits for that but the end of a connection."""
+The next offset of a partition is normally read from its last message. On an external NATS server, a purge or an age limit can
+remove that message, but offsets must still continue (docs/design/nats.md#offsets-survive-a-purge). Each writer therefore
+records the end shortly after an append. Only closing the connection waits for that write.
+"""
 
 from __future__ import annotations
 
@@ -19,30 +19,31 @@ from ..errors import TidemillError
 if TYPE_CHECKING:
     from .topic import Stream, Topic
 
-EVERY = 0.1  # seconds between two notes of a partition
-WAIT = 5 * EVERY  # for the note of a writer that may live
-MOST_ROWS = 8 * (900 << 10)  # more than a message holds
+EVERY = 0.1  # minimum seconds between two writes of a partition's end
+WAIT = 5 * EVERY  # seconds to wait for a writer that may still be running to record the end
+MOST_ROWS = 8 * (900 << 10)  # upper bound on the number of rows in one message
 
 
 @dataclass(frozen=True)
 class End:
-    """A partition's last message and the offset after it."""
+    """The sequence number of a partition's last message, and the offset after that message."""
 
     seq: int = 0
     next: int = 0
 
 
 class Notes:
-    """What the bucket has yet to be told by one connection."""
+    """Queues one connection's updates of partition ends and append keys, and writes them to the topics bucket."""
 
     def __init__(self, stream: Stream) -> None:
         self.stream = stream
         self.new: dict[str, tuple[int, int, dict[str, Any]]] = {}
-        """By key: the connection over which a value was acknowledged, how new it is, and it."""
+        """Pending updates by bucket key: the number of the connection that got the acknowledgement, the sequence or append
+        number, and the value."""
         self.writer: asyncio.Task[None] | None = None
 
-    def tell(self, link: int, topic: Topic, p: int, end: End, prefix: str, number: int, rows: int) -> None:
-        """Has the bucket told, soon, that a partition ends there, and with which last key."""
+    def record(self, link: int, topic: Topic, p: int, end: End, prefix: str, number: int, rows: int) -> None:
+        """Queues an update of a partition's end, and of the last append key under `prefix` if there is one."""
         if prefix:
             last = {"prefix": prefix, "number": number, "rows": {"first": end.next - rows, "next": end.next}}
             self.new[topic.kept("k", p, prefix)] = (link, number, last)
@@ -53,27 +54,26 @@ class Notes:
     async def write(self) -> None:
         while self.new:
             new, self.new = self.new, {}
-            # Keys first: an end says that they are there.
+            # Append keys are written first, because a recorded end implies that its keys are recorded.
             for key, (link, age, value) in sorted(new.items(), reverse=True):
                 with contextlib.suppress(TidemillError, Exception):
                     await asyncio.wait_for(self.stream.raise_to(link, key, value, newer(age)), 2.0)
             await asyncio.sleep(EVERY)
 
     async def written(self) -> None:
-        """Returns when the bucket knows all, or after a moment."""
+        """Waits until all pending updates are written, for at most two seconds."""
         if self.writer is not None:
             with contextlib.suppress(asyncio.TimeoutError):
                 await asyncio.wait_for(asyncio.shield(self.writer), 2.0)
 
 
 def newer(age: int) -> Callable[[dict[str, Any]], bool]:
-    """Tells whether a value is at least so new."""
+    """Returns a predicate that reports whether a stored value's sequence or append number is at least `age`."""
     return lambda old: int(old.get("seq", old.get("number", 0))) >= age
 
 
 async def after(topic: Topic, p: int, last: End, state: dict[str, Any]) -> int:
-    """Returns the offset of the next row in a partition whose newest message is not there. `last` is
-    the newest that is."""
+    """Returns the next offset of a partition whose newest message has been removed. `last` is the newest remaining message."""
     want, end = int(state["last_seq"]), last
     until = asyncio.get_running_loop().time() + WAIT
     while end.seq != want:
@@ -87,6 +87,6 @@ async def after(topic: Topic, p: int, last: End, state: dict[str, Any]) -> int:
             break
         await asyncio.sleep(EVERY / 5)
     if end.seq < want and not int(state["messages"]):
-        # Nobody knows how many rows were in those: an offset is never given twice.
+        # The row counts of the lost messages are unknown. Skip the largest possible number, so that no offset is reused.
         return end.next + (want - end.seq) * MOST_ROWS
     return max(last.next, end.next)

@@ -1,4 +1,4 @@
-"""One message of a topic: docs/format/stream-message.md."""
+"""Encodes and decodes one message of a topic. See docs/format/stream-message.md."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from ..errors import CorruptError
 
 HEADER = struct.Struct("<2sHIQqQQ")
 MAGIC = b"T\x01"
-MAX_KEY = 1024  # bytes
+MAX_KEY = 1024  # longest append key, in bytes
 
 
 @dataclass(frozen=True)
 class Frame:
-    """A message but for its rows, which stay encoded in `body`."""
+    """A decoded message. Its rows stay encoded in `body`."""
 
     first: int  # offset of the first row
-    rows: int  # 1 to 2^32-1
-    fingerprint: int  # of the schema that the body is encoded with
-    mark: int  # random; by which an append knows its own message again
-    key: str  # "" or PREFIX/NUMBER
+    rows: int  # number of rows, 1 to 2^32-1
+    fingerprint: int  # fingerprint of the body's schema
+    mark: int  # random number by which a retried append recognizes its own message
+    key: str  # append key: "" or PREFIX/NUMBER
     body: bytes
 
     @property
@@ -34,7 +34,7 @@ class Frame:
         return replace(self, first=first)
 
     def seal(self) -> bytes:
-        """Returns the message, with its checksum."""
+        """Returns the encoded message, including its checksum."""
         key = self.key.encode()
         tail = key + b"\0" * (-len(key) & 7) + self.body
         head = bytearray(HEADER.pack(MAGIC, len(key), self.rows, 0, self.first, self.fingerprint, self.mark))
@@ -47,7 +47,7 @@ def checksum(seed: bytes, rest: bytes) -> int:
 
 
 def parse(data: bytes) -> Frame:
-    """Reads what `seal` wrote. Anything else is a CorruptError."""
+    """Decodes a message that `seal` encoded. Raises CorruptError for any other data."""
     if len(data) < HEADER.size:
         raise CorruptError(f"corrupt: message has {len(data)} bytes, fewer than its header")
     magic, k, rows, check, first, fingerprint, mark = HEADER.unpack_from(data)
@@ -70,7 +70,7 @@ def parse(data: bytes) -> Frame:
 
 
 def parse_key(key: str) -> tuple[str, int]:
-    """Splits PREFIX/NUMBER."""
+    """Splits an append key of the form PREFIX/NUMBER."""
     prefix, slash, digits = key.rpartition("/")
     if not slash or not (digits.isascii() and digits.isdigit()) or str(int(digits)) != digits:
         raise CorruptError(f"corrupt: append key {key!r} does not end in a decimal number")

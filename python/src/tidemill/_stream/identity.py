@@ -1,4 +1,4 @@
-"""Which input is which: a hash of a table's values, and which partition a key's rows go to."""
+"""Hashes that identify an input, and hashes that assign a row's key to a partition."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ import xxhash
 from ..errors import InvalidError
 from .schema import quote, type_name
 
-WINDOW = 65_536  # rows that are hashed at a time, however the table is cut into chunks
+WINDOW = 65_536  # number of rows hashed at a time, independent of the table's chunks
 
 
 def of_table(table: pa.Table) -> str:
-    """Returns a hash of the table's names, types and values: equal tables have equal ones, whatever
-    their chunks, offsets and the bytes below nulls."""
+    """Returns a hash of the table's column names, types and values. Equal tables have equal hashes, regardless of their
+    chunks, their offsets and the bytes in null slots."""
     h = xxhash.xxh3_128()
     for f in table.schema:
         h.update(f"{quote(f.name)} {type_name(f.name, f.type) if not pa.types.is_null(f.type) else 'null'}\n".encode())
@@ -32,7 +32,7 @@ def of_table(table: pa.Table) -> str:
 
 
 def feed(h: Any, a: Any) -> None:
-    """Adds an array's values."""
+    """Adds an array's values to the hash h."""
     h.update(struct.pack("<qq", len(a), a.null_count))
     if a.null_count:
         h.update(np.asarray(pc.is_valid(a).cast(pa.uint8())).tobytes())
@@ -60,7 +60,7 @@ def feed(h: Any, a: Any) -> None:
 
 
 def of_file(path: Path, name: str, key_column: str | None) -> str:
-    """Returns the identity that the command `tidemill produce` gives a file of a format."""
+    """Returns the identity that `tidemill produce` gives a file. `name` is the file's format."""
     h = xxhash.xxh3_128()
     with path.open("rb") as f:
         while block := f.read(1 << 20):
@@ -69,12 +69,12 @@ def of_file(path: Path, name: str, key_column: str | None) -> str:
 
 
 def by(key_column: str | None) -> str:
-    """Returns what a key column adds to an identity: it decides where rows go."""
+    """Returns the suffix that a key column adds to an input's identity, since the key decides each row's partition."""
     return "" if key_column is None else f":by={xxhash.xxh3_64_intdigest(key_column.encode()):016x}"
 
 
 def key_hashes(column: str, values: Any) -> npt.NDArray[np.uint64]:
-    """Hashes values by their meaning, not their width: 7 goes where 7 goes. Nulls go together."""
+    """Hashes key values independently of their type's width, so an int32 7 and an int64 7 are equal. Nulls hash to 0."""
     if isinstance(values, pa.ChunkedArray):
         values = pa.concat_arrays(values.chunks) if values.num_chunks else pa.array([], values.type)
     t = values.type
@@ -90,7 +90,7 @@ def key_hashes(column: str, values: Any) -> npt.NDArray[np.uint64]:
     ):
         if pa.types.is_floating(t):
             if t == pa.float16():
-                raise InvalidError(f"key column {column!r} has type {t} (use one of numbers, text or times)")
+                raise InvalidError(f"key column {column!r} has type {t} (use a column of numbers, text or times)")
             pattern, plain = "<d", values
         elif pa.types.is_timestamp(t) or pa.types.is_date32(t):
             pattern, plain = "<q", values.cast(pa.int32() if pa.types.is_date32(t) else pa.int64()).cast(pa.int64())
@@ -100,7 +100,7 @@ def key_hashes(column: str, values: Any) -> npt.NDArray[np.uint64]:
         numbers = distinct.dictionary.to_pylist()
         of = [xxhash.xxh3_64_intdigest(struct.pack(pattern, v)) for v in numbers]
     else:
-        raise InvalidError(f"key column {column!r} has type {t} (use one of numbers, text or times)")
+        raise InvalidError(f"key column {column!r} has type {t} (use a column of numbers, text or times)")
     table = np.array([*of, 0], dtype=np.uint64)
     index = np.asarray(pc.fill_null(distinct.indices.cast(pa.int64()), len(of)))
     out: npt.NDArray[np.uint64] = table[index]

@@ -1,4 +1,4 @@
-"""Rows into topics through a node, which knows what of an input is there and appends the rest."""
+"""Sends rows to topics through a node. The node skips the rows of an input that are already stored."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from . import schema
 from .produce import Input, Produced, Progress, check_sizes
 from .topic import check_name
 
-PIECE_ROWS, PIECE_BYTES = 65_536, 8 << 20  # of one message
-KNOWN = 5.0  # seconds until a topic is looked at again: others add columns and partitions
+PIECE_ROWS, PIECE_BYTES = 65_536, 8 << 20  # size limits of one gRPC message
+KNOWN = 5.0  # seconds for which a topic's schema is cached; other clients may add columns and partitions
 
 
 def method(name: str, request: Any, answer: Any) -> tuple[str, Any, Any]:
@@ -49,7 +49,7 @@ class Topics:
         self.line().call(DELETE, pb.TopicRequest(topic=name))
 
     def schema(self, name: str) -> pa.Schema | None:
-        """Returns the columns of a topic; None: there is none."""
+        """Returns a topic's schema, or None if the topic does not exist."""
         check_name(name)
         try:
             return schema.decode(self.line().call(DESCRIBE, pb.TopicRequest(topic=name)).schema)
@@ -57,7 +57,7 @@ class Topics:
             return None
 
     def append(self, name: str, rows: pa.Table, partitions: int, key: str | None) -> Produced:
-        """Adds events."""
+        """Appends events, reusing the open call for this topic, partition count and key."""
         with self.lock:
             e = self.events.setdefault((name, partitions, key), Events(self, name, partitions, key))
         return e.append(rows)
@@ -70,16 +70,16 @@ class Topics:
 
 
 class Feed:
-    """A call that adds the rows of one input."""
+    """A streaming Produce call that appends the rows of one input."""
 
     def __init__(self, line: _rpc.Line, what: Any) -> None:
         self.line = line
         self.given: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self.given.put(pb.Rows(input=what))
-        self.answers = line.talk(PRODUCE, iter(self.given.get, None))
+        self.answers = line.exchange(PRODUCE, iter(self.given.get, None))
 
     def put(self, rows: pa.Table) -> Any:
-        """Adds rows, and returns what the call has stored when they are."""
+        """Sends rows and waits until they are stored. Returns the running totals of the call."""
         out = pa.BufferOutputStream()
         with pa.ipc.new_stream(out, rows.schema) as w:
             w.write_table(rows.combine_chunks())
@@ -95,13 +95,13 @@ class Feed:
 
 
 class Fitted:
-    """A topic's columns as rows come that have others."""
+    """Tracks a topic's schema as incoming rows add columns to it."""
 
     def __init__(self, name: str, topic: pa.Schema | None) -> None:
         self.name, self.topic = name, topic
 
     def fit(self, rows: pa.Table, key: str | None) -> pa.Table:
-        """Returns rows with the topic's types, without columns that hold no value at all and that the topic lacks."""
+        """Casts rows to the topic's types, and drops all-null columns that the topic lacks."""
         if len(rows.schema) == 0:
             schema.check(rows.schema)
         if key is not None and key not in rows.column_names:
@@ -121,12 +121,12 @@ class Fitted:
 
 
 class Sending:
-    """A produce under way."""
+    """One run of `Client.produce` that sends its rows through a node."""
 
     def __init__(self, topics: Topics, name: str, source: Input, partitions: int, key: str | None) -> None:
         if not 0 <= partitions <= 1024:
             raise InvalidError(f"topic {name!r}: {partitions} partitions (use 1 to 1024)")
-        self.fitted = Fitted(name, topics.schema(name))  # fails where the node has no such call, before a row is taken
+        self.fitted = Fitted(name, topics.schema(name))  # fails before any row is read if the node lacks the service
         self.topics, self.name, self.input, self.key = topics, name, source, key
         self.what = pb.Input(topic=name, partitions=partitions, key=key or "", id=source.prefix, former=source.former)
 
@@ -153,23 +153,24 @@ class Sending:
 
 
 def pieces(rows: pa.Table) -> Iterator[pa.Table]:
-    """Cuts rows into what one message holds; none make one piece, which makes the topic."""
+    """Splits rows into pieces that fit one message. An empty table gives one empty piece, which creates the topic."""
     step = max(1, min(PIECE_ROWS, len(rows) * PIECE_BYTES // max(1, rows.nbytes)))
     for at in range(0, max(1, len(rows)), step):
         yield rows.slice(at, step)
 
 
 class Events:
-    """The events that this process adds to a topic in one way.
+    """Appends this process's events to one topic, with one partition count and key.
 
-    The call stays open: one event costs one message and its answer."""
+    The streaming call stays open, so one event costs one message and its reply.
+    """
 
     def __init__(self, topics: Topics, name: str, partitions: int, key: str | None) -> None:
         self.topics, self.name, self.partitions, self.key = topics, name, partitions, key
         self.lock = threading.Lock()
         self.feed: Feed | None = None
         self.fitted = Fitted(name, None)
-        self.looked = 0.0
+        self.schema_read_at = 0.0
         self.had: Any = pb.Stored()
 
     def append(self, rows: pa.Table) -> Produced:
@@ -180,14 +181,14 @@ class Events:
             except NotFoundError:
                 if not again:
                     raise
-            return self.put(rows)  # the topic was deleted since the last call, and perhaps made again
+            return self.put(rows)  # the topic was deleted since the last call, and perhaps created again
 
     def put(self, rows: pa.Table) -> Produced:
-        if self.feed is None or not self.feed.answers.is_active() or time.monotonic() - self.looked > KNOWN:
+        if self.feed is None or not self.feed.answers.is_active() or time.monotonic() - self.schema_read_at > KNOWN:
             self.close()
-            self.fitted, self.looked = Fitted(self.name, self.topics.schema(self.name)), time.monotonic()
+            self.fitted, self.schema_read_at = Fitted(self.name, self.topics.schema(self.name)), time.monotonic()
         fitted = self.fitted.fit(rows, self.key)
-        check_sizes(fitted)  # all or none: no later row is refused
+        check_sizes(fitted)  # refuse oversized rows before any row is stored
         if self.feed is None:
             what = pb.Input(topic=self.name, partitions=self.partitions, key=self.key or "")
             self.feed, self.had = Feed(self.topics.line(), what), pb.Stored()

@@ -1,9 +1,9 @@
-"""Tables into a topic, each row once.
+"""Writes tables directly to a topic, each row exactly once.
 
-Its one law: run again, it goes on. Every append carries a key: the input's identity and the number
-of the input row after its last one. A run begins by asking each partition for the last key under
-that identity and leaves out the rows before it, so that however a run ended, and however the next
-one cuts its batches, no row is there twice and none is missing."""
+A repeated run resumes the earlier one. Every append carries a key: the input's identity, and the number of the input row that
+follows the append. A run first reads each partition's last key under that identity, and skips the rows before it. No row is
+therefore duplicated or missing, however the earlier run ended and however the new run batches its rows.
+"""
 
 from __future__ import annotations
 
@@ -30,45 +30,45 @@ from . import identity, schema
 from .topic import Stream, Topic, check_name
 from .write import Write, begin
 
-BATCH_ROWS = 4096  # of one append
-BATCH_BYTES = 512 << 10  # of one append, encoded
-MAX_APPEND = 900 << 10  # bytes that a message may hold
-GROUP = 16_384  # rows of an iterator that are one table
+BATCH_ROWS = 4096  # maximum number of rows in one append
+BATCH_BYTES = 512 << 10  # target size of one encoded append, in bytes
+MAX_APPEND = 900 << 10  # largest message body, in bytes
+GROUP = 16_384  # maximum number of an iterator's rows that are grouped into one table
 GROUP_SECONDS = 0.5
 
 
 @dataclass(frozen=True)
 class Progress:
-    """How far a `produce` is."""
+    """The progress of a call of `produce`."""
 
-    rows: int  # appended by this call
-    skipped: int  # found to be there already
-    total: int | None  # rows of the input; None when unknown
+    rows: int  # number of rows appended by this call
+    skipped: int  # number of rows that were already stored
+    total: int | None  # number of rows in the input; None if unknown
 
 
 @dataclass
 class Produced:
-    """What came of a `produce`."""
+    """The result of `produce` or `append`."""
 
     topic: str
-    rows: int = 0  # appended by this call
-    skipped: int = 0  # found to be there already
+    rows: int = 0  # number of rows appended by this call
+    skipped: int = 0  # number of rows that were already stored
     appends: int = 0
     next: list[int] = field(default_factory=list)
-    """The offset after this call's last row, for each partition; 0 where it had none."""
+    """The offset after this call's last row in each partition; 0 for a partition that received no rows."""
     left_out: list[str] = field(default_factory=list)
-    """Columns that held no value at all and that the topic does not have."""
+    """Columns that were omitted because they held only nulls and the topic does not have them."""
     odd: dict[str, str] = field(default_factory=dict)
-    """Columns of a file that topics have no type for, with the reasons; they are left out too."""
+    """Columns of a file that were omitted because topics do not support their type, with the reason for each."""
 
     def add(self, more: Produced) -> None:
-        """Takes in what came of later rows."""
+        """Adds the result of a later append to this one."""
         self.rows, self.skipped, self.appends = self.rows + more.rows, self.skipped + more.skipped, self.appends + more.appends
         pairs = itertools.zip_longest(self.next, more.next, fillvalue=0)
         self.next = [max(a, b) for a, b in pairs]
 
     def remarks(self, ident: str | None) -> list[str]:
-        """Says what a caller might not expect."""
+        """Returns warnings about omitted columns and skipped rows."""
         out = [f"left out: {why}" for why in self.odd.values()]
         if self.left_out:
             names = ", ".join(map(repr, self.left_out))
@@ -76,11 +76,11 @@ class Produced:
         if self.skipped:
             several = "rows were" if self.skipped > 1 else "row was"
             if ident is None:
-                why = "these very rows were produced before"
-                way = "events that may be equal and count each are for client.append"
+                why = "the same rows were produced before"
+                way = "use client.append for events that may repeat"
             else:
-                why = f"id {ident!r} had come that far"
-                way = "give other rows another id, and events to client.append"
+                why = f"they were produced before under id {ident!r}"
+                way = "use another id for different rows, or client.append for events"
             out.append(
                 f"{self.skipped:,} of {self.rows + self.skipped:,} {several} in topic {self.topic!r} already and not added: "
                 f"{why} ({way})"
@@ -90,13 +90,13 @@ class Produced:
 
 @dataclass
 class Input:
-    """Rows with an identity. `tables` gives them in order, each time in the same one."""
+    """Rows with an identity. `tables` must yield them in the same order in every run."""
 
     prefix: str
     tables: Iterator[pa.Table]
     total: int | None
     former: str = ""
-    """The identity that earlier releases gave it, where that is another one."""
+    """The identity that earlier releases gave this input, if it differs."""
     odd: dict[str, str] = field(default_factory=dict)
 
 
@@ -110,7 +110,7 @@ def as_input(data: Any, ident: str | None, key: str | None) -> Input:
     if isinstance(data, Iterator):
         if ident is None:
             raise InvalidError(
-                "rows that come by an iterator have no identity to go on by (give id=…, or add events by client.append)"
+                "an iterator needs an id, so that an interrupted call can resume (give id=…, or add events with client.append)"
             )
         return Input(f"{ident}/0", grouped(data), None)
     table = columns.to_table(data)
@@ -124,8 +124,7 @@ def as_input(data: Any, ident: str | None, key: str | None) -> Input:
 
 
 def grouped(items: Iterator[Any]) -> Iterator[pa.Table]:
-    """Returns tables as they come. Single rows are put together, up to GROUP of them or those of half
-    a second."""
+    """Yields the iterator's tables. Single rows are grouped into tables of up to GROUP rows or GROUP_SECONDS seconds."""
     rows: list[Any] = []
     began = 0.0
     try:
@@ -145,7 +144,7 @@ def grouped(items: Iterator[Any]) -> Iterator[pa.Table]:
                     yield columns.to_table(ready)
                 yield columns.to_table(item)
     except Exception:
-        if rows:  # what came before the input broke is kept
+        if rows:  # keep the rows that were read before the input failed
             yield columns.to_table(rows)
         raise
     if rows:
@@ -153,7 +152,7 @@ def grouped(items: Iterator[Any]) -> Iterator[pa.Table]:
 
 
 def file_input(path: Path, ident: str | None, key: str | None) -> Input:
-    """Reads a file as `tidemill produce` does: the same bytes are the same input for both."""
+    """Opens a file as an Input. It gets the same identity as `tidemill produce` gives it."""
     suffix = path.suffix.lower()
     name = {".parquet": "parquet", ".arrow": "arrow", ".ipc": "arrow", ".feather": "arrow"}.get(suffix)
     if name is None:
@@ -189,7 +188,7 @@ def arrow_batches(path: Path) -> Iterable[Any]:
 
 
 class Bar:
-    """A line on the terminal that says how far it is."""
+    """A progress line on the terminal."""
 
     def __init__(self, topic: str) -> None:
         self.topic, self.began, self.last, self.shown = topic, time.monotonic(), 0.0, False
@@ -211,7 +210,7 @@ class Bar:
 
 
 class Run:
-    """A produce under way, driven from the caller's thread."""
+    """One run of `Client.produce` that writes directly to the stream, driven from the caller's thread."""
 
     def __init__(self, loop: Loop, stream: Stream, name: str, source: Input, partitions: int, key: str | None) -> None:
         check_name(name)
@@ -248,7 +247,7 @@ class Run:
         return self.result
 
     async def opened(self, rows: pa.Schema) -> Topic:
-        """Opens the topic, or makes it with these columns."""
+        """Opens the topic, or creates it with these columns."""
         if len(rows) == 0:
             schema.check(rows)
         if self.key is not None and self.key not in rows.names:
@@ -262,7 +261,7 @@ class Run:
         return self.topic
 
     async def prepare(self, t: Topic, rows: pa.Schema) -> None:
-        """Adds the columns that the topic lacks, and asks how far the input is."""
+        """Adds the columns that the topic lacks. On the first call, also finds the position at which to resume."""
         r = t.record
         if self.partitions and r.usable() != self.partitions:
             raise InvalidError(
@@ -278,9 +277,9 @@ class Run:
             self.begun = True
 
     async def resume(self, t: Topic) -> None:
-        """Asks each partition how far the input is there. An input that was begun before the topic
-        grew goes on over as many partitions as it was begun with, and one that an earlier release
-        knew by another identity goes on under that."""
+        """Finds the position at which the input resumes in each partition. An input that began before the topic gained
+        partitions continues with its original partition count. An input that an earlier release began under another identity
+        keeps that identity."""
         if self.input.former:
             prefix, self.input.prefix, self.input.former = self.input.prefix, self.input.former, ""
             await self.resume(t)
@@ -302,8 +301,8 @@ class Run:
         self.result.next = [0] * sizes[-1]
 
     async def check_text(self, t: Topic, sizes: list[int]) -> None:
-        """Refuses an id under which `tidemill produce` has begun a text: it compares records as they are
-        written, which tables do not have, and would be added once more."""
+        """Refuses an id that `tidemill produce` has used for a text file. The command compares the text of records, which
+        tables lack, so the rows would be appended again."""
         if not self.input.prefix.endswith("/0"):
             return
         for i, n in enumerate(sizes):
@@ -311,8 +310,8 @@ class Run:
             for p in range(n):
                 if await t.last_key(p, prefix):
                     raise InvalidError(
-                        f"id {self.input.prefix[:-2]!r} is that of a text which `tidemill produce` has begun to add to topic "
-                        f"{self.name!r} (go on with that command, or give another id)"
+                        f"id {self.input.prefix[:-2]!r} belongs to a text file that `tidemill produce` has begun to add "
+                        f"to topic {self.name!r} (continue with that command, or give another id)"
                     )
 
     def deal(self, table: pa.Table, first: int) -> npt.NDArray[np.int64]:
@@ -324,7 +323,7 @@ class Run:
         return np.asarray(hashes % np.uint64(n), dtype=np.int64)
 
     async def put(self, t: Topic, table: pa.Table, first: int) -> None:
-        """Appends the rows of a table whose first one has input index `first`."""
+        """Appends the rows of a table. `first` is the index of its first row in the input."""
         of = self.deal(table, first)
         index = np.arange(len(table), dtype=np.int64)
         write = begin(index + first >= np.asarray(self.frm)[of]) if t.record.usable() > 1 else None
@@ -353,7 +352,7 @@ class Run:
                 continue
             next_ = await t.append(p, n, body, self.prefix, number, self.frm[p], 60.0, write.encode(mine[:n]) if write else "")
             if next_ is None:
-                # Another run of the same input is at work: see how far it is.
+                # Another run is writing the same input. Continue from its position.
                 self.frm[p] = await t.last_key(p, self.prefix)
                 continue
             self.frm[p] = number
@@ -364,14 +363,14 @@ class Run:
 
 
 def check_sizes(table: pa.Table) -> None:
-    """Refuses a table with a row that no append holds, before any of its rows is stored."""
+    """Raises InvalidError if a row is too large for one append. Call it before storing any row of the table."""
     at = 0 if sum(map(widest, table.columns)) > BATCH_BYTES else len(table)
     while at < len(table):
         at += encoded(table.slice(at, BATCH_ROWS), at)[0]
 
 
 def widest(column: Any) -> int:
-    """Returns how many bytes a value of the column takes at most, or more."""
+    """Returns an upper bound on the size of one value of the column, in bytes."""
     t = column.type
     if pa.types.is_string(t) or pa.types.is_binary(t):
         return (pc.max(pc.binary_length(column)).as_py() or 0) + 8
@@ -381,8 +380,8 @@ def widest(column: Any) -> int:
 
 
 def encoded(table: pa.Table, first: int) -> tuple[int, bytes]:
-    """Returns how many of the first rows fit one append, and them as one Arrow message. `first` is the
-    number of the first one for the caller."""
+    """Encodes as many leading rows as fit in one append. Returns their number and the Arrow message. `first` is the index of
+    the first row in the input, for error messages."""
     n = len(table)
     while n > 1 and table.slice(0, n).nbytes > BATCH_BYTES:
         n = (n + 1) // 2
@@ -396,6 +395,6 @@ def encoded(table: pa.Table, first: int) -> tuple[int, bytes]:
             largest = max(table.column_names, key=lambda name: widest(table.column(name).slice(0, 1)))
             raise InvalidError(
                 f"row {first} takes {len(body)} bytes, more than {MAX_APPEND}, most of them in column {largest!r} "
-                "(leave out what is large)"
+                "(shorten the value, or leave the column out)"
             )
         n = max(1, min(n - 1, n * BATCH_BYTES // len(body)))

@@ -1,4 +1,4 @@
-"""A topic's schema: its fingerprint, and which rows fit it."""
+"""Computes the fingerprint of a topic's schema, and fits rows to the schema."""
 
 from __future__ import annotations
 
@@ -35,8 +35,7 @@ NAMES = {
 
 
 def type_name(column: str, t: pa.DataType) -> str:
-    """Returns the type as the fingerprint writes it. A type that topics are not made with here is
-    an InvalidError that names the column."""
+    """Returns the type's name as fingerprints spell it. An unsupported type is an InvalidError that names the column."""
     name = NAMES.get(t)
     if name is not None:
         return name
@@ -50,12 +49,12 @@ def type_name(column: str, t: pa.DataType) -> str:
         nullable = ", nullable" if t.value_field.nullable else ""
         return f"{of}<{t.value_field.name}: {type_name(column, t.value_type)}{nullable}>{size}"
     if pa.types.is_null(t):
-        raise InvalidError(f"column {column!r} holds no value at all, so its type is unknown (cast it, or leave it out)")
-    raise InvalidError(f"column {column!r} has type {t}, which streams do not carry (cast it to a plain type, such as string)")
+        raise InvalidError(f"column {column!r} holds no values, so its type is unknown (cast it, or leave it out)")
+    raise InvalidError(f"column {column!r} has type {t}, which topics do not support (cast it to a plain type, such as string)")
 
 
 def quote(s: str) -> str:
-    """Quotes as Go does, which fingerprints are made of."""
+    """Quotes a string as Go's strconv.Quote does, because fingerprints are computed from names quoted in that way."""
     short = {
         '"': '\\"',
         "\\": "\\\\",
@@ -84,7 +83,7 @@ def quote(s: str) -> str:
 
 
 def fingerprint(schema: pa.Schema) -> int:
-    """Hashes names, types and nullability, in order. It is never 0."""
+    """Returns a hash of the columns' names, types and nullability, in order. The hash is never 0."""
     text = "".join(f"{quote(f.name)} {type_name(f.name, f.type)} {'true' if f.nullable else 'false'}\n" for f in schema)
     return max(xxhash.xxh3_64_intdigest(text.encode()), 1)
 
@@ -106,7 +105,7 @@ def bare(schema: pa.Schema) -> pa.Schema:
 
 
 def check(schema: pa.Schema) -> None:
-    """Refuses what a topic cannot be made with."""
+    """Raises InvalidError if a topic cannot be created with this schema."""
     if len(schema) == 0:
         raise InvalidError("the rows have no columns (name at least one)")
     if len(schema) > MAX_COLUMNS:
@@ -116,22 +115,22 @@ def check(schema: pa.Schema) -> None:
 
 
 def grown(topic: pa.Schema, rows: pa.Schema) -> pa.Schema:
-    """Returns the topic's schema with the columns that it lacks of rows, at its end and nullable."""
+    """Returns the topic's schema, extended by the columns of `rows` that it lacks. The new columns are nullable."""
     have = set(topic.names)
     new = [pa.field(f.name, f.type) for f in rows if f.name not in have]
     return pa.schema([*topic, *new]) if new else topic
 
 
 def filled(rows: pa.Schema, topic: pa.Schema | None = None) -> pa.Schema:
-    """Returns rows' schema without columns that hold no value at all and that the topic lacks: what
-    type they would have is not known, and a column that comes later has no value in older rows."""
+    """Returns the schema `rows` without the all-null columns that the topic lacks. Their type is unknown, and they can be
+    added later, since a new column is null in older rows."""
     have = set() if topic is None else set(topic.names)
     return pa.schema([f for f in rows if f.name in have or not pa.types.is_null(f.type)])
 
 
 def align(table: pa.Table, schema: pa.Schema, topic: str) -> pa.Table:
-    """Returns the table with the topic's columns, in its order, and null where it has none. The
-    types are the topic's already."""
+    """Returns the table with the topic's columns in the topic's order, filling absent columns with nulls. The table's columns
+    must already have the topic's types."""
     columns = []
     for f in schema:
         at = table.schema.get_field_index(f.name)

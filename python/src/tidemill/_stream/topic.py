@@ -1,5 +1,5 @@
-"""Topics on JetStream, by the rules of docs/format/stream-message.md: the next offset is read
-from the last message, and an append is published on the condition that it still is the last one."""
+"""Topics on JetStream, as docs/format/stream-message.md specifies them. The next offset is read from the last message, and an
+append is published on the condition that this message is still the last one."""
 
 from __future__ import annotations
 
@@ -39,23 +39,23 @@ T = TypeVar("T")
 
 BUCKET = "TIDEMILL_TOPICS"
 KV_STREAM = "KV_" + BUCKET
-ATTEMPT = 5.0  # seconds of one request before it is tried again
-FIRST_RESERVE, LEAST_RESERVE, MOST_STEP = 16 << 20, 64 << 10, 512 << 20  # bytes of a partition
-MESSAGE_BYTES = 2 << 20  # more than any message with its subject and headers takes
-HEADER_BYTES = 128  # more than the headers of a message take without the value of a Write
+ATTEMPT = 5.0  # seconds to wait for one request before retrying it
+FIRST_RESERVE, LEAST_RESERVE, MOST_STEP = 16 << 20, 64 << 10, 512 << 20  # storage reserved per partition, in bytes
+MESSAGE_BYTES = 2 << 20  # upper bound on the size of a message with its subject and headers
+HEADER_BYTES = 128  # upper bound on the size of a message's headers, without the value of its Write
 
 WRONG_LAST = {10071, 10164}
 FULL = {10002, 10005, 10023, 10027, 10047, 10122}
 NO_LEADER = 10008
 NO_PEERS, NOT_CLUSTERED = 10005, 10074
-IN_CLUSTER = 3  # replicas where there are so many servers, as in internal/broker/bucket
+IN_CLUSTER = 3  # number of replicas if there are enough servers, as in internal/broker/bucket
 STORE_FAILED = 10077
 TOO_LARGE = 10054
 NOT_FOUND, STREAM_NOT_FOUND, STREAM_IN_USE = 10037, 10059, 10058
 
 
 class ApiError(Exception):
-    """What JetStream answered instead of what was asked."""
+    """An error response from the JetStream API."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -68,12 +68,12 @@ class ApiError(Exception):
 
 
 class TransientError(Exception):
-    """The request may work when it is tried again, and may have worked."""
+    """A temporary failure. A retry may succeed, and the failed request may have taken effect."""
 
 
 @dataclass
 class Record:
-    """A topic's record. It changes by compare-and-set alone."""
+    """A topic's record in the topics bucket. It is changed only by compare-and-set."""
 
     identity: str
     partitions: int
@@ -125,7 +125,7 @@ class Record:
         )
 
     def usable(self) -> int:
-        """Returns how many partitions exist."""
+        """Returns the number of partitions that exist. While the topic is growing, this is the former number."""
         return self.former[-1] if self.state == "growing" and self.former else self.partitions
 
 
@@ -135,12 +135,11 @@ def escape(name: str) -> str:
 
 def check_name(name: str) -> None:
     if not re.fullmatch(r"[A-Za-z0-9_.-]{1,128}", name) or name in (".", ".."):
-        raise InvalidError(f"the topic name {name!r} is none (use 1 to 128 characters of A-Z a-z 0-9 _ . -)")
+        raise InvalidError(f"the topic name {name!r} is invalid (use 1 to 128 characters of A-Z a-z 0-9 _ . -)")
 
 
 def token(prefix: str) -> str:
-    """Returns the last part of the subject of messages whose keys have this prefix; "" is for those
-    without a key."""
+    """Returns the last subject token for messages whose append keys have this prefix. Messages without a key use ""."""
     if not prefix:
         return "-"
     return base64.urlsafe_b64encode(xxhash.xxh3_64_digest(prefix.encode())).rstrip(b"=").decode()
@@ -148,26 +147,26 @@ def token(prefix: str) -> str:
 
 @dataclass
 class Stored:
-    """A message as it lies in a partition."""
+    """A stored message with its JetStream sequence number."""
 
     seq: int
     frame: Frame
 
 
 class Stream:
-    """A connection to the stream. It belongs to one event loop."""
+    """A connection to the stream. Use it only in one event loop."""
 
     def __init__(self, nc: Any, url: str) -> None:
         self.nc, self.url = nc, url
         self.notes = Notes(self)
 
     def link(self) -> int:
-        """Numbers the connections to the server. Behind the next one may be a stream that was restored from a backup, where
-        nothing holds that was learned of the lost one."""
+        """Returns a number that changes with each reconnect. After a reconnect the stream may have been restored from a
+        backup, so cached state is no longer valid."""
         return int(self.nc.stats["reconnects"])
 
     async def call(self, subject: str, request: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Asks JetStream once."""
+        """Sends one request to the JetStream API, without retries."""
         data = b"" if request is None else json.dumps(request).encode()
         return await self.send("$JS.API." + subject, data, None)
 
@@ -176,7 +175,7 @@ class Stream:
             msg = await self.nc.request(subject, data, timeout=ATTEMPT, headers=headers)
         except (nats.errors.Error, asyncio.TimeoutError, OSError) as e:
             if isinstance(e, nats.errors.MaxPayloadError):
-                raise InvalidError(f"a message of {len(data)} bytes is larger than the stream takes") from e
+                raise InvalidError(f"a message of {len(data)} bytes exceeds the stream's size limit") from e
             raise TransientError(str(e) or type(e).__name__) from e
         try:
             answer: dict[str, Any] = json.loads(msg.data)
@@ -184,13 +183,13 @@ class Stream:
             raise CorruptError("the stream's answer cannot be read: corrupt") from e
         if "error" in answer:
             code, text = int(answer["error"].get("err_code", 0)), str(answer["error"].get("description", ""))
-            if code == NO_LEADER or (code == NO_PEERS and "offline" in text):  # a server that is offline may return
+            if code == NO_LEADER or (code == NO_PEERS and "offline" in text):  # an offline server may come back
                 raise TransientError(text)
             raise ApiError(code, text)
         return answer
 
     async def persist(self, what: str, f: Callable[[], Awaitable[T]], timeout: float = 60.0) -> T:
-        """Asks until there is an answer: for what may be asked twice."""
+        """Retries `f` with back-off after transient errors, until `timeout`. The request must be idempotent."""
         end, wait = time.monotonic() + timeout, 0.01
         while True:
             try:
@@ -205,7 +204,7 @@ class Stream:
     def check_refused(self) -> None:
         last = str(getattr(self.nc, "last_error", "") or "").lower()
         if "permissions violation" in last or "authorization" in last:
-            raise DeniedError(f"the stream does not let this certificate do that: {last}")
+            raise DeniedError(f"the stream denied this request for the client's certificate: {last}")
 
     async def message(self, stream: str, request: dict[str, Any]) -> tuple[int, str, bytes] | None:
         """Returns sequence, headers and data of a stored message, or None."""
@@ -223,12 +222,12 @@ class Stream:
         )
 
     async def value(self, key: str) -> tuple[int, bytes] | None:
-        """Returns revision and value of an entry of the bucket; None where there is none."""
+        """Returns the revision and value of an entry in the topics bucket, or None if it does not exist."""
         got = await self.message(KV_STREAM, {"last_by_subj": f"$KV.{BUCKET}.{key}"})
         return None if got is None or "KV-Operation: " in got[1] else (got[0], got[2])
 
     async def raise_to(self, link: int, key: str, value: dict[str, Any], enough: Callable[[dict[str, Any]], bool]) -> None:
-        """Writes an entry of the bucket over connection `link`, unless what is there is at least as new."""
+        """Writes an entry of the topics bucket, unless the stored value is at least as new or connection `link` was lost."""
         while True:
             old = await self.message(KV_STREAM, {"last_by_subj": f"$KV.{BUCKET}.{key}"})
             if self.link() != link or not self.nc.is_connected:
@@ -254,10 +253,10 @@ class Stream:
         subject = f"$KV.{BUCKET}.t.{escape(topic)}"
         expect = r.revision
         if expect == 0:
-            # A key that was deleted has a last message too.
+            # A deleted key still has a last message, which is its delete marker.
             left = await self.message(KV_STREAM, {"last_by_subj": subject})
             if left and "KV-Operation: " not in left[1]:
-                raise ConflictError(f"write the record of topic {topic!r}: somebody else has made it")
+                raise ConflictError(f"write the record of topic {topic!r}: another client has created it")
             expect = left[0] if left else 0
         try:
             ack = await self.send(subject, r.write(), {"Nats-Expected-Last-Subject-Sequence": str(expect)})
@@ -266,7 +265,7 @@ class Stream:
                 raise ConflictError(f"write the record of topic {topic!r}: conflict") from e
             raise api_error(e, f"write the record of topic {topic!r}") from e
         except TransientError as e:
-            # It may have been written: whoever reads it next finds out.
+            # The write may have succeeded. The caller finds out when it reads the record again.
             raise ConflictError(f"write the record of topic {topic!r}: {e}") from e
         r.revision = int(ack["seq"])
 
@@ -303,7 +302,7 @@ class Stream:
                 config["num_replicas"] = 1
 
     async def replicas(self) -> int:
-        """Returns how many servers keep a partition: as many as keep the bucket of topics."""
+        """Returns the number of replicas for a partition, which is the same as for the topics bucket."""
         try:
             info = await self.persist("open the bucket of topics", lambda: self.call("STREAM.INFO." + KV_STREAM))
         except ApiError as e:
@@ -339,7 +338,7 @@ class Stream:
         return sorted(found)
 
     async def create(self, name: str, partitions: int, schema: pa.Schema) -> Topic:
-        """Opens a topic, made when there is none."""
+        """Opens a topic, and creates it if it does not exist."""
         if not await self.has_bucket():
             await self.make_bucket()
         while True:
@@ -375,7 +374,7 @@ class Stream:
             return Topic(self, name, r)
 
     async def delete(self, name: str) -> None:
-        """Deletes a topic with its rows, or goes on with that."""
+        """Deletes a topic with its rows, or completes an interrupted deletion."""
         while True:
             r = await self.load(name) if await self.has_bucket() else None
             if r is None:
@@ -395,7 +394,7 @@ class Stream:
                 )
                 return
             except (ConflictError, TransientError):
-                continue  # somebody else deletes it too, or an answer was lost
+                continue  # another client is deleting the topic too, or a reply was lost
             except ApiError as e:
                 if e.code not in WRONG_LAST:
                     raise api_error(e, f"delete topic {name!r}") from e
@@ -408,15 +407,19 @@ class Stream:
                 raise
 
     async def forget(self, subjects: str) -> None:
-        """Removes what is kept of a topic's holders and keys."""
+        """Purges the entries of the topics bucket that match `subjects`: a topic's holds, append keys or partition ends."""
         info = await self.persist(
-            "look for what is kept", lambda: self.call("STREAM.INFO." + KV_STREAM, {"subjects_filter": subjects})
+            "list a topic's entries in the topics bucket",
+            lambda: self.call("STREAM.INFO." + KV_STREAM, {"subjects_filter": subjects}),
         )
         for s in info["state"].get("subjects") or {}:
-            await self.persist("remove what is kept", partial(self.send, s, b"", {"KV-Operation": "PURGE", "Nats-Rollup": "sub"}))
+            await self.persist(
+                "remove a topic's entries from the topics bucket",
+                partial(self.send, s, b"", {"KV-Operation": "PURGE", "Nats-Rollup": "sub"}),
+            )
 
     async def finish(self, name: str, r: Record) -> None:
-        """Makes the partitions of a topic whose record says that they are being made."""
+        """Creates the partitions of a topic whose record is not yet in the state "ready", and marks it ready."""
         if r.state == "ready":
             return
         replicas = await self.replicas()
@@ -491,12 +494,12 @@ class Topic:
         self.stream, self.name, self.record = stream, name, record
         self.schema, self.print = record.schema()
         self.tails: dict[int, Tail] = {}
-        self.link = stream.link()  # over which the tails were learned
+        self.link = stream.link()  # number of the connection for which the cached tails are valid
 
     async def refresh(self) -> None:
         r = await self.stream.load(self.name)
         if r is None or r.identity != self.record.identity or r.state == "deleting":
-            raise NotFoundError(f"topic {self.name!r} was deleted: not found")
+            raise NotFoundError(f"topic {self.name!r} was deleted")
         self.record = r
         self.schema, self.print = r.schema()
 
@@ -527,7 +530,7 @@ class Topic:
             raise CorruptError(f"topic {self.name!r} partition {p} sequence {got[0]}: {e}") from e
 
     def kept(self, kind: str, p: int, prefix: str = "") -> str:
-        """Returns the bucket's key for what is kept of a partition, or of a key prefix there."""
+        """Returns the key in the topics bucket for a partition's entry of the given kind, or for one key prefix in it."""
         key = f"{kind}.{escape(self.name)}.{self.record.identity}.{p}"
         return f"{key}.{token(prefix)}" if prefix else key
 
@@ -551,8 +554,8 @@ class Topic:
         return Tail(int(state["last_seq"]), await after(self, p, have, state))
 
     async def last_key(self, p: int, prefix: str) -> int:
-        """Returns the number of the last append under a key prefix, 0 when there is none: the
-        input row after its last one."""
+        """Returns the number in the last append key under a prefix, or 0 if there is none. It is the index of the input row
+        that follows that append."""
         last = await self.stored(p, {"last_by_subj": self.subject(p, token(prefix))})
         if last is not None:
             got, number = parse_key(last.frame.key)
@@ -569,17 +572,17 @@ class Topic:
                 raise ValueError
             later, end = int(o["number"]), int(o["rows"]["next"])
         except (ValueError, KeyError, TypeError) as e:
-            raise CorruptError(f"what was kept of key prefix {prefix!r} cannot be read: corrupt") from e
+            raise CorruptError(f"the stored entry for key prefix {prefix!r} is corrupt") from e
         return later if later > number and await self.may_have_lost(p, end) else number
 
     async def may_have_lost(self, p: int, end: int) -> bool:
-        """Tells whether a message whose rows ended at offset `end` can have been purged or deleted. If not, its note is of a
-        stream that a backup has replaced."""
+        """Reports whether a message whose rows ended at offset `end` may have been purged or deleted. If not, its entry in
+        the topics bucket describes a stream that was since replaced by a backup."""
         state = await self.state(p)
         first, last, held = int(state["first_seq"]), int(state["last_seq"]), int(state["messages"])
         if last == 0:
             return False
-        if held == 0 or held <= last - first:  # emptied, or with a hole
+        if held == 0 or held <= last - first:  # the partition is empty, or has a gap in its sequence numbers
             return True
         oldest = await self.stored(p, {"seq": first, "next_by_subj": self.subject(p, "*")})
         return oldest is None or end <= oldest.frame.first
@@ -587,13 +590,12 @@ class Topic:
     async def append(
         self, p: int, rows: int, body: bytes, prefix: str, number: int, before: int, timeout: float, write: str = ""
     ) -> int | None:
-        """Appends rows under PREFIX/NUMBER if the last number under the prefix still is `before`,
-        and returns the offset after them; None when somebody else has gone on with the prefix. Without
-        a prefix they have no key, and are appended whatever was before. `write` is an encoded Write; it is
-        left out if the message would be too large with it."""
+        """Appends rows under the key PREFIX/NUMBER, provided that the prefix's last number is still `before`. Returns the
+        offset after the rows, or None if another writer has advanced the prefix. Without a prefix, the rows have no key and
+        are appended unconditionally. `write` is an encoded Write; it is omitted if it would make the message too large."""
         frame = Frame(0, rows, self.print, secrets.randbits(64), f"{prefix}/{number}" if prefix else "", body)
         unsure: list[int] = []
-        end, wait, rooms = time.monotonic() + timeout, 0.001, 0
+        end, wait, growths = time.monotonic() + timeout, 0.001, 0
         while True:
             link = self.stream.link()
             if link != self.link:
@@ -602,12 +604,12 @@ class Topic:
             if tail is None:
                 tail = self.tails[p] = await self.read_tail(p)
                 for exp in [u for u in unsure if tail.seq > u]:
-                    # It can only lie right after the sequence that the try was conditioned on.
+                    # If the earlier attempt succeeded, its message directly follows the sequence that it expected.
                     m = await self.stored(p, {"seq": exp + 1, "next_by_subj": self.subject(p, "*")})
                     if m is not None and m.seq == exp + 1 and m.frame.mark == frame.mark:
                         return m.frame.next
                     unsure.remove(exp)
-                # Keys are read after the tail: one appended since makes the publish fail.
+                # The key is read after the tail, so any append in between makes the publish fail.
                 if prefix and await self.last_key(p, prefix) != before:
                     return None
             data, headers = frame.at(tail.next).seal(), {"Nats-Expected-Last-Sequence": f"{tail.seq:013d}"}
@@ -616,7 +618,7 @@ class Topic:
             try:
                 ack = await self.stream.send(self.subject(p, token(prefix)), data, headers)
                 self.tails[p] = Tail(int(ack["seq"]), tail.next + rows)
-                self.stream.notes.tell(link, self, p, End(int(ack["seq"]), tail.next + rows), prefix, number, rows)
+                self.stream.notes.record(link, self, p, End(int(ack["seq"]), tail.next + rows), prefix, number, rows)
                 return tail.next + rows
             except ApiError as e:
                 self.tails.pop(p, None)
@@ -625,8 +627,8 @@ class Topic:
                 if e.code == TOO_LARGE and write:
                     write = ""
                     continue
-                if e.full and rooms < 64 and await self.grow(p, e):
-                    rooms += 1
+                if e.full and growths < 64 and await self.grow(p, e):
+                    growths += 1
                     continue
                 raise (
                     self.full(p, len(body), e) if e.full else api_error(e, f"append to topic {self.name!r} partition {p}")
@@ -636,7 +638,7 @@ class Topic:
                 if tail.seq not in unsure:
                     unsure.append(tail.seq)
                 if time.monotonic() > end:
-                    again = "the same call goes on from there" if prefix else "the same call would add them again"
+                    again = "repeating the call resumes without duplicates" if prefix else "repeating the call may add them twice"
                     raise UnavailableError(
                         f"append to topic {self.name!r} partition {p}: the rows may or may not be stored; {again}: {e}"
                     ) from e
@@ -668,6 +670,6 @@ class Topic:
 
     def full(self, p: int, size: int, cause: ApiError) -> FullError:
         return FullError(
-            f"append {size} bytes to topic {self.name!r} partition {p}: the server's store has no more to give; "
-            f"what was there before is intact: full: {cause}"
+            f"append {size} bytes to topic {self.name!r} partition {p}: the server's storage is full; rows stored "
+            f"earlier are intact: {cause}"
         )

@@ -16,16 +16,16 @@ HEADER = "Tidemill-Write"
 VERSION = 1
 
 _lock = threading.Lock()
-_last_time = 0  # of the latest write of this process
+_last_time = 0  # time of this process's latest write, in Unix nanoseconds
 
 
 @dataclass(frozen=True)
 class Write:
-    """Consecutive rows of an input that are dealt to several partitions at once."""
+    """Consecutive rows of an input that are distributed to several partitions at once."""
 
-    time: int  # Unix nanoseconds
+    time: int  # time of the write, in Unix nanoseconds
     of: int  # the number of rows in all appends of the write
-    numbers: npt.NDArray[np.int64]  # the number in the write of each row of the table
+    numbers: npt.NDArray[np.int64]  # position of each table row within the write
 
     def encode(self, rows: npt.NDArray[np.int64]) -> str:
         """Returns the header's value for an append of these rows of the table. Up to 8,192 rows always fit."""
@@ -45,7 +45,7 @@ class Write:
 
 
 def begin(included: npt.NDArray[np.bool_]) -> Write:
-    """Returns a write of those rows of a table that are included. Its time follows that of every earlier write."""
+    """Returns a Write for the table rows that `included` selects. Its time is later than that of every earlier write."""
     global _last_time
     with _lock:
         _last_time = now = max(_last_time + 1, time.time_ns())

@@ -2,14 +2,14 @@
 
     import tidemill.keras
 
-    model.compile(loss="binary_crossentropy")          # the optimizer is the job's
+    model.compile(loss="binary_crossentropy")          # the job chooses the optimizer
     tidemill.keras.export(model, "ratings.graph")
     client.submit({..., "architecture": {"kind": "graph", "file": "ratings.graph"}})
-
     tidemill.keras.load_weights(model, tidemill.load_snapshot("data"), {"user": user_ids, "item": item_ids})
 
-`export` writes a compiled Keras 3 model (TensorFlow backend) as a graph file (docs/format/graph.md); `load_weights` gives
-the model what was trained. They need the extra `keras`: this module alone imports Keras and TensorFlow."""
+`export` writes a compiled Keras 3 model (TensorFlow backend) as a graph file (docs/format/graph.md). `load_weights` copies
+the trained weights back into the model. Both need the extra `keras`. No other module imports Keras or TensorFlow.
+"""
 
 try:
     import keras as _keras  # noqa: F401

@@ -13,11 +13,11 @@ from ._patch import dropping
 from ._trace import Graph, flat
 
 TOLERANCE = 1e-4
-"""Both compute in float32, the same formulas in nearly the same order."""
+"""The largest accepted relative difference. Keras and the graph compute the same float32 formulas in nearly the same order."""
 
 
 def check(made: Reading, graph: Graph, rows: int, seed: int) -> dict[str, Any]:
-    """Returns the largest relative differences of losses and gradients, and where they are."""
+    """Returns the largest relative differences of the losses and of the gradients, and the name of the worst gradient."""
     rng = np.random.default_rng(seed)
     batch = Batch(made, graph, rows, rng)
     values = perturbed(made, graph, rng)
@@ -27,18 +27,20 @@ def check(made: Reading, graph: Graph, rows: int, seed: int) -> dict[str, Any]:
         if name in ("loss", "training loss") and not np.isfinite(x).all():
             raise refuse(
                 f"the {name} of the model is not finite on random rows",
-                "mend the loss or the initializers: training would not begin",
+                "fix the loss or the initializers; training could not start",
             )
     del want["training loss"]
     loss = max(difference(got[name], want.pop(name), 1e-6) for name in ("loss", "prediction"))
-    # A gradient that is zero but for rounding, as that of a bias before a norm, is compared on the scale of the others.
+    # A gradient that is zero apart from rounding, such as that of a bias before a normalization layer, is compared on the scale
+    # of the other gradients.
     least = max(1e-6, *(0.01 * float(np.abs(x).max()) for x in want.values() if x.size), 0)
     gradient, worst = max((difference(got[name], x, least), name) for name, x in want.items())
     return {"loss": loss, "gradient": gradient, "worst": worst}
 
 
 def difference(a: Any, b: Any, least: float) -> float:
-    """Returns the largest difference of two tensors, relative to the largest value of b, or to least."""
+    """Returns the largest difference between two tensors, divided by the largest magnitude in b or by `least`, whichever is
+    greater."""
     a, b = np.asarray(a, np.float64), np.asarray(b, np.float64)
     if a.shape != b.shape or not np.isfinite(a).all() or not np.isfinite(b).all():
         return float("inf")
@@ -46,7 +48,7 @@ def difference(a: Any, b: Any, least: float) -> float:
 
 
 class Batch:
-    """Random rows as the model takes them."""
+    """A batch of random rows in the model's input format."""
 
     def __init__(self, made: Reading, graph: Graph, rows: int, rng: np.random.Generator) -> None:
         self.rows = rows
@@ -60,7 +62,7 @@ class Batch:
         for f in graph.fed:
             if f.layer is not None:
                 layers.setdefault(f.source, []).append(f.layer)
-        self.inputs: list[Any] = []  # ids for those that are looked up, numbers for the others
+        self.inputs: list[Any] = []  # ids for embedding inputs, numbers for the other inputs
         for i, s in enumerate(made.sources):
             shape = (rows, *(int(d or 0) for d in s.shape))
             if i not in layers:
@@ -75,7 +77,7 @@ class Batch:
 
 
 def perturbed(made: Reading, graph: Graph, rng: np.random.Generator) -> dict[int, Any]:
-    """Returns values of variables near those that they have, so that zeros hide nothing."""
+    """Returns the variables' values with noise added, so that zero-initialized variables do not hide errors."""
     values: dict[int, Any] = {}
     for v in made.trained:
         x = np.asarray(keras.ops.convert_to_numpy(v), np.float32)
@@ -87,13 +89,13 @@ def perturbed(made: Reading, graph: Graph, rng: np.random.Generator) -> dict[int
     for layer in made.embeddings:
         x = np.array(keras.ops.convert_to_numpy(layer.embeddings), np.float32)
         if layer.mask_zero:
-            x[0] = 0  # a position without an id is a row of zeros
+            x[0] = 0  # a position without an id gets a row of zeros
         values[id(layer.embeddings)] = x
     return values
 
 
 def by_keras(made: Reading, graph: Graph, batch: Batch, values: dict[int, Any]) -> dict[str, Any]:
-    """Computes with the model's own layers, losses and reduction."""
+    """Computes predictions, losses and gradients with the Keras model's own layers, loss and reduction."""
     model = made.model
     given = {k: tf.constant(x) for k, x in values.items()}
     trainable = [given[id(v)] if id(v) in given else tf.convert_to_tensor(v.value) for v in model.trainable_variables]
@@ -127,11 +129,11 @@ def by_keras(made: Reading, graph: Graph, batch: Batch, values: dict[int, Any]) 
 
 
 def by_graph(made: Reading, graph: Graph, batch: Batch, values: dict[int, Any]) -> dict[str, Any]:
-    """Computes with the exported graph, fed as a worker feeds it."""
+    """Computes predictions, losses and gradients with the exported graph, feeding it as a worker does."""
     m = graph.manifest
     definition = tf.compat.v1.GraphDef.FromString(graph.definition)
     feeds: dict[str, Any] = {}
-    rows: list[tuple[Any, Any, str]] = []  # layer, ids, gradient
+    rows: list[tuple[Any, Any, str]] = []  # (layer, ids, name of the gradient tensor) for each lookup
     fed = iter(graph.fed)
     by_name = {tuple(s.features): i for i, s in enumerate(made.sources)}
     for one in m["inputs"]:

@@ -1,4 +1,4 @@
-"""From a Keras model to a graph file."""
+"""Exports a Keras model as a graph file."""
 
 from __future__ import annotations
 
@@ -21,25 +21,25 @@ from ._trace import trace
 
 @dataclass(frozen=True)
 class Exported:
-    """What an export wrote."""
+    """A description of an exported graph file."""
 
     path: str
     hash: str
-    """SHA-256 of the file"""
+    """The SHA-256 of the file."""
     features: tuple[str, ...]
-    """what the graph takes of a job's features"""
+    """The job features that the graph reads."""
     tables: tuple[str, ...]
     parameters: int
-    """how many values the dense tensors have together"""
+    """The total number of values in the dense tensors."""
     rows: int
-    """of the self-check"""
+    """The number of random rows on which the graph was compared with Keras."""
     loss_difference: float
     gradient_difference: float
-    """the largest difference from Keras, relative to the largest value of the tensor"""
+    """The largest difference from Keras, relative to the largest value of the tensor."""
 
     @property
     def architecture(self) -> dict[str, Any]:
-        """The spec's `architecture`."""
+        """The value for the spec's key `architecture`."""
         return {"kind": "graph", "file": self.path}
 
     def __str__(self) -> str:
@@ -62,16 +62,17 @@ def export(
     seed: int = 0,
     verbose: bool = True,
 ) -> Exported:
-    """Writes a compiled Keras model as a graph file, and returns what it found.
+    """Writes a compiled Keras model as a graph file, and returns a description of it.
 
-    Each input of the model takes the job's feature of its name; `features` names others: `{"user": "user_id"}`, or for an
-    input of several numbers `{"numbers": ["price", "age"]}`. What an `Embedding` layer looks up becomes a table of the job: its
-    ids are the feature's, any number of them; its rows begin by the layer's initializer. The label's type and what a
-    prediction is follow from the loss; `label` (binary, regression, multiclass) and `prediction` (probability, value,
-    classes) say otherwise. `loss` stands for the compiled one. The graph is compared with Keras on `rows` random rows, and
-    the result printed unless `verbose` is off.
+    Each input of the model reads the job's feature of the same name. `features` overrides that: `{"user": "user_id"}`, or
+    `{"numbers": ["price", "age"]}` for an input of several numbers. Each `Embedding` layer becomes a table of the job. The
+    table uses the feature's ids, has no limit on their number, and initializes its rows with the layer's initializer.
 
-    Raises InvalidError for a model that a graph file cannot hold, naming the layer, the reason and the way out.
+    The label's type and the kind of prediction are inferred from the loss. `label` (binary, regression, multiclass) and
+    `prediction` (probability, value, classes) override them. `loss` replaces the compiled loss. The graph is compared with
+    Keras on `rows` random rows, and the result is printed if `verbose` is set.
+
+    Raises InvalidError for a model that a graph file cannot represent. The error names the layer, the reason and a remedy.
     """
     if rows < 2:
         raise InvalidError(f"rows={rows} (compare 2 rows or more)")
@@ -82,13 +83,13 @@ def export(
         if not value <= TOLERANCE:
             raise refuse(
                 f"the graph's {what} differ from Keras' by {value:.1e} of the largest, at {found['worst']}",
-                "a layer that behaves otherwise when it is called again may do that; export the model without it",
+                "a layer that behaves differently on each call can cause this; export the model without it",
             )
     variables = [*made.trained, *(v for _, v in graph.moving)]
     values = [np.asarray(keras.ops.convert_to_numpy(v), np.float32) for v in variables]
     for v, x in zip(variables, values, strict=True):
         if not np.isfinite(x).all():
-            raise refuse(f"variable {v.path!r} is not finite", "make the model anew, or load weights that are finite")
+            raise refuse(f"variable {v.path!r} is not finite", "build the model again, or load finite weights")
     parts = {"graph.pb": graph.definition}
     if values:
         parts["parameters.bin"] = _file.parameters(values)

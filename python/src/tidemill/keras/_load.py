@@ -1,4 +1,4 @@
-"""From a snapshot back into a Keras model."""
+"""Loads a snapshot's weights back into a Keras model."""
 
 from __future__ import annotations
 
@@ -22,13 +22,14 @@ def load_weights(
     *,
     features: Features | None = None,
 ) -> None:
-    """Gives an exported model the weights of a snapshot: its variables, its moving statistics, and rows of its embeddings.
+    """Copies a snapshot's weights into an exported model: its variables, its moving statistics and its embedding rows.
 
-    `values` says, by the name of an input, which value of the feature each id of the model stands for: `{"user": user_ids}`
-    makes row i of the embedding that `user` is looked up in the row of `user_ids[i]`. Values are whole numbers or text, of
-    features with `hash` or without a transform; None leaves a row as it is. A value that was never trained gets the row that
-    it begins with.
-    `features` is as in `export`. Raises InvalidError where the snapshot is not of such a model."""
+    `values` maps an input's name to the feature values that the model's ids stand for. With `{"user": user_ids}`, row i of
+    the embedding for `user` receives the trained row of `user_ids[i]`. Values are integers or text, and their feature must
+    have `hash` or no transform. None leaves a row unchanged. A value that was never trained gets its initial row.
+
+    `features` is as in `export`. Raises InvalidError if the snapshot does not match the model.
+    """
     made = read(model, features, None, None, None)
     tracer = Tracer(made)
     find(tracer)
@@ -57,7 +58,7 @@ def load_weights(
 
 
 def fill(rows: Any, snapshot: Snapshot, table: str, feature: str, values: Sequence[Any], begin: dict[str, Any]) -> None:
-    """Writes the rows of values over rows."""
+    """Overwrites rows[i] with the snapshot's row for values[i]."""
     if table not in snapshot.tables:
         raise InvalidError(f"the snapshot has no table {table!r} (it has {', '.join(snapshot.tables) or 'none'})")
     ids, weights = snapshot.table_weights(table)
@@ -73,11 +74,13 @@ def fill(rows: Any, snapshot: Snapshot, table: str, feature: str, values: Sequen
 
 
 def ids_of(spec: Mapping[str, Any], feature: str) -> tuple[str, int]:
-    """Returns the name of a feature's ids, and how many buckets it is hashed to; 0: all 64 bits."""
+    """Returns the name that seeds a feature's ids, and its number of hash buckets; 0 means that all 64 bits are used."""
     for f in spec.get("features") or ():
         if f.get("name") == feature:
             for other in ("vocabulary", "bucketize", "cross"):
                 if f.get(other):
-                    raise refuse(f"feature {feature!r} has a {other}", "values are known of features with hash alone")
+                    raise refuse(
+                        f"feature {feature!r} has a {other}", "only features with hash or without a transform can be loaded"
+                    )
             return f.get("ids") or feature, int((f.get("hash") or {}).get("buckets", 0))
     raise InvalidError(f"the snapshot's job has no feature {feature!r}")

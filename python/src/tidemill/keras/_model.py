@@ -1,4 +1,4 @@
-"""What a Keras model has that a graph file describes, and what it cannot."""
+"""Inspects a Keras model for export, and refuses models that a graph file cannot describe."""
 
 from __future__ import annotations
 
@@ -23,50 +23,50 @@ class Source:
     """One input of the model."""
 
     name: str
-    shape: tuple[int | None, ...]  # without the batch
+    shape: tuple[int | None, ...]  # shape without the batch dimension
     dtype: str
     features: list[str]
 
 
 @dataclass
 class Reading:
-    """A model as the export sees it."""
+    """The properties of a Keras model that the export needs."""
 
     model: Any
     sources: list[Source]
     loss: Any  # a keras.losses.Loss
     label: str
     classes: int
-    kind: str  # of the prediction
-    activation: str  # what makes a prediction of the model's output: none, sigmoid, softmax
+    kind: str  # kind of prediction: probability, value or classes
+    activation: str  # function that turns the model's output into a prediction: none, sigmoid or softmax
     width: int
     embeddings: list[Any]
-    tables: dict[int, str]  # of an Embedding layer, by id
+    tables: dict[int, str]  # table name of each Embedding layer, keyed by id(layer)
     dropouts: list[Any]
     norms: list[Any]
-    one_hot: bool = False  # the loss compares with a row of zeros and a one instead of a class
+    one_hot: bool = False  # whether the loss expects one-hot labels instead of class numbers
     comparisons: list[Any] = field(default_factory=list)  # NotEqual operations of functional models
-    looked: set[int] = field(default_factory=set)  # inputs whose ids an Embedding layer is given
-    trained: list[Any] = field(default_factory=list)  # variables, without those of embeddings
+    id_inputs: set[int] = field(default_factory=set)  # indexes of the inputs that feed an Embedding layer
+    trained: list[Any] = field(default_factory=list)  # trainable variables, except those of embeddings
 
     def structure(self, tensors: Sequence[Any]) -> Any:
-        """Returns tensors, one for each input, as the model takes them."""
+        """Packs one tensor per input into the structure that the model expects."""
         functional = getattr(self.model, "_functional", None) or self.model
         return keras.tree.pack_sequence_as(functional._inputs_struct, list(tensors))
 
 
 def read(model: Any, features: Features | None, label: str | None, loss: Any, prediction: str | None) -> Reading:
-    """Reads a model, or refuses it with the layer, the reason and the way out."""
+    """Inspects a model. For an unsupported model, raises an InvalidError that names the layer, the reason and a remedy."""
     if keras.backend.backend() != "tensorflow":
         raise refuse(
-            f"Keras computes with {keras.backend.backend()} here",
-            "set KERAS_BACKEND=tensorflow before the model is made: the graph is TensorFlow's",
+            f"Keras uses the backend {keras.backend.backend()}",
+            "set KERAS_BACKEND=tensorflow before building the model; graph files are TensorFlow graphs",
         )
     if not isinstance(model, keras.Model):
-        raise refuse(f"a {type(model).__name__} is no Keras model", "give a keras.Model")
+        raise refuse(f"a {type(model).__name__} is not a Keras model", "give a keras.Model")
     if not model.built or not getattr(model, "inputs", None):
         raise refuse(
-            f"model {model.name!r} does not say what it takes",
+            f"model {model.name!r} does not declare its inputs",
             "make it a functional or Sequential model that begins with keras.Input",
         )
     if len(model.outputs) != 1:
@@ -119,7 +119,8 @@ def read(model: Any, features: Features | None, label: str | None, loss: Any, pr
             )
         if getattr(v, "constraint", None) is not None:
             raise refuse(
-                f"variable {v.path!r} has a constraint", "leave it out: the job's optimizer has none; l2 and clip_norm are there"
+                f"variable {v.path!r} has a constraint",
+                "remove it: the job's optimizer does not support constraints, but offers l2 and clip_norm",
             )
         made.trained.append(v)
     return made
@@ -145,7 +146,7 @@ def inputs(model: Any, features: Features) -> list[Source]:
         if "string" in str(t.dtype):
             raise refuse(
                 f"input {t.name!r} takes text",
-                "leave text layers such as StringLookup out: a feature's hash or vocabulary makes the ids",
+                "remove text layers such as StringLookup: a feature's hash or vocabulary makes the ids",
             )
         if any(d is None for d in shape):
             raise refuse(f"input {t.name!r} has shape {(None, *shape)}", "give every dimension but the first a length")
@@ -155,11 +156,11 @@ def inputs(model: Any, features: Features) -> list[Source]:
 
 
 def choose_loss(made: Reading, loss: Any, label: str | None, prediction: str | None) -> None:
-    """Fills in what is learned and what is predicted."""
+    """Sets the loss, the label's type and the kind of prediction in `made`."""
     model = made.model
     if loss is None:
         raise refuse(f"model {model.name!r} has no loss", "compile it: model.compile(loss=…), or give loss=")
-    for _ in range(2):  # {"output": [loss]} is Keras' for one output
+    for _ in range(2):  # Keras also accepts {"output": [loss]} for a single output
         if isinstance(loss, Mapping) and len(loss) == 1:
             loss = next(iter(loss.values()))
         elif isinstance(loss, (list, tuple)) and len(loss) == 1:
@@ -210,7 +211,7 @@ def check_embedding(layer: Any) -> None:
     if type(layer).__name__ != "Embedding":
         raise refuse(f"{what} is a {type(layer).__name__}", "use keras.layers.Embedding itself")
     if not layer.trainable:
-        raise refuse(f"{what} is not trainable", "rows of a table are learned; leave trainable as it is")
+        raise refuse(f"{what} is not trainable", "the rows of a table are always trained; leave trainable=True")
     if getattr(layer, "lora_enabled", False) or getattr(layer, "quantization_mode", None):
         raise refuse(f"{what} is quantized or has LoRA weights", "export the plain model")
     if layer.embeddings_regularizer is not None:
@@ -224,7 +225,7 @@ def check_embedding(layer: Any) -> None:
 
 
 def init(layer: Any) -> dict[str, Any]:
-    """Returns how rows of a table begin. Tables grow, so it cannot depend on how many there are."""
+    """Returns the initializer for a table's rows. Tables grow, so it must not depend on the number of rows."""
     given = layer.embeddings_initializer
     name, config = type(given).__name__, given.get_config()
     if name == "RandomUniform" and config["minval"] == -config["maxval"]:
@@ -236,6 +237,6 @@ def init(layer: Any) -> dict[str, Any]:
     if name in ("Constant", "Ones") and isinstance(config.get("value", 1), (int, float)):
         return {"kind": "constant", "scale": float(config.get("value", 1))}
     raise refuse(
-        f"layer {layer.name!r} begins its rows with {name} {config}",
+        f"layer {layer.name!r} initializes its rows with {name} {config}",
         "a table grows, so use RandomUniform(-a, a), RandomNormal(0, s), Zeros, Ones or Constant",
     )

@@ -1,7 +1,8 @@
-"""Stands in for some layers while a model is traced.
+"""Replaces the behaviour of some layers while a model is traced.
 
-Embedding layers give rows that are fed instead of looking them up. Dropout layers draw from the keys
-of the examples, so that a unit is dropped or kept wherever an example is trained."""
+Embedding layers return rows that are fed to the graph instead of looking them up. Dropout layers derive their masks from the
+examples' keys, so that an example drops the same units on every worker.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +26,7 @@ def mix_tensor(x: Any) -> Any:
 
 
 def kept(keys: Any, layer: int, units: int, rate: float) -> Any:
-    """Returns [N, units] bools: which units of the layer-th use of dropout an example keeps."""
+    """Returns an [N, units] bool mask of the units that each example keeps. `layer` numbers the dropout call."""
     salts = tf.constant(np.array([mix((layer + 1) << 32 | u) for u in range(units)], np.uint64))
     drawn = mix_tensor(tf.bitwise.bitwise_xor(keys[:, None], salts[None, :]))
     top = tf.cast(tf.bitwise.right_shift(drawn, tf.constant(40, tf.uint64)), tf.float32)
@@ -34,7 +35,7 @@ def kept(keys: Any, layer: int, units: int, rate: float) -> Any:
 
 @contextlib.contextmanager
 def replaced(layer: Any, **methods: Callable[..., Any]) -> Iterator[None]:
-    """Gives one layer other methods for a while. Keras' own bookkeeping of attributes does not see it."""
+    """Temporarily replaces methods of one layer, bypassing Keras' attribute tracking."""
     for name, method in methods.items():
         object.__setattr__(layer, name, method)
     try:
@@ -46,7 +47,7 @@ def replaced(layer: Any, **methods: Callable[..., Any]) -> Iterator[None]:
 
 @contextlib.contextmanager
 def dropping(layers: list[Any], keys: Any) -> Iterator[None]:
-    """Lets dropout layers draw from keys while they are called in training."""
+    """Makes dropout layers derive their training masks from `keys`, for the duration of the `with` statement."""
     uses = 0
 
     def call_of(layer: Any) -> Callable[..., Any]:

@@ -1,4 +1,4 @@
-"""A model as one frozen graph: forward pass, loss and gradients."""
+"""Traces a model into one frozen graph that holds the forward pass, the loss and the gradients."""
 
 from __future__ import annotations
 
@@ -18,33 +18,33 @@ from ._patch import dropping, replaced
 
 @dataclass
 class Fed:
-    """Something that a worker makes of a feature's ids and feeds."""
+    """A tensor that a worker derives from a feature's ids and feeds to the graph."""
 
-    layer: Any  # the Embedding layer whose rows it is; None: which positions have an id
-    source: int  # of the ids
-    shape: tuple[int, ...]  # without the batch
+    layer: Any  # the Embedding layer whose rows are fed; None for the mask of positions that have an id
+    source: int  # index of the input that holds the ids
+    shape: tuple[int, ...]  # shape without the batch dimension
 
 
 class Lookups:
-    """What Embedding layers do while a model is traced: they give what is fed."""
+    """Replaces Embedding layers while a model is traced, so that they return fed tensors."""
 
     def __init__(self, made: Reading, ids: list[Any], rows: Any, make: Callable[[Fed], Any]) -> None:
         self.made, self.ids, self.count, self.make = made, ids, rows, make
         self.rows: list[tuple[Fed, Any]] = []
-        self.masks: dict[int, Any] = {}  # by source
+        self.masks: dict[int, Any] = {}  # fed masks, keyed by input index
         self.used = 0
 
     def again(self) -> None:
-        """Begins another call of the same model, whose look-ups are the same."""
+        """Prepares for another call of the same model, which must make the same lookups."""
         self.used = 0
 
     def source(self, layer: Any, tensor: Any) -> int:
-        """Returns which input's ids a layer is given."""
+        """Returns the index of the model input whose ids a layer receives."""
         t = tensor
         while True:
             for i, known in enumerate(self.ids):
                 if t is known:
-                    self.made.looked.add(i)
+                    self.made.id_inputs.add(i)
                     return i
             if t.op.type not in ("Identity", "Cast", "StopGradient"):
                 break
@@ -67,14 +67,14 @@ class Lookups:
                 self.rows.append((fed, self.make(fed)))
             fed, tensor = self.rows[self.used]
             if fed.layer is not layer or fed.source != at:
-                raise refuse(f"layer {layer.name!r} is called in another order in training", "call layers in the same order")
+                raise refuse(f"layer {layer.name!r} is called in a different order in training", "call layers in the same order")
             self.used += 1
             return tf.cast(tensor, layer.compute_dtype)
 
         return call
 
     def present(self, at: int) -> Any:
-        """Returns which positions of an input of ids hold one, [N, length] bools; None where each example has one."""
+        """Returns an [N, length] bool mask of the positions of input `at` that hold an id; None if the input is a single id."""
         shape = tuple(int(d or 0) for d in self.made.sources[at].shape)
         if not shape:
             return None
@@ -89,12 +89,12 @@ class Lookups:
         return compute_mask
 
     def not_equal(self, operation: Any) -> Callable[..., Any]:
-        """A functional model keeps masks as comparisons of ids with 0."""
+        """Returns a replacement for a NotEqual operation. A functional model computes its masks by comparing ids with 0."""
         own = operation.call
 
         def call(x1: Any, x2: Any) -> Any:
             for i, known in enumerate(self.ids):
-                if x1 is known and i in self.made.looked and not tf.is_tensor(x2) and x2 == 0:
+                if x1 is known and i in self.made.id_inputs and not tf.is_tensor(x2) and x2 == 0:
                     mask = self.present(i)
                     return tf.fill([self.count], True) if mask is None else mask
             return own(x1, x2)
@@ -134,13 +134,13 @@ def flat(output: Any) -> Any:
 
 
 class Tracer:
-    """Builds the one function that a graph is made of. Its arguments are, in order: the model's inputs, label, weight, keys,
-    the trained variables, the moving statistics, and what is fed for look-ups."""
+    """Builds the function that is traced into the graph. Its arguments are, in order: the model's inputs, label, weight,
+    keys, the trained variables, the moving statistics, and the fed tensors of the lookups."""
 
     def __init__(self, made: Reading) -> None:
         self.made = made
         self.moving = [(n, v) for n in made.norms if n.trainable for v in (n.moving_mean, n.moving_variance)]
-        self.fed: list[Fed] = []  # in the order in which a call asks for it
+        self.fed: list[Fed] = []  # fed tensors, in the order in which a call of the model uses them
 
     def specs(self) -> list[Any]:
         made = self.made
@@ -155,20 +155,20 @@ class Tracer:
         return specs + [tf.TensorSpec([None, *f.shape], tf.float32, f"fed_{i}") for i, f in enumerate(self.fed)]
 
     def values(self, given: dict[int, Any]) -> tuple[list[Any], list[Any]]:
-        """Returns the model's values for a stateless call: those given by variable, the others as they are."""
+        """Returns the trainable and non-trainable values for a stateless call. `given` overrides variables, keyed by id."""
         model, tables = self.made.model, {id(layer.embeddings) for layer in self.made.embeddings}
 
         def value(v: Any) -> Any:
             if id(v) in given:
                 return given[id(v)]
-            if id(v) in tables:  # nobody looks at it
+            if id(v) in tables:  # embedding tables are never read, because their rows are fed
                 return tf.zeros(v.shape, v.dtype)
             return tf.convert_to_tensor(v.value)
 
         return [value(v) for v in model.trainable_variables], [value(v) for v in model.non_trainable_variables]
 
     def build(self, *arguments: Any) -> list[Any]:
-        """Returns what is fetched: prediction, loss, gradients of trained variables and of rows, contributions."""
+        """Returns the graph's outputs: prediction, loss, gradients of variables and rows, and updates of moving statistics."""
         made, model = self.made, self.made.model
         rest = list(arguments)
 
@@ -181,15 +181,16 @@ class Tracer:
         label, weight, keys = take(3)
         given = {id(v): t for v, t in zip(made.trained, take(len(made.trained)), strict=True)}
         inference = given | {id(v): t for (_, v), t in zip(self.moving, take(len(self.moving)), strict=True)}
-        # In training a norm looks at its batch alone: what its statistics become of zeros is what the batch adds.
+        # In training, batch normalization uses only the batch. If its moving statistics start at zero, their updated values are
+        # exactly the batch's contribution.
         training = given | {id(v): tf.zeros(v.shape, tf.float32) for _, v in self.moving}
         n = tf.shape(weight)[0]
-        # What is predicted may not depend on the weight, not even on how many there are.
+        # The prediction must not depend on the weight tensor, not even on its length.
         count = tf.shape(rest[0])[0] if rest else n
-        asked: list[Fed] = []
+        requested: list[Fed] = []
 
         def make(fed: Fed) -> Any:
-            asked.append(fed)
+            requested.append(fed)
             return rest.pop(0) if rest else tf.zeros([n, *fed.shape])
 
         lookups = Lookups(made, ids, count, make)
@@ -205,7 +206,7 @@ class Tracer:
                 total = tf.reduce_sum(weight * losses(made, label, flat(output))) / tf.cast(n, tf.float32)
                 for x in extra:
                     total += tf.cast(tf.reduce_sum(x), tf.float32)
-        self.fed = asked
+        self.fed = requested
         if getattr(forward, "_keras_mask", None) is not None:
             raise refuse(
                 "the model's output has a mask",
@@ -231,7 +232,7 @@ class Tracer:
         for name, at, g in zip(names, watched, found, strict=True):
             if g is None:
                 raise refuse(
-                    f"the loss does not depend on {name}, or by an op that has no gradient",
+                    f"the loss does not depend on {name}, or only through an op that has no gradient",
                     "set trainable=False, or leave it out",
                 )
             out.append(tf.reshape(tf.cast(tf.convert_to_tensor(g), tf.float32), tf.shape(at)))
@@ -254,31 +255,29 @@ class Tracer:
                     "use keras.layers.Dropout, whose numbers are functions of the example; others cannot be repeated",
                 )
             else:
-                raise refuse(
-                    f"variable {v.path!r} changes in training, and not by a gradient", "only BatchNormalization may do that"
-                )
+                raise refuse(f"variable {v.path!r} changes in training without a gradient", "only BatchNormalization may do that")
         return [found[id(v)] for _, v in self.moving]
 
 
 @dataclass
 class Graph:
-    """A frozen graph, and what its tensors mean."""
+    """A frozen graph, with the manifest that describes its tensors."""
 
     definition: bytes
-    manifest: dict[str, Any]  # without what only the file knows
+    manifest: dict[str, Any]  # lacks the members that are added when the file is written
     fed: list[Fed]
-    moving: list[tuple[Any, Any]]  # norm and variable
+    moving: list[tuple[Any, Any]]  # (normalization layer, variable) for each moving statistic
 
 
 def find(tracer: Tracer) -> None:
-    """Finds what is fed. It depends on the look-ups, and masks depend on which inputs are looked up."""
+    """Discovers the fed tensors by tracing. Masks need a second trace, because they depend on which inputs are looked up."""
     for _ in range(2 if tracer.made.comparisons else 1):
         tracer.fed = []
         tf.function(tracer.build, autograph=False).get_concrete_function(*tracer.specs())
 
 
 def trace(made: Reading) -> Graph:
-    """Traces a model, or refuses it with what stands in the way."""
+    """Traces a model into a Graph. Raises InvalidError with the reason if the model is unsupported."""
     tracer = Tracer(made)
     find(tracer)
     concrete = tf.function(tracer.build, autograph=False).get_concrete_function(*tracer.specs())
@@ -297,7 +296,7 @@ def trace(made: Reading) -> Graph:
 
 
 def needed(definition: Any, fetches: list[str]) -> Any:
-    """Returns the part of a graph that what is fetched depends on."""
+    """Returns the subgraph that the outputs `fetches` depend on."""
     nodes = {n.name: n for n in definition.node}
     wanted = {name.split(":")[0] for name in fetches}
     stack = list(wanted)
@@ -308,12 +307,12 @@ def needed(definition: Any, fetches: list[str]) -> Any:
                 wanted.add(name)
                 stack.append(name)
     kept = tf.compat.v1.GraphDef(versions=definition.versions, library=definition.library)
-    kept.node.extend(nodes[name] for name in sorted(wanted))  # TensorFlow's order is not always the same
+    kept.node.extend(nodes[name] for name in sorted(wanted))  # TensorFlow's node order is not deterministic
     return kept
 
 
 def strip(definition: Any) -> None:
-    """Removes what places or explains nodes."""
+    """Removes device placements, debug information and private attributes from the nodes."""
     for n in definition.node:
         n.device = ""
         n.ClearField("experimental_debug_info")
@@ -327,7 +326,7 @@ def allowed(definition: Any) -> None:
         if n.op in OPS:
             if n.op == "GatherV2" and n.attr["batch_dims"].i != 0:
                 raise refuse(
-                    f"node {n.name!r}: op GatherV2 gathers by batch, which can end the process",
+                    f"node {n.name!r}: op GatherV2 gathers by batch, which can crash the process",
                     "multiply with keras.ops.one_hot of the positions instead",
                 )
             continue
@@ -345,7 +344,7 @@ def allowed(definition: Any) -> None:
 def describe(
     made: Reading, tracer: Tracer, names: list[str], fetches: list[str], there: set[str], ops: list[str]
 ) -> dict[str, Any]:
-    """Returns the manifest's members about tensors. Arguments that the graph does not use are left out."""
+    """Returns the members of the manifest that describe tensors. Arguments that the graph does not use are omitted."""
     feeds = iter(names)
     results = iter(fetches)
     prediction, loss = next(results), next(results)
@@ -356,14 +355,14 @@ def describe(
     def used(tensor: str) -> bool:
         return tensor.split(":")[0] in there
 
-    looked = {f.source for f in tracer.fed}
+    id_inputs = {f.source for f in tracer.fed}
     for i, s in enumerate(made.sources):
         tensor = next(feeds)
         if not used(tensor):
-            if i not in looked:
+            if i not in id_inputs:
                 raise refuse(f"the prediction does not depend on input {s.name!r}", "leave it out of the model")
             continue
-        if i in looked:
+        if i in id_inputs:
             raise refuse(f"input {s.name!r} is looked up and used as a number too", "give the model two inputs, of two features")
         values = 1
         for d in s.shape:
