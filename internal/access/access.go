@@ -33,28 +33,30 @@ import (
 	"github.com/tidemill/tidemill/internal/rights"
 )
 
-// Watch is the verb for metrics, jobs, versions and members. The others are those of package serving: probe, describe, predict.
+// Watch is the verb for reading metrics, jobs, versions and members. Package serving defines the verbs probe, describe
+// and predict.
 const Watch = "watch"
 
 // Produce is the verb for appending rows to the topics that a rule names.
 const Produce = rights.Produce
 
-// Verbs are what rules can allow.
+// Verbs returns all verbs that a rule can allow.
 func Verbs() []string { return []string{"probe", "describe", "predict", Watch, Produce} }
 
-// Rule allows somebody something: who has the token, or a certificate; without either, everybody.
+// A Rule allows verbs to the callers that present its token or its certificate. A rule with neither applies to all
+// callers.
 type Rule struct {
-	Name string `json:"name"` // for people, and of the user where a browser asks for one
-	// Token is the SHA-256 of the token, in hex; the token itself is nowhere.
+	Name string `json:"name"` // name of the rule, shown to operators; also the user name to enter in a browser's login prompt
+	// Token is the SHA-256 hash of the token, in hex. The token itself is not stored.
 	Token string `json:"token,omitempty"`
-	// Certificate is a role, the common name or a URI that the caller's certificate names.
+	// Certificate is a role, common name or URI that the caller's certificate must contain.
 	Certificate string   `json:"certificate,omitempty"`
-	Models      []string `json:"models,omitempty"` // patterns such as shop-*; default all
-	Topics      []string `json:"topics,omitempty"` // patterns of the topics for Produce; default none
+	Models      []string `json:"models,omitempty"` // patterns of model names, such as shop-*; empty means all models
+	Topics      []string `json:"topics,omitempty"` // patterns of the topic names that Produce applies to; empty means no topic
 	May         []string `json:"may"`
 }
 
-// Parse reads rules, a JSON object a line. Empty lines, and those that begin with #, say nothing.
+// Parse reads rules, one JSON object per line. It ignores empty lines and lines that begin with #.
 func Parse(data []byte) ([]Rule, error) {
 	var rules []Rule
 	for i, line := range bytes.Split(data, []byte("\n")) {
@@ -65,10 +67,10 @@ func Parse(data []byte) ([]Rule, error) {
 		d := json.NewDecoder(bytes.NewReader(line))
 		d.DisallowUnknownFields()
 		if err := d.Decode(&r); err != nil {
-			return nil, tidemill.Invalid("line %d of the rules for access: %v", `write {"name": "shop", "token": "…", "may": ["predict"]}; tidemill token makes such lines`, i+1, err)
+			return nil, tidemill.Invalid("line %d of the access rules: %v", `write {"name": "shop", "token": "…", "may": ["predict"]}; tidemill token makes such lines`, i+1, err)
 		}
 		if err := r.check(); err != nil {
-			return nil, fmt.Errorf("line %d of the rules for access: %w", i+1, err)
+			return nil, fmt.Errorf("line %d of the access rules: %w", i+1, err)
 		}
 		rules = append(rules, r)
 	}
@@ -78,48 +80,48 @@ func Parse(data []byte) ([]Rule, error) {
 func (r *Rule) check() error {
 	for _, v := range r.May {
 		if !slices.Contains(Verbs(), v) {
-			return tidemill.Invalid("%.80q is nothing that can be allowed", "one of "+strings.Join(Verbs(), ", "), v)
+			return tidemill.Invalid("unknown permission %.80q", "use one of "+strings.Join(Verbs(), ", "), v)
 		}
 	}
 	for _, m := range slices.Concat(r.Models, r.Topics) {
 		if _, err := path.Match(m, ""); err != nil {
-			return tidemill.Invalid("%.80q is no pattern of models or topics", "write a name, or one with * in it", m)
+			return tidemill.Invalid("%.80q is not a valid pattern for models or topics", "write a name, which may contain *", m)
 		}
 	}
 	if b, err := hex.DecodeString(r.Token); err != nil || len(b) != 0 && len(b) != sha256.Size {
-		return tidemill.Invalid("a token is kept as its SHA-256, 64 hexadecimal digits", "make one with tidemill token")
+		return tidemill.Invalid("the token field must hold the token's SHA-256 hash, as 64 hexadecimal digits", "make one with tidemill token")
 	}
 	if slices.Contains(r.May, Produce) != (len(r.Topics) > 0) {
 		return tidemill.Invalid("rule %.80q needs both the permission produce and its topics, or neither", "give --may produce together with --topics NAME, or --topics '*' for all", r.Name)
 	}
 	if len(r.May) == 0 {
-		return tidemill.Invalid("rule %.80q allows nothing", "say what, in may", r.Name)
+		return tidemill.Invalid("rule %.80q allows nothing", "list its permissions in the field may", r.Name)
 	}
 	return nil
 }
 
-// NewToken returns a token and what a Rule keeps of it.
+// NewToken returns a random token and its hash, which is the value for Rule.Token.
 func NewToken() (token, kept string) {
 	b := make([]byte, 24)
-	_, _ = rand.Read(b) // it never fails
+	_, _ = rand.Read(b) // rand.Read never fails
 	token = base64.RawURLEncoding.EncodeToString(b)
 	return token, Hash(token)
 }
 
-// Hash is what a Rule keeps of a token.
+// Hash returns the SHA-256 hash of a token in hex, as Rule.Token stores it.
 func Hash(token string) string {
 	sum := sha256.Sum256([]byte(token))
 	return hex.EncodeToString(sum[:])
 }
 
-// Caller is who asks, as far as it is known.
+// Caller holds the credentials that came with a request.
 type Caller struct {
 	Token string
-	Names []string // that the certificate has
+	Names []string // names in the verified client certificate
 }
 
-// is reports whether a rule is about the caller.
-func (r *Rule) is(c *Caller) bool {
+// appliesTo reports whether the rule applies to the caller.
+func (r *Rule) appliesTo(c *Caller) bool {
 	switch {
 	case r.Token != "":
 		return c.Token != "" && subtle.ConstantTimeCompare([]byte(Hash(c.Token)), []byte(strings.ToLower(r.Token))) == 1
@@ -141,13 +143,14 @@ func (r *Rule) covers(verb, name string) bool {
 	return name == "" || len(r.Models) == 0 || slices.ContainsFunc(r.Models, matches)
 }
 
-// Allowed decides whether a caller may do verb with a model; "" is any. For Produce, model names a topic.
-// The error is Unauthenticated for an unknown caller, and tidemill.ErrDenied for a known one.
+// Allowed returns nil if the rules allow the caller to use verb on a model. The model "" stands for any model. For
+// Produce, model names a topic. The error is Unauthenticated for an unknown caller, and tidemill.ErrDenied for a known
+// caller.
 func Allowed(rules []Rule, c *Caller, verb, model string) error {
 	known := false
 	for i := range rules {
 		r := &rules[i]
-		if !r.is(c) {
+		if !r.appliesTo(c) {
 			continue
 		}
 		known = known || r.Token != "" || r.Certificate != ""
@@ -156,7 +159,7 @@ func Allowed(rules []Rule, c *Caller, verb, model string) error {
 		}
 	}
 	if !known {
-		return status.Error(codes.Unauthenticated, "send a token that this node knows: Authorization: Bearer TOKEN")
+		return status.Error(codes.Unauthenticated, "the token is missing or unknown: send a valid one as Authorization: Bearer TOKEN")
 	}
 	what := verb
 	if verb == Produce {
@@ -169,7 +172,8 @@ func Allowed(rules []Rule, c *Caller, verb, model string) error {
 
 type key struct{}
 
-// WithRequest notes in ctx who sends an HTTP request. A browser sends a token as the password of any user.
+// WithRequest returns a context that carries the credentials of an HTTP request. A browser sends the token as the
+// basic-auth password, with any user name.
 func WithRequest(ctx context.Context, r *http.Request) context.Context {
 	c := &Caller{Token: bearer(r.Header.Get("Authorization"))}
 	if _, password, ok := r.BasicAuth(); ok {
@@ -189,7 +193,8 @@ func bearer(header string) string {
 	return strings.TrimSpace(token)
 }
 
-// CallerOf returns who asks, over gRPC or as WithRequest has noted.
+// CallerOf returns the credentials that WithRequest stored in ctx. If there are none, it returns the credentials of the
+// gRPC call.
 func CallerOf(ctx context.Context) *Caller {
 	if c, ok := ctx.Value(key{}).(*Caller); ok {
 		return c
@@ -208,7 +213,8 @@ func CallerOf(ctx context.Context) *Caller {
 	return c
 }
 
-// names are those of a verified certificate: its common name, its URIs, and the role in those of Tidemill's own.
+// names returns the names in a verified client certificate: its common name, its URIs, and the role in each
+// tidemill://role/ URI.
 func names(state *tls.ConnectionState) []string {
 	if len(state.VerifiedChains) == 0 {
 		return nil
@@ -224,19 +230,19 @@ func names(state *tls.ConnectionState) []string {
 	return slices.DeleteFunc(all, func(s string) bool { return s == "" })
 }
 
-// File is a file of rules, read again when it changes: a token that is taken out works no more within a second. Rules that cannot be
-// read leave those before in force.
+// File is a rules file that is reloaded when it changes, so a removed token stops working within a second. If the
+// changed file cannot be read or parsed, the previous rules stay in force.
 type File struct {
 	path string
 	warn func(error)
 
-	mu     sync.Mutex // guards the rest
-	looked time.Time
-	stamp  os.FileInfo
-	rules  []Rule
+	mu        sync.Mutex // guards the fields below
+	checkedAt time.Time
+	stamp     os.FileInfo
+	rules     []Rule
 }
 
-// Open reads a file; warn hears of changes that cannot be used.
+// Open reads a rules file. warn is called with the error whenever a later reload fails.
 func Open(name string, warn func(error)) (*File, error) {
 	f := &File{path: name, warn: warn}
 	return f, f.read()
@@ -249,7 +255,7 @@ func (f *File) read() error {
 		data, err = os.ReadFile(f.path)
 	}
 	if err != nil {
-		return tidemill.Invalid("the file %q with rules for access cannot be read: %v", "make it with tidemill token", filepath.Base(f.path), patherr.Cause(err))
+		return tidemill.Invalid("the access rules file %q cannot be read: %v", "make it with tidemill token", filepath.Base(f.path), patherr.Cause(err))
 	}
 	f.stamp = info
 	rules, err := Parse(data)
@@ -259,7 +265,7 @@ func (f *File) read() error {
 	return err
 }
 
-// Check is Allowed by the rules as they are now.
+// Check calls Allowed with the current rules and the caller in ctx.
 func (f *File) Check(ctx context.Context, verb, model string) error {
 	return Allowed(f.current(), CallerOf(ctx), verb, model)
 }
@@ -268,7 +274,7 @@ func (f *File) Check(ctx context.Context, verb, model string) error {
 func (f *File) TokenName(ctx context.Context) string {
 	c := CallerOf(ctx)
 	for _, r := range f.current() {
-		if r.Token != "" && r.is(c) {
+		if r.Token != "" && r.appliesTo(c) {
 			return r.Name
 		}
 	}
@@ -279,8 +285,8 @@ func (f *File) TokenName(ctx context.Context) string {
 func (f *File) current() []Rule {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if now := time.Now(); now.Sub(f.looked) >= time.Second {
-		f.looked = now
+	if now := time.Now(); now.Sub(f.checkedAt) >= time.Second {
+		f.checkedAt = now
 		if info, err := os.Stat(f.path); err != nil || !info.ModTime().Equal(f.stamp.ModTime()) || info.Size() != f.stamp.Size() {
 			if err := f.read(); err != nil {
 				f.warn(err)

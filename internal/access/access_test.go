@@ -61,7 +61,7 @@ func TestBadRulesAreRefused(t *testing.T) {
 	}
 }
 
-// A token that is taken out of the file works no more; a file that is damaged changes nothing.
+// A token that is removed from the file stops working. A damaged file leaves the previous rules in force.
 func TestFileIsReadAgain(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "access")
 	token, kept := NewToken()
@@ -85,12 +85,12 @@ func TestFileIsReadAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(rule + "\nno rule")
-	f.looked = time.Time{}
+	f.checkedAt = time.Time{}
 	if err := f.Check(ctx, "predict", "m"); err != nil || warned != 1 {
 		t.Errorf("%v, %d warnings", err, warned)
 	}
 	write("# nobody")
-	f.looked = time.Time{}
+	f.checkedAt = time.Time{}
 	if err := f.Check(ctx, "predict", "m"); status.Code(err) != codes.Unauthenticated {
 		t.Error(err)
 	}

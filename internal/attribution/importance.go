@@ -21,84 +21,87 @@ import (
 )
 
 const (
-	// Repeats is how often the values of each column are shuffled, each time among other rows as far as there are enough.
+	// Repeats is the number of times that each column is shuffled. Each repeat uses different rows if there are enough.
 	Repeats = 5
-	// together is among how many rows.
-	together = 500
-	// fewest is among how many they are shuffled at least, however many columns there are.
-	fewest = 40
-	// dependences is of how many columns, the most important ones, partial dependence is computed.
-	dependences = 3
-	// points is how many values of a column partial dependence has at most.
-	points = 10
+	// maxShuffleRows is the largest number of rows in one shuffle.
+	maxShuffleRows = 500
+	// minShuffleRows is the smallest number of rows in one shuffle, however many columns there are.
+	minShuffleRows = 40
+	// dependenceColumns is the number of most important columns for which partial dependence is computed.
+	dependenceColumns = 3
+	// dependencePoints is the largest number of values of a column at which partial dependence is computed.
+	dependencePoints = 10
 )
 
-// shuffled returns among how many rows the values of each of so many columns change places: the requests for all of them have at most 200 million
-// values up to 1,000 columns.
-func shuffled(columns int) int {
-	return min(together, max(fewest, 200_000_000/(Repeats*max(1, columns*columns))))
+// shuffleRows returns the number of rows in one shuffle for a model with the given number of columns. Up to 1,000
+// columns, this keeps all prediction requests together within 200 million values.
+func shuffleRows(columns int) int {
+	return min(maxShuffleRows, max(minShuffleRows, 200_000_000/(Repeats*max(1, columns*columns))))
 }
 
-// SampleRows returns how many rows Measure can use for a model with so many columns: 2,500, and fewer from 280 columns on.
-func SampleRows(columns int) int { return Repeats * shuffled(columns) }
+// SampleRows returns the number of rows that Measure can use for a model with the given number of columns: 2,500, or
+// fewer beyond about 280 columns.
+func SampleRows(columns int) int { return Repeats * shuffleRows(columns) }
 
-// Importance is what the columns of a model are worth to it.
+// Importance holds the permutation importance of a model's columns.
 type Importance struct {
-	Loss    string   `json:"loss"`    // log_loss, or rmse in the label's own unit, as Evaluation has them
-	Value   float64  `json:"value"`   // the loss on the sampled rows as they are
-	Rows    int64    `json:"rows"`    // that were sampled
-	Repeats int      `json:"repeats"` // of each column
-	Columns []Column `json:"columns"` // the most important one first
+	Loss    string   `json:"loss"`    // name of the metric, as in Evaluation: log_loss, or rmse in the label's unit
+	Value   float64  `json:"value"`   // loss on the sampled rows before any shuffling
+	Rows    int64    `json:"rows"`    // number of sampled rows
+	Repeats int      `json:"repeats"` // number of shuffles per column
+	Columns []Column `json:"columns"` // results per column, the most important column first
 }
 
-// Column is what one column is worth.
+// Column holds the permutation importance of one column.
 type Column struct {
 	Name string `json:"column"`
-	// Importance is by how much the loss grows, on average, when the column's values are shuffled among the rows; Spread is the
-	// standard deviation of that over the repeats.
+	// Importance is the mean increase in loss when the column's values are shuffled among the rows. Spread is the
+	// standard deviation of that increase over the repeats.
 	Importance float64 `json:"importance"`
 	Spread     float64 `json:"spread"`
-	Dependence []Point `json:"dependence,omitempty"` // of the first columns; by value
+	Dependence []Point `json:"dependence,omitempty"` // partial dependence, one point per value; set only for the most important columns
 }
 
-// Point is what the model would predict on average if all rows had one value in a column.
+// Point is one point of a partial dependence curve: the model's mean prediction if all rows had the same value in a
+// column.
 type Point struct {
 	Value json.RawMessage `json:"value"`
-	Mean  []float64       `json:"mean_prediction"` // by output
+	Mean  []float64       `json:"mean_prediction"` // mean prediction, indexed by model output
 }
 
-// Predict returns predictions, [rows × outputs], without the label's offset. It is called by several goroutines.
+// Predict returns a model's predictions, [rows × outputs], without the label's offset. It must be safe for concurrent
+// use.
 type Predict func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error)
 
 // Measure computes the importance of the named columns on the rows of s. The same rows give the same result.
-func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns []string, ask Predict) (*Importance, error) {
+func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns []string, model Predict) (*Importance, error) {
 	batch, err := s.Rows()
 	if err != nil {
 		return nil, err
 	}
 	defer batch.Release()
-	m := &measurer{rows: batch, labels: s.labels, weights: s.weights, label: label, derived: s.Derived, ask: ask}
+	m := &measurer{rows: batch, labels: s.labels, weights: s.weights, label: label, derived: s.Derived, model: model}
 	out := &Importance{Loss: "log_loss", Rows: batch.NumRows(), Repeats: Repeats, Columns: make([]Column, len(columns))}
 	if label.Type == tidemill.Regression {
 		out.Loss = "rmse"
 	}
-	if m.before, err = ask(ctx, batch); err != nil {
+	if m.before, err = model(ctx, batch); err != nil {
 		return nil, err
 	}
-	all := rand.New(rand.NewPCG(Repeats, 0)).Perm(len(s.labels)) // so that each group has rows of all times
-	if out.Value, err = m.loss(all, m.known(all)); err != nil {
+	all := rand.New(rand.NewPCG(Repeats, 0)).Perm(len(s.labels)) // a random order gives each group rows from the whole time range
+	if out.Value, err = m.loss(all, m.unmodified(all)); err != nil {
 		return nil, err
 	}
 	var groups, orders [Repeats][]int
 	var losses [Repeats]float64
 	for k := range Repeats {
-		n, first := min(len(all), shuffled(len(columns))), k*len(all)/Repeats
+		n, first := min(len(all), shuffleRows(len(columns))), k*len(all)/Repeats
 		groups[k] = slices.Concat(all[first:], all[:first])[:n]
-		// All columns are shuffled alike: what differs between them is not chance.
+		// All columns use the same permutation, so that differences between columns are not due to chance.
 		for _, i := range rand.New(rand.NewPCG(uint64(k), 0)).Perm(n) {
 			orders[k] = append(orders[k], groups[k][i])
 		}
-		if losses[k], err = m.loss(groups[k], m.known(groups[k])); err != nil {
+		if losses[k], err = m.loss(groups[k], m.unmodified(groups[k])); err != nil {
 			return nil, err
 		}
 	}
@@ -129,7 +132,7 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 		out.Columns[c].Importance, out.Columns[c].Spread = meanAndDeviation(grown[c][:])
 	}
 	slices.SortStableFunc(out.Columns, func(a, b Column) int { return cmp.Compare(b.Importance, a.Importance) })
-	for i := range out.Columns[:min(dependences, len(columns))] {
+	for i := range out.Columns[:min(dependenceColumns, len(columns))] {
 		c := &out.Columns[i]
 		if c.Importance <= 0 {
 			break
@@ -141,18 +144,18 @@ func (s *Sample) Measure(ctx context.Context, label tidemill.LabelSpec, columns 
 	return out, nil
 }
 
-// measurer asks about variants of the same rows.
+// measurer requests predictions for modified copies of the sampled rows.
 type measurer struct {
 	rows            arrow.RecordBatch
 	labels, weights []float64
 	label           tidemill.LabelSpec
 	derived         map[string][]string
-	ask             Predict
-	before          []float32 // what is predicted for the rows as they are
+	model           Predict
+	before          []float32 // predictions for the unmodified rows
 }
 
-// known returns the predictions for some rows as they are.
-func (m *measurer) known(of []int) []float32 {
+// unmodified returns the predictions for the given rows before any shuffling.
+func (m *measurer) unmodified(of []int) []float32 {
 	var out []float32
 	outputs := len(m.before) / len(m.labels)
 	for _, i := range of {
@@ -161,7 +164,8 @@ func (m *measurer) known(of []int) []float32 {
 	return out
 }
 
-// predict asks about some rows, row of[i] with the value that row from[i] has in a column.
+// predict returns predictions for the rows listed in of, after replacing the column's value in row of[i] with its value
+// in row from[i].
 func (m *measurer) predict(ctx context.Context, of []int, column string, from []int) ([]float32, error) {
 	changed, err := rows.Take(m.rows, of, nil)
 	if err != nil {
@@ -184,10 +188,10 @@ func (m *measurer) predict(ctx context.Context, of []int, column string, from []
 		changed.Release()
 		changed = with
 	}
-	return m.ask(ctx, changed)
+	return m.model(ctx, changed)
 }
 
-// loss returns that of predictions for some rows.
+// loss returns the loss of the predictions got on the rows listed in of.
 func (m *measurer) loss(of []int, got []float32) (float64, error) {
 	sheet, outputs := evaluate.New(m.label), len(got)/len(of)
 	for k, i := range of {
@@ -198,11 +202,11 @@ func (m *measurer) loss(of []int, got []float32) (float64, error) {
 	return sheet.Loss(), nil
 }
 
-// dependence returns the mean predictions for some values of a column.
+// dependence computes the partial dependence on a column: the mean prediction at each of its representative values.
 func (m *measurer) dependence(ctx context.Context, of []int, column string) ([]Point, error) {
 	col := m.rows.Column(m.rows.Schema().FieldIndices(column)[0])
 	var out []Point
-	for _, at := range typical(col, points) {
+	for _, at := range typical(col, dependencePoints) {
 		got, err := m.predict(ctx, of, column, slices.Repeat([]int{at}, len(of)))
 		if err != nil {
 			return nil, err
@@ -217,7 +221,8 @@ func (m *measurer) dependence(ctx context.Context, of []int, column string) ([]P
 	return out, nil
 }
 
-// typical returns rows with distinct values of a column that stand for all, in the order of the values, or of how frequent they are.
+// typical returns the indexes of rows that hold distinct, representative values of a column. Numbers and times are
+// ordered by value, and other types by frequency.
 func typical(col arrow.Array, most int) []int {
 	type value struct {
 		row, count int
@@ -231,7 +236,8 @@ func typical(col arrow.Array, most int) []int {
 		text := string(rows.AppendJSONValue(nil, col, i))
 		if seen[text] == nil {
 			v := &value{row: i, text: text}
-			if number, err := strconv.ParseFloat(text, 64); err == nil { // times are written so that their texts have their order
+			// times are not parsed, because their text already sorts chronologically
+			if number, err := strconv.ParseFloat(text, 64); err == nil {
 				v.number = number
 			} else if col.IsNull(i) {
 				v.number = math.Inf(-1)

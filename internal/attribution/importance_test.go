@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// people returns rows with a number, a word and a number that says nothing.
+// people returns rows with an age, a town and a noise column that is unrelated to the label.
 func people(n int, seed uint64) (arrow.RecordBatch, []float64) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema([]arrow.Field{
@@ -39,7 +39,7 @@ func people(n int, seed uint64) (arrow.RecordBatch, []float64) {
 	return b.NewRecordBatch(), labels
 }
 
-// exact predicts the labels of people.
+// exact is a Predict function that returns the true labels of the rows that people generates.
 func exact(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
 	out := make([]float32, rows.NumRows())
 	for i := range out {
@@ -76,7 +76,8 @@ func measure(t *testing.T, rows, parts int) *Importance {
 	return got
 }
 
-// Shuffling a column adds the squared differences that it makes: twice its variance, whatever other columns say.
+// Shuffling a column raises the squared error by twice the variance of its contribution, regardless of the other
+// columns.
 func TestImportanceIsTheLossThatAColumnSaves(t *testing.T) {
 	got := measure(t, 1000, 20)
 	if got.Rows != 2500 || got.Loss != "rmse" || got.Value != 0 {
@@ -90,7 +91,7 @@ func TestImportanceIsTheLossThatAColumnSaves(t *testing.T) {
 		}
 	}
 	ages, towns := got.Columns[0].Dependence, got.Columns[1].Dependence
-	if len(ages) != points || string(ages[0].Value) != "null" || len(towns) != 3 || got.Columns[2].Dependence != nil {
+	if len(ages) != dependencePoints || string(ages[0].Value) != "null" || len(towns) != 3 || got.Columns[2].Dependence != nil {
 		t.Fatalf("dependence on ages %v, towns %v", ages, towns)
 	}
 	for i := 1; i < len(ages); i++ {
@@ -103,7 +104,7 @@ func TestImportanceIsTheLossThatAColumnSaves(t *testing.T) {
 	}
 }
 
-// Few rows are shuffled whole each time; one row cannot be, and says nothing of any column.
+// With few rows, every repeat shuffles all of them. A single row cannot be shuffled, so no column has any importance.
 func TestImportanceOfFewRows(t *testing.T) {
 	if got := measure(t, 100, 1); got.Rows != 100 || got.Columns[0].Name != "age" || got.Columns[0].Spread == 0 {
 		t.Errorf("of 100 rows: %+v", got)

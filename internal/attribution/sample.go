@@ -11,35 +11,35 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Sample keeps some of many labelled rows, each as likely as any other. The same rows in the same order give the same sample.
+// Sample is a uniform random sample of labelled rows. The same rows in the same order give the same sample.
 type Sample struct {
 	// Derived lists, by column, the other columns that are computed from it. Measure shuffles them together with that column.
 	Derived map[string][]string
 
 	most    int
-	chance  *rand.Rand
+	random  *rand.Rand
 	parts   []arrow.RecordBatch
-	places  []float64 // of each row: the lowest ones stay
+	keys    []float64 // random key of each row; the rows with the lowest keys stay in the sample
 	labels  []float64
 	weights []float64
 }
 
-// NewSample returns one of at most so many rows. The caller releases it.
+// NewSample returns an empty sample that keeps up to most rows. The caller releases it.
 func NewSample(most int) *Sample {
-	return &Sample{most: most, chance: rand.New(rand.NewPCG(1, 2))}
+	return &Sample{most: most, random: rand.New(rand.NewPCG(1, 2))}
 }
 
-// Add offers rows of the same schema as those before, with their labels and weights.
+// Add offers rows to the sample, with their labels and weights. All batches must have the same schema.
 func (s *Sample) Add(batch arrow.RecordBatch, labels, weights []float64) error {
-	least := 1.0 // a row with a higher place would go at once
-	if len(s.places) >= s.most {
-		least = slices.Max(s.places)
+	least := 1.0 // a row with a higher key than this could not stay in the sample
+	if len(s.keys) >= s.most {
+		least = slices.Max(s.keys)
 	}
 	var chosen []int
 	for i := range labels {
-		if place := s.chance.Float64(); place < least {
+		if place := s.random.Float64(); place < least {
 			chosen = append(chosen, i)
-			s.places, s.labels, s.weights = append(s.places, place), append(s.labels, labels[i]), append(s.weights, weights[i])
+			s.keys, s.labels, s.weights = append(s.keys, place), append(s.labels, labels[i]), append(s.weights, weights[i])
 		}
 	}
 	if len(chosen) == 0 {
@@ -50,26 +50,26 @@ func (s *Sample) Add(batch arrow.RecordBatch, labels, weights []float64) error {
 		return err
 	}
 	s.parts = append(s.parts, part)
-	if len(s.places) < 2*s.most {
+	if len(s.keys) < 2*s.most {
 		return nil
 	}
 	return s.thin()
 }
 
-// thin makes one batch of those rows that stay.
+// thin drops the rows beyond the sample size and merges the remaining rows into one batch.
 func (s *Sample) thin() error {
 	all, err := s.join()
 	if err != nil {
 		return err
 	}
 	defer all.Release()
-	order := make([]int, len(s.places))
+	order := make([]int, len(s.keys))
 	for i := range order {
 		order[i] = i
 	}
 	if len(order) > s.most {
 		slices.SortFunc(order, func(a, b int) int {
-			if s.places[a] < s.places[b] {
+			if s.keys[a] < s.keys[b] {
 				return -1
 			}
 			return 1
@@ -83,7 +83,7 @@ func (s *Sample) thin() error {
 	}
 	s.Release()
 	s.parts = []arrow.RecordBatch{kept}
-	s.places, s.labels, s.weights = pick(s.places, order), pick(s.labels, order), pick(s.weights, order)
+	s.keys, s.labels, s.weights = pick(s.keys, order), pick(s.labels, order), pick(s.weights, order)
 	return nil
 }
 
@@ -119,7 +119,7 @@ func (s *Sample) join() (arrow.RecordBatch, error) {
 	return array.NewRecordBatch(s.parts[0].Schema(), columns, n), nil
 }
 
-// Rows returns what was kept. The caller releases it.
+// Rows returns the sampled rows. The caller releases the batch.
 func (s *Sample) Rows() (arrow.RecordBatch, error) {
 	if err := s.thin(); err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (s *Sample) Rows() (arrow.RecordBatch, error) {
 	return s.parts[0], nil
 }
 
-// Release gives the rows back.
+// Release frees the sampled rows.
 func (s *Sample) Release() {
 	for _, p := range s.parts {
 		p.Release()

@@ -11,25 +11,29 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// This file computes Shapley values of the columns of one row. A column's value is what the score changes by when the column gets the row's
-// value instead of a background row's, averaged over background rows and over orders in which the columns change. Each order is
-// taken from both ends, which makes the average exact where a score is a sum of terms of one or two columns each, as those of linear models and
-// factorisation machines are. Of up to four columns all orders are taken, so that it is exact for any score.
+// This file computes the Shapley values of the columns of one row. Starting from a background row, the columns are
+// switched to the row's values one at a time. A column's Shapley value is the change in score at its switch, averaged
+// over background rows and column orders.
+//
+// Each order is also used in reverse. That makes the average exact if the score is a sum of terms of one or two columns
+// each, as in linear models and factorisation machines. With up to four columns all orders are used, so the result is
+// exact for any score.
 
 const (
-	mostOrders = 16        // pairs of orders for each background row
-	mostPairs  = 256       // pairs of orders for all background rows together, unless all orders are taken
-	mostScored = 10_000    // rows that are scored for one
-	mostValues = 8_000_000 // that these have
+	mostOrders = 16        // limit on the pairs of column orders per background row
+	mostPairs  = 256       // limit on the pairs of column orders over all background rows, unless all orders are used
+	mostScored = 10_000    // limit on the synthetic rows that are scored to explain one row
+	mostValues = 8_000_000 // limit on the total number of values in those synthetic rows
 )
 
 // Scorer appends the scores of rows, [rows × outputs], to dst.
 type Scorer func(dst []float64, rows arrow.RecordBatch) ([]float64, error)
 
-// effort returns how many background rows are used for a row of so many columns, and how many pairs of orders for each.
+// effort returns how many background rows to use for a row with the given number of columns, and how many pairs of
+// column orders for each of them.
 func effort(columns, background int) (used, orders int) {
 	scored := min(mostScored, mostValues/max(1, columns))
-	each := 2 * max(1, columns-1) // rows for a pair of orders
+	each := 2 * max(1, columns-1) // number of rows scored per pair of orders
 	used = min(background, max(1, scored/each))
 	orders = min(mostOrders, max(1, scored/(each*max(1, used))))
 	if all := allOrders(columns); len(all) > 0 {
@@ -38,9 +42,10 @@ func effort(columns, background int) (used, orders int) {
 	return used, min(orders, max(1, mostPairs/max(1, used)))
 }
 
-// allOrders returns one of each pair of orders of a few columns; nil: there are too many.
+// allOrders returns all permutations of the columns, keeping only one of each permutation and its reverse. It returns
+// nil for fewer than two or more than four columns.
 func allOrders(columns int) [][]int {
-	const few = 4 // 12 pairs; five columns have more than mostOrders
+	const few = 4 // four columns have 12 pairs of orders; five would have more than mostOrders
 	if columns < 2 || columns > few {
 		return nil
 	}
@@ -57,15 +62,17 @@ func allOrders(columns int) [][]int {
 	return all
 }
 
-// Scored returns how many rows Contributions has scored for a row of so many columns.
+// Scored returns the number of rows that Contributions scores to explain a row with the given number of columns.
 func Scored(columns, background int) int {
 	used, orders := effort(columns, background)
 	return 1 + used + 2*used*orders*max(0, columns-1)
 }
 
-// Contributions returns what each column of the one row adds to its score, [columns+1 × outputs]: the last one is the base value, the mean score of
-// the background rows. Together they are the row's score. Both batches have exactly the named columns, of the same types. Between parts of the work it
-// calls next with how many rows were scored. The same arguments give the same result.
+// Contributions returns each column's contribution to the score of a single row, [columns+1 × outputs]. The last entry
+// is the base value, the mean score of the background rows. The entries add up to the row's score.
+//
+// Both batches must have the same columns with the same types. After each batch of scoring, Contributions calls next
+// with the number of rows scored. The same arguments give the same result.
 func Contributions(row, background arrow.RecordBatch, score Scorer, next func(scored int) error) ([]float64, error) {
 	columns := int(row.NumCols())
 	used, orders := effort(columns, int(background.NumRows()))
@@ -134,7 +141,7 @@ func Contributions(row, background arrow.RecordBatch, score Scorer, next func(sc
 	return out, nil
 }
 
-// stack returns the rows of two batches, one after the other, and releases the second.
+// stack concatenates two batches and releases the second.
 func stack(a, b arrow.RecordBatch) (arrow.RecordBatch, error) {
 	defer b.Release()
 	columns := make([]arrow.Array, a.NumCols())
@@ -148,7 +155,8 @@ func stack(a, b arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return array.NewRecordBatch(a.Schema(), columns, a.NumRows()+b.NumRows()), nil
 }
 
-// between returns the rows that lie, along each path, between row other and row 0: one column after the other has the value of row 0.
+// between returns, for each column order in paths, the intermediate rows from row other to row 0. Each of these rows
+// takes one more column from row 0.
 func between(both arrow.RecordBatch, other int, paths [][]int) (arrow.RecordBatch, error) {
 	n := int(both.NumCols())
 	columns, from := make([]arrow.Array, n), make([][]int, n)
@@ -173,7 +181,7 @@ func between(both arrow.RecordBatch, other int, paths [][]int) (arrow.RecordBatc
 	return array.NewRecordBatch(both.Schema(), columns, int64(len(paths)*(n-1))), nil
 }
 
-// pickColumn returns a column's values of the given rows. The caller releases it.
+// pickColumn returns one column's values at the given rows. The caller releases the array.
 func pickColumn(batch arrow.RecordBatch, column int, of []int) (arrow.Array, error) {
 	alone := array.NewRecordBatch(arrow.NewSchema([]arrow.Field{batch.Schema().Field(column)}, nil), []arrow.Array{batch.Column(column)}, batch.NumRows())
 	defer alone.Release()

@@ -31,7 +31,7 @@ func cell(rows arrow.RecordBatch, row, column int) float64 {
 	return rows.Column(column).(*array.Float64).Value(row)
 }
 
-// each makes a Scorer of a function of a row.
+// each returns a Scorer that applies f to each row.
 func each(f func(x []float64) []float64) Scorer {
 	return func(dst []float64, rows arrow.RecordBatch) ([]float64, error) {
 		x := make([]float64, rows.NumCols())
@@ -45,10 +45,10 @@ func each(f func(x []float64) []float64) Scorer {
 	}
 }
 
-// shapley computes the values by their definition, over all sets of columns.
+// shapley computes exact Shapley values from their definition, over all subsets of columns.
 func shapley(row, background arrow.RecordBatch, f func(x []float64) []float64) []float64 {
 	n, others := int(row.NumCols()), int(background.NumRows())
-	mean := make([][]float64, 1<<n) // by the set of columns that have the row's values
+	mean := make([][]float64, 1<<n) // mean score, indexed by the bit set of columns that take the row's values
 	for set := range mean {
 		for b := range others {
 			x := make([]float64, n)
@@ -74,7 +74,7 @@ func shapley(row, background arrow.RecordBatch, f func(x []float64) []float64) [
 			}
 			size := bits.OnesCount(uint(set))
 			weight := 1 / float64(n)
-			for k := 1; k < size; k++ { // (size-1)!·(n-size)!/n!
+			for k := 1; k < size; k++ { // the Shapley weight is (size-1)!·(n-size)!/n!
 				weight *= float64(k) / float64(n-k)
 			}
 			for k := range outputs {
@@ -96,11 +96,11 @@ func TestContributionsAreShapleyValues(t *testing.T) {
 		"linear":      {func(x []float64) []float64 { return []float64{1 + 2*x[0] - x[2], x[1] * x[1]} }, 1e-12, 5},
 		"of pairs":    {func(x []float64) []float64 { return []float64{x[0]*x[1] + math.Abs(x[1]-x[3]) + x[2]} }, 1e-12, 4},
 		"of all four": {func(x []float64) []float64 { return []float64{math.Tanh(x[0]*x[1]*x[2] + x[3])} }, 1e-12, 4},
-		// Sampled: 256 pairs of orders have a standard error of up to 0.03.
+		// With five columns the orders are sampled. 256 pairs of orders give a standard error of up to 0.03.
 		"of all five": {func(x []float64) []float64 { return []float64{math.Tanh(x[0]*x[1]*x[2] + x[3]*x[4])} }, 0.06, 5},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := rand.New(rand.NewPCG(5, 5)) // of its own: the cases come in any order
+			r := rand.New(rand.NewPCG(5, 5)) // each case has its own generator, because map order is random
 			background := numbers(16, test.columns, r)
 			defer background.Release()
 			for range 5 {

@@ -18,22 +18,24 @@ const (
 	// WordsScored is the largest number of rows that Words scores.
 	WordsScored = 2 * maxWords
 	maxWords    = 1024
-	wordOrders  = 8        // pairs of orders
-	wordBytes   = 32 << 20 // total size of the scored texts
+	wordOrders  = 8        // limit on the pairs of word orders, each an order and its reverse
+	wordBytes   = 32 << 20 // limit on the total size of the scored texts
 	textsAtOnce = 64
 )
 
 // A Word is the contribution of one word of a text to a row's score.
 type Word struct {
 	Word   string
-	Values []float64 // by output
+	Values []float64 // contribution to the score, indexed by model output
 }
 
-// Words returns the Shapley values of the distinct words of a text, the largest first. row is one row whose column at holds the text;
-// words is that text split as the model splits it, and separator joins words again.
+// Words returns the Shapley values of the distinct words of a text, the largest first. row is a single row that holds
+// the text in the column with index at. words is that text split as the model splits it, and separator joins words
+// again.
 //
-// The other columns keep their values, so the result adds up to the row's score minus its score with an empty text. Of a very long text
-// only the first words get a value, and the others stay in every variant. next is as for Contributions.
+// The other columns keep their values, so the result adds up to the row's score minus its score with an empty text. In
+// a very long text only the first words get a value, and the others stay in every variant. next reports progress, as in
+// Contributions.
 func Words(row arrow.RecordBatch, at int, words []string, separator string, score Scorer, next func(scored int) error) ([]Word, error) {
 	size, index := 1, map[string]int{}
 	for _, w := range words {
@@ -41,7 +43,7 @@ func Words(row arrow.RecordBatch, at int, words []string, separator string, scor
 	}
 	texts := max(4, min(WordsScored, wordBytes/size))
 	var out []Word
-	players := make([]int, len(words)) // by word of the text: its index in out, or -1
+	players := make([]int, len(words)) // for each word of the text, its index in out, or -1 if it gets no value
 	for i, w := range words {
 		p, ok := index[w]
 		if !ok {
@@ -68,7 +70,7 @@ func Words(row arrow.RecordBatch, at int, words []string, separator string, scor
 		for k, p := range order {
 			rank[p] = k
 		}
-		var scores []float64 // of the texts with the first 0, 1, … n words of the order
+		var scores []float64 // scores of the texts that contain the first 0, 1, … n words of the order
 		for from := 0; from <= n; from += textsAtOnce {
 			var variants []string
 			for present := from; present <= n && present < from+textsAtOnce; present++ {
@@ -103,7 +105,7 @@ func Words(row arrow.RecordBatch, at int, words []string, separator string, scor
 	return out, nil
 }
 
-// scoreTexts appends the scores that a row has with each of some texts in its column at.
+// scoreTexts scores one copy of row per text, with the text in the column with index at. It appends the scores to dst.
 func scoreTexts(dst []float64, row arrow.RecordBatch, at int, texts []string, score Scorer) ([]float64, error) {
 	repeated, err := rows.Take(row, make([]int, len(texts)), nil)
 	if err != nil {

@@ -19,7 +19,7 @@ func TestWords(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer row.Release()
-	// "good" adds 2, unless "not" is there too: then both together add -1.
+	// The word "good" adds 2 to the score. If "not" is present too, the two words together add -1.
 	score := func(dst []float64, rows arrow.RecordBatch) ([]float64, error) {
 		for i := range int(rows.NumRows()) {
 			words, x := strings.Fields(rows.Column(0).ValueStr(i)), 5.0

@@ -16,11 +16,11 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Config of Run.
+// Config holds the inputs and options of Run.
 type Config struct {
-	Contenders []*Contender // at least one; all predict the same label
+	Contenders []*Contender // jobs and model files to compare; there is at least one, and all predict the same label
 	Rows       *Source
-	Labels     *Source // the topic of the label join, if a contender has one
+	Labels     *Source // label topic; needed only if a contender has a label join
 	// Time names the column with the event time. "" means the jobs' time column, or else a timestamp column whose values rise.
 	Time string
 	// From and Until bound the rows that are scored. By default the first tenth of the rows before Until is left out.
@@ -31,24 +31,26 @@ type Config struct {
 	Period tidemill.Delay
 	// Step is the number of labels from one update of the served model to the next. 0 adapts it to the stream; see pace.
 	Step int64
-	// Progress, unless nil, is called with the rows done so far. all is 0 while the source is being read.
+	// Progress, unless nil, is called with the number of rows done so far and the total. The total is 0 while the
+	// source is being read.
 	Progress func(done, all int64)
 }
 
-// replay is one backtest.
+// replay holds the state of one backtest.
 type replay struct {
 	cfg     Config
 	history *history
-	join    *Join    // nil without a label join
+	join    *Join    // label join of the contenders; nil if none has one
 	labels  *history // the rows of the label topic, for a label join
 	schema  *arrow.Schema
 	delay   tidemill.Delay
-	// The ranks from from up to until are scored. The labels of those below backlog have arrived when the first of them is predicted.
+	// Rows with a rank in [from, until) are scored. When the first of them is predicted, the labels of all ranks below
+	// backlog have arrived.
 	backlog, from, until int64
 	notes                []string
 }
 
-// Run replays the history. Errors of the input wrap tidemill.ErrInvalid.
+// Run replays the history. Errors caused by the input wrap tidemill.ErrInvalid.
 func Run(ctx context.Context, cfg Config) (*Result, error) {
 	if cfg.Progress == nil {
 		cfg.Progress = func(int64, int64) {}
@@ -69,7 +71,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		return nil, err
 	}
 	defer store.Close()
-	entries, err := r.enter(ctx, store)
+	entries, err := r.prepare(ctx, store)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +103,7 @@ func (r *replay) note(format string, args ...any) {
 	r.notes = append(r.notes, fmt.Sprintf(format, args...))
 }
 
-// findJoin finds the label join. Its label column is added for all contenders.
+// findJoin sets r.join to the contenders' label join, if any. All contenders get its label column.
 func (r *replay) findJoin(context.Context) error {
 	var owner string
 	for _, c := range r.cfg.Contenders {
@@ -116,7 +118,8 @@ func (r *replay) findJoin(context.Context) error {
 	return nil
 }
 
-// findDelay finds how late labels arrive. All contenders get the same delay, because it is a property of the stream.
+// findDelay determines how late labels arrive. All contenders get the same delay, because it is a property of the
+// stream.
 func (r *replay) findDelay(context.Context) error {
 	if r.cfg.Delay != nil {
 		r.delay = *r.cfg.Delay
@@ -125,20 +128,20 @@ func (r *replay) findDelay(context.Context) error {
 	var owner string
 	for _, c := range r.cfg.Contenders {
 		switch {
-		case c.Join != nil: // a row waits for the whole interval, whatever its job says
+		case c.Join != nil: // with a label join, a row waits for the whole join interval regardless of label.delay
 			r.delay = tidemill.Delay{Time: c.Join.within + c.draft.Time.MaxOutOfOrder}
 			return nil
 		case r.join != nil || c.draft == nil || c.draft.Label.Delay.IsZero():
 		case owner == "":
 			r.delay, owner = c.draft.Label.Delay, c.Name
 		case r.delay != c.draft.Label.Delay:
-			return tidemill.Invalid("%s has a label.delay of %s, and %s one of %s", "say in --delay how late the labels arrive", owner, r.delay, c.Name, c.draft.Label.Delay)
+			return tidemill.Invalid("%s has a label.delay of %s, but %s has %s", "set --delay to how late the labels arrive", owner, r.delay, c.Name, c.draft.Label.Delay)
 		}
 	}
 	return nil
 }
 
-// clock returns a spec that says where the event time is.
+// clock returns a partial spec that defines the event-time column.
 func (r *replay) clock() (s tidemill.Spec) {
 	for _, c := range slices.Backward(r.cfg.Contenders) {
 		if d := c.draft; d != nil && (d.Time.Column != "" || s.Time.Column == "") {
@@ -152,7 +155,7 @@ func (r *replay) clock() (s tidemill.Spec) {
 	return s
 }
 
-// read sorts the rows, and the labels of a join.
+// read loads the rows and sorts them by time. It does the same for the label topic of a join.
 func (r *replay) read(ctx context.Context) (err error) {
 	cfg := &r.cfg
 	needed := r.delay.Time > 0 || cfg.Period.Time > 0 || cfg.From.isTime() || cfg.Until.isTime()
@@ -185,7 +188,7 @@ func (r *replay) read(ctx context.Context) (err error) {
 	return err
 }
 
-// findBounds finds the ranks that are scored, and the backlog.
+// findBounds determines the range of ranks to score and the size of the backlog.
 func (r *replay) findBounds(ctx context.Context) (err error) {
 	h := r.history
 	if r.until = h.rows; r.cfg.Until != (Position{}) {
@@ -202,12 +205,12 @@ func (r *replay) findBounds(ctx context.Context) (err error) {
 			return err
 		}
 	case r.delay.Forever:
-		return tidemill.Invalid("with a delay of forever, training ends at --from, which is missing", "give it, such as --from 70%, or say in --delay how late the labels arrive")
+		return tidemill.Invalid("with a delay of forever, training ends at --from, which is missing", "give it, such as --from 70%, or set --delay to how late the labels arrive")
 	default:
 		r.from = r.until / 10
 	}
 	if r.from >= r.until {
-		return &tidemill.InputError{What: "no rows lie between --from and --until: " + h.describe(), Remedy: "choose positions within them"}
+		return &tidemill.InputError{What: "no rows lie between --from and --until: " + h.describe(), Remedy: "choose positions within that range"}
 	}
 	if r.backlog = max(0, r.from-r.delay.Rows); r.delay.Time > 0 {
 		t, err := h.timeOf(r.from)
@@ -274,15 +277,15 @@ func (r *replay) scan(ctx context.Context, n int64, f func(arrow.RecordBatch, []
 // A chunk is consecutive rows of the history.
 type chunk struct {
 	rows  arrow.RecordBatch
-	first int64 // rank
+	first int64 // rank of the chunk's first row
 	times []int64
-	// known has, for each row, the number of rows whose labels have arrived when it is predicted.
+	// known holds, for each row, the number of rows whose labels have arrived when that row is predicted.
 	known []int64
 }
 
 func (c *chunk) end() int64 { return c.first + int64(len(c.times)) }
 
-// play passes the history to the players, which work at the same time, and their answers to the scores.
+// play passes the history chunk by chunk to the players, which run concurrently, and adds their answers to board.
 func (r *replay) play(ctx context.Context, players []*player, board *scores) error {
 	var (
 		c       chunk
@@ -320,18 +323,19 @@ func (r *replay) play(ctx context.Context, players []*player, board *scores) err
 	})
 }
 
-// periods are the lengths that a period has by default.
+// periods are the candidates for the default period length, shortest first.
 var periods = []time.Duration{
 	time.Second, 10 * time.Second, time.Minute, 10 * time.Minute, time.Hour, 6 * time.Hour, day, 7 * day, 28 * day, 91 * day, 364 * day, 3640 * day,
 }
 
 const (
 	day = 24 * time.Hour
-	// usualPeriods bounds the number of periods by default, and mostPeriods always.
-	usualPeriods, mostPeriods = 24, 10_000
+	// defaultMaxPeriods limits the number of periods if the user gives no period length. mostPeriods limits it in every
+	// case.
+	defaultMaxPeriods, mostPeriods = 24, 10_000
 )
 
-// period returns the length of a period.
+// period returns the length of the periods by which losses are reported.
 func (r *replay) period() (tidemill.Delay, error) {
 	h, p, n := r.history, r.cfg.Period, r.until-r.from
 	if h.column() == "" && p.Time > 0 {
@@ -343,13 +347,13 @@ func (r *replay) period() (tidemill.Delay, error) {
 	if h.column() == "" {
 		return tidemill.Delay{Rows: (n + 9) / 10}, nil
 	}
-	first, err := h.timeOf(r.from + n/100) // a few wrong times do not stretch the periods
+	first, err := h.timeOf(r.from + n/100) // skip 1 % at each end, so that a few wrong times do not stretch the periods
 	if err != nil {
 		return p, err
 	}
 	last, err := h.timeOf(r.until - 1 - n/100)
 	for _, p.Time = range periods {
-		if (last-first)/p.Time.Milliseconds() < usualPeriods-1 {
+		if (last-first)/p.Time.Milliseconds() < defaultMaxPeriods-1 {
 			break
 		}
 	}

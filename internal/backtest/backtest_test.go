@@ -50,7 +50,8 @@ func events(n int) []event {
 	return out
 }
 
-// bursts returns a stream in which each card has 10 rows with the same label, a coin toss, and never comes again.
+// bursts returns a stream in which each card has 10 consecutive rows with the same random label, and then never appears
+// again.
 func bursts(n int) []event {
 	out := events(n)
 	for i := range out {
@@ -83,7 +84,7 @@ const (
 	auto     = head + "label: {column: y}\n" + features + "architecture: {kind: auto}\n"
 )
 
-// config returns a backtest of jobs from a position on. delay may be "".
+// config returns the Config for a backtest of jobs that starts at position from. delay may be "".
 func config(t *testing.T, rows *Source, from, delay string, jobs ...string) (cfg Config) {
 	t.Helper()
 	var err error
@@ -111,7 +112,7 @@ func run(t *testing.T, cfg Config) *Result {
 	return r
 }
 
-// Labels change no answer before they arrive, and they change answers soon after.
+// A label affects no prediction before it arrives, and affects predictions soon after it arrives.
 func TestLabelsCountOnceTheyArrive(t *testing.T) {
 	rows := events(3000)
 	changed := slices.Clone(rows)
@@ -143,7 +144,8 @@ func TestLabelsCountOnceTheyArrive(t *testing.T) {
 	}
 }
 
-// A model that looks good only through the newest labels is shown as such. If its job states the delay, the gate sees it too.
+// A label delay exposes a model that is only good because it has seen the newest labels. If the job sets label.delay,
+// the gate detects this too.
 func TestDelayExposesALeak(t *testing.T) {
 	rows := fileOf(csvOf(t, bursts(6000)))
 	sgd := logistic + "optimizer: {sparse: {sgd: {lr: 2}}, dense: {sgd: {lr: 1}}}\ntrain: {batch: 1}\n"
@@ -214,9 +216,9 @@ func TestLabelJoin(t *testing.T) {
 	for _, e := range rows {
 		if e.y == 1 && e.id < 3900 {
 			labels += fmt.Sprintf("%s,%d,fraud\n", minute(e.id+e.id%100), e.id)
-		} else if e.id%7 == 0 && e.id < 3800 { // too late to count
+		} else if e.id%7 == 0 && e.id < 3800 { // this label arrives after the join interval
 			labels += fmt.Sprintf("%s,%d,fraud\n", minute(e.id+121), e.id)
-		} else if e.id%5 == 0 && e.id < 3800 { // fails the condition
+		} else if e.id%5 == 0 && e.id < 3800 { // this label fails the join's condition
 			labels += fmt.Sprintf("%s,%d,reversed\n", minute(e.id+1), e.id)
 		}
 	}
@@ -233,7 +235,7 @@ func TestLabelJoin(t *testing.T) {
 	}
 }
 
-// The baselines of a regression have the losses that their definitions give, with weights.
+// For a weighted regression, the losses of the baselines match their definitions.
 func TestBaselinesOfNumbers(t *testing.T) {
 	rows := events(1000)
 	for i := range rows {
@@ -273,7 +275,7 @@ func TestStepAdapts(t *testing.T) {
 	}
 }
 
-// For every kind of model, the live state answers as a version made of it does.
+// For every kind of model, the live state gives the same predictions as a version made from it.
 func TestLiveStateEqualsItsVersion(t *testing.T) {
 	rows := events(1500)
 	classes := slices.Clone(rows)
@@ -302,7 +304,7 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 			store, err := snapshot.OpenBucket(ctx, "mem://")
 			check(t, err)
 			defer store.Close()
-			entries, err := r.enter(ctx, store)
+			entries, err := r.prepare(ctx, store)
 			check(t, err)
 			p, err := newPlayer(ctx, r, &entries[0], store)
 			check(t, err)
@@ -357,7 +359,7 @@ func TestBadInput(t *testing.T) {
 	for want, cfg := range map[string]Config{
 		"has 600 rows, from 2026-05-04T00:00:00Z":     config(t, rows, "2027-01-01", "", logistic),
 		"training ends at --from":                     config(t, rows, "", "forever", logistic),
-		"say in --delay":                              config(t, rows, "", "", delayed("1h"), delayed("2h")),
+		"set --delay":                                 config(t, rows, "", "", delayed("1h"), delayed("2h")),
 		"labels arrive 1d late, and the time column":  config(t, undated, "", "1d", plain),
 		"2026-05-01 is a time":                        config(t, undated, "2026-05-01", "", plain),
 		"has no column \"ts\"":                        config(t, undated, "", "", logistic),

@@ -8,11 +8,12 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 )
 
-// leastProbability bounds the log loss of a prediction that is certain and wrong. A float32 cannot tell 1 from anything much nearer to it.
+// leastProbability bounds the log loss of a prediction that is certain and wrong. A float32 cannot represent
+// probabilities much closer to 1 than this.
 const leastProbability = 1e-7
 
-// lossOf returns the loss that a backtest reports: the squared error of a number, and the log loss of a class. It does not depend on the
-// loss that a job trains with.
+// lossOf returns the loss that a backtest reports: squared error for regression, and log loss for classification. It
+// does not depend on the loss that a job trains with.
 func lossOf(l *tidemill.LabelSpec, prediction []float32, label float32) float64 {
 	p := float64(prediction[0])
 	switch {
@@ -26,22 +27,23 @@ func lossOf(l *tidemill.LabelSpec, prediction []float32, label float32) float64 
 	return -math.Log(min(max(p, leastProbability), 1))
 }
 
-// newConstant returns the constant baseline of a job, which has seen no label and computes the given loss.
+// newConstant returns an untrained constant baseline for a job. The baseline computes the given loss.
 func newConstant(job *tidemill.Spec, loss string) *predict.Constant {
 	s := *job
 	s.Architecture.Loss = loss
 	return predict.NewConstant(&s, make([]float32, max(1, len(s.Label.Classes))), 0)
 }
 
-// baselines are the two predictors that need no model. They get each label when the contenders do.
+// baselines are the two predictors that need no model. They receive each label at the same time as the contenders.
 //
-// The constant predicts the mean of the known labels. The other one repeats the last known label. A class needs a probability, so it
-// predicts how often each class came while that label was the last known one.
+// The constant baseline predicts the mean of the known labels. The last-label baseline repeats the last known label.
+// For classification it needs probabilities, so it predicts the class frequencies seen earlier while that label was the
+// last known one.
 type baselines struct {
 	spec     *tidemill.Spec
 	constant *predict.Constant
-	after    map[float32]*predict.Constant // of classes, by the last known label
-	last     float32                       // NaN before the first label
+	after    map[float32]*predict.Constant // class frequencies, keyed by the last known label; unused in regression
+	last     float32                       // last known label; NaN before the first one arrives
 	waiting  []waitingLabel
 }
 
@@ -89,7 +91,7 @@ func (b *baselines) losses(label float32, known int64) (constant, last float64) 
 	return constant, constant
 }
 
-// wait keeps the label of the row that was last passed to losses, until it arrives.
+// wait queues the label of the row that was last passed to losses. The baselines learn the label once it has arrived.
 func (b *baselines) wait(rank int64, label, weight float32) {
 	b.waiting = append(b.waiting, waitingLabel{rank, label, weight, b.last})
 }

@@ -23,13 +23,14 @@ import (
 // A Contender is a job or a model file.
 type Contender struct {
 	Name string
-	// Stream is where a job's rows are in the cluster; of a job with a label join, its events. It is nil for a model file.
+	// Stream is the topic that holds a job's rows in the cluster. For a job with a label join it is the topic of the
+	// events. It is nil for a model file.
 	Stream *tidemill.StreamSpec
 	// Join is the job's label join, or nil.
 	Join *Join
 
 	submission *jobs.Submission
-	draft      *tidemill.Spec // the job as it is written
+	draft      *tidemill.Spec // the job's spec as written, before defaults and inferred settings are added
 	imported   *jobs.Import
 	files      [][]byte
 }
@@ -54,7 +55,7 @@ func Job(name, file string, text []byte) (*Contender, error) {
 // Draft returns a job as it is written, or nil for a model file. The caller does not change it.
 func (c *Contender) Draft() *tidemill.Spec { return c.draft }
 
-// Attach gives a job a model file that its columns name, or with the name "" its graph file.
+// Attach adds a model file that a job's columns refer to by name. If name is "", data is the job's graph file.
 func (c *Contender) Attach(name string, data []byte) {
 	if c.files = append(c.files, data); name == "" {
 		c.submission.Graph = sumOf(data)
@@ -63,8 +64,8 @@ func (c *Contender) Attach(name string, data []byte) {
 	}
 }
 
-// ModelFile returns the contender for a file that import accepts. Of o, the fields File, Columns, Positive and Label count. Label is
-// needed only in a backtest without jobs.
+// ModelFile returns the contender for a file that import accepts. Only the fields File, Columns, Positive and Label of
+// o are used. Label is needed only in a backtest without jobs.
 func ModelFile(name string, data []byte, o jobs.Import) *Contender {
 	o.Model, o.Topic, o.Sum = "imported", sampleTopic, sumOf(data)
 	return &Contender{Name: name, imported: &o, files: [][]byte{data}}
@@ -81,19 +82,21 @@ type entry struct {
 	spec  *tidemill.Spec
 	file  *snapshot.VersionFiles // the imported model file; nil for a job
 	notes []string
-	// follows says that the job's replicas read the events from another topic than the labelled rows.
+	// follows is true if the job's replicas read events from a different topic than the one with the labelled rows.
 	follows bool
 }
 
-// Labels and features are chosen from the first rows of the history: the backlog, within these bounds.
+// Labels and features are inferred from a sample of the first rows of the history. The sample is the backlog, clamped
+// to these limits.
 const (
 	leastSample, mostSample = 1000, 200_000
 	sampleBytes             = 64 << 20
 	sampleTopic             = "history"
 )
 
-// enter completes all contenders. If the backlog is too short for that, as when all its labels are equal, it looks at later rows too.
-func (r *replay) enter(ctx context.Context, store *blob.Bucket) ([]entry, error) {
+// prepare completes the specs of all contenders from a sample of the backlog. If that fails, for example because all
+// labels in the backlog are equal, it retries with later rows too.
+func (r *replay) prepare(ctx context.Context, store *blob.Bucket) ([]entry, error) {
 	for _, c := range r.cfg.Contenders {
 		for _, data := range c.files {
 			if _, err := snapshot.WriteGraph(ctx, store, data); err != nil {
@@ -102,15 +105,16 @@ func (r *replay) enter(ctx context.Context, store *blob.Bucket) ([]entry, error)
 		}
 	}
 	n := min(max(r.backlog, leastSample), mostSample)
-	entries, err := r.enterOn(ctx, store, n)
+	entries, err := r.prepareOn(ctx, store, n)
 	if errors.Is(err, tidemill.ErrInvalid) && n < min(r.history.rows, mostSample) {
-		return r.enterOn(ctx, store, mostSample)
+		return r.prepareOn(ctx, store, mostSample)
 	}
 	return entries, err
 }
 
-// enterOn completes all contenders on the first n rows. Model files predict the label of the first job.
-func (r *replay) enterOn(ctx context.Context, store *blob.Bucket, n int64) ([]entry, error) {
+// prepareOn completes the specs of all contenders from the first n rows. Model files predict the label of the first
+// job.
+func (r *replay) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]entry, error) {
 	stream := mem.New(mem.Config{})
 	defer stream.Close()
 	topic, err := stream.Create(ctx, sampleTopic, 1, r.schema)
@@ -162,7 +166,8 @@ func (r *replay) enterOn(ctx context.Context, store *blob.Bucket, n int64) ([]en
 	return entries, sameTask(entries)
 }
 
-// sameTask refuses contenders whose losses have different meanings. The labels themselves are compared row by row.
+// sameTask returns an error if the contenders' losses are not comparable, because their label types or weights differ.
+// The label values are compared later, row by row.
 func sameTask(entries []entry) error {
 	a := &entries[0]
 	at := slices.IndexFunc(entries, func(b entry) bool { return b.spec.Label.Type != a.spec.Label.Type || b.spec.Weight != a.spec.Weight })

@@ -25,12 +25,12 @@ import (
 type history struct {
 	*spool
 	source  *Source
-	clock   tidemill.Spec // its Time names the column; Columns has the expression, if a job computes the time
-	undated int64         // rows without a readable time; each follows the row that was written before it
+	clock   tidemill.Spec // partial spec: Time names the time column, and Columns holds its expression if a job computes it
+	undated int64         // number of rows without a readable time; each gets the time of the row written before it
 }
 
-// readHistory reads a source. If clock names no time column, a timestamp column whose values rise is taken. With needed set, so is the
-// only timestamp column, whatever its order.
+// readHistory reads a source and sorts it by time. If clock names no time column, it uses a timestamp column whose
+// values rise. If there is none and needed is set, it uses the only timestamp column, whatever its order.
 func readHistory(ctx context.Context, src *Source, clock tidemill.Spec, needed bool, progress func(rows int64)) (_ *history, err error) {
 	h := &history{source: src, clock: clock}
 	if h.spool, err = newSpool(); err != nil {
@@ -105,7 +105,8 @@ func (h *history) findClock(rec arrow.RecordBatch, needed bool) (*feature.Clock,
 	return feature.NewClock(&h.clock, schema), nil
 }
 
-// guessTime returns the first timestamp column whose values rise in rec, or "".
+// guessTime returns the first timestamp column whose values rise in rec. Failing that, it returns the only timestamp
+// column if needed is set, and otherwise "".
 func guessTime(rec arrow.RecordBatch, needed bool) string {
 	var all []string
 	for i, f := range rec.Schema().Fields() {
@@ -189,7 +190,7 @@ func (h *history) rankOf(ctx context.Context, p Position) (int64, error) {
 	return h.before(clock.Moment(p.time.UnixMicro()) / 1000)
 }
 
-// noTime is the error for something that needs event times.
+// noTime returns the error for an option that needs event times when no time column is known.
 func (h *history) noTime(what, otherwise string) error {
 	return &tidemill.InputError{What: what + ", and the time column of " + h.source.Name + " is not known", Remedy: "name it in --time, or " + otherwise}
 }

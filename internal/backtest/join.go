@@ -18,10 +18,10 @@ import (
 
 // A Join is the label join of a statement: a row's label comes from the rows of another topic that have its key, within an interval.
 type Join struct {
-	Rows   string // the topic with the events
-	Labels string // the topic with the labels
+	Rows   string // name of the topic with the events
+	Labels string // name of the topic with the labels
 
-	column                     string // the label's name
+	column                     string // name of the label column
 	key, time, rowKey, rowTime string
 	within                     time.Duration
 	query                      join.Query
@@ -37,15 +37,15 @@ func joinOf(rows *sql.Rows, file string) (*Join, error) {
 	return &Join{Rows: rows.Topic, Labels: l.Topic, column: rows.Label, key: l.Key, time: l.Time, rowKey: l.RowKey, rowTime: l.RowTime, within: l.Within, query: l.Query}, nil
 }
 
-// A joiner adds the labels to rows that come in time order. It holds the labels of one interval.
+// A joiner adds labels to rows that arrive in time order. It keeps the labels of one join interval in memory.
 type joiner struct {
-	reader      *spoolReader // nil after the last label
+	reader      *spoolReader // reads the label topic; nil after the last label
 	newest      int64        // the time of the last label that was read
-	key, rowKey int          // columns
+	key, rowKey int          // indexes of the key column in the labels and in the rows
 	labels      join.Set
 	query       *join.Query
 	schema      *arrow.Schema // the schema of the joined rows
-	kept        []int         // the columns of the rows that the result has, before its label
+	kept        []int         // indexes of the input columns that are copied to the result, before the label column
 	labeller    *join.Reader
 }
 
@@ -80,7 +80,7 @@ func newJoiner(j *Join, events, labels *history) (*joiner, error) {
 	return out, nil
 }
 
-// join returns rec with the label column.
+// join returns rec with the label column added.
 func (j *joiner) join(rec arrow.RecordBatch, times []int64) (arrow.RecordBatch, error) {
 	for j.reader != nil && j.newest <= times[len(times)-1]+j.labels.Within {
 		if err := j.readLabels(); err != nil {

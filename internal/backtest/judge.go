@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// backlogRows is the number of rows after each version within the backlog that the gate counts, and compareRows the number on which a
-	// version is compared with its predecessor. A node's judge has the same numbers.
+	// backlogRows is the number of backlog rows after each version that the gate evaluates. compareRows is the number
+	// of rows on which a version is compared with its predecessor. A node's judge uses the same values.
 	backlogRows, compareRows = 1000, 500
 	// aheadRows is the number of rows that a version scores at a time.
 	aheadRows = 256
@@ -18,24 +18,25 @@ const (
 
 // A judge holds the versions of one contender and feeds its gate, as judge/internal/line does in a node.
 type judge struct {
-	line     *gate.Line     // nil with gate.mode: off
+	line     *gate.Line     // the gate; nil if gate.mode is off
 	delay    tidemill.Delay // the job's label.delay
 	unmarked bool           // the gate no longer needs its marked versions
 	q        *queue
-	constant *predict.Constant // has learned the labels that the gate has seen
+	constant *predict.Constant // constant baseline, trained on the labels that the gate has seen
 	versions map[int64]*version
-	made     int64 // the number of the last version
-	cut      int64 // the rows that it was trained on
-	// decided is called for each champion record, except for a version that follows its predecessor.
+	made     int64 // number of the last version that was made
+	cut      int64 // number of rows that the last version was trained on
+	// decided is called for each champion record, except for the routine ones in which a version succeeds its
+	// predecessor.
 	decided func(*tidemill.Champion)
 }
 
-// A version is a frozen model. It keeps its losses on the rows that the gate will count next.
+// A version is a frozen model. It caches its losses on the rows that the gate will evaluate next.
 type version struct {
 	*predict.Scorer
 	finite   error             // the result of predict.Model.Finite
-	constant *predict.Constant // as of its cut; nil if the job has no delay
-	first    int64             // the row of the first loss in ahead
+	constant *predict.Constant // constant baseline as of the version's cut; nil if the job has no label delay
+	first    int64             // number of the first row whose loss is cached in ahead
 	ahead    outputs
 }
 
@@ -50,7 +51,7 @@ func (v *version) losses(q *queue, first, next int64) ([]float32, error) {
 	return v.ahead.losses[first-v.first : next-v.first], nil
 }
 
-// newest returns the head of the line, or 0.
+// newest returns the number of the newest version that the gate has accepted, or 0 if there is none.
 func (j *judge) newest() int64 {
 	if j.line == nil {
 		return j.made
@@ -58,7 +59,8 @@ func (j *judge) newest() int64 {
 	return j.line.Newest().Version
 }
 
-// champion returns the version that serves, 0 for the constant, and whether that is the head of the line.
+// champion returns the number of the version that serves, or 0 for the constant baseline. head reports whether it is
+// the newest version of the line.
 func (j *judge) champion() (number int64, head bool) {
 	if j.line == nil {
 		return j.made, j.made > 0
@@ -85,8 +87,8 @@ func (j *judge) newVersion(m *predict.Model, cut int64) *version {
 	return v
 }
 
-// offer passes on a version that was trained on cut rows. last says that it has learned the whole backlog. With compare set, the gate
-// also gets its losses and those of its predecessor on the newest rows.
+// offer passes the gate a version that was trained on cut rows. last is true if the version has learned the whole
+// backlog. With compare set, the gate also gets the losses of the version and of its predecessor on the newest rows.
 func (j *judge) offer(v *version, cut int64, last, compare bool) error {
 	j.made, j.cut = j.made+1, cut
 	if j.line == nil {
@@ -139,8 +141,9 @@ func (j *judge) compare(e *gate.Offer, v, predecessor *version, first, next int6
 	return nil
 }
 
-// count gives the gate the labels of the rows from first up to next. live is false for rows of the backlog. losses are those of the
-// line's newest state, and updated says that this state has live updates. If losses is nil, the newest version is scored.
+// count gives the gate the labels of the rows from first up to next. live is false for rows of the backlog. losses
+// holds the losses of the line's newest state, and updated is true if that state includes live updates. If losses is
+// nil, the newest version is scored.
 func (j *judge) count(first, next int64, live bool, losses []float32, updated bool) (err error) {
 	q := j.q
 	prior := j.constant.Losses(q.span(q.labels, first, next), q.span(q.weights, first, next), 0)
@@ -169,7 +172,7 @@ func (j *judge) count(first, next int64, live bool, losses []float32, updated bo
 	return j.step(e)
 }
 
-// countMarked gives the gate the losses of its marked versions on rows that count has passed on.
+// countMarked gives the gate the losses of its marked versions on rows that were already passed to count.
 func (j *judge) countMarked(first, next int64, live bool) error {
 	q := j.q
 	marked := func(row int64) int64 {
@@ -200,8 +203,8 @@ func (j *judge) countMarked(first, next int64, live bool) error {
 	return nil
 }
 
-// countAnswered replaces countMarked for rows that were predicted at the job's own delay. The state that predicted them is the one that a
-// marked version stands in for, so they need not be scored again.
+// countAnswered replaces countMarked for rows that were predicted at the job's own label delay. A marked version only
+// approximates the state that predicted these rows, so their recorded losses are used and nothing is scored again.
 func (j *judge) countAnswered(first, next int64) error {
 	q := j.q
 	j.unmarked = true

@@ -18,21 +18,22 @@ import (
 	"github.com/tidemill/tidemill/worker"
 )
 
-// A learner trains a job with the real worker and parameter server, in the caller's goroutine. Its rows have their windowed columns
-// already. It is an evaluator: it answers as a replica that has all live updates.
+// A learner trains a job with the real worker and parameter server, in the caller's goroutine. Its input rows already
+// contain the windowed aggregates. It implements evaluator, and predicts like a replica that has all live updates.
 type learner struct {
-	train  tidemill.TrainSpec // as the job has it
+	train  tidemill.TrainSpec // the job's training settings, before the backtest overrides some of them
 	model  *model.Model
 	graph  []byte
 	server *ps.Inline
 	worker *worker.Inline
 	live   *predict.Live
-	stale  bool // live has not been refreshed since the last round
+	stale  bool // true if live has not been refreshed since the last training round
 }
 
 const self = "backtest"
 
-// newLearner returns a job that has learned nothing. It runs synchronously on the processor, and one batch holds a round of all its lanes.
+// newLearner returns an untrained learner for a job. It trains synchronously on the CPU, and one batch holds a whole
+// round of all the job's lanes.
 func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, store *blob.Bucket) (_ *learner, err error) {
 	owner := []tidemill.Owner{{Member: self, Epoch: 1}}
 	a := tidemill.Assignment{
@@ -60,13 +61,14 @@ func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, s
 	return l, err
 }
 
-// roundAt returns the size of the job's round after so many rows, if enough rows are waiting.
+// roundAt returns the size of the job's next round after it has trained on the given number of rows, assuming that
+// enough rows are waiting.
 func (l *learner) roundAt(rows int64) int64 {
 	size, _ := order.SizeAt(&l.train, rows)
 	return size
 }
 
-// learn trains on the rows from first up to next in one round. It returns what worker.Inline.Train does.
+// learn trains on the rows from first up to next in one round. It returns the losses from worker.Inline.Train.
 func (l *learner) learn(ctx context.Context, q *queue, first, next int64, last bool) ([]float32, error) {
 	for l.worker.Added() < next {
 		l.worker.Add(q.blockOf(l.worker.Added()).rows)
@@ -75,7 +77,8 @@ func (l *learner) learn(ctx context.Context, q *queue, first, next int64, last b
 	return l.worker.Train(ctx, next-first, last)
 }
 
-// trainsAsItServes reports whether the losses that learn returns are those that Evaluate would have returned before it.
+// trainsAsItServes reports whether learn returns the same losses that Evaluate would have returned just before the
+// round.
 func (l *learner) trainsAsItServes() bool {
 	s := l.model.Spec
 	if l.model.Solves() {
@@ -95,7 +98,7 @@ func (l *learner) Evaluate(rows arrow.RecordBatch) (predictions, losses []float3
 	return l.live.Evaluate(rows)
 }
 
-// version returns a copy of the present state.
+// version returns a frozen copy of the current model.
 func (l *learner) version() (*predict.Model, error) {
 	files, err := l.server.Version()
 	if err != nil {

@@ -6,25 +6,31 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A pace decides how many labels are collected for one round of training and one update of the served model: the step.
+// A pace chooses the step: the number of labels that are collected for one round of training and one update of the
+// served model.
 //
-// On a slow stream a node trains on each label as it arrives, and clients get the update before the next row. Doing the same in a backtest
-// costs several times as much as training in full batches, and on many streams changes nothing. So the step grows for as long as a round
-// hardly changes the predictions for the rows that are trained next. To measure that, some of these rows are predicted before and after a
-// round: a probe. Both the divergence of the two predictions and the difference of their losses have to be small. The first shows rare
-// large changes soon, and the second shows small changes that all go the right way.
+// On a slow stream a node trains on each label as it arrives, and clients get the update before the next row. Doing the
+// same in a backtest costs several times as much as training in full batches, and on many streams changes nothing. So
+// the step grows for as long as a round hardly changes the predictions for the rows that are trained next.
 //
-// With a label delay the clients' own rows would be the wrong probe. They hardly notice a round, but a model that is trained label by
-// label learns to rely on the labels just before a row, and is then another model.
+// A probe measures this by predicting some of these rows before and after a round. Both the divergence of the two
+// predictions and the difference of their losses must be small. The divergence quickly detects rare large changes. The
+// loss difference detects small changes that are all improvements.
+//
+// With a label delay, the rows that clients are requesting would be the wrong probe, because one round hardly changes
+// their predictions. Yet a model that is trained label by label learns to rely on the labels just before a row, and so
+// becomes a different model.
 type pace struct {
 	step  int64
-	fixed bool // the user has chosen the step
-	exact bool // the step stays that of a node
-	// least is the number of labels that arrive within train.linger. A node waits for them too.
+	fixed bool // true if the user has chosen the step
+	exact bool // true if the step must not grow beyond the step that a node would use
+	// least is the number of labels that arrive within train.linger. It is the smallest step, because a node also waits
+	// that long.
 	least int64
 	// updates counts the updates, and labels the labels in them.
 	updates, labels int64
-	// The probes since the last decision, their rows, the sum of their divergences, and the sum and the sum of squares of their gains.
+	// Totals since the last decision: the number of probes and of their rows, the sum of their divergences, and the sum
+	// and the sum of squares of their gains.
 	probes, rows              int64
 	divergence, gain, squares float64
 	// loss is the mean progressive loss of about the last lossRows rows, in the unit of lossOf.
@@ -35,16 +41,16 @@ type pace struct {
 const (
 	// The step doubles if a round changes the loss by less than lowCost, and halves if it changes it by more than highCost.
 	lowCost, highCost = 0.01, 0.025
-	// A decision needs decisionProbes. If the label is a class, their rows must also have decisionNats of loss, so that a rare class
-	// is among them. After mostProbes an undecided test starts again.
+	// A decision needs at least decisionProbes probes. In classification their rows must also have a total loss of
+	// decisionNats, so that they include a rare class. A test that is undecided after mostProbes probes starts again.
 	decisionProbes, decisionNats, mostProbes = 48, 16, 3000
 	lossRows                                 = 4096
-	// exactRows is the number of scored rows up to which architecture auto keeps the step of a node. Its solvers learn differently from
-	// rounds of a few rows, which no probe shows.
+	// exactRows is the number of scored rows up to which architecture auto uses the same step as a node. Its solvers
+	// learn differently from very small rounds, and probes cannot detect that.
 	exactRows = 100_000
 )
 
-// next returns the step, where the job's rounds have at most round rows.
+// next returns the step for the next update. round is the size of the job's largest possible round at this point.
 func (p *pace) next(round int64) int64 {
 	if p.fixed {
 		return p.step
@@ -52,7 +58,8 @@ func (p *pace) next(round int64) int64 {
 	return min(round, max(p.step, p.least))
 }
 
-// probeRows returns the number of rows to probe at an update of step labels, or 0. most is the job's largest round.
+// probeRows returns the number of rows to probe at an update of step labels, or 0 for no probe. most is the size of the
+// job's largest round.
 func (p *pace) probeRows(step, most int64) int64 {
 	if p.fixed || p.exact || p.least >= most || p.losses == 0 || p.updates%3 != 0 {
 		return 0
@@ -60,7 +67,7 @@ func (p *pace) probeRows(step, most int64) int64 {
 	return (step + 3) / 4
 }
 
-// observe takes the losses of a round.
+// observe adds the losses of a round to the moving mean p.loss.
 func (p *pace) observe(l *tidemill.LabelSpec, losses []float32) {
 	unit := 1.0
 	if l.Type == tidemill.Regression {
@@ -75,11 +82,12 @@ func (p *pace) observe(l *tidemill.LabelSpec, losses []float32) {
 // A probe has the predictions for some rows before and after an update.
 type probe struct {
 	stale, fresh outputs
-	first, next  int64 // the rows
-	step         int64 // of the update
+	first, next  int64 // range of the probed rows
+	step         int64 // number of labels in the probed update
 }
 
-// probed takes a probe once its labels have arrived. most is the job's largest round.
+// probed records a probe whose labels have arrived, and adjusts the step if the probes so far allow a decision. most is
+// the size of the job's largest round.
 func (p *pace) probed(l *tidemill.LabelSpec, o *probe, labels []float32, most int64) {
 	var change, gain float64
 	for i, label := range labels {
@@ -105,7 +113,8 @@ func (p *pace) probed(l *tidemill.LabelSpec, o *probe, labels []float32, most in
 	p.probes, p.rows, p.divergence, p.gain, p.squares = 0, 0, 0, 0, 0
 }
 
-// divergence returns how much greater lossOf is expected to be for the prediction stale, if fresh is the truth.
+// divergence returns the expected extra loss of the prediction stale, assuming that the prediction fresh is the true
+// distribution.
 func divergence(l *tidemill.LabelSpec, fresh, stale []float32) (sum float64) {
 	term := func(p, q float32) float64 {
 		a, b := max(float64(p), leastProbability), max(float64(q), leastProbability)

@@ -10,9 +10,9 @@ import (
 	"github.com/tidemill/tidemill/internal/chart"
 )
 
-// This file puts a Result into words, tables and charts. The terminal and the HTML page show the same tables.
+// This file renders a Result as text, tables and charts. The terminal and the HTML page show the same tables.
 
-// metricName returns the metric in words.
+// metricName returns the name of the metric for display.
 func (r *Result) metricName() string {
 	if r.Metric == SquaredError {
 		return "mean squared error"
@@ -31,7 +31,7 @@ func (r *Result) Summary() []string {
 	case "0":
 		delay = "Labels arrive at once."
 	case "forever":
-		delay = "No further label arrives."
+		delay = "No more labels arrive."
 	}
 	return []string{
 		fmt.Sprintf("%s rows of %s were scored, from %s to %s, %s.", chart.Count(r.All.Rows), r.Source, r.where(r.All.First), r.where(r.All.Last), order),
@@ -39,7 +39,7 @@ func (r *Result) Summary() []string {
 	}
 }
 
-// where returns a place as a time in UTC, or as the number of a row.
+// where formats a place as a time in UTC, or as a row number if there is no time column.
 func (r *Result) where(p Place) string {
 	switch span := r.All.Last.Time.Sub(r.All.First.Time); {
 	case r.TimeColumn == "":
@@ -52,7 +52,8 @@ func (r *Result) where(p Place) string {
 
 func number(x float64) string { return strconv.FormatFloat(x, 'g', 4, 64) }
 
-// amount writes a loss with four significant digits, and without an exponent where that is not much longer.
+// amount formats a loss with four significant digits. It avoids an exponent unless the number would be much longer
+// without it.
 func amount(x float64) string {
 	if text := number(x); !strings.Contains(text, "e+0") {
 		return text
@@ -81,10 +82,10 @@ func (d *Difference) interval() string {
 	return signed(d.Interval[0]) + " to " + signed(d.Interval[1])
 }
 
-// Tables returns the losses in all, their differences, and the losses by period.
+// Tables returns three tables: the overall losses, their differences, and the losses by period.
 func (r *Result) Tables() []chart.Table {
 	all := &r.All
-	losses := chart.Table{Title: "What clients would have got", Head: []string{"predictor", "loss", "vs constant", "without the gate", "answered by the constant", "takeovers"}}
+	losses := chart.Table{Title: "What clients would have got", Head: []string{"predictor", "loss", "vs constant", "without the gate", "answered by baseline", "takeovers"}}
 	differences := chart.Table{Title: "Differences in loss (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
 	for k, c := range all.Contenders {
 		losses.Rows = append(losses.Rows, []string{
@@ -98,7 +99,7 @@ func (r *Result) Tables() []chart.Table {
 		[]string{AgainstLastLabel, amount(all.LastLabel), ratio(all.LastLabel, all.Constant)},
 		[]string{AgainstConstant, amount(all.Constant), ratio(all.Constant, all.Constant)})
 	periods := chart.Table{
-		Title: "Loss by period of " + r.Period + " (± is the 95 % interval of the difference to the constant)",
+		Title: "Loss by period of " + r.Period + " (± is the 95 % interval of the difference from the constant baseline)",
 		Head:  []string{"from", "rows", AgainstConstant, AgainstLastLabel},
 	}
 	for _, c := range all.Contenders {
@@ -176,7 +177,8 @@ func (r *Result) figure(id, title, says string, running bool) chart.Figure {
 	return f
 }
 
-// axis returns the labels of a position on the axis of rows: the row, and its time as far as the periods tell it.
+// axis returns the tick labels for position x on the row axis: the row number, and its time as interpolated within its
+// period.
 func (r *Result) axis(x float64) []string {
 	labels := []string{chart.Count(int64(x))}
 	for _, p := range r.Periods {

@@ -23,45 +23,46 @@ type player struct {
 	*entry
 	r       *replay
 	plan    *feature.Plan
-	windows *windowed.Plan // nil if the job has none
+	windows *windowed.Plan // plan of the job's windowed aggregates; nil if it has none
 	pages   *windowed.Pages
-	learner *learner       // nil for a model file
+	learner *learner       // trains the job; nil if the contender is a model file
 	fixed   *predict.Model // the model of a contender that is a model file
-	updates bool           // replicas get live updates
+	updates bool           // true if the job's replicas would get live updates
 	q       queue
 	judge   judge
 	pace    pace
 
-	caught    bool  // the backlog is learned
-	stuck     bool  // the gate has found the labels stuck, and no version has been made since they changed again
-	copied    int64 // the rows that the last copy of the model was trained on
-	learned   int64 // rows that the gate and the trainer have seen
+	caughtUp  bool  // true once the whole backlog is learned
+	stuck     bool  // true if the gate has found the labels stuck, and no version has been made since they changed again
+	copied    int64 // number of rows that the last copy of the model was trained on
+	learned   int64 // number of rows that the gate and the trainer have seen
 	predicted int64 // the first row that was predicted
-	tenths    int64 // the number of tenths of the backlog that have a version
-	// now is the time of the row that is predicted next, and its rank. The others are the times of the last update and the last version.
+	tenths    int64 // number of tenths of the backlog after which a version was made
+	// now and rank are the event time and the rank of the next row to predict. updatedAt and versionAt are the event
+	// times of the last update and the last version.
 	now, rank, updatedAt, versionAt int64
 
 	out       answers
-	skipped   map[string]int64 // rows between the bounds that the job cannot use, by cause
+	skipped   map[string]int64 // number of rows in the scored range that the job cannot use, by cause
 	takeovers []Takeover
-	changes   int64 // all takeovers, also those beyond mostTakeovers
+	changes   int64 // total number of takeovers, including those beyond mostTakeovers
 
 	in            engine.Inputs
 	newest, other outputs
-	probe         probe // the last one, until its labels arrive
+	probe         probe // the latest probe, kept until its labels arrive
 }
 
-// answers has a player's usable rows of one chunk.
+// answers holds the rows of one chunk that a player can use, and their losses.
 type answers struct {
 	ranks           []int64
 	labels, weights []float32
-	scored          []answer // for the last of them, from replay.from on
+	scored          []answer // losses of the trailing rows, whose rank is at least replay.from
 }
 
-// An answer has the losses on one row, in the unit of the result.
+// An answer holds the losses on one row, in the unit of the result.
 type answer struct {
 	served, ungated float64
-	by              int // byConstant, byAnchor or byNewest
+	by              int // predictor that served: byConstant, byAnchor or byNewest
 }
 
 // The predictors that can serve.
@@ -72,9 +73,9 @@ const (
 )
 
 const (
-	// mostPages bounds the pages of windows, as in a node's judge.
+	// mostPages limits the number of pages of windowed aggregates, as in a node's judge.
 	mostPages = 1 << 26
-	// mostTakeovers bounds the takeovers that a result lists.
+	// mostTakeovers limits the number of takeovers that a result lists.
 	mostTakeovers = 200
 	// As with marked versions, the gate ignores the answers of a model that has learned less than 1/maxGrowth of the rows before them.
 	maxGrowth = 4
@@ -120,9 +121,9 @@ func (p *player) close() {
 	}
 }
 
-// play takes the next rows of the history, and leaves the answers in p.out.
+// play replays the next chunk of the history, and stores the answers in p.out.
 func (p *player) play(ctx context.Context, c *chunk) error {
-	if p.q.drop(p.learned - compareRows); p.caught && p.r.delay.Forever {
+	if p.q.drop(p.learned - compareRows); p.caughtUp && p.r.delay.Forever {
 		p.q.drop(p.q.end)
 	}
 	if err := p.add(c); err != nil {
@@ -131,7 +132,7 @@ func (p *player) play(ctx context.Context, c *chunk) error {
 	if span := c.times[len(c.times)-1] - c.times[0]; span > 0 && p.r.history.column() != "" {
 		p.pace.least = int64(len(c.times)) * p.spec.Train.Linger.Milliseconds() / span
 	}
-	if p.now, p.rank = c.times[0], c.first; !p.caught {
+	if p.now, p.rank = c.times[0], c.first; !p.caughtUp {
 		if err := p.learnBacklog(ctx, c.end() >= p.r.backlog); err != nil {
 			return err
 		}
@@ -151,7 +152,7 @@ func (p *player) play(ctx context.Context, c *chunk) error {
 	return nil
 }
 
-// add computes the windows of a chunk, and appends its usable rows to the queue.
+// add computes the windowed aggregates of a chunk, and appends its usable rows to the queue.
 func (p *player) add(c *chunk) (err error) {
 	rows, ranks := c.rows, p.out.ranks[:0]
 	for rank := c.first; rank < c.end(); rank++ {
@@ -166,7 +167,7 @@ func (p *player) add(c *chunk) (err error) {
 		}
 		rows, ranks = feature.Drop(rows, bad), slices.DeleteFunc(ranks, func(rank int64) bool { return rank < 0 })
 	}
-	if p.windows != nil { // as in a worker: rows without a label count in the windows, and rows that fail the job's condition do not
+	if p.windows != nil { // As in a worker, unlabelled rows count in the windows, and rows that fail the job's condition do not.
 		drop(p.plan.Excluded(rows))
 		drop(p.windows.Check(rows))
 		if rows, err = p.windows.Batch(p.pages, rows); err != nil {
@@ -189,7 +190,7 @@ func (p *player) add(c *chunk) (err error) {
 	return nil
 }
 
-// roundAt returns the most rows of the next round.
+// roundAt returns the maximum number of rows in the next round.
 func (p *player) roundAt() int64 {
 	if p.learner == nil {
 		return min(fileRound, 1+p.learned/64)
@@ -197,8 +198,8 @@ func (p *player) roundAt() int64 {
 	return p.learner.roundAt(p.learned)
 }
 
-// learnBacklog trains on the rows of the backlog in full rounds, and makes a version after each tenth. complete says that the queue has
-// the last of these rows.
+// learnBacklog trains on the rows of the backlog in full rounds, and makes a version after each tenth of it. complete
+// is true if the queue contains the backlog's last row.
 func (p *player) learnBacklog(ctx context.Context, complete bool) error {
 	for end := p.q.before(p.r.backlog); p.learned < end; {
 		next := min(end, p.learned+p.roundAt())
@@ -216,13 +217,14 @@ func (p *player) learnBacklog(ctx context.Context, complete bool) error {
 			p.tenths = tenths
 		}
 	}
-	if p.caught = complete; complete && p.r.delay.Forever && p.judge.line != nil {
+	if p.caughtUp = complete; complete && p.r.delay.Forever && p.judge.line != nil {
 		return p.judge.step(gate.End{})
 	}
 	return nil
 }
 
-// advance learns the labels that are due when a row is predicted, and predicts the rows up to the next update. It returns the row after them.
+// advance learns the labels that have arrived by the time of row, and predicts the rows up to the next update. It
+// returns the first row that it did not predict.
 func (p *player) advance(ctx context.Context, c *chunk, row int64) (next int64, err error) {
 	if p.r.delay.Forever {
 		return p.q.end, p.predict(row, p.q.end)
@@ -256,7 +258,8 @@ func (p *player) due(c *chunk, row, step int64) bool {
 	return last < row && p.q.rank(last) < c.known[i]
 }
 
-// update learns the rows below known, and probes the rows after them if the pace asks for it.
+// update trains on the rows below known. If the pace requests a probe, it also predicts the following rows before and
+// after training.
 func (p *player) update(ctx context.Context, known int64) error {
 	o, step, most := &p.probe, p.step(), order.RoundRows(&p.spec.Train)
 	if o.first < o.next && o.next <= known {
@@ -280,17 +283,19 @@ func (p *player) update(ctx context.Context, known int64) error {
 	return p.q.evaluate(&o.fresh, p.learner, o.first, o.next)
 }
 
-// updated reports whether the head of the line has live updates. They stop while the gate rejects new versions.
+// updated reports whether the line's newest version receives live updates. Live updates stop while the gate rejects new
+// versions.
 func (p *player) updated() bool { return p.updates && p.judge.newest() == p.judge.made && !p.stuck }
 
-// learn passes the rows up to next to the gate and to the trainer, as one round. last says that the job ends with them.
+// learn passes the rows up to next to the gate and to the trainer, as one round. last is true if these are the job's
+// final rows.
 func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
-	first, updated := p.learned, p.caught && p.updated()
+	first, updated := p.learned, p.caughtUp && p.updated()
 	var losses []float32
 	switch {
 	case p.judge.line == nil:
 	case (p.learner == nil || updated && p.r.delay.IsZero()) && !math.IsNaN(float64(p.q.span(p.q.answered, first, next)[0])):
-		// The state has not changed since the rows were predicted.
+		// The model has not changed since the rows were predicted, so the recorded losses still apply.
 		losses = p.q.span(p.q.answered, first, next)
 	case updated && !p.learner.trainsAsItServes():
 		if err := p.q.evaluate(&p.other, p.learner, first, next); err != nil {
@@ -304,12 +309,12 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 			return err
 		}
 		if p.pace.observe(&p.spec.Label, trained); updated && losses == nil {
-			if losses = trained; int64(len(trained)) < next-first { // some rows were put aside, so the newest version is scored instead
+			if losses = trained; int64(len(trained)) < next-first { // training skipped some bad rows, so the newest version is scored instead
 				losses, updated = nil, false
 			}
 		}
 	}
-	if err := p.judge.count(first, next, p.caught, losses, updated); err != nil {
+	if err := p.judge.count(first, next, p.caughtUp, losses, updated); err != nil {
 		return err
 	}
 	switch {
@@ -317,13 +322,14 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 		return nil
 	case first >= p.predicted && p.atOwnDelay():
 		return p.judge.countAnswered(first, next)
-	case p.caught || p.q.rank(first) >= p.r.backlog/2: // the newest rows of a backlog decide
-		return p.judge.countMarked(first, next, p.caught)
+	case p.caughtUp || p.q.rank(first) >= p.r.backlog/2: // only the second half of a backlog counts for marked versions
+		return p.judge.countMarked(first, next, p.caughtUp)
 	}
 	return nil
 }
 
-// atOwnDelay reports whether labels arrive as late as the job's label.delay says. A label join also waits for time.max_out_of_order.
+// atOwnDelay reports whether the replay's delay equals the job's label.delay. A label join also waits for
+// time.max_out_of_order.
 func (p *player) atOwnDelay() bool {
 	own, delay := p.spec.Label.Delay, p.r.delay
 	return own == delay || p.r.join != nil && own.Time > 0 && own.Time+p.spec.Time.MaxOutOfOrder == delay.Time

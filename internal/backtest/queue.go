@@ -7,26 +7,28 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 )
 
-// A queue holds a contender's usable rows until their labels have been learned. Rows are numbered from 0 in the order of the history;
-// the queue has those from first up to end. Their memory is Go's, so the queue releases nothing.
+// A queue holds a contender's usable rows until their labels have been learned. Rows are numbered from 0 in the order
+// of the history, and the queue holds the rows from first up to end. They are garbage-collected, so the queue never
+// calls Release.
 type queue struct {
 	first, end int64
 	blocks     []block
-	// By row, from first on:
+	// The following slices have one element per row, starting at row first.
 	ranks, times    []int64
 	labels, weights []float32
-	// answered is the loss of the line's newest state when the row was predicted, and prior that of the constant then. Both are NaN
-	// for a row that no version has predicted, and prior also if the row is no evidence at the label delay.
+	// answered is the loss of the line's newest state when the row was predicted. prior is the loss of the constant
+	// baseline at that time. Both are NaN for a row that no version has predicted. prior is also NaN if the row does
+	// not count as evidence at the label delay.
 	answered, prior []float32
 }
 
-// A block is consecutive rows of a queue, with their windowed columns.
+// A block holds consecutive rows of a queue, with their windowed aggregates.
 type block struct {
 	first int64
 	rows  arrow.RecordBatch
 }
 
-// add appends rows. weights is empty if all weigh 1.
+// add appends rows. weights is empty if all weights are 1.
 func (q *queue) add(rows arrow.RecordBatch, ranks, times []int64, labels, weights []float32) {
 	if len(ranks) == 0 {
 		return
@@ -40,7 +42,7 @@ func (q *queue) add(rows arrow.RecordBatch, ranks, times []int64, labels, weight
 	q.times, q.answered, q.prior = append(q.times, times...), append(q.answered, unknown...), append(q.prior, unknown...)
 }
 
-// drop forgets the blocks that end at or before a row.
+// drop removes the blocks that end at or before the given row.
 func (q *queue) drop(row int64) {
 	for len(q.blocks) > 0 && q.first+q.blocks[0].rows.NumRows() <= row {
 		n := q.blocks[0].rows.NumRows()
@@ -54,7 +56,7 @@ func (q *queue) drop(row int64) {
 // rank returns a row's rank in the history.
 func (q *queue) rank(row int64) int64 { return q.ranks[row-q.first] }
 
-// before returns the number of rows whose rank is below the given one. It counts all rows that were dropped.
+// before returns the number of rows whose rank is below the given one. The count includes all dropped rows.
 func (q *queue) before(rank int64) int64 {
 	i, _ := slices.BinarySearch(q.ranks, rank)
 	return q.first + int64(i)
@@ -65,7 +67,7 @@ func (q *queue) span(values []float32, first, next int64) []float32 {
 	return values[first-q.first : next-q.first]
 }
 
-// blockOf returns the block that has a row.
+// blockOf returns the block that contains a row.
 func (q *queue) blockOf(row int64) block {
 	i, found := slices.BinarySearchFunc(q.blocks, row, func(b block, row int64) int { return int(b.first - row) })
 	if !found {
@@ -88,7 +90,7 @@ func (o *outputs) of(i int) []float32 {
 	return o.predictions[i*k : (i+1)*k]
 }
 
-// evaluate scores the rows from first up to next, into the memory of out.
+// evaluate scores the rows from first up to next and stores the results in out, reusing its memory.
 func (q *queue) evaluate(out *outputs, by evaluator, first, next int64) error {
 	out.predictions, out.losses = out.predictions[:0], out.losses[:0]
 	for first < next {

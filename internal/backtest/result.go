@@ -14,16 +14,16 @@ import (
 // Result is the outcome of a backtest.
 type Result struct {
 	Source     string `json:"source"`
-	TimeColumn string `json:"time_column,omitempty"` // "" if the rows were replayed in the order in which they were written
+	TimeColumn string `json:"time_column,omitempty"` // event-time column; "" if the rows were replayed in the order in which they were written
 	Label      string `json:"label"`
-	Metric     string `json:"metric"` // LogLoss or SquaredError
+	Metric     string `json:"metric"` // name of the loss: LogLoss or SquaredError
 	Delay      string `json:"delay"`
 	Period     string `json:"period"`
 	// Backlog is the number of rows whose labels were known when scoring began.
 	Backlog int64    `json:"backlog"`
 	All     Score    `json:"all"`
 	Periods []Score  `json:"periods"`
-	Replays []Replay `json:"replays"` // by contender
+	Replays []Replay `json:"replays"` // details of the replay, one per contender
 	Notes   []string `json:"notes,omitempty"`
 }
 
@@ -33,13 +33,13 @@ const (
 	SquaredError = "squared_error"
 )
 
-// A Place is a row of the history.
+// A Place identifies a row of the history.
 type Place struct {
-	Row  int64     `json:"row"` // from 0, in time order
+	Row  int64     `json:"row"` // position in time order, counted from 0
 	Time time.Time `json:"time,omitzero"`
 }
 
-// A Score has the weighted mean losses on a stretch of rows.
+// A Score holds the weighted mean losses on a range of rows.
 type Score struct {
 	First      Place   `json:"first"`
 	Last       Place   `json:"last"`
@@ -52,13 +52,16 @@ type Score struct {
 // A Loss is one contender's part of a Score.
 type Loss struct {
 	Name string `json:"name"`
-	// Loss is that of the answers that clients got, and Ungated that of the newest state, whatever the gate decided.
+	// Loss is the loss of the answers that clients would have got. Ungated is the loss of the newest model state,
+	// regardless of the gate's decisions.
 	Loss    float64 `json:"loss"`
 	Ungated float64 `json:"ungated"`
-	// ConstantShare is the share of the rows that the constant answered, and EarlierShare the share that an earlier version did.
+	// ConstantShare is the fraction of rows that the constant baseline answered. EarlierShare is the fraction that an
+	// earlier version answered.
 	ConstantShare float64 `json:"constant_share"`
 	EarlierShare  float64 `json:"earlier_share"`
-	// Differences compares Loss with the constant, with the last known label, and with each earlier contender, in this order.
+	// Differences compares Loss with the constant baseline, with the last-label baseline, and with each earlier
+	// contender, in this order.
 	Differences []Difference `json:"differences"`
 }
 
@@ -92,9 +95,9 @@ type Replay struct {
 	Name string `json:"name"`
 	// Step is the mean number of labels from one update to the next; 0 if there was no update.
 	Step float64 `json:"step"`
-	// Skipped counts the rows between the bounds that the contender could not use, by cause.
+	// Skipped counts the rows in the scored range that the contender could not use, by cause.
 	Skipped map[string]int64 `json:"skipped,omitempty"`
-	// Takeovers lists the first 200 changes of the champion, of TakeoverCount.
+	// Takeovers lists the first 200 changes of the champion. TakeoverCount is the total number of changes.
 	Takeovers     []Takeover `json:"takeovers,omitempty"`
 	TakeoverCount int64      `json:"takeover_count"`
 }
@@ -154,10 +157,10 @@ func (r *replay) result(players []*player, board *scores) (*Result, error) {
 		}
 	}
 	if r.delay.IsZero() && r.cfg.Delay == nil {
-		r.note("no delay is stated, so each label is known before the next row is predicted; if labels arrive later, say so in --delay")
+		r.note("no delay is given, so each label is known before the next row is predicted; if labels arrive later, set --delay")
 	}
 	if r.backlog == 0 {
-		r.note("no label is known at --from, so the first rows are answered by the constant")
+		r.note("no label is known at --from, so the first rows are answered by the constant baseline")
 	}
 	out.All, out.Notes = board.score(board.all), r.notes
 	return out, nil
@@ -180,7 +183,7 @@ func (p *player) caveats() (notes []string) {
 		notes = append(notes, fmt.Sprintf("the job has a label.delay of %s, and is replayed with a delay of %s", s.Label.Delay, delay))
 	}
 	if p.windows != nil && !delay.IsZero() && !delay.Forever && !p.follows {
-		notes = append(notes, "its windows count each row at once, before its label arrives; in a cluster that needs stream.follow or a label join")
+		notes = append(notes, "its windowed aggregates count each row at once, before its label arrives; in a cluster this needs stream.follow or a label join")
 	}
 	if c := &p.pace; p.updates && !c.fixed && !c.exact && c.labels > 2*c.updates*max(1, c.least) {
 		notes = append(notes, fmt.Sprintf("to save time it was updated after every %d labels on average; --step 1 updates it after each, as a node does on a slow stream", c.labels/c.updates))

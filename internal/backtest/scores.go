@@ -14,28 +14,28 @@ const (
 	contendersAt
 )
 
-// scores sums the losses on the rows that all contenders have answered, in all and by period.
+// scores sums the losses on the rows that all contenders have answered, overall and by period.
 type scores struct {
 	r         *replay
 	players   []*player
 	baselines *baselines
 	period    tidemill.Delay
 	all, open *tally
-	number    int64 // the number of the open period
+	number    int64 // sequence number of the current period
 	periods   []Score
-	losses    []float64 // of one row, by predictor
-	answers   []answer  // of one row, by contender
+	losses    []float64 // losses on the current row, indexed by predictor
+	answers   []answer  // answers to the current row, indexed by contender
 }
 
-// A tally has the sums of a stretch of rows.
+// A tally holds the sums over a range of rows.
 type tally struct {
 	first, last Place
 	rows        int64
 	weight      float64
-	losses      []float64     // by predictor
-	ungated     []float64     // by contender
-	servedBy    [][3]int64    // by contender: the rows of each predictor that can serve
-	leads       [][]gate.Lead // by contender: the differences to each predictor before it
+	losses      []float64     // weighted sums of losses, indexed by predictor
+	ungated     []float64     // weighted sums of the losses without the gate, indexed by contender
+	servedBy    [][3]int64    // row counts, indexed by contender and then by byConstant, byAnchor or byNewest
+	leads       [][]gate.Lead // for each contender, its loss differences from each predictor listed before it
 }
 
 func newScores(r *replay, players []*player, period tidemill.Delay) *scores {
@@ -54,7 +54,7 @@ func newTally(contenders int) *tally {
 	return t
 }
 
-// add takes the players' answers to a chunk. The baselines learn from the rows of the first player.
+// add accumulates the players' answers to a chunk. The baselines learn from the rows of the first player.
 func (s *scores) add(c *chunk) error {
 	first, at := &s.players[0].out, make([]int, len(s.players))
 	for i, rank := range first.ranks {
@@ -98,7 +98,7 @@ func sameLabel(a *tidemill.LabelSpec, x float32, b *tidemill.LabelSpec, y float3
 // monday is the time of a Monday at midnight UTC, from which periods are counted.
 const monday = 4 * 24 * 3600 * 1000
 
-// count adds the row whose losses are in s.
+// count adds one row, whose losses are in s.losses and s.answers, to the overall tally and to that of its period.
 func (s *scores) count(rank, time int64, weight float64) error {
 	var number int64
 	if s.period.Rows > 0 {

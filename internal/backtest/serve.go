@@ -10,7 +10,8 @@ import (
 // predict answers the rows from first up to next as the gate's champion does, and appends the answers to p.out.
 func (p *player) predict(first, next int64) error {
 	q, j := &p.q, &p.judge
-	// ungated is the job's newest state, and line the newest that the gate has accepted. They are nil before there is one.
+	// ungated holds the outputs of the job's newest state, and line those of the newest state that the gate has
+	// accepted. Each is nil until such a state exists.
 	var ungated, line, served *outputs
 	score := func(out *outputs, by evaluator) (*outputs, error) { return out, q.evaluate(out, by, first, next) }
 	var err error
@@ -52,7 +53,7 @@ func (p *player) predict(first, next int64) error {
 				return loss
 			}
 		}
-		if constant == nil { // a client without a finite answer is assumed to fall back on it too
+		if constant == nil { // without a finite prediction, clients are assumed to fall back on the constant baseline
 			constant = j.constant.Values()
 		}
 		return lossOf(&p.spec.Label, constant, label)
@@ -67,9 +68,9 @@ func (p *player) predict(first, next int64) error {
 	return nil
 }
 
-// decided notes a change of the champion while rows are scored.
+// decided records a change of the champion if it happens during the scored range.
 func (p *player) decided(c *tidemill.Champion) {
-	if !p.caught || p.r.delay.Forever {
+	if !p.caughtUp || p.r.delay.Forever {
 		return
 	}
 	if p.changes++; len(p.takeovers) == mostTakeovers {

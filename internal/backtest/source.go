@@ -26,7 +26,7 @@ type Source struct {
 	appended func(ctx context.Context, t time.Time) (int64, error)
 }
 
-// File returns the rows of a file. warn is told of settings that could have been detected otherwise.
+// File returns a Source that reads a file. warn is called for each format setting whose detection was ambiguous.
 func File(name string, opts file.Options, warn func(string)) *Source {
 	opts.Widen = true
 	return &Source{Name: name, read: func(ctx context.Context, f func(arrow.RecordBatch) error) error {

@@ -17,8 +17,8 @@ import (
 const (
 	// chunkRows is the number of rows that are read, and replayed, at a time.
 	chunkRows = 2048
-	// sortBytes bounds the rows that are sorted in memory. They are written in pieces of sortedRows, because a reader holds a piece of
-	// each run.
+	// sortBytes limits the size of the rows that are sorted in memory. Sorted rows are written in pieces of sortedRows
+	// rows, because a reader keeps one piece of each run in memory.
 	sortBytes, sortedRows = 32 << 20, 512
 )
 
@@ -27,9 +27,9 @@ const (
 type spool struct {
 	file   *os.File
 	size   int64
-	schema *arrow.Schema // of the newest rows, which have the widest types
+	schema *arrow.Schema // schema of the newest rows, which have the widest types
 	rows   int64
-	runs   [][]piece // each in time order
+	runs   [][]piece // sorted runs; the pieces of each run are in time order
 
 	limit    int // sortBytes, unless a test lowers it
 	unsorted []arrow.RecordBatch
@@ -38,11 +38,11 @@ type spool struct {
 	buffer   []byte
 }
 
-// A piece is consecutive rows of a run. The file has their times, and then their columns.
+// A piece locates consecutive rows of a run in the file, which stores their times followed by their columns.
 type piece struct {
 	at          int64
 	rows, bytes int
-	first, last int64 // times
+	first, last int64 // times of the first and the last row
 	schema      *arrow.Schema
 }
 
@@ -56,12 +56,14 @@ func newSpool() (*spool, error) {
 	if err != nil {
 		return nil, spoolError(err)
 	}
-	_ = os.Remove(f.Name()) // then no crash leaves it behind; where an open file cannot be removed, close does it
+	// Remove the name now, so that a crash leaves no file behind. On systems that cannot remove an open file, close
+	// does it.
+	_ = os.Remove(f.Name())
 	return &spool{file: f, limit: sortBytes}, nil
 }
 
 func spoolError(err error) error {
-	return fmt.Errorf("the temporary copy of the rows: %w (TMPDIR names the directory for it)", err)
+	return fmt.Errorf("cannot use the temporary copy of the rows: %w (set TMPDIR to choose its directory)", err)
 }
 
 func (s *spool) close() {
@@ -77,7 +79,7 @@ func (s *spool) release() {
 	s.unsorted, s.keys, s.bytes = nil, nil, 0
 }
 
-// add takes at least one row, with the time of each. The caller still owns them.
+// add appends at least one row, with the time of each. The caller keeps ownership of rec and times.
 func (s *spool) add(rec arrow.RecordBatch, times []int64) error {
 	if s.schema == nil || !rows.Same(s.schema, rec.Schema()) {
 		s.schema = rec.Schema()
@@ -112,7 +114,7 @@ func (s *spool) flush() error {
 		return cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.Batch, b.Batch), cmp.Compare(a.Row, b.Row))
 	})
 	fit := rows.NewFitter(s.schema, nil)
-	for i, rec := range s.unsorted { // once, and not in each Gather
+	for i, rec := range s.unsorted { // convert each batch once here instead of in every Gather
 		fitted, err := fit.Fit(rec)
 		if err != nil {
 			return err
@@ -154,7 +156,7 @@ func (s *spool) write(rec arrow.RecordBatch, times []int64) (err error) {
 	return nil
 }
 
-// load returns the times of a piece, and with columns also the bytes of its columns.
+// load reads the times of a piece. If columns is set, it also reads the piece's encoded columns.
 func (s *spool) load(p *piece, columns bool) (times []int64, encoded []byte, err error) {
 	n := 8 * p.rows
 	if columns {
@@ -218,8 +220,8 @@ type spoolReader struct {
 // A cursor is the position of a reader in a run.
 type cursor struct {
 	run    int
-	pieces []piece           // from the present one on
-	rec    arrow.RecordBatch // of the present piece; nil until it is loaded
+	pieces []piece           // remaining pieces of the run, starting with the current one
+	rec    arrow.RecordBatch // rows of the current piece; nil until it is loaded
 	times  []int64
 	row    int
 	batch  int // position of rec among the batches that next gathers from, plus 1; 0 if it is not among them
@@ -255,7 +257,8 @@ func (s *spool) reader() *spoolReader {
 	return r
 }
 
-// next returns the next rows in time order with their times, or io.EOF. Their memory is Go's, so they need no Release.
+// next returns the next rows in time order with their times, or io.EOF. The rows are garbage-collected and need no
+// Release.
 func (r *spoolReader) next() (arrow.RecordBatch, []int64, error) {
 	var (
 		from  []arrow.RecordBatch
@@ -291,7 +294,7 @@ func (r *spoolReader) next() (arrow.RecordBatch, []int64, error) {
 	return rec, times, err
 }
 
-// advance moves the first cursor on by n rows of its piece.
+// advance moves the cursor at the top of the heap forward by n rows within its piece.
 func (r *spoolReader) advance(c *cursor, n int) {
 	if c.row += n; c.row == len(c.times) {
 		if *c = (cursor{run: c.run, pieces: c.pieces[1:]}); len(c.pieces) == 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// numbered returns rows with their numbers, as whole numbers or as decimals.
+// numbered returns rows that contain their own row numbers, as integers or as floats.
 func numbered(first, next int, decimals bool) arrow.RecordBatch {
 	whole, real := array.NewInt64Builder(memory.DefaultAllocator), array.NewFloat64Builder(memory.DefaultAllocator)
 	for i := first; i < next; i++ {

@@ -2,16 +2,18 @@ package backtest
 
 import "github.com/tidemill/tidemill/judge/gate"
 
-// This file decides when a player makes versions, after its backlog.
+// This file decides when a player makes versions after it has learned its backlog.
 //
-// With live updates a version matters only as an anchor, and each is a full copy of the model. So copies lie further apart than the job's
-// versions would: by a share of the rows learned so far, up to copyRows, and by a share of the rows in the model's tables.
+// With live updates a version matters only as an anchor, and each version is a full copy of the model. So a backtest
+// makes fewer versions than the job would. The interval is a fraction of the rows learned so far, up to copyRows, and
+// at least a fraction of the number of parameter rows.
 const (
 	copyRows  = 4096
 	copyShare = 8
 )
 
-// offerIfDue makes a version if the job would, and the gate needs it. The job's intervals are taken in event time.
+// offerIfDue makes a version if the job would make one and the gate needs it. The job's intervals are measured in event
+// time.
 func (p *player) offerIfDue() error {
 	j, every := &p.judge, p.spec.Train.Snapshot
 	switch {
@@ -20,7 +22,7 @@ func (p *player) offerIfDue() error {
 			return p.makeVersion(true)
 		}
 		return nil
-	case j.line.Watch() != "": // the gate would reject it
+	case j.line.Watch() != "": // the gate would reject a new version now
 		p.stuck = true
 		return nil
 	case p.learned-j.cut < every.Rows:
@@ -30,7 +32,8 @@ func (p *player) offerIfDue() error {
 	case p.stuck || p.learned-p.copied >= p.copyInterval():
 		return p.makeVersion(true)
 	case j.unmarked && p.updated() && j.markDue(p.learned):
-		// The gate measures the age of its evidence in marks. It scores no rows with them here, so the last copy will do.
+		// The gate measures the age of its evidence in marked versions. Here it scores no rows with them, so the last
+		// copy of the model can be reused.
 		p.versionAt = p.now
 		return j.offer(j.versions[j.made], p.learned, true, false)
 	}
@@ -43,13 +46,13 @@ func (p *player) copyInterval() int64 {
 	switch {
 	case p.updates:
 		return max(min(p.learned/copyShare, copyRows), tables)
-	case p.spec.Train.Snapshot.Rows > 0: // these versions serve, so the job's interval counts
+	case p.spec.Train.Snapshot.Rows > 0: // without live updates the versions themselves serve, so the job's own interval applies
 		return 0
 	}
 	return max(min(p.learned/copyShare, compareRows), tables/copyShare)
 }
 
-// makeVersion offers a copy of the present state to the gate. last says that it has learned the whole backlog.
+// makeVersion offers a copy of the current model to the gate. last is true if the model has learned the whole backlog.
 func (p *player) makeVersion(last bool) (err error) {
 	m := p.fixed
 	if p.versionAt, p.copied, p.stuck = p.now, p.learned, false; p.learner != nil {
@@ -57,7 +60,7 @@ func (p *player) makeVersion(last bool) (err error) {
 			return err
 		}
 	}
-	return p.judge.offer(p.judge.newVersion(m, p.learned), p.learned, last, !p.caught)
+	return p.judge.offer(p.judge.newVersion(m, p.learned), p.learned, last, !p.caughtUp)
 }
 
 // markDue reports whether the gate would mark a version that was trained on cut rows: it marks one every quarter of the delay.

@@ -1,8 +1,8 @@
 // Package classes decides which new values of a multiclass label become classes, in a job with label.max_classes.
 //
-// A worker sets a row with such a value aside, and names the value in the row's Reason. Before the trainer commits a snapshot, it reads
-// the values back with Value and passes them to Admit. If that adds classes, the snapshot is given up and its rows are trained again
-// (docs/design/rows.md#new-classes).
+// A worker treats a row with such a value as a bad row, and names the value in the row's Reason. Before the trainer
+// commits a snapshot, it reads the values back with Value and passes them to Admit. If that adds classes, the snapshot
+// is discarded and its rows are trained again (docs/design/rows.md#new-classes).
 package classes
 
 import (
@@ -21,17 +21,18 @@ import (
 const (
 	// MaxName is the length of the longest value that can become a class, in bytes.
 	MaxName = 200
-	// Confirmed is the number of rows that make a doubtful value a class.
+	// Confirmed is the number of rows that a suspect value needs to become a class.
 	Confirmed = 3
-	// flood is the number of unconfirmed values in one snapshot above which all are doubtful: the column may hold ids by mistake.
-	flood = 10
-	// maxWaiting bounds the doubtful values whose rows are counted.
+	// maxRare is the number of unconfirmed values in one snapshot above which all new values are suspect, because the
+	// column may hold ids by mistake.
+	maxRare = 10
+	// maxWaiting limits the number of suspect values whose rows are counted.
 	maxWaiting = 1000
 )
 
 const isNew = " is none of label.classes, and "
 
-// Reason returns why a row is set aside whose label is a value that could be a class of l.
+// Reason returns the bad-row reason for a row whose label is not yet a class of l but could become one.
 func Reason(l *tidemill.LabelSpec, value string) string {
 	why := fmt.Sprintf("may be misspelt: it becomes a class once %d rows have it, and this row is trained then", Confirmed)
 	if len(l.Classes) >= l.MaxClasses {
@@ -40,7 +41,8 @@ func Reason(l *tidemill.LabelSpec, value string) string {
 	return "label " + strconv.Quote(value) + isNew + why
 }
 
-// Value returns the value that Reason has named in the reason of a bad row, which begins with the label's column.
+// Value extracts the label value from a bad row's reason, if Reason wrote it. The reason must begin with the name of
+// the label column.
 func Value(l *tidemill.LabelSpec, reason string) (value string, ok bool) {
 	rest, ok := strings.CutPrefix(reason, l.Column+": label ")
 	quoted, err := strconv.QuotedPrefix(rest)
@@ -51,13 +53,15 @@ func Value(l *tidemill.LabelSpec, reason string) (value string, ok bool) {
 	return value, err == nil
 }
 
-// Admit returns the values to append to l.Classes, in the order of their first rows. labels has the value of each new row that is of no
-// class, oldest first, and waiting the number of earlier rows by value. If there is no room for all values, the most frequent ones are added.
+// Admit returns the values to append to l.Classes, in the order of their first rows. labels holds the label of each new
+// row that belongs to no class, oldest first. waiting holds the number of earlier such rows per value. If not all
+// values fit within l.MaxClasses, the most frequent ones are added.
 //
-// With cautious set, a doubtful value needs Confirmed rows. A value is doubtful if it resembles a class, if it comes with many other rare
-// values, or if half of the room is taken.
+// With cautious set, a suspect value needs Confirmed rows. A value is suspect if it resembles a class, if it arrives
+// with many other rare values, or if the class list is at least half full.
 //
-// If nothing is added, next is the waiting of the next call. Otherwise the caller repeats the rows, and keeps its waiting.
+// If nothing is added, the caller passes next as waiting in its next call. Otherwise the caller trains the rows again
+// and keeps its waiting map.
 func Admit(l *tidemill.LabelSpec, labels []string, waiting map[string]int64, cautious bool) (added []string, next map[string]int64) {
 	if len(l.Classes) >= l.MaxClasses {
 		return nil, nil
@@ -82,10 +86,10 @@ func Admit(l *tidemill.LabelSpec, labels []string, waiting map[string]int64, cau
 		if len(all) == l.MaxClasses {
 			break
 		}
-		doubtful := func() bool {
-			return rare > flood || 2*len(all) >= l.MaxClasses || slices.ContainsFunc(all, func(c string) bool { return resembles(v, c) })
+		suspect := func() bool {
+			return rare > maxRare || 2*len(all) >= l.MaxClasses || slices.ContainsFunc(all, func(c string) bool { return resembles(v, c) })
 		}
-		if !slices.Contains(all, v) && (!cautious || rows[v] >= Confirmed || !doubtful()) {
+		if !slices.Contains(all, v) && (!cautious || rows[v] >= Confirmed || !suspect()) {
 			all = append(all, v)
 		}
 	}
@@ -93,7 +97,7 @@ func Admit(l *tidemill.LabelSpec, labels []string, waiting map[string]int64, cau
 		slices.SortFunc(added, func(a, b string) int { return first[a] - first[b] })
 		return added, nil
 	}
-	if len(waiting)+len(rows) > maxWaiting { // the counts begin again; the rows stay in the dead-letter topic
+	if len(waiting)+len(rows) > maxWaiting { // reset the counts; the rows stay in the dead-letter topic
 		waiting = nil
 	}
 	next = map[string]int64{}
@@ -105,11 +109,12 @@ func Admit(l *tidemill.LabelSpec, labels []string, waiting map[string]int64, cau
 	return nil, next
 }
 
-// leastMisspelt is the length from which two values that differ in one letter are taken for one word. Shorter ones are usually codes.
+// leastMisspelt is the minimum length at which a difference of one letter counts as a misspelling. Shorter values are
+// usually codes.
 const leastMisspelt = 4
 
-// resembles reports whether two values differ only in case and surrounding space, in one character that is no digit, or in the order of
-// two such characters.
+// resembles reports whether one value may be a misspelling of the other. That is so if they differ only in case and
+// surrounding space, in one non-digit character, or in the order of two adjacent non-digit characters.
 func resembles(a, b string) bool {
 	x, y := []rune(strings.ToLower(strings.TrimSpace(a))), []rune(strings.ToLower(strings.TrimSpace(b)))
 	long := max(len(x), len(y)) >= leastMisspelt
@@ -131,7 +136,7 @@ func CanName(value string) bool {
 	return len(value) <= MaxName && utf8.ValidString(value) && !tidemill.NoLabel(value)
 }
 
-// Extends reports whether the list now begins with all of was, and has more.
+// Extends reports whether the class list now consists of the non-empty list was followed by more classes.
 func Extends(now, was []string) bool {
 	return len(was) > 0 && len(now) > len(was) && slices.Equal(now[:len(was)], was)
 }

@@ -16,7 +16,7 @@ func label(most int) *tidemill.LabelSpec {
 
 func TestAdmit(t *testing.T) {
 	var ids string
-	for i := range flood + 1 {
+	for i := range maxRare + 1 {
 		ids += fmt.Sprintf("id%d ", i)
 	}
 	for _, c := range []struct {

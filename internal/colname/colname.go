@@ -1,8 +1,8 @@
-// Package colname has the rule by which a name in a file, a request or an expression is matched to a column.
+// Package colname matches a name in a file, a request or an expression to a column.
 //
-// A name means the column that is spelled exactly like it. If there is none, it means the only column that differs from it in
-// nothing but the case of letters, surrounding spaces, or composed and decomposed accents. If several columns do, it means the only one
-// whose letters are the same one by one, or else none.
+// A name matches the column that is spelled exactly like it. If there is none, it matches the only column that differs
+// from it just in letter case, surrounding spaces, or Unicode normalization. If several columns qualify, it matches the
+// only one that is equal under simple case folding, or else no column.
 package colname
 
 import (
@@ -15,7 +15,7 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// fold returns the same text for all names that may mean the same column.
+// fold returns a key that is equal for all names that may match the same column.
 func fold(name string) string {
 	if name = strings.TrimSpace(name); isASCII(name) {
 		return strings.ToLower(name)
@@ -38,13 +38,13 @@ func foldsTo(name, key string) bool {
 	return fold(name) == key
 }
 
-// Set is the names of some columns. The zero value has none. It is safe for concurrent use.
+// Set is a set of column names. The zero value is empty. It is safe for concurrent use.
 type Set struct {
 	exact  map[string]bool
 	folded map[string][]string
 }
 
-// NewSet returns the set of names, which may repeat.
+// NewSet returns a Set of the given names, which may contain duplicates.
 func NewSet(names ...string) Set {
 	s := Set{make(map[string]bool, len(names)), make(map[string][]string, len(names))}
 	for _, name := range names {
@@ -56,13 +56,13 @@ func NewSet(names ...string) Set {
 	return s
 }
 
-// Find returns the column that name means. If there is none, it returns name and false.
+// Find returns the column that matches name. If there is none, it returns name and false.
 func (s Set) Find(name string) (column string, ok bool) {
 	if s.exact[name] {
 		return name, true
 	}
 	alike := s.folded[fold(name)]
-	if len(alike) > 1 { // MASSE is masse rather than maße
+	if len(alike) > 1 { // prefer simple case folding: MASSE matches masse, not maße
 		alike = slices.DeleteFunc(slices.Clone(alike), func(c string) bool { return !strings.EqualFold(c, name) })
 	}
 	if len(alike) == 1 {
@@ -80,7 +80,7 @@ func Of(schema *arrow.Schema) []string {
 	return names
 }
 
-// Field returns the column of schema that name means.
+// Field returns the column of schema that matches name.
 func Field(schema *arrow.Schema, name string) (f arrow.Field, ok bool) {
 	if !schema.HasField(name) {
 		var alike []string

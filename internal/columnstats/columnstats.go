@@ -13,52 +13,53 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Finding is something odd about the newest rows.
+// A Finding is an anomaly in the newest rows.
 type Finding struct {
-	Kind   string // Column or Time
+	Kind   string // kind of finding: Column or Time
 	Column string
-	What   string // in a sentence
+	What   string // description for the user, in one sentence
 }
 
 // Kinds of findings.
 const (
-	Column = "column" // it stopped coming, or comes under another name
-	Time   = "time"   // event times lie far from the rows' arrival
+	Column = "column" // a column no longer has values, or was renamed
+	Time   = "time"   // event times are far from the rows' arrival times
 )
 
-// What is worth a word.
+// Thresholds for reporting a finding.
 const (
-	leastGone  = 100            // rows in a row without a value
-	surprise   = 12             // values that as many rows used to have; e^-12 is the chance of none
-	leastEver  = 500            // rows of which none ever had a value
-	clockSlack = time.Minute    // that clocks may be ahead of the stream's
-	farPast    = 24 * time.Hour // from event to arrival
-	mostPast   = 10_000         // rows that past censuses count for
-	nearlyAll  = 0.95           // of the rows used to have a value, so that one in four without is news
-	leastSome  = 40             // rows without a value then
+	minGoneRows       = 100            // consecutive rows without a value before a column counts as gone
+	minExpectedValues = 12             // values that those rows must have been expected to have; the chance of seeing none is then e^-12
+	minEmptyRows      = 500            // rows needed to report a column that never had a value
+	clockSlack        = time.Minute    // how far a producer's clock may be ahead of the stream's clock
+	farPast           = 24 * time.Hour // delay from event to arrival above which rows are reported as old
+	maxPastRows       = 10_000         // row count above which the counts of a past census are halved
+	nearlyAll         = 0.95           // if this fraction of past rows had a value, missing values in a quarter of the new rows are reported
+	minMissingRows    = 40             // rows without a value that such a report needs at least
 )
 
-// Census counts what rows have in the columns that a job reads, and in those named alike.
+// A Census counts present and missing values in the columns that a job reads, and in columns with similar names.
 type Census struct {
 	names  []string
 	rows   int
-	values map[string]int         // rows with a value, by column, also those that the job does not read
-	gone   map[string]map[int]int // by column and partition: how many of the newest rows have none
+	values map[string]int         // number of rows with a value, by column, including columns that the job does not read
+	gone   map[string]map[int]int // number of consecutive newest rows without a value, by column and partition
 	alike  map[string]map[string]int
-	time   string          // the column of event times
-	late   []time.Duration // from event to arrival; not of past ones
+	time   string          // name of the event-time column
+	late   []time.Duration // delay from event to arrival of each row; Add does not copy it to a past census
 	// Expected is how long after its event the job expects a row to arrive, for example because the row waits for its label.
 	Expected time.Duration
-	// Near returns a time zone whose clocks are so far ahead of UTC. It is given where event times were written without one, and are read as if in UTC.
+	// Near returns the name of a time zone with the given offset from UTC. The caller sets it only if event times have
+	// no time zone and are therefore read as UTC.
 	Near func(ahead time.Duration) string
 }
 
-// New returns an empty census of the named columns; time is that of event times, "" where there is none.
+// New returns an empty census of the named columns. time is the name of the event-time column, or "" if there is none.
 func New(names []string, time string) *Census {
 	return &Census{names: names, time: time, values: map[string]int{}, gone: map[string]map[int]int{}, alike: map[string]map[string]int{}}
 }
 
-// fold is what names that people take for the same have in common.
+// fold lowercases a name and removes all but letters and digits, so that different spellings of it compare equal.
 func fold(name string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) {
@@ -68,7 +69,7 @@ func fold(name string) string {
 	}, name)
 }
 
-// Count adds rows of partition p, which follow those before.
+// Count adds the next rows of partition p.
 func (c *Census) Count(p int, rows arrow.RecordBatch) {
 	n := int(rows.NumRows())
 	c.rows += n
@@ -110,7 +111,7 @@ func (c *Census) Count(p int, rows arrow.RecordBatch) {
 	}
 }
 
-// present says which rows have a value. An empty text is none.
+// present reports for each row whether it has a value. An empty string counts as missing.
 func present(a arrow.Array) []bool {
 	out := make([]bool, a.Len())
 	text, _ := a.(*array.String)
@@ -120,12 +121,12 @@ func present(a arrow.Array) []bool {
 	return out
 }
 
-// Add takes newer rows into a census of past ones, of which the older count for less and less.
+// Add merges the counts of newer rows into c, a census of past rows. Older counts decay by being halved.
 func (c *Census) Add(now *Census) {
 	if c.names == nil {
 		*c = *New(now.names, now.time)
 	}
-	if c.rows > mostPast {
+	if c.rows > maxPastRows {
 		c.rows /= 2
 		for name := range c.values {
 			c.values[name] /= 2
@@ -137,13 +138,13 @@ func (c *Census) Add(now *Census) {
 	}
 }
 
-// Late adds how long after its event a row arrived.
+// Late records the delay between a row's event time and its arrival.
 func (c *Census) Late(d time.Duration) { c.late = append(c.late, d) }
 
-// Rows returns how many were counted.
+// Rows returns the number of rows counted.
 func (c *Census) Rows() int { return c.rows }
 
-// share returns how many of c's rows have a value in a column, from 0 to 1.
+// share returns the fraction of c's rows that have a value in a column.
 func (c *Census) share(column string) float64 {
 	if c.rows == 0 {
 		return 0
@@ -151,7 +152,7 @@ func (c *Census) share(column string) float64 {
 	return float64(c.values[column]) / float64(c.rows)
 }
 
-// Findings returns what is odd about c's rows, the newest, given those of before.
+// Findings returns the anomalies in the newest rows, which c has counted, compared with the census of past rows.
 func (c *Census) Findings(past *Census) []Finding {
 	var out []Finding
 	column := func(name, format string, args ...any) {
@@ -160,7 +161,7 @@ func (c *Census) Findings(past *Census) []Finding {
 	for _, name := range c.names {
 		if alike := c.alike[name]; len(alike) > 0 {
 			other := slices.MaxFunc(sorted(alike), func(a, b string) int { return alike[a] - alike[b] })
-			column(name, "column %q is missing in %d of the newest %d rows, which have %q instead: did a producer rename it? The job reads %q alone", name, alike[other], c.rows, other, name)
+			column(name, "column %q is missing in %d of the newest %d rows, which have %q instead: did a producer rename it? The job reads only %q", name, alike[other], c.rows, other, name)
 			continue
 		}
 		gone := 0
@@ -168,23 +169,24 @@ func (c *Census) Findings(past *Census) []Finding {
 			gone += n
 		}
 		switch share := past.share(name); {
-		case gone >= leastGone && share*float64(gone) >= surprise:
+		case gone >= minGoneRows && share*float64(gone) >= minExpectedValues:
 			instead := ""
-			if near := tidemill.Nearest(name, c.fresh(past)); near != "" {
+			if near := tidemill.Nearest(name, c.newColumns(past)); near != "" {
 				instead = fmt.Sprintf("; did %q take its place?", near)
 			}
 			column(name, "column %q has no value in the newest %d rows; before, %.3g %% of the rows had one%s", name, gone, 100*share, instead)
-		case share >= nearlyAll && past.rows >= leastGone && c.rows-c.values[name] >= max(leastSome, c.rows/4):
+		case share >= nearlyAll && past.rows >= minGoneRows && c.rows-c.values[name] >= max(minMissingRows, c.rows/4):
 			column(name, "column %q has no value in %d of the newest %d rows; before, %.3g %% of the rows had one: did one of the producers change?", name, c.rows-c.values[name], c.rows, 100*share)
-		case share == 0 && c.values[name] == 0 && c.rows+past.rows >= leastEver:
-			column(name, "column %q has no value in any of %d rows looked at", name, c.rows+past.rows)
+		case share == 0 && c.values[name] == 0 && c.rows+past.rows >= minEmptyRows:
+			column(name, "column %q has no value in any of %d rows checked", name, c.rows+past.rows)
 		}
 	}
-	return append(out, c.times()...)
+	return append(out, c.timeFindings()...)
 }
 
-// fresh returns columns that the job does not read and that have values only since lately.
-func (c *Census) fresh(past *Census) []string {
+// newColumns returns the columns that the job does not read and that have values in the newest rows but had none in the
+// past.
+func (c *Census) newColumns(past *Census) []string {
 	var out []string
 	for _, name := range sorted(c.values) {
 		if !slices.Contains(c.names, name) && past.values[name] == 0 {
@@ -194,8 +196,8 @@ func (c *Census) fresh(past *Census) []string {
 	return out
 }
 
-// times judges how far events lie from their rows' arrival.
-func (c *Census) times() []Finding {
+// timeFindings reports event times that are implausibly far from their rows' arrival times.
+func (c *Census) timeFindings() []Finding {
 	if len(c.late) == 0 {
 		return nil
 	}
@@ -206,28 +208,28 @@ func (c *Census) times() []Finding {
 	ahead, _ := slices.BinarySearch(c.late, -clockSlack)
 	if ahead > 0 {
 		return []Finding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
-			"%d of the newest %d event times are later than the rows' arrival, by up to %s: is a clock wrong, a time zone missing, or the unit another one? They move no watermark", ahead, len(c.late), far(-c.late[0]))}}
+			"%d of the newest %d event times are later than the rows' arrival, by up to %s, and do not advance the watermark: check the producer's clock, the time zone and the column's unit", ahead, len(c.late), formatLong(-c.late[0]))}}
 	}
 	if mid := c.late[len(c.late)/2]; mid > farPast+c.Expected {
 		return []Finding{{Kind: Time, Column: c.time, What: fmt.Sprintf(
-			"the newest rows came %s after their event times: right for history; of live events, look at the column's unit and the producer's clock", far(mid))}}
+			"the newest rows came %s after their event times: this is normal for historical data; for live events, check the column's unit and the producer's clock", formatLong(mid))}}
 	}
 	return nil
 }
 
-// shifted reports event times that lie whole hours from the rows' arrival, as those do that clocks of another zone showed. The latest events say
-// so: others may have waited. Of a live stream they arrive soon.
+// shifted reports event times that differ from their rows' arrival by a time-zone offset. It uses the rows with the
+// shortest delay, because in a live stream these arrive almost at once, whereas other rows may have waited.
 func (c *Census) shifted() (Finding, bool) {
 	const soon = 3 * time.Minute
 	if c.Near == nil {
 		return Finding{}, false
 	}
-	least := c.late[min(len(c.late)/50, 12)] // the others' clocks may be wrong
+	least := c.late[min(len(c.late)/50, 12)] // skip the few shortest delays, which may come from wrong clocks
 	hours := (least + clockSlack).Truncate(15 * time.Minute)
 	if least+clockSlack < 0 {
 		hours -= 15 * time.Minute
 	}
-	steady := c.late[len(c.late)*9/10]-least < soon // else whole hours alone are no chance
+	steady := c.late[len(c.late)*9/10]-least < soon // unless the delay is steady, only offsets of whole hours are reported
 	if hours >= 0 && hours <= c.Expected || hours > 12*time.Hour || hours < -14*time.Hour || least-hours > soon || hours%time.Hour != 0 && !steady {
 		return Finding{}, false
 	}
@@ -236,11 +238,11 @@ func (c *Census) shifted() (Finding, bool) {
 		side, by = "after", -hours
 	}
 	return Finding{Kind: Time, Column: c.time, What: fmt.Sprintf(
-		"the newest event times lie %s %s their rows' arrival. Column %q names no time zone and is read as UTC: if clocks elsewhere wrote it, say where, as in time: {column: %s, zone: %s}", strings.Replace(strings.TrimSuffix(by.String(), "0s"), "h0m", "h", 1), side, c.time, c.time, c.Near(-hours))}, true
+		"the newest event times lie %s %s their rows' arrival. Column %q names no time zone and is read as UTC: if it holds local times, set the zone, as in time: {column: %s, zone: %s}", strings.Replace(strings.TrimSuffix(by.String(), "0s"), "h0m", "h", 1), side, c.time, c.time, c.Near(-hours))}, true
 }
 
-// far writes a long time as people say it.
-func far(d time.Duration) string {
+// formatLong formats a duration, in years or days if it is long enough.
+func formatLong(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d >= 2*365*day:

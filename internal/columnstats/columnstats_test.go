@@ -10,7 +10,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// rowsOf makes n rows of text columns; a column has a value in the rows that it says yes to.
+// rowsOf makes n rows of text columns. Each column is given as a name and a function that reports which rows have a
+// value.
 func rowsOf(n int, columns ...any) arrow.RecordBatch {
 	var fields []arrow.Field
 	for i := 0; i < len(columns); i += 2 {
@@ -24,7 +25,7 @@ func rowsOf(n int, columns ...any) arrow.RecordBatch {
 			case columns[2*i+1].(func(int) bool)(row):
 				f.Append("x")
 			case row%2 == 0:
-				f.Append("") // no value either
+				f.Append("") // an empty string also counts as missing
 			default:
 				f.AppendNull()
 			}
@@ -38,7 +39,7 @@ func TestCensus(t *testing.T) {
 	every := func(n int) func(int) bool { return func(row int) bool { return row%n == 0 } }
 	for name, c := range map[string]struct {
 		past, now arrow.RecordBatch
-		says      string // "": nothing
+		says      string // expected text of the finding; "" if none is expected
 	}{
 		"as before":               {rowsOf(500, "a", always), rowsOf(500, "a", always), ""},
 		"stopped":                 {rowsOf(500, "a", always), rowsOf(500, "a", func(i int) bool { return i < 350 }), `column "a" has no value in the newest 150 rows`},
@@ -85,7 +86,7 @@ func TestCensusOfTimes(t *testing.T) {
 	}
 }
 
-// Rows that wait for their labels look neither like history nor like another time zone.
+// Rows that wait for their labels are reported neither as historical data nor as a time-zone offset.
 func TestExpectedWait(t *testing.T) {
 	for _, wait := range []time.Duration{2 * time.Hour, 7 * 24 * time.Hour} {
 		for expected, want := range map[time.Duration]int{0: 1, wait: 0} {
@@ -94,7 +95,7 @@ func TestExpectedWait(t *testing.T) {
 			for range 100 {
 				c.Late(wait + time.Second)
 			}
-			if got := c.times(); len(got) != want {
+			if got := c.timeFindings(); len(got) != want {
 				t.Errorf("%v late, %v expected: %v", wait, expected, got)
 			}
 		}

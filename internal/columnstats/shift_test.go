@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Whole hours between events and their arrival are noticed on either side of UTC, of live streams and of files that end now; other delays, and
-// times that name their zone, are not.
+// An offset of whole hours between event and arrival is reported on either side of UTC, for live streams and for files
+// that end at the present. Other delays, and times that include their zone, are not reported as offsets.
 func TestShifted(t *testing.T) {
 	for name, c := range map[string]struct {
 		lag    func(i int) time.Duration

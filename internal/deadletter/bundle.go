@@ -10,35 +10,37 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Of one append to a dead-letter topic.
+// Limits on one append to a dead-letter topic.
 const (
 	bundleRows  = 1024
-	bundleBytes = 512 << 10 // every driver takes that
+	bundleBytes = 512 << 10 // every stream driver accepts an append of this size
 )
 
-// Bundle appends letters of one partition many at a time. An append names the last letter before it, so that of two
-// trainers neither repeats what the other has sent: it is refused with tidemill.ErrConflict then.
+// A Bundle appends the dead letters of one partition in batches. Each append names the last letter before it. So if two
+// trainers send the same letters, the second append fails with tidemill.ErrConflict.
 type Bundle struct {
-	Sent int // letters that are in the topic
+	Sent int // number of letters that this bundle has appended to the topic
 
 	to     *Box
-	prefix string // of keys
-	after  int64  // number of the last key; 0 also where there is none
+	prefix string // prefix of the append keys
+	after  int64  // number in the last append key; 0 if there is no key yet
 
 	waiting []arrow.RecordBatch
 	size    int
-	last    int64 // offset of the last that waits
+	last    int64 // offset of the last buffered letter's row
 }
 
-// Bundle returns an empty one whose keys begin with prefix. after is the number of the last such key that the topic has, 0 where there is none.
+// Bundle returns an empty Bundle whose append keys begin with prefix. after is the number in the topic's last key with
+// that prefix, or 0 if there is none.
 func (b *Box) Bundle(prefix string, after int64) *Bundle {
 	return &Bundle{to: b, prefix: prefix, after: after}
 }
 
-// Add takes the letter of the row at offset (row nil: there is none), and sends what waits once it is enough.
+// Add buffers the dead letter for the row at offset, and sends the buffer once it is full. row is nil if the row's
+// columns are not available.
 func (b *Bundle) Add(ctx context.Context, l Letter, row arrow.RecordBatch, offset int64) error {
 	if row != nil && Schema(b.to.schema, row.Schema()).NumFields() > b.to.schema.NumFields() {
-		if err := b.Send(ctx); err != nil { // the others have the columns of before
+		if err := b.Send(ctx); err != nil { // the buffered letters have the old schema, so send them first
 			return err
 		}
 		if err := b.to.widen(ctx, row); err != nil {
@@ -59,14 +61,14 @@ func (b *Bundle) Add(ctx context.Context, l Letter, row arrow.RecordBatch, offse
 		}
 	}
 	b.waiting, b.size, b.last = append(b.waiting, rec), b.size+n, offset
-	// A key of number 0 cannot be told from none, so that the first row's letter goes alone.
+	// The key number 0 also means "no key", so the letter for offset 0 is sent on its own.
 	if len(b.waiting) == bundleRows || offset == 0 {
 		return b.Send(ctx)
 	}
 	return nil
 }
 
-// Send appends what waits.
+// Send appends the buffered letters to the topic.
 func (b *Bundle) Send(ctx context.Context) error {
 	if len(b.waiting) == 0 {
 		return nil
@@ -88,7 +90,7 @@ func (b *Bundle) Send(ctx context.Context) error {
 	return nil
 }
 
-// Drop forgets what waits.
+// Drop discards the buffered letters.
 func (b *Bundle) Drop() {
 	for _, r := range b.waiting {
 		r.Release()

@@ -21,28 +21,28 @@ import (
 // Topic names the dead-letter topic of a job. It has one partition.
 func Topic(job string) string { return job + ".dead" }
 
-// ReplayTopic names the topic that a lineage of a job reads its replayed rows from. It has one
+// ReplayTopic returns the name of the topic from which one lineage of a job reads its replayed rows. The topic has one
 // partition.
 func ReplayTopic(job, lineage string) string {
 	return job + ".replay-" + lineage[:min(8, len(lineage))]
 }
 
-// MaxJobLength bounds a job's name, in bytes, so that its topics can be named.
+// MaxJobLength limits the length of a job's name, in bytes, so that the names of its topics are not too long.
 const MaxJobLength = 128 - len(".replay-01234567")
 
-// Letter is what is known of a row that was put aside.
+// A Letter records the origin of a bad row and the reason why it was rejected.
 type Letter struct {
-	Lineage   string // of the job that put it aside
-	Topic     string // where the row was first read, also when it was put aside again
+	Lineage   string // lineage of the job that rejected the row
+	Topic     string // topic where the row was first read, even if it was replayed and rejected again
 	Partition int
 	Offset    int64
-	Cause     string // tidemill.BadValue and so on
+	Cause     string // cause of the rejection, such as tidemill.BadValue
 	Reason    string
-	Time      time.Time // of the snapshot that lists it, in milliseconds
-	Attempts  int64     // how often it was put aside, from 1 on
-	Part      int       // the job's partition, and the offset in what that reads, as the manifest
-	At        int64     // lists them: where it was put aside this time
-	Raw       []byte    // as it is stored, where it cannot be decoded; else nil
+	Time      time.Time // time of the snapshot that lists the row, with millisecond precision
+	Attempts  int64     // number of times that the row was rejected; at least 1
+	Part      int       // job partition in which the row was rejected this time, as listed in the manifest
+	At        int64     // offset at which the row was rejected this time, in the topic that Part reads
+	Raw       []byte    // stored bytes of a record that cannot be decoded; nil for other rows
 }
 
 var fields = []arrow.Field{
@@ -72,23 +72,23 @@ func Has(s *arrow.Schema) bool {
 	return true
 }
 
-// CheckColumns returns tidemill.ErrInvalid naming the column when a job's topic has one that
-// could not be told from those of a dead-letter topic.
+// CheckColumns returns tidemill.ErrInvalid if a job's topic has a column whose name is reserved for dead-letter topics.
+// The error names the column.
 func CheckColumns(s *arrow.Schema) error {
 	if Has(s) {
 		return nil
 	}
 	for _, f := range fields {
 		if s.HasField(f.Name) {
-			return tidemill.Invalid("the topic has a column %q", "use another name: columns of that name say in a dead-letter topic where a row comes from", f.Name)
+			return tidemill.Invalid("the topic has a column %q", "use another name: dead-letter topics reserve this one", f.Name)
 		}
 	}
 	return nil
 }
 
-// Schema returns the dead-letter topic's schema for rows of schema own, keeping the columns
-// that the topic has (nil: there is none) in their places. A column that the topic has with
-// another type gets a second one, named with its type.
+// Schema returns the schema that a dead-letter topic needs for rows with schema own. topic is the topic's current
+// schema, or nil if it does not exist yet; its columns keep their positions. If a column already exists with another
+// type, a second column is added whose name includes the type.
 func Schema(topic, own *arrow.Schema) *arrow.Schema {
 	var out []arrow.Field
 	if topic != nil {
@@ -121,7 +121,7 @@ func isOurs(name string) bool {
 	return slices.ContainsFunc(fields, func(f arrow.Field) bool { return f.Name == name })
 }
 
-// columnFor names the topic's column for a row's column f.
+// columnFor returns the name of the dead-letter topic's column that stores column f of a row.
 func columnFor(topic *arrow.Schema, f arrow.Field) string {
 	if topic == nil {
 		return f.Name
@@ -132,8 +132,8 @@ func columnFor(topic *arrow.Schema, f arrow.Field) string {
 	return f.Name
 }
 
-// Row returns the one row of a dead-letter topic of schema topic for row, which is one row with
-// its own columns, or nil where there is none. The caller releases the result.
+// Row returns a single row for a dead-letter topic with schema topic. It combines the letter with the columns of row,
+// which is a single row or nil. The caller releases the result.
 func Row(topic *arrow.Schema, l Letter, row arrow.RecordBatch, mem memory.Allocator) arrow.RecordBatch {
 	var names []arrow.Field
 	var cols []arrow.Array
@@ -171,8 +171,7 @@ func Row(topic *arrow.Schema, l Letter, row arrow.RecordBatch, mem memory.Alloca
 	return array.NewRecordBatch(arrow.NewSchema(append(names, fields...), nil), append(cols, ours.Columns()...), 1)
 }
 
-// Read returns the letters of rows, one for each; the rows of a topic that is no dead-letter
-// topic have none, which is nil. Text and bytes are copied.
+// Read returns one letter per row, or nil if the rows are not from a dead-letter topic. Text and bytes are copied.
 func Read(rows arrow.RecordBatch) ([]Letter, error) {
 	if !Has(rows.Schema()) {
 		return nil, nil

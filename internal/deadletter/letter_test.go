@@ -35,7 +35,7 @@ func row(mem memory.Allocator, s *arrow.Schema, x any, c string) arrow.RecordBat
 	return b.NewRecordBatch()
 }
 
-// What is written is read back, whatever the columns of the row and of the topic.
+// A letter is read back as it was written, whatever the columns of the row and of the topic.
 func TestLetters(t *testing.T) {
 	text := arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.BinaryTypes.String}, own.Field(1)}, nil)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -86,7 +86,7 @@ func TestLetters(t *testing.T) {
 				rt.Fatalf("column %s is %s", f.Name, col.ValueStr(0))
 			}
 		}
-		// Once more: a letter's own row is without the columns that say where it was.
+		// If a dead letter is rejected again, the dead_ columns are not added a second time.
 		if s := Schema(topic, topic); !s.Equal(topic) {
 			rt.Fatalf("schema of a letter's letter: %v", s)
 		}

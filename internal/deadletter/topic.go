@@ -10,13 +10,14 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Box is a topic that letters are put into: a dead-letter topic, or one that rows are replayed from. One goroutine at a time uses it.
+// A Box writes letters to a dead-letter topic or a replay topic. It is not safe for concurrent use.
 type Box struct {
 	topic  source.Topic
 	schema *arrow.Schema
 }
 
-// Open opens the topic called name for letters of rows with columns own, and makes it when there is none. The caller closes the box.
+// Open opens the named topic for the letters of rows with schema own, and creates the topic if it does not exist. The
+// caller closes the Box.
 func Open(ctx context.Context, stream source.Stream, name string, own *arrow.Schema) (*Box, error) {
 	topic, err := stream.Create(ctx, name, 0, nil)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -27,7 +28,7 @@ func Open(ctx context.Context, stream source.Stream, name string, own *arrow.Sch
 	}
 	info, err := topic.Info(ctx)
 	if err == nil && !Has(info.Schema) {
-		err = tidemill.Invalid("topic %q is there and no dead-letter topic", "rename it, or the job", name)
+		err = tidemill.Invalid("topic %q exists but is not a dead-letter topic", "rename the topic or the job", name)
 	}
 	if err != nil {
 		topic.Close()
@@ -36,19 +37,19 @@ func Open(ctx context.Context, stream source.Stream, name string, own *arrow.Sch
 	return &Box{topic, info.Schema}, nil
 }
 
-// Close ends the box.
+// Close closes the topic.
 func (b *Box) Close() error { return b.topic.Close() }
 
-// Info returns what the topic is like now.
+// Info returns the topic's current schema and offsets.
 func (b *Box) Info(ctx context.Context) (source.Info, error) { return b.topic.Info(ctx) }
 
-// LastKey returns the last key under a prefix, "" where there is none.
+// LastKey returns the last append key with the given prefix, or "" if there is none.
 func (b *Box) LastKey(ctx context.Context, prefix string) (string, error) {
 	return b.topic.LastKey(ctx, 0, prefix)
 }
 
-// Put appends a letter with its row (nil: none), after adding columns that the topic lacks, and
-// returns its offset.
+// Put appends a letter with its row, which may be nil, and returns its offset. It first adds any columns of the row
+// that the topic lacks.
 func (b *Box) Put(ctx context.Context, l Letter, row arrow.RecordBatch, key string) (int64, error) {
 	if err := b.widen(ctx, row); err != nil {
 		return 0, err
@@ -59,7 +60,7 @@ func (b *Box) Put(ctx context.Context, l Letter, row arrow.RecordBatch, key stri
 	return rng.First, err
 }
 
-// widen adds columns of row (nil: none) that the topic lacks.
+// widen adds to the topic any columns of row that it lacks. row may be nil.
 func (b *Box) widen(ctx context.Context, row arrow.RecordBatch) error {
 	if row == nil {
 		return nil
@@ -75,7 +76,8 @@ func (b *Box) widen(ctx context.Context, row arrow.RecordBatch) error {
 	return nil
 }
 
-// Again returns the letter of a row that was a letter before, if row is that: it keeps where it came from at first.
+// Again adjusts l for a row that is rejected again after a replay: it restores the row's original position and
+// increments Attempts. For any other row it returns l unchanged.
 func (l Letter) Again(row arrow.RecordBatch) (Letter, error) {
 	if row == nil {
 		return l, nil

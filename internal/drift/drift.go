@@ -16,42 +16,45 @@ import (
 
 // Kinds of alarms.
 const (
-	Missing = "missing" // other rows than before have no value
-	Range   = "range"   // numbers lie far outside of those before
-	Values  = "values"  // other values than before
-	Loss    = "loss"    // predictions are worse than before
+	Missing = "missing" // the fraction of rows without a value has changed
+	Range   = "range"   // numbers lie far outside the earlier range
+	Values  = "values"  // the distribution of values has changed
+	Loss    = "loss"    // the loss has risen
 )
 
 const (
-	columnRows = 200  // of a block of a column
-	slowRows   = 1000 // of the label and the loss, which come in bursts
+	columnRows = 200  // rows per block for an input column
+	slowRows   = 1000 // rows per block for the label and the loss, whose values come in bursts
 	columnVar  = 8
 	slowVar    = 32
-	// Lasts is how many rows after it was raised an alarm is told: by then versions have learned what comes now.
+	// Lasts is the number of rows for which an alarm stays active. After that, new versions have been trained on the
+	// changed data.
 	Lasts = 10_000
-	// bound is the evidence that an alarm takes, for each column; fewest is how many columns are counted at least.
-	bound  = 1e5
-	fewest = 10
+	// An alarm needs evidence of at least evidencePerColumn times the number of watched columns. That number is taken
+	// to be at least minColumns.
+	evidencePerColumn = 1e5
+	minColumns        = 10
 )
 
-// Alarm says that something of the newest rows is unlike the rows before.
+// An Alarm reports that a column or the loss has changed in the newest rows.
 type Alarm struct {
-	Column string // "" is the loss
+	Column string // name of the changed column; "" for the loss
 	Kind   string
-	What   string // in a sentence
-	Row    int64  // after how many rows it was raised
+	What   string // description for the user, in one sentence
+	Row    int64  // number of rows that had been added when the alarm was raised
 }
 
-// Watch watches the columns of a model, its label and its loss. It is not safe for concurrent use.
+// Watch detects drift in a model's columns, its label and its loss. It is not safe for concurrent use.
 type Watch struct {
-	columns []string // the label, if there is one, comes last
+	columns []string // names of the watched columns; the label, if there is one, comes last
 	series  []*monitor
 	loss    *monitor
 	rows    int64
 	alarms  []Alarm
 }
 
-// New returns a Watch of the named columns and a label, in a topic of so many partitions. label may be "".
+// New returns a Watch of the named columns and a label, for a topic with the given number of partitions. label may be
+// "".
 func New(columns []string, label string, partitions int) *Watch {
 	learn := learnBlocks
 	if partitions > 1 {
@@ -67,21 +70,22 @@ func New(columns []string, label string, partitions int) *Watch {
 	return w
 }
 
-// Add takes rows in their order with the loss of each, and returns the alarms that they raise. A column that rows lack is missing in them.
+// Add processes the next rows with the loss of each, and returns the alarms that they raise. A column that the batch
+// lacks counts as missing in all its rows.
 func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 	var raised []Alarm
 	raise := func(s *monitor, c *change, column string, at int) {
-		if c == nil || c.evidence < bound*float64(max(fewest, len(w.series)+1)) {
+		if c == nil || c.evidence < evidencePerColumn*float64(max(minColumns, len(w.series)+1)) {
 			return
 		}
-		if column == "" && !c.more { // training is meant to lower the loss
-			s.again()
+		if column == "" && !c.rose { // a falling loss raises no alarm, because training is meant to lower it
+			s.relearn()
 			return
 		}
 		if !s.alarm(c) {
 			return
 		}
-		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.words(column), Row: w.rows + int64(at) + 1})
+		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.describe(column), Row: w.rows + int64(at) + 1})
 	}
 	for i, name := range w.columns {
 		s := w.series[i]
@@ -104,10 +108,10 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 	return raised
 }
 
-// Alarms returns those that still stand, in the order in which they were raised.
+// Alarms returns the active alarms, in the order in which they were raised.
 func (w *Watch) Alarms() []Alarm { return slices.Clone(w.alarms) }
 
-// reader returns what reads a column.
+// reader returns a function that reads the value of col in a given row.
 func reader(col arrow.Array) func(row int) value {
 	number := func(at func(int) float64) func(int) value {
 		return func(i int) value {
@@ -127,7 +131,7 @@ func reader(col arrow.Array) func(row int) value {
 	case *array.Int32:
 		return number(func(i int) float64 { return float64(c.Value(i)) })
 	case *array.Timestamp, *array.Date32, *array.Date64:
-		return number(func(int) float64 { return 0 }) // they never stay, so only missing ones are news
+		return number(func(int) float64 { return 0 }) // times always change, so only missing values are watched
 	case *array.Boolean:
 		return number(func(i int) float64 {
 			if c.Value(i) {
@@ -158,7 +162,7 @@ func reader(col arrow.Array) func(row int) value {
 		if t == "" {
 			return value{missing: true}
 		}
-		if isDate(t) { // like a timestamp, it changes as a matter of routine
+		if isDate(t) { // dates always change too, so they are treated like timestamps
 			return value{}
 		}
 		return value{x: float64(len(t)), word: xxh3.HashString(t), text: t}
@@ -174,26 +178,26 @@ func isDate(text string) bool {
 	return err == nil
 }
 
-// change is the share of a series that is least like before, at a block's end.
+// A change describes the share that deviates most from its history at the end of a block.
 type change struct {
 	evidence      float64
 	share         int
-	now, was      float64 // the share
-	mean, meant   float64 // of numbers, now and before
+	now, was      float64 // value of the share in this block and in earlier blocks
+	mean, oldMean float64 // mean of the column's numbers in this block and in earlier blocks
 	low, high     float64
 	lo, hi        float64
 	word          string
 	texts         bool
-	rare, fresh   bool // words are
-	more, numbers bool // numbers are larger; there are some
+	rare, fresh   bool // whether the share counts rare words, or words never seen before
+	rose, numbers bool // whether the mean has risen, and whether the block has any values
 }
 
-// changed describes a share of the block beside those before.
+// changed compares share k of the current block with its history.
 func (s *series) changed(k int) *change {
 	n := float64(s.rows)
-	c := &change{share: k, now: s.count[k] / n, mean: s.average(), meant: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}
+	c := &change{share: k, now: s.count[k] / n, mean: s.average(), oldMean: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}
 	was := math.Sin(min(math.Pi/2, max(0, s.shares[k].mean/(2*math.Sqrt(n)))))
-	c.was, c.more = was*was, c.mean > c.meant
+	c.was, c.rose = was*was, c.mean > c.oldMean
 	if first := bins + 2*len(s.edges) + 1; s.texts && k >= first {
 		if k -= first; k < len(s.names) {
 			c.word = s.names[k]
@@ -217,28 +221,28 @@ func (c *change) kind(column string) string {
 
 func percent(x float64) string { return strconv.FormatFloat(100*x, 'f', 0, 64) + " %" }
 
-// words says what has changed.
-func (c *change) words(column string) string {
+// describe returns a sentence that describes the change to the user.
+func (c *change) describe(column string) string {
 	share := func(what string) string {
 		return fmt.Sprintf("column %q %s in %s of the newest rows; before, in %s", column, what, percent(c.now), percent(c.was))
 	}
 	switch {
 	case column == "":
-		return fmt.Sprintf("predictions have become worse: the mean loss is %.4g on the newest rows, and was %.4g before", c.mean, c.meant)
+		return fmt.Sprintf("predictions have become worse: the mean loss is %.4g on the newest rows, and was %.4g before", c.mean, c.oldMean)
 	case c.share == missing:
 		return share("is missing")
 	case c.share == repeated && c.now > c.was:
 		return share("repeats the value of the row before")
 	case c.fresh:
-		return share("has values that had never come")
+		return share("has previously unseen values")
 	case c.rare:
-		return share("has values that were rare")
+		return share("has previously rare values")
 	case c.word != "":
 		return share(fmt.Sprintf("is %q", c.word))
 	case c.texts:
-		return fmt.Sprintf("column %q has other texts than before: %.3g characters on average, and %.3g before", column, c.mean, c.meant)
+		return fmt.Sprintf("column %q has different texts than before: %.3g characters on average, and %.3g before", column, c.mean, c.oldMean)
 	case c.share == outside:
 		return fmt.Sprintf("column %q lies between %.4g and %.4g in the newest rows; before, between %.4g and %.4g", column, c.low, c.high, c.lo, c.hi)
 	}
-	return fmt.Sprintf("column %q has other values than before: %.4g on average, and %.4g before", column, c.mean, c.meant)
+	return fmt.Sprintf("column %q has different values than before: %.4g on average, and %.4g before", column, c.mean, c.oldMean)
 }

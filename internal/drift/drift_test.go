@@ -21,7 +21,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// table is columns of numbers, NaN being none, or of texts.
+// A table holds test columns of numbers or texts. NaN is a missing number.
 type table struct {
 	names   []string
 	numbers [][]float64
@@ -30,7 +30,7 @@ type table struct {
 
 func (t *table) rows() int { return len(t.numbers[0]) }
 
-// feed gives all rows to a Watch in pieces, the last column being the label.
+// feed passes all rows to a Watch in batches. The last column is the label.
 func (t *table) feed(w *Watch, losses []float32) (raised []Alarm) {
 	n := len(t.names)
 	for from := 0; from < t.rows(); from += 256 {
@@ -63,7 +63,7 @@ func (t *table) feed(w *Watch, losses []float32) (raised []Alarm) {
 	return raised
 }
 
-// made is a stream of independent rows with columns as people have them.
+// made returns a synthetic table of independent rows with typical kinds of columns.
 func made(n int, r *rand.Rand) *table {
 	t := &table{names: []string{"normal", "price", "rare", "count", "gaps", "id", "town", "customer", "y"}, texts: map[int][]string{}}
 	t.numbers = make([][]float64, len(t.names))
@@ -91,7 +91,7 @@ func made(n int, r *rand.Rand) *table {
 	return t
 }
 
-// On 200,000 rows (a million in the long run) that stay as they are, nine columns and a loss raise no alarm.
+// Nine columns and a loss raise no alarm on 200,000 rows without drift, or on a million in a long test run.
 func TestNothingChanges(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 1))
 	for range testrun.Size(1, 5) {
@@ -107,7 +107,7 @@ func TestNothingChanges(t *testing.T) {
 	}
 }
 
-// breaks are what happens to columns.
+// breaks are the faults that the tests inject into columns, by name.
 var breaks = map[string]func(x float64, r *rand.Rand) float64{
 	"gone":         func(float64, *rand.Rand) float64 { return math.NaN() },
 	"half of them": func(x float64, r *rand.Rand) float64 { return []float64{x, math.NaN()}[r.IntN(2)] },
@@ -115,7 +115,7 @@ var breaks = map[string]func(x float64, r *rand.Rand) float64{
 	"in cents":     func(x float64, _ *rand.Rand) float64 { return 100 * x },
 }
 
-// A column that breaks is found within 1,000 rows, by its name, and no other.
+// A broken column raises an alarm within 1,000 rows, and no other column does.
 func TestBreaksAreFound(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 2))
 	for name, f := range breaks {
@@ -147,7 +147,8 @@ func TestBreaksAreFound(t *testing.T) {
 	}
 }
 
-// A loss that doubles is told, one that halves is not; an alarm ends once the new rows are the usual ones.
+// A loss that doubles raises an alarm, and a loss that halves does not. The alarm ends once the new level has become
+// normal.
 func TestLoss(t *testing.T) {
 	for factor, want := range map[float32]int{2: 1, 0.5: 0} {
 		r := rand.New(rand.NewPCG(1, 3))
@@ -169,7 +170,7 @@ func TestLoss(t *testing.T) {
 	}
 }
 
-// elec2 is the power market of New South Wales, which changes by itself.
+// elec2 loads the electricity market data of New South Wales, which has natural drift.
 func elec2(t *testing.T) *table {
 	t.Helper()
 	f, err := os.Open("../../examples/power/elec2.csv.gz")
@@ -205,8 +206,8 @@ func elec2(t *testing.T) *table {
 	}
 }
 
-// What is known to have changed there is told: the neighbour state's columns were constant until the states were joined, at row 17,424. Beyond that
-// prices jump now and then.
+// The known change in Elec2 raises an alarm: the neighbouring state's columns were constant until the markets were
+// joined at row 17,424. Apart from that, prices jump now and then.
 func TestElec2(t *testing.T) {
 	data := elec2(t)
 	last := len(data.names) - 1
@@ -242,7 +243,7 @@ func TestElec2(t *testing.T) {
 				}
 			}
 			t.Logf("%s, %s: %d of %d found, within %d rows", column, name, found, tried, slowest)
-			if found < tried-1 { // one comes while the column is learned anew
+			if found < tried-1 { // one fault is injected while the column is being relearned
 				t.Errorf("%s, %s: %d of %d found", column, name, found, tried)
 			}
 		}
@@ -257,7 +258,8 @@ func BenchmarkWatch(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*data.rows()*len(data.names)), "ns/value")
 }
 
-// Partitions whose rows differ, as those of a topic that is keyed by country do, are read by turns in any order, which is no change.
+// Partitions may have different rows, as in a topic that is keyed by country. Reading them in turn, in any order,
+// raises no alarm.
 func TestPartitionsByTurns(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 5))
 	for range 5 {
@@ -291,7 +293,7 @@ func TestIncidentsAlarmEachTime(t *testing.T) {
 		for _, length := range []int{1000, 2000, 5000} {
 			first, period := 6000+r.IntN(1000), 6*length+3000+r.IntN(1000)
 			data := made(first+4*period, r)
-			data.numbers[0][4000] = 1e12 // one wild value hides nothing
+			data.numbers[0][4000] = 1e12 // a single outlier must not hide later incidents
 			for row := first; row < data.rows(); row++ {
 				if (row-first)%period < length {
 					incidents[name](data, row)
@@ -310,13 +312,13 @@ func TestIncidentsAlarmEachTime(t *testing.T) {
 	}
 }
 
-// A season alarms in its first cycle at most, a lasting change once, and a new date never.
+// A seasonal pattern raises alarms only in its first cycle, a lasting change raises one, and a new date raises none.
 func TestRoutineChanges(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 7))
 	for _, day := range []int{4000, 9000, 30_000} {
 		data := made(10*day, r)
 		for row := range data.rows() {
-			if data.numbers[2][row] = 0; row%day > day*2/3 { // the night
+			if data.numbers[2][row] = 0; row%day > day*2/3 { // the last third of each day is the night
 				data.numbers[0][row] += 1.5
 				data.numbers[2][row] = 1
 			}

@@ -5,43 +5,45 @@ import (
 	"slices"
 )
 
-// After an alarm a series learns the column anew, and so gets used to the change. That is right for a lasting change and for a season.
-// An incident must raise the alarm each time, so the series from before it is kept, and restored when the column has recovered.
+// After an alarm a series relearns the column, so the changed values become the norm. That is right for a lasting
+// change and for a seasonal one. But a temporary incident must raise an alarm each time it happens. So the series from
+// before the alarm is kept as a reference, and is restored when the column has recovered.
 
 const (
 	quietEvidence  = 30 // a block with less evidence than this shows no sign of a change
-	nearDeviations = 4  // a block resembles a reference only if no share is further from it
-	recoveryBlocks = 3  // so many blocks in a row must resemble it
-	// A state that has more than one block for every seasonRatio normal ones is a season, unless it is a fault.
+	nearDeviations = 4  // a block resembles a reference only if every share is within this many deviations of it
+	recoveryBlocks = 3  // number of consecutive blocks that must resemble a reference before it is restored
+	// A change that lasts more than one block for every seasonRatio normal blocks counts as seasonal, unless it is a
+	// fault.
 	seasonRatio    = 4
 	mostReferences = 2
 )
 
-// monitor watches one column through incidents.
+// A monitor watches one column, and keeps references so that it can return to the earlier state after an incident.
 type monitor struct {
 	series
 	quiet      series       // a copy of series after its last quiet block
-	references []*reference // oldest first
-	postponed  bool         // an alarm has waited for one more block
+	references []*reference // states from before earlier alarms, oldest first
+	postponed  bool         // true if an alarm has been postponed by one block
 }
 
-// reference is a column's series from before an alarm. It learns nothing.
+// A reference is a frozen copy of a column's series from before an alarm.
 type reference struct {
 	series
-	share   int     // the share that raised the alarm,
-	moved   float64 // and how far it had moved
-	fault   bool    // the change cannot be a season
+	share   int     // index of the share that raised the alarm
+	moved   float64 // distance of that share from its mean at the alarm
+	fault   bool    // true if this kind of change cannot be seasonal
 	debt    int     // the number of normal blocks that must come before the change counts as an incident
-	similar int     // blocks in a row that resembled the reference
-	ended   bool    // the column has been normal since the alarm, but too briefly for an incident
-	recurs  bool    // after that, the last block showed the same change again
+	similar int     // number of consecutive blocks that have resembled the reference
+	ended   bool    // true if the column has returned to normal since the alarm, but too briefly for the change to count as an incident
+	recurs  bool    // true if ended is set and the last block showed the same change again
 }
 
-func newMonitor(block, learn int, usual float64) *monitor {
-	return &monitor{series: series{block: block, learn: learn, usual: usual, caution: 1}}
+func newMonitor(block, learn int, priorVariance float64) *monitor {
+	return &monitor{series: series{block: block, learn: learn, priorVariance: priorVariance, caution: 1}}
 }
 
-// add is series.add. It also restores a reference once the column has returned to it.
+// add calls series.add. It also restores a reference once the column resembles it again.
 func (m *monitor) add(v value) *change {
 	for i, r := range m.references {
 		if r.recovered(v) {
@@ -58,7 +60,7 @@ func (m *monitor) add(v value) *change {
 	return c
 }
 
-// keepQuiet copies the series, which is between two blocks.
+// keepQuiet saves a copy of the series in m.quiet. It must be called between two blocks.
 func (m *monitor) keepQuiet() {
 	m.postponed = false
 	shares := append(m.quiet.shares[:0], m.shares...)
@@ -66,17 +68,19 @@ func (m *monitor) keepQuiet() {
 	m.quiet.shares, m.quiet.waiting = shares, nil
 }
 
-// alarm starts to learn the column anew after a change. It returns false if the change is a season, or may be a return to normal.
+// alarm starts to relearn the column after a change, and reports whether to raise an alarm. It returns false if the
+// change is seasonal or may be a return to normal.
 func (m *monitor) alarm(c *change) bool {
 	if len(m.references) > 0 && !m.postponed { // the block in which a column recovers does not look normal yet
 		m.postponed = true
 		return false
 	}
-	defer m.again()
+	defer m.relearn()
 	r := &reference{series: m.quiet, share: c.share}
 	r.moved = math.Abs(scale(c.now, m.block) - r.shares[c.share].mean)
-	// A column with few values, such as a flag for the night, may leave its range or stay constant in a season.
-	r.fault = c.share == missing || len(r.edges) > tenths/2 && (c.share == outside || c.share == repeated)
+	// A column with few values, such as a night-time flag, may leave its range or stay constant as part of a seasonal
+	// pattern.
+	r.fault = c.share == missing || len(r.edges) > binEdges/2 && (c.share == outside || c.share == repeated)
 	if slices.ContainsFunc(m.references, func(old *reference) bool { return old.similar > 0 || old.recurs && !r.fault }) {
 		return false
 	}
@@ -85,7 +89,7 @@ func (m *monitor) alarm(c *change) bool {
 	return true
 }
 
-// recovered takes a row, and reports whether the reference should be restored now.
+// recovered adds a row, and reports whether the reference should be restored now.
 func (r *reference) recovered(v value) bool {
 	if r.tally(v); r.rows < r.block {
 		return false

@@ -6,123 +6,125 @@ import (
 	"strings"
 )
 
-// value is one row's of a column.
+// value is the value of one column in one row.
 type value struct {
 	missing bool
-	x       float64 // a number, or how long a text is
-	word    uint64  // of texts: their hash
-	text    string  // that was hashed, of the batch's memory
+	x       float64 // the number, or the length of a text
+	word    uint64  // hash of a text; 0 for numbers
+	text    string  // the text itself, which points into the batch's memory
 }
 
-// first is a row that bins are to be taken from; x is NaN where there is no value.
-type first struct {
+// A sample is one of the first values of a column, from which the bins are derived. x is NaN for a missing value.
+type sample struct {
 	x    float64
 	word uint64
 }
 
-// Shares of each block, by index. Behind them come bins of numbers, and of texts frequent words, other known ones and new ones.
+// Indexes of the shares that are computed for each block. The bins of numbers start at index bins. For texts they are
+// followed by the frequent words, the other known words, and the new words.
 const (
-	missing  = iota // rows without a value
-	repeated        // rows with the value of the row before
-	outside         // numbers far outside of those before
+	missing  = iota // fraction of rows without a value
+	repeated        // fraction of rows that repeat the previous row's value
+	outside         // fraction of numbers far outside the earlier range
 	bins
 )
 
 const (
-	learnBlocks = 10   // from which the bins are taken, before anything is compared
-	learnParts  = 40   // where partitions are read by turns, whose rows may differ
-	tenths      = 9    // edges between bins
-	mostWords   = 10   // that have a share each
-	knownWords  = 4096 // that are told from new ones
+	learnBlocks = 10   // number of initial blocks from which the bins are derived, before any comparison
+	learnParts  = 40   // replaces learnBlocks for several partitions, which are read in turn and may have different rows
+	binEdges    = 9    // number of edges between the ten bins
+	mostWords   = 10   // number of frequent words that get their own share
+	knownWords  = 4096 // limit on the words that are remembered in order to recognize new ones
 
-	follow   = 0.1   // of its distance to a new share an average goes
-	steady   = 100   // blocks that the variance of a share is an average of
-	unsure   = 2     // times the variance within the first blocks is taken for that of those to come
-	before   = 20    // blocks that what is taken for its variance before any came counts for
-	late     = 5     // blocks after which it counts for the variance: a change must not be its own measure
-	farthest = 1.5   // a share that strays as far as ever before is at most so many deviations away
-	forget   = 0.999 // of the farthest remains after a block
-	chance   = 1.1   // variance of a share by chance alone, which is 1, with that of its average
-	wary     = 4     // after an alarm the variance is taken for so much larger at first,
-	waryMost = 512   // at most,
-	calm     = 0.998 // and what remains of that after a block
-	clip     = 8     // deviations that count
-	most     = 1e9   // evidence that is kept
+	averageWeight         = 0.1   // weight of the newest block in a moving average
+	varianceBlocks        = 100   // number of blocks over which the variance of a share is averaged
+	initialVarianceFactor = 2     // safety factor on the variance that was measured in the initial blocks
+	priorBlocks           = 20    // weight of the initial variance estimate, in blocks
+	varianceDelay         = 5     // blocks before a deviation enters the variance, so that a change cannot mask itself
+	largestDeviationUnits = 1.5   // a share's largest past deviation counts as at most this many units
+	deviationDecay        = 0.999 // factor by which the largest past deviation decays per block
+	minVariance           = 1.1   // minimum variance of a share: its sampling variance of 1 plus the variance of its moving average
+	cautionFactor         = 4     // factor by which each alarm raises the minimum variance
+	maxCaution            = 512   // limit on the accumulated factor on the minimum variance
+	cautionDecay          = 0.998 // factor by which that accumulated factor decays per block
+	clip                  = 8     // deviations are clipped to this many units
+	maxEvidence           = 1e9   // limit on the accumulated evidence
 )
 
-// bets are the numbers of deviations by which a share may stray: evidence is collected for each.
+// bets are the shifts of a share, in deviations, that the detector tests for. Evidence is collected separately for
+// each.
 var bets = [...]float64{1, 2, 4, -1, -2, -4}
 
-// series watches one column.
+// A series holds the statistics of one column and compares each new block with them.
 type series struct {
-	block int     // rows
-	learn int     // blocks that bins are taken from
-	usual float64 // variance that shares are taken for to have before any came
+	block         int     // number of rows per block
+	learn         int     // number of initial blocks from which the bins are derived
+	priorVariance float64 // variance that is assumed for each share before any has been measured
 
-	learned []first           // while bins are not known
-	spelled map[uint64]string // texts of these, as many as are known
-	edges   []float64
-	words   map[uint64]int // of the frequent ones: their share
-	names   []string       // of these
-	known   map[uint64]struct{}
-	trends  bool // numbers that only rise or fall, as ids and times do: nothing but missing ones is watched
-	texts   bool
-	ids     bool    // texts of which most come once or a few times: nothing is told of single ones
-	lo, hi  float64 // of the numbers so far
-	last    value
+	learned     []sample          // initial values, kept until the bins are known
+	sampleTexts map[uint64]string // texts of the initial values by hash, for up to knownWords words
+	edges       []float64
+	words       map[uint64]int // index in names of each frequent word, by hash
+	names       []string       // texts of the frequent words
+	known       map[uint64]struct{}
+	trends      bool // true if the numbers only rise or fall, like ids and times; then only missing values are watched
+	texts       bool
+	ids         bool    // true if most texts occur only once or a few times; then individual words are not watched
+	lo, hi      float64 // range of the numbers seen so far
+	last        value
 
 	rows            int
 	count           []float64
 	sum, present    float64
-	low, high       float64 // of the block
-	mean            float64 // of the blocks so far
+	low, high       float64 // range of the numbers in the current block
+	mean            float64 // moving average of the numbers in earlier blocks
 	shares          []share
-	waiting         [][]float64 // how far shares strayed in the last blocks
+	waiting         [][]float64 // deviations of the shares in the last blocks, not yet included in the variance
 	blocks, caution float64
 }
 
-// share is how one share has gone so far, on a scale where chance has the variance 1 whatever the share is.
+// A share holds the history of one fraction of rows, on a scale on which its sampling variance is always 1.
 type share struct {
-	mean, variance, far float64
-	evidence            [len(bets)]float64
+	mean, variance, maxDeviation float64
+	evidence                     [len(bets)]float64
 }
 
 // unit returns the deviation that is normal for a share.
 func (s *series) unit(h *share) float64 {
-	return max(math.Sqrt(max(h.variance, chance*s.caution)), h.far/farthest)
+	return max(math.Sqrt(max(h.variance, minVariance*s.caution)), h.maxDeviation/largestDeviationUnits)
 }
 
-// add takes a row, and at a block's end returns what has changed, if anything has.
+// add adds a row. At the end of a block it returns the strongest change with its evidence, and otherwise nil.
 func (s *series) add(v value) *change {
 	if s.shares == nil {
-		s.keep(v)
+		s.addSample(v)
 		return nil
 	}
 	s.tally(v)
 	if s.rows < s.block {
 		return nil
 	}
-	c := s.weigh()
+	c := s.compareBlock()
 	s.clear()
 	return c
 }
 
-// keep keeps one of the first rows.
-func (s *series) keep(v value) {
-	if s.spelled == nil {
-		s.spelled = map[uint64]string{}
+// addSample stores one of the initial values, and derives the bins once there are enough.
+func (s *series) addSample(v value) {
+	if s.sampleTexts == nil {
+		s.sampleTexts = map[uint64]string{}
 	}
 	if v.missing {
 		v.x = math.NaN()
-	} else if _, ok := s.spelled[v.word]; v.text != "" && !ok && len(s.spelled) < knownWords {
-		s.spelled[v.word] = strings.Clone(v.text[:min(len(v.text), 40)])
+	} else if _, ok := s.sampleTexts[v.word]; v.text != "" && !ok && len(s.sampleTexts) < knownWords {
+		s.sampleTexts[v.word] = strings.Clone(v.text[:min(len(v.text), 40)])
 	}
-	if s.learned = append(s.learned, first{v.x, v.word}); len(s.learned) == s.learn*s.block {
+	if s.learned = append(s.learned, sample{v.x, v.word}); len(s.learned) == s.learn*s.block {
 		s.begin()
 	}
 }
 
-// begin takes the bins from the first rows.
+// begin derives the bins and the initial statistics from the stored initial values.
 func (s *series) begin() {
 	var numbers []float64
 	often := map[uint64]int{}
@@ -148,14 +150,14 @@ func (s *series) begin() {
 	slices.Sort(end)
 	slices.Sort(numbers)
 	if n := len(numbers); !s.texts && n > s.block && max(up, down) > 9*min(up, down) {
-		middle := end[len(end)/2] // a time of day rises, too, and begins again
+		middle := end[len(end)/2] // check the last block too, because a time of day also rises but then starts over
 		s.trends = up > down && middle > numbers[n*4/5] || up < down && middle < numbers[n/5]
 	}
 	s.edges, s.lo, s.hi = nil, math.Inf(1), math.Inf(-1)
 	if n := len(numbers); n > 0 {
 		s.lo, s.hi = numbers[0], numbers[n-1]
-		for k := range tenths {
-			s.edges = append(s.edges, numbers[(k+1)*(n-1)/(tenths+1)])
+		for k := range binEdges {
+			s.edges = append(s.edges, numbers[(k+1)*(n-1)/(binEdges+1)])
 		}
 		s.edges = slices.Compact(s.edges)
 	}
@@ -175,7 +177,7 @@ func (s *series) begin() {
 	s.ids = len(often) > len(s.learned)/4
 	for _, w := range frequent[:min(mostWords, len(frequent))] {
 		s.words[w] = len(s.names)
-		s.names = append(s.names, s.spelled[w])
+		s.names = append(s.names, s.sampleTexts[w])
 	}
 	n := bins + 2*len(s.edges) + 1
 	if s.texts && !s.ids {
@@ -186,7 +188,7 @@ func (s *series) begin() {
 	}
 	s.count, s.shares = make([]float64, n), make([]share, n)
 	learned := s.learned
-	s.learned, s.spelled, s.waiting, s.blocks, s.mean = nil, nil, nil, before, 0
+	s.learned, s.sampleTexts, s.waiting, s.blocks, s.mean = nil, nil, nil, priorBlocks, 0
 	s.clear()
 	clear(s.known)
 	squares, blocks := make([]float64, n), float64(s.learn)
@@ -199,7 +201,7 @@ func (s *series) begin() {
 			s.shares[k].mean += x / blocks
 			squares[k] += x * x
 		}
-		if s.texts && !s.ids { // at first all words are new
+		if s.texts && !s.ids { // at first all words are new, so use only the last block's share of new words
 			s.shares[n-1].mean = s.scaled(n - 1)
 		}
 		s.mean += s.average() / blocks
@@ -208,11 +210,11 @@ func (s *series) begin() {
 	for k := range s.shares {
 		h := &s.shares[k]
 		strayed := (squares[k] - blocks*h.mean*h.mean) / (blocks - 1)
-		h.variance = max(s.usual*s.caution, unsure*strayed)
+		h.variance = max(s.priorVariance*s.caution, initialVarianceFactor*strayed)
 	}
 }
 
-// remember notes that a word has come, and reports whether it had not before.
+// remember records a word, and reports whether it is new. It returns false once knownWords words are recorded.
 func (s *series) remember(word uint64) bool {
 	if _, ok := s.known[word]; ok || len(s.known) == knownWords {
 		return false
@@ -221,7 +223,7 @@ func (s *series) remember(word uint64) bool {
 	return true
 }
 
-// tally counts a row.
+// tally adds a row to the counts of the current block.
 func (s *series) tally(v value) {
 	s.rows++
 	if v.missing {
@@ -263,14 +265,14 @@ func (s *series) clear() {
 	s.rows, s.sum, s.present, s.low, s.high = 0, 0, 0, math.Inf(1), math.Inf(-1)
 }
 
-// scaled returns a share of the block: chance moves it by 1, however large it is.
+// scaled returns share k of the current block, transformed so that its sampling error is 1 regardless of its size.
 func (s *series) scaled(k int) float64 { return scale(s.count[k]/float64(s.rows), s.rows) }
 
 func scale(share float64, rows int) float64 {
 	return 2 * math.Sqrt(float64(rows)) * math.Asin(math.Sqrt(share))
 }
 
-// average returns the mean of the block, or that of those before where it has no value.
+// average returns the mean of the current block, or the mean of earlier blocks if this one has no values.
 func (s *series) average() float64 {
 	if s.present == 0 {
 		return s.mean
@@ -278,42 +280,42 @@ func (s *series) average() float64 {
 	return s.sum / s.present
 }
 
-// weigh compares a block with those before.
-func (s *series) weigh() *change {
+// compareBlock compares the current block with earlier blocks, and updates the evidence and the moving averages.
+func (s *series) compareBlock() *change {
 	strayed := make([]float64, len(s.shares))
-	s.caution = max(1, s.caution*calm)
+	s.caution = max(1, s.caution*cautionDecay)
 	total, sums := 0.0, make([]float64, len(s.shares))
 	for k := range s.shares {
 		h := &s.shares[k]
 		strayed[k] = s.scaled(k) - h.mean
 		z := min(max(strayed[k]/s.unit(h), -clip), clip)
 		for i, b := range bets {
-			h.evidence[i] = min(most, (h.evidence[i]+1)*math.Exp(b*z-b*b/2))
+			h.evidence[i] = min(maxEvidence, (h.evidence[i]+1)*math.Exp(b*z-b*b/2))
 			sums[k] += h.evidence[i] / float64(len(bets))
 		}
 		total += sums[k] / float64(len(s.shares))
 	}
-	tells, strongest := 0, slices.Max(sums)
-	for k, sum := range sums { // of those that say about as much, the one that people understand best
-		if sum > strongest/10 && (sums[tells] <= strongest/10 || s.plain(k) > s.plain(tells)) {
-			tells = k
+	reported, strongest := 0, slices.Max(sums)
+	for k, sum := range sums { // among shares with similar evidence, report the one that is easiest to understand
+		if sum > strongest/10 && (sums[reported] <= strongest/10 || s.clarity(k) > s.clarity(reported)) {
+			reported = k
 		}
 	}
-	c := s.changed(tells)
+	c := s.changed(reported)
 	c.evidence = total
-	if s.waiting = append(s.waiting, strayed); len(s.waiting) > late {
-		s.blocks = min(s.blocks+1, steady)
+	if s.waiting = append(s.waiting, strayed); len(s.waiting) > varianceDelay {
+		s.blocks = min(s.blocks+1, varianceBlocks)
 		for k, d := range s.waiting[0] {
 			h := &s.shares[k]
 			h.variance += (d*d - h.variance) / s.blocks
-			h.far = max(h.far*forget, math.Abs(d))
+			h.maxDeviation = max(h.maxDeviation*deviationDecay, math.Abs(d))
 		}
 		s.waiting = s.waiting[1:]
 	}
 	for k, d := range strayed {
-		s.shares[k].mean += follow * d
+		s.shares[k].mean += averageWeight * d
 	}
-	s.mean += follow * (s.average() - s.mean)
+	s.mean += averageWeight * (s.average() - s.mean)
 	// The range grows by at most half in each direction, so that one wild value does not hide later ones.
 	if width := (s.hi - s.lo) / 2; width > 0 {
 		s.low, s.high = max(s.low, s.lo-width), min(s.high, s.hi+width)
@@ -322,8 +324,8 @@ func (s *series) weigh() *change {
 	return c
 }
 
-// plain orders shares by how well they tell what has changed.
-func (s *series) plain(k int) int {
+// clarity ranks share k by how well it explains a change to a user. A higher rank is better.
+func (s *series) clarity(k int) int {
 	switch words := bins + 2*len(s.edges) + 1; {
 	case k == missing:
 		return 5
@@ -339,8 +341,9 @@ func (s *series) plain(k int) int {
 	return 0
 }
 
-// again learns the column anew, after an alarm. What has changed once may change back: the next one takes more.
-func (s *series) again() {
-	s.shares, s.caution = nil, min(wary*s.caution, waryMost)
-	s.learned = make([]first, 0, s.learn*s.block)
+// relearn starts to learn the column from scratch after an alarm. It makes the next alarm harder to raise, because a
+// column that has changed once may change back.
+func (s *series) relearn() {
+	s.shares, s.caution = nil, min(cautionFactor*s.caution, maxCaution)
+	s.learned = make([]sample, 0, s.learn*s.block)
 }

@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	leastCopies = 20  // fewer copies are not reported,
-	copiesShare = 100 // nor is less than one row in so many
-	// Check reads at most so many rows and cells.
+	leastCopies = 20  // minimum number of duplicates for a warning
+	copiesShare = 100 // a warning also needs at least one duplicate per this many rows
+	// Check reads at most this many rows and cells.
 	copiesRows, copiesCells = 100_000, 1_000_000
 )
 
@@ -45,11 +45,11 @@ func Check(ctx context.Context, topic source.Topic, info source.Info) (string, e
 	return c.warning(), nil
 }
 
-// copies holds the hashes of a sample.
+// copies holds the hashes of the sampled rows and of their cells.
 type copies struct {
 	schema *arrow.Schema
-	cells  [][]uint64 // by column and row
-	rows   []uint64   // the sum of each row's cells
+	cells  [][]uint64 // cell hashes, indexed by column and row
+	rows   []uint64   // hash of each row, which is the sum of its cell hashes
 }
 
 func newCopies(schema *arrow.Schema) *copies {

@@ -21,7 +21,7 @@ func TestCopies(t *testing.T) {
 	batches := func(i int) int { return 200 * (i % 1200 / 1000) }
 	for name, c := range map[string]struct {
 		event func(i int) row
-		back  func(i int) int // row i is a copy of the row so far before it; 0 means a new event
+		back  func(i int) int // distance from row i back to the row that it duplicates; 0 means a new event
 		want  string
 	}{
 		"batches":            {withID, batches, "dedup: {column: b}"},

@@ -7,12 +7,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// tiny bounds probabilities away from 0 and 1, where a logarithm has no end: float64's precision.
+// tiny is the machine epsilon of float64. Probabilities are kept this far from 0 and 1, so that the log loss is finite.
 const tiny = 2.220446049250313e-16
 
 func logLoss(p float64) float64 { return -math.Log(min(max(p, tiny), 1-tiny)) }
 
-// entropy is the loss of the frequencies themselves.
+// entropy returns the log loss of the constant baseline, which predicts the class frequencies.
 func entropy(weights []float64, total float64) float64 {
 	loss := 0.0
 	for _, w := range weights {
@@ -31,7 +31,7 @@ func (s *Sheet) twoClasses(r *Result) {
 	bins := make([]Bin, 10)
 	weighed := make([]float64, len(bins))
 	for i, y := range s.labels {
-		w, p, class := s.weight(i), float64(s.guesses[i]), int(y)
+		w, p, class := s.weight(i), float64(s.predictions[i]), int(y)
 		total += w
 		of[class] += w
 		if class == 1 {
@@ -41,25 +41,25 @@ func (s *Sheet) twoClasses(r *Result) {
 			loss += w * logLoss(1-p)
 		}
 		brier += w * (p - y) * (p - y)
-		said := 0
+		predicted := 0
 		if p >= 0.5 {
-			said = 1
+			predicted = 1
 		}
-		confusion[class][said] += w
+		confusion[class][predicted] += w
 		b := min(len(bins)-1, int(p*float64(len(bins))))
 		bins[b].Rows++
 		bins[b].Mean += w * p
 		bins[b].True += w * y
 		weighed[b] += w
 	}
-	r.LogLoss, r.Brier = known(loss, total), known(brier, total)
-	r.Positives, r.PositiveRate = &positives, known(of[1], total)
+	r.LogLoss, r.Brier = ratio(loss, total), ratio(brier, total)
+	r.Positives, r.PositiveRate = &positives, ratio(of[1], total)
 	constant := entropy(of[:], total)
 	r.ConstantLogLoss = &constant
 	r.Labels = []string{s.negative(), s.positive()}
 	r.Confusion = confusion
-	r.Accuracy = known(confusion[0][0]+confusion[1][1], total)
-	r.Precision, r.Recall, r.F1 = retrieved(confusion, 1)
+	r.Accuracy = ratio(confusion[0][0]+confusion[1][1], total)
+	r.Precision, r.Recall, r.F1 = classMetrics(confusion, 1)
 	order := s.ranked(0)
 	r.AUC, r.AveragePrecision = s.area(order, 0, 1)
 	r.Thresholds = s.thresholds(order, of[1], total)
@@ -82,59 +82,59 @@ func (s *Sheet) severalClasses(r *Result) {
 		r.Confusion = append(r.Confusion, make([]float64, s.outputs))
 	}
 	for i, y := range s.labels {
-		w, class, p := s.weight(i), int(y), s.guesses[i*s.outputs:(i+1)*s.outputs]
+		w, class, p := s.weight(i), int(y), s.predictions[i*s.outputs:(i+1)*s.outputs]
 		total += w
 		of[class] += w
 		rows[class]++
 		loss += w * logLoss(float64(p[class]))
-		said := 0
+		predicted := 0
 		for k := range p {
-			if p[k] > p[said] {
-				said = k
+			if p[k] > p[predicted] {
+				predicted = k
 			}
 		}
-		r.Confusion[class][said] += w
-		if said == class {
+		r.Confusion[class][predicted] += w
+		if predicted == class {
 			right += w
 		}
 	}
 	constant := entropy(of, total)
-	r.LogLoss, r.ConstantLogLoss, r.Accuracy = known(loss, total), &constant, known(right, total)
-	sum, told := 0.0, true
+	r.LogLoss, r.ConstantLogLoss, r.Accuracy = ratio(loss, total), &constant, ratio(right, total)
+	sum, allDefined := 0.0, true
 	for k, name := range r.Labels {
 		c := Class{Class: name, Rows: rows[k]}
-		c.Precision, c.Recall, c.F1 = retrieved(r.Confusion, k)
+		c.Precision, c.Recall, c.F1 = classMetrics(r.Confusion, k)
 		if c.AUC, _ = s.area(s.ranked(k), k, float64(k)); c.AUC != nil {
 			sum += *c.AUC
 		} else {
-			told = false
+			allDefined = false
 		}
 		r.Classes = append(r.Classes, c)
 	}
-	if told {
-		r.AUC = known(sum, float64(s.outputs))
+	if allDefined {
+		r.AUC = ratio(sum, float64(s.outputs))
 	}
 }
 
-// retrieved returns precision, recall and F1 of a class.
-func retrieved(confusion [][]float64, class int) (precision, recall, f1 *float64) {
-	var said, are float64
+// classMetrics returns the precision, recall and F1 score of a class.
+func classMetrics(confusion [][]float64, class int) (precision, recall, f1 *float64) {
+	var predicted, actual float64
 	for k := range confusion {
-		said += confusion[k][class]
-		are += confusion[class][k]
+		predicted += confusion[k][class]
+		actual += confusion[class][k]
 	}
 	hit := confusion[class][class]
-	return known(hit, said), known(hit, are), known(2*hit, said+are)
+	return ratio(hit, predicted), ratio(hit, actual), ratio(2*hit, predicted+actual)
 }
 
-// ranked returns the rows by falling probability of an output.
+// ranked returns the row indexes in descending order of the predicted probability of an output.
 func (s *Sheet) ranked(output int) []int32 {
 	order := make([]int32, len(s.labels))
 	for i := range order {
 		order[i] = int32(i) //nolint:gosec // memory holds fewer rows
 	}
 	slices.SortFunc(order, func(a, b int32) int {
-		x, y := s.guesses[int(a)*s.outputs+output], s.guesses[int(b)*s.outputs+output]
+		x, y := s.predictions[int(a)*s.outputs+output], s.predictions[int(b)*s.outputs+output]
 		switch {
 		case x > y:
 			return -1
@@ -150,9 +150,9 @@ func (s *Sheet) ranked(output int) []int32 {
 func (s *Sheet) area(order []int32, output int, class float64) (auc, precision *float64) {
 	var hits, misses, under, sum float64
 	for i := 0; i < len(order); {
-		p := s.guesses[int(order[i])*s.outputs+output]
+		p := s.predictions[int(order[i])*s.outputs+output]
 		var hit, miss float64
-		for ; i < len(order) && s.guesses[int(order[i])*s.outputs+output] == p; i++ {
+		for ; i < len(order) && s.predictions[int(order[i])*s.outputs+output] == p; i++ {
 			if row := int(order[i]); s.labels[row] == class {
 				hit += s.weight(row)
 			} else {
@@ -165,29 +165,29 @@ func (s *Sheet) area(order []int32, output int, class float64) (auc, precision *
 			sum += hit * hits / (hits + misses)
 		}
 	}
-	return known(under, hits*misses), known(sum, hits)
+	return ratio(under, hits*misses), ratio(sum, hits)
 }
 
-// thresholds returns what becomes of the rows at each tenth.
+// thresholds returns the precision, recall and flagged share at the thresholds 0.1, 0.2, … 0.9.
 func (s *Sheet) thresholds(order []int32, positive, total float64) []Threshold {
 	var out []Threshold
 	var hits, reach float64
 	i := 0
 	for k := 9; k > 0; k-- {
 		t := Threshold{At: float64(k) / 10}
-		for ; i < len(order) && float64(s.guesses[order[i]]) >= t.At; i++ {
+		for ; i < len(order) && float64(s.predictions[order[i]]) >= t.At; i++ {
 			w := s.weight(int(order[i]))
 			reach += w
 			hits += w * s.labels[order[i]]
 		}
-		t.Precision, t.Recall, t.Share = known(hits, reach), known(hits, positive), reach/total
+		t.Precision, t.Recall, t.Share = ratio(hits, reach), ratio(hits, positive), reach/total
 		out = append(out, t)
 	}
 	slices.Reverse(out)
 	return out
 }
 
-// positive names the class that a probability is of.
+// positive returns the name of the positive class of a binary label.
 func (s *Sheet) positive() string {
 	switch l := s.label; {
 	case l.AtLeast != nil:
@@ -212,7 +212,8 @@ func (s *Sheet) negative() string {
 	return "0"
 }
 
-// Positive names the class that a model's probability is of; "" where it has several or none.
+// Positive returns the name of the class whose probability a binary model predicts. It returns "" for multiclass and
+// regression models.
 func Positive(l tidemill.LabelSpec) string {
 	if l.Type == tidemill.Regression || len(l.Classes) > 0 {
 		return ""

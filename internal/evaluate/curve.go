@@ -21,7 +21,8 @@ type Point struct {
 // A Curve has one Point for each distinct probability, from the highest to the lowest.
 type Curve []Point
 
-// Curve returns the curve of a binary model. It is nil for other models, and unless the rows have both classes.
+// Curve returns the curve of a binary model. It returns nil for other models, and if the rows do not contain both
+// classes.
 func (s *Sheet) Curve() Curve {
 	if s.label.Type == tidemill.Regression || s.outputs > 1 {
 		return nil
@@ -32,8 +33,8 @@ func (s *Sheet) Curve() Curve {
 	)
 	order := s.ranked(0)
 	for i := 0; i < len(order); {
-		p, before := s.guesses[order[i]], hits+misses
-		for ; i < len(order) && s.guesses[order[i]] == p; i++ {
+		p, before := s.predictions[order[i]], hits+misses
+		for ; i < len(order) && s.predictions[order[i]] == p; i++ {
 			if row := int(order[i]); s.labels[row] == 1 {
 				hits += s.weight(row)
 			} else {
@@ -55,8 +56,9 @@ func (s *Sheet) Curve() Curve {
 	return c
 }
 
-// Thin returns about most points of c, including the first and the last. It keeps a point whenever the recall, the false positive
-// rate and the logarithm of the share have moved far enough, so the few highest probabilities of a rare class keep their detail.
+// Thin reduces c to roughly the given number of points, including the first and the last. It keeps a point whenever the
+// recall, the false positive rate and the logarithm of the share have moved far enough. This preserves detail at the
+// few highest probabilities of a rare class.
 func (c Curve) Thin(most int) Curve {
 	if len(c) <= most {
 		return c
@@ -79,7 +81,7 @@ const (
 	Share     = "share"
 )
 
-// A Goal is a wanted value of a metric, above 0 and at most 1.
+// A Goal is a target value for a metric, above 0 and at most 1.
 type Goal struct {
 	Metric string  `json:"metric"`
 	Wanted float64 `json:"wanted"`
@@ -118,8 +120,8 @@ func (c Curve) Choose(g Goal) Choice {
 	return Choice{g, &p}
 }
 
-// decimalBetween returns a short decimal just under hi and above lo, which are float32 values. A client that compares predictions with
-// it flags the same rows, whether it reads them as binary numbers or as printed ones.
+// decimalBetween returns a short decimal just under hi and above lo, which are float32 values. A client that uses it as
+// a threshold flags the same rows, whether it reads predictions in binary or as printed text.
 func decimalBetween(lo, hi float64) float64 {
 	printed := func(x float64) float64 {
 		v, _ := strconv.ParseFloat(strconv.FormatFloat(x, 'g', -1, 32), 64)

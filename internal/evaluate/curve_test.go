@@ -60,7 +60,7 @@ func TestThresholdsOfRareEvents(t *testing.T) {
 		}
 	}
 	c := sheetOf(t, labels, slices.Repeat([]float64{1}, n), guesses).Curve()
-	// check flags rows as a client does that reads printed predictions.
+	// check flags rows in the same way as a client that reads predictions as printed text.
 	check := func(at, precision, share float64) {
 		t.Helper()
 		var flagged, hits float64

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// scikit-learn 1.9.1 gives these figures for the same predictions, without weights and with them.
+// The expected values are the results of scikit-learn 1.9.1 for the same predictions, with and without weights.
 func TestFiguresOfScikitLearn(t *testing.T) {
 	is := func(what string, got *float64, want float64) {
 		t.Helper()
@@ -76,7 +76,7 @@ func TestFiguresOfScikitLearn(t *testing.T) {
 	is("weighted R²", r.R2, 0.9295922840859272)
 }
 
-// Rows that do not tell a figure leave it out.
+// Metrics that are undefined for the rows are left out.
 func TestFiguresThatRowsDoNotTell(t *testing.T) {
 	s := New(tidemill.LabelSpec{})
 	if r := s.Result(); r.Rows != 0 || r.LogLoss != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A Group is the rows with one value of a column, or with a number in one bin.
+// A Group holds the metrics of the rows that have the same value in a column, or a number in the same bin.
 type Group struct {
 	Value string `json:"value"`
 	// From and To are the lowest and the highest number among the rows of a bin, and nil in other groups. Times are Unix milliseconds.
@@ -19,25 +19,26 @@ type Group struct {
 }
 
 const (
-	// MaxGroups is the number of distinct values that get a Group.
+	// MaxGroups is the maximum number of distinct values that get their own Group.
 	MaxGroups = 1000
-	// Numbers with more than unbinnedValues distinct values are put into defaultBins bins. Hours and days of the month stay apart.
+	// Numeric columns with more than unbinnedValues distinct values are put into defaultBins bins. With this limit,
+	// hours and days of the month are not binned.
 	unbinnedValues, defaultBins = 31, 10
 	// AutoBins lets Groups choose whether to bin numbers.
 	AutoBins = -1
-	// Missing is the value of the group of rows that have none.
+	// Missing is the Value of the group of rows that have no value in the column.
 	Missing = "–"
 )
 
 // A Grouping records the value of one column for each row of a Sheet. The zero value is ready to use.
 type Grouping struct {
-	index   map[string]int32 // of values
+	index   map[string]int32 // position of each distinct value in values
 	values  []string
-	rows    []int32   // by row: the index of its value
-	numbers []float64 // by row: its number, or NaN
+	rows    []int32   // for each row, the index of its value in values
+	numbers []float64 // for each row, its value as a number, or NaN
 }
 
-// Add records the next row's value as text, and as a number. The number is NaN if the value is missing or no number.
+// Add records the next row's value as text, and as a number. The number is NaN if the value is missing or not numeric.
 func (g *Grouping) Add(text string, number float64) {
 	at, ok := g.index[text]
 	if !ok {
@@ -75,7 +76,7 @@ func (g *Grouping) Groups(s *Sheet, bins int, format func(float64) string) (grou
 	return groups, ungrouped
 }
 
-// members returns the rows of each value.
+// members returns the row indexes for each distinct value.
 func (g *Grouping) members() [][]int {
 	members := make([][]int, len(g.values))
 	for row, at := range g.rows {
@@ -84,11 +85,12 @@ func (g *Grouping) members() [][]int {
 	return members
 }
 
-// GroupAUC is the mean AUC of the rows with the same value, each value weighted by its rows. Values without an AUC are left out.
+// GroupAUC is the mean of the AUCs computed separately for each value of a column, weighted by each value's rows.
+// Values without an AUC are left out.
 type GroupAUC struct {
 	MeanAUC   *float64 `json:"group_auc,omitempty"` // nil if no value has an AUC
 	AUCValues int64    `json:"group_auc_values,omitempty"`
-	AUCRows   int64    `json:"group_auc_rows,omitempty"` // the rows of those values
+	AUCRows   int64    `json:"group_auc_rows,omitempty"` // number of rows whose value has an AUC
 }
 
 // AUC computes the GroupAUC of the rows of s. It covers every distinct value, regardless of MaxGroups and of bins.
@@ -107,11 +109,11 @@ func (g *Grouping) AUC(s *Sheet) (out GroupAUC) {
 			sum, total = sum+s.weight(i)**auc, total+s.weight(i)
 		}
 	}
-	out.MeanAUC = known(sum, total)
+	out.MeanAUC = ratio(sum, total)
 	return out
 }
 
-// binned is Groups for numbers. Equal numbers share a bin, and the later bins share the remaining rows evenly.
+// binned implements Groups for numbers. Equal numbers share a bin, and the later bins share the remaining rows evenly.
 func (g *Grouping) binned(s *Sheet, sorted []float64, bins int, format func(float64) string) []Group {
 	var groups []Group
 	for rest := sorted; len(rest) > 0; {
@@ -142,7 +144,7 @@ func (g *Grouping) binned(s *Sheet, sorted []float64, bins int, format func(floa
 func (s *Sheet) subset(rows []int) *Sheet {
 	out := New(s.label)
 	for _, i := range rows {
-		out.labels, out.guesses = append(out.labels, s.labels[i]), append(out.guesses, s.guesses[i*s.outputs:(i+1)*s.outputs]...)
+		out.labels, out.predictions = append(out.labels, s.labels[i]), append(out.predictions, s.predictions[i*s.outputs:(i+1)*s.outputs]...)
 		if s.weights != nil {
 			out.weights = append(out.weights, s.weights[i])
 		}

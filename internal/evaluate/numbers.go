@@ -25,14 +25,14 @@ func (s *Sheet) numbers(r *Result) {
 		around += s.weight(i) * d * d
 	}
 	root := func(over float64) *float64 {
-		v := known(over, total)
+		v := ratio(over, total)
 		if v != nil {
 			*v = math.Sqrt(*v)
 		}
 		return v
 	}
-	r.RMSE, r.MAE, r.MeanError, r.ConstantRMSE = root(squares), known(absolute, total), known(off, total), root(around)
-	if r.R2 = known(squares, around); r.R2 != nil {
+	r.RMSE, r.MAE, r.MeanError, r.ConstantRMSE = root(squares), ratio(absolute, total), ratio(off, total), root(around)
+	if r.R2 = ratio(squares, around); r.R2 != nil {
 		*r.R2 = 1 - *r.R2
 	}
 }

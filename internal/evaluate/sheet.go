@@ -6,13 +6,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Sheet collects rows with their predictions. It keeps them all, since ranks need every one.
+// A Sheet collects labels with their predictions. It keeps all rows, because rank-based metrics such as AUC need them.
 type Sheet struct {
-	label   tidemill.LabelSpec
-	outputs int
-	labels  []float64
-	weights []float64 // nil while all weigh 1
-	guesses []float32 // [rows × outputs]
+	label       tidemill.LabelSpec
+	outputs     int
+	labels      []float64
+	weights     []float64 // weight of each row; nil while all weights are 1
+	predictions []float32 // predictions, [rows × outputs]
 }
 
 // New returns a Sheet for a model with this label.
@@ -20,11 +20,11 @@ func New(label tidemill.LabelSpec) *Sheet {
 	return &Sheet{label: label, outputs: max(1, len(label.Classes))}
 }
 
-// Add takes a row: its label as a model reads it (a class's number, 0 or 1, or the value), its weight and what was predicted for it,
-// without the label's offset.
-func (s *Sheet) Add(label, weight float64, guess []float32) error {
-	if len(guess) != s.outputs {
-		return tidemill.Invalid("a row has %d predictions, and its label %d", "", len(guess), s.outputs)
+// Add adds a row's label, weight and prediction. The label is encoded as the model reads it: a class index, 0 or 1, or
+// the numeric value. The prediction excludes the label's offset.
+func (s *Sheet) Add(label, weight float64, prediction []float32) error {
+	if len(prediction) != s.outputs {
+		return tidemill.Invalid("a row has %d predictions, but its label needs %d", "", len(prediction), s.outputs)
 	}
 	if weight != 1 && s.weights == nil {
 		s.weights = make([]float64, len(s.labels), max(64, cap(s.labels)))
@@ -32,14 +32,14 @@ func (s *Sheet) Add(label, weight float64, guess []float32) error {
 			s.weights[i] = 1
 		}
 	}
-	s.labels, s.guesses = append(s.labels, label), append(s.guesses, guess...)
+	s.labels, s.predictions = append(s.labels, label), append(s.predictions, prediction...)
 	if s.weights != nil {
 		s.weights = append(s.weights, weight)
 	}
 	return nil
 }
 
-// Rows is how many rows were added.
+// Rows returns the number of rows added.
 func (s *Sheet) Rows() int64 { return int64(len(s.labels)) }
 
 func (s *Sheet) weight(i int) float64 {
@@ -49,16 +49,17 @@ func (s *Sheet) weight(i int) float64 {
 	return s.weights[i]
 }
 
-// residual is by how much the predicted number of row i exceeds its label.
+// residual returns the prediction for row i minus its label.
 func (s *Sheet) residual(i int) float64 {
-	return float64(s.guesses[i]) - (s.labels[i] - s.label.Offset)
+	return float64(s.predictions[i]) - (s.labels[i] - s.label.Offset)
 }
 
-// Loss is the log loss of classes or the RMSE of numbers, as Result has them; NaN where no row weighs anything.
+// Loss returns the log loss for classification or the RMSE for regression, as in Result. It returns NaN if the total
+// weight is 0.
 func (s *Sheet) Loss() float64 {
 	var loss, total float64
 	for i, y := range s.labels {
-		w, p := s.weight(i), s.guesses[i*s.outputs:(i+1)*s.outputs]
+		w, p := s.weight(i), s.predictions[i*s.outputs:(i+1)*s.outputs]
 		total += w
 		switch {
 		case s.label.Type == tidemill.Regression:
@@ -77,48 +78,52 @@ func (s *Sheet) Loss() float64 {
 	return loss
 }
 
-// Result is what a model is worth on some rows. A figure is nil where the rows do not tell it: the AUC, say, where all have one label.
+// Result holds a model's quality metrics on some rows. A metric is nil if it is undefined for these rows, such as the
+// AUC when all labels are equal.
 type Result struct {
 	Rows int64 `json:"rows"`
 
-	// Of classes. ConstantLogLoss is that of the labels' own frequencies on the same rows, which knows nothing else.
+	// Classification metrics. ConstantLogLoss is the log loss of the constant baseline that predicts the class
+	// frequencies of these rows.
 	LogLoss          *float64 `json:"log_loss,omitempty"`
 	ConstantLogLoss  *float64 `json:"constant_log_loss,omitempty"`
-	AUC              *float64 `json:"auc,omitempty"` // of several classes the mean of each one's against the rest
+	AUC              *float64 `json:"auc,omitempty"` // for multiclass labels, the mean of the one-versus-rest AUCs
 	AveragePrecision *float64 `json:"average_precision,omitempty"`
 	Brier            *float64 `json:"brier,omitempty"`
 	Accuracy         *float64 `json:"accuracy,omitempty"`
 	// Positives is the number of rows of the positive class, and PositiveRate their weighted share. Both are nil unless the label is binary.
 	Positives    *int64   `json:"positives,omitempty"`
 	PositiveRate *float64 `json:"positive_rate,omitempty"`
-	// Of two classes, with a probability of 0.5 and more taken for the positive one.
+	// Binary classification metrics, where a probability of at least 0.5 predicts the positive class.
 	Precision *float64 `json:"precision,omitempty"`
 	Recall    *float64 `json:"recall,omitempty"`
 	F1        *float64 `json:"f1,omitempty"`
-	// Confusion has a line for each true class and a column for each predicted one, in the order of Labels.
+	// Confusion has a row for each true class and a column for each predicted class, in the order of Labels.
 	Labels      []string    `json:"labels,omitempty"`
 	Confusion   [][]float64 `json:"confusion_matrix,omitempty"`
 	Thresholds  []Threshold `json:"thresholds,omitempty"`
 	Calibration []Bin       `json:"calibration,omitempty"`
 	Classes     []Class     `json:"classes,omitempty"`
 
-	// Of numbers, in the label's own unit. ConstantRMSE is that of the rows' own mean.
+	// Regression metrics, in the label's unit. ConstantRMSE is the RMSE of the constant baseline that predicts the mean
+	// label of these rows.
 	RMSE         *float64 `json:"rmse,omitempty"`
 	MAE          *float64 `json:"mae,omitempty"`
 	R2           *float64 `json:"r2,omitempty"`
-	MeanError    *float64 `json:"mean_error,omitempty"` // above 0: predictions are too high
+	MeanError    *float64 `json:"mean_error,omitempty"` // mean of prediction minus label; positive if predictions are too high
 	ConstantRMSE *float64 `json:"constant_rmse,omitempty"`
 }
 
-// Threshold is what becomes of rows where a probability of At and more is taken for the positive class.
+// A Threshold holds the metrics when rows with a probability of at least At are predicted as positive.
 type Threshold struct {
 	At        float64  `json:"at"`
 	Precision *float64 `json:"precision"`
 	Recall    *float64 `json:"recall"`
-	Share     float64  `json:"share"` // of the rows that reach it
+	Share     float64  `json:"share"` // fraction of rows whose probability reaches the threshold
 }
 
-// Bin is the rows whose probabilities lie in one tenth from 0 to 1.
+// A Bin is one point of the calibration curve. It summarizes the rows whose probability lies in one tenth of the range
+// from 0 to 1.
 type Bin struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
@@ -127,7 +132,7 @@ type Bin struct {
 	True float64 `json:"true_share"`
 }
 
-// Class is how well one of several classes is told from the rest.
+// Class holds the one-versus-rest metrics of one class of a multiclass label.
 type Class struct {
 	Class     string   `json:"class"`
 	Rows      int64    `json:"rows"`
@@ -137,7 +142,7 @@ type Class struct {
 	AUC       *float64 `json:"auc"`
 }
 
-// Result computes all figures.
+// Result computes all metrics.
 func (s *Sheet) Result() Result {
 	r := Result{Rows: s.Rows()}
 	if r.Rows == 0 {
@@ -154,8 +159,8 @@ func (s *Sheet) Result() Result {
 	return r
 }
 
-// known is a figure that the rows tell, unless a division by 0 says that they do not.
-func known(over, under float64) *float64 {
+// ratio returns over/under, or nil if under is 0.
+func ratio(over, under float64) *float64 {
 	if under == 0 {
 		return nil
 	}

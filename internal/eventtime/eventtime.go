@@ -1,5 +1,5 @@
-// Package eventtime finds positions in a topic by the times in its rows. The stream itself knows only when rows were appended, which
-// says nothing about history that was loaded from files.
+// Package eventtime finds positions in a topic by the event times in its rows. The stream itself records only append
+// times, which are useless for history that was loaded from files.
 package eventtime
 
 import (
@@ -34,7 +34,8 @@ func Clock(s *tidemill.Spec, schema *arrow.Schema) *feature.Clock {
 	return nil
 }
 
-// First returns the offset of each partition's first row with an event time of at or later, or the partition's end.
+// First returns, for each partition, the offset of the first row whose event time is not before at. If there is no such
+// row, it uses the partition's end.
 func First(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (tidemill.Cut, error) {
 	cut := info.Next.Clone()
 	for p := range cut {
@@ -51,15 +52,16 @@ func First(ctx context.Context, topic source.Topic, info source.Info, clock *fea
 	return cut, nil
 }
 
-// newerPerOlder is how many newer rows Split gives up to keep one older row before its cut.
+// newerPerOlder is the number of newer rows that Split is willing to put before its cut in order to get one older row
+// there too.
 const newerPerOlder = 100
 
-// Split returns a cut after which the rows have an event time of at or later. So that one wrong timestamp cannot move the cut to the
-// topic's end, up to 1 % of these rows may be older; strays is their number.
+// Split returns a cut after which the rows have an event time that is not before at. Up to 1 % of these rows may be
+// older, so that one wrong timestamp cannot move the cut to the topic's end. strays is the number of such older rows.
 func Split(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (cut tidemill.Cut, strays int64, err error) {
 	cut = info.First.Clone()
 	for p := range cut {
-		var newer, old int64 // rows after cut[p]
+		var newer, old int64 // numbers of newer and older rows after cut[p]
 		begin, err := scan(ctx, topic, info, p, clock, at, func(offset int64, older bool) bool {
 			if !older {
 				newer++
@@ -76,8 +78,9 @@ func Split(ctx context.Context, topic source.Topic, info source.Info, clock *fea
 	return cut, strays, nil
 }
 
-// scan calls f for the rows of a partition that have a time, until f returns false. older says whether that time is before at. It
-// returns the offset at which it began: rows that were appended more than a day before at are older, whatever their time zone.
+// scan calls f for each row of a partition that has an event time, until f returns false. older is true if that time is
+// before at. scan returns the offset at which it began. It skips rows that were appended more than a day before at,
+// because they are older in any time zone.
 func scan(ctx context.Context, topic source.Topic, info source.Info, p int, clock *feature.Clock, at time.Time, f func(offset int64, older bool) bool) (int64, error) {
 	begin, end := info.First[p], info.Next[p]
 	if since := at.Add(-24 * time.Hour); since.Unix() > 0 {
@@ -85,7 +88,8 @@ func scan(ctx context.Context, topic source.Topic, info source.Info, p int, cloc
 		if err != nil {
 			return 0, err
 		}
-		if offset < end || at.Before(time.Now()) { // otherwise the rows may be dated in the future on purpose
+		// if at is in the future and all rows would be skipped, scan them: they may be dated in the future on purpose
+		if offset < end || at.Before(time.Now()) {
 			begin = max(begin, min(offset, end))
 		}
 	}

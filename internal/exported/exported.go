@@ -38,7 +38,7 @@ const (
 type File struct {
 	*snapshot.VersionManifest
 	Schema *arrow.Schema // the schema of the topic that the version was trained on
-	Store  *blob.Bucket  // holds the version, in memory
+	Store  *blob.Bucket  // in-memory object store that holds the version
 }
 
 // Close frees the store; the other fields stay valid. Call it once.
@@ -70,7 +70,7 @@ func IsFile(name string) bool {
 	return err == nil && Known(head)
 }
 
-// Open is Decode for the file at path. Its errors name the file.
+// Open reads the file at path and decodes it with Decode. Its errors name the file.
 func Open(ctx context.Context, path string) (*File, error) {
 	data, err := readKnown(path)
 	if err != nil {
@@ -83,7 +83,7 @@ func Open(ctx context.Context, path string) (*File, error) {
 	return f, nil
 }
 
-// readKnown returns the contents of a file, or only its first bytes if it is no exported model.
+// readKnown returns the contents of a file, or only its first bytes if it is not an exported model.
 func readKnown(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -143,7 +143,7 @@ func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
 			return damaged("an entry ends beyond the file")
 		}
 		if len(entries) == 0 && snapshot.Unseal(data, &first) != nil {
-			return damaged("its first entry is no manifest")
+			return damaged("its first entry is not a manifest")
 		}
 		if err := snapshot.Create(ctx, f.Store, string(name), data); err != nil {
 			return errors.Join(ctx.Err(), damaged(fmt.Sprintf("the name %.80q is invalid or repeated", name)))
@@ -157,7 +157,7 @@ func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
 		return err
 	}
 	var schema []byte
-	for _, b := range f.Files() { // readers allocate by these sizes
+	for _, b := range f.Files() { // check the manifest's sizes, because readers allocate memory based on them
 		data, ok := entries[b.Name]
 		if !ok || int64(len(data)) != b.Bytes {
 			return damaged(fmt.Sprintf("entry %.200q is missing or has the wrong size", b.Name))
@@ -170,7 +170,7 @@ func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
 	return err
 }
 
-// cutField splits off a field that begins with its length.
+// cutField splits a length-prefixed field off the front of b.
 func cutField(b []byte) (field, rest []byte, ok bool) {
 	if len(b) < 8 {
 		return nil, nil, false

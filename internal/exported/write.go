@@ -64,7 +64,7 @@ func DropProbes(m *snapshot.VersionManifest) {
 // Write exports a version of store b. It verifies each blob, and holds one in memory at a time. The same version gives the same bytes.
 func Write(ctx context.Context, w io.Writer, b *blob.Bucket, version *snapshot.VersionManifest) error {
 	m := *version
-	m.Delta, m.Spec.Stream.Kafka = nil, nil // both refer to things outside the file
+	m.Delta, m.Spec.Stream.Kafka = nil, nil // both fields refer to things outside the exported file
 	dir, err := snapshot.VersionPrefix(m.Version.Model, m.Version.Number)
 	if err != nil {
 		return err
@@ -112,7 +112,8 @@ func writeEntry(w io.Writer, name string, data []byte) error {
 	return err
 }
 
-// WriteFile is Write to a path, and returns the file's size. An existing file is replaced only once the new one is complete.
+// WriteFile calls Write for the file at path, and returns the file's size. An existing file is replaced only once the
+// new one is complete.
 func WriteFile(ctx context.Context, path string, b *blob.Bucket, m *snapshot.VersionManifest) (size int64, err error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return 0, tidemill.Invalid("%s is not a regular file", "name the file to write, such as model"+Extension, path)

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// BenchmarkScore has the files of testdata compute rows; TIDEMILL's figures are of larger ones, which make.py's libraries write as well.
+// BenchmarkScore scores rows with the models in testdata. The published figures are measured on larger models from the
+// same libraries.
 func BenchmarkScore(b *testing.B) {
 	for _, file := range []string{"lightgbm_binary.txt", "xgboost_binary.json", "sklearn_pipeline.onnx", "torch_network.onnx"} {
 		b.Run(strings.ReplaceAll(file, ".", "_"), func(b *testing.B) {

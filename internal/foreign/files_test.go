@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// The files of testdata, which make.py there wrote, say what their libraries did.
+// The models in testdata, written by testdata/make.py, give the same predictions as their libraries.
 func TestFiles(t *testing.T) {
 	for _, c := range []struct {
 		file     string
@@ -31,7 +31,7 @@ func TestFiles(t *testing.T) {
 				t.Errorf("it predicts %d of classes %v, want %d of %s", m.Predicts, m.Classes, c.predicts, c.classes)
 			}
 			rows := readTable(t, "testdata/rows.csv", true)
-			if m.Inputs[0].Name == "" || m.Inputs[0].Name == "x" { // trained on numbers without gaps
+			if m.Inputs[0].Name == "" || m.Inputs[0].Name == "x" { // these models were trained without missing values
 				rows.fill("0")
 			}
 			agree(t, m, rows, "testdata/"+name+".csv", c.within)
@@ -52,7 +52,8 @@ func read(t testing.TB, file string) *Model {
 	return m
 }
 
-// agree compares what a model says with what Python said, and each row alone with the same row in batches of any size.
+// agree compares a model's predictions with those from Python. It also checks that a row gets the same prediction alone
+// and in batches of any size.
 func agree(t *testing.T, m *Model, table *table, want string, within float64) {
 	t.Helper()
 	said := readTable(t, want, false)
@@ -61,7 +62,7 @@ func agree(t *testing.T, m *Model, table *table, want string, within float64) {
 	if err := m.Predict(got, in, n); err != nil {
 		t.Fatal(err)
 	}
-	skip := len(said.cells) - m.Outputs // of two classes, a binary model says the second
+	skip := len(said.cells) - m.Outputs // Python returns both classes of a binary model, and Predict only the second
 	if skip < 0 || skip > 1 || skip == 1 && m.Predicts != Binary {
 		t.Fatalf("%d outputs, and Python says %d", m.Outputs, len(said.cells))
 	}
@@ -99,7 +100,7 @@ func sameInBatches(t *testing.T, m *Model, in []Values, want []float64, n int) {
 	}
 }
 
-// Files that were kept aside, of other data.
+// TestKeptFiles checks models that were trained on other data and are kept outside the repository.
 func TestKeptFiles(t *testing.T) {
 	const dir = "../../../shared/reference/foreign/examples/"
 	if _, err := os.Stat(dir); err != nil {

@@ -8,13 +8,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Earlier releases guessed some facts about a file's inputs and outputs. Their jobs and imports must go on giving the same answers, so
-// each reader also builds the model as those releases saw it.
+// Earlier releases guessed some facts about a file's inputs and outputs. Their jobs and imports must keep giving the
+// same answers, so each reader also builds the model as those releases interpreted it.
 
-// Former returns the model as jobs before tidemill.RulesLanes read it, and imports without a tidemill.ImportSpec.
+// Former returns the model in its legacy interpretation. Jobs from before tidemill.RulesLanes use it, as do imports
+// without a tidemill.ImportSpec.
 func (m *Model) Former() *Model { return m.former }
 
-// keepFormer saves the present state of m as its former reading. Every input called PREFIX and a number loses its name there.
+// keepFormer saves a copy of m as its legacy interpretation and returns the copy. In the copy, inputs whose name is
+// prefix followed by a number become unnamed.
 func (m *Model) keepFormer(prefix string) *Model {
 	f := *m
 	f.owner, f.Inputs = m, slices.Clone(m.Inputs)
@@ -29,9 +31,10 @@ func (m *Model) keepFormer(prefix string) *Model {
 	return &f
 }
 
-// assignFormerly gives LightGBM's lists of categories to the inputs with categorical splits.
+// assignFormerly assigns LightGBM's category lists to the inputs with categorical splits, as earlier releases did.
 func (m *Model) assignFormerly(infos []string) {
-	// Ranges of numbers are [low:high], categories a:b:c, and a constant column of either kind is none.
+	// feature_infos has [low:high] for a numeric column, a:b:c for a categorical one, and "none" for a constant column
+	// of either kind.
 	var certain, possible []int
 	for i := range m.Inputs {
 		switch {
@@ -49,7 +52,7 @@ func (m *Model) assignFormerly(infos []string) {
 	case len(certain):
 		possible = certain
 	case len(possible):
-	default: // some constant columns are texts, and the topic says which
+	default: // only some constant columns are categorical; the topic's column types decide later which ones
 		m.open = possible
 		return
 	}
@@ -59,7 +62,8 @@ func (m *Model) assignFormerly(infos []string) {
 	m.lists = nil
 }
 
-// settleFormerly gives the lists that assignFormerly left open to the inputs that are texts in the topic.
+// settleFormerly assigns the category lists that assignFormerly left open to the inputs that are text columns in the
+// topic.
 func (m *Model) settleFormerly(text func(i int) bool) (*Model, error) {
 	var at []int
 	for _, i := range m.open {
@@ -68,7 +72,7 @@ func (m *Model) settleFormerly(text func(i int) bool) (*Model, error) {
 		}
 	}
 	if len(at) != len(m.lists) {
-		return nil, tidemill.Invalid("the file has categories of %d columns, and %d columns of the topic can be those", "train without the columns that have one value alone", len(m.lists), len(at))
+		return nil, tidemill.Invalid("the file has categories for %d columns, but %d columns of the topic could be categorical", "train without the columns that have only one value", len(m.lists), len(at))
 	}
 	s := *m
 	s.lists, s.open, s.Inputs = nil, nil, slices.Clone(m.Inputs)

@@ -15,7 +15,7 @@ func stump(t *testing.T, names, ranges, lists string) *Model {
 	return m
 }
 
-// Stored imports depend on the guesses of earlier releases, and new ones do not make them.
+// Stored imports keep the guesses of earlier releases, and new imports do not make these guesses.
 func TestFormerReading(t *testing.T) {
 	m := stump(t, "Column_1 Column_0", "[0:1] [0:1]", "null")
 	if m.Numbered || m.Inputs[0].Name != "Column_1" || m.Former().Inputs[0].Name != "" {
@@ -30,7 +30,7 @@ func TestFormerReading(t *testing.T) {
 func TestListsFindTheirColumns(t *testing.T) {
 	for ranges, want := range map[string][]int{
 		"[0.5:9] [0:2] -1:0:1":      {1, 2}, // an ordered category is split like a number
-		"-1:7:10 -1:0:1:2 -1:0:1":   {1, 2}, // the first is a column of integers
+		"-1:7:10 -1:0:1:2 -1:0:1":   {1, 2}, // the first column holds integers, not a pandas category
 		"[0:2] [0:9] none":          {0, 2},
 		"[0:1] [0:2] -1:0:1":        {1, 2},
 		"[0:2] [0:2] -1:0:1":        nil,

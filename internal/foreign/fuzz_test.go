@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// Whatever a file says, reading it and computing some rows ends soon, with an answer or an error.
+// For any file, reading it and predicting a few rows finishes quickly, with a result or an error.
 func FuzzRead(f *testing.F) {
 	files, err := filepath.Glob("testdata/*.*")
 	if err != nil || len(files) == 0 {

@@ -6,10 +6,10 @@ import (
 	"github.com/tidemill/tidemill/internal/foreign/onnx"
 )
 
-// graphModel is an ONNX file.
+// graphModel computes predictions with an ONNX graph.
 type graphModel struct {
 	graph *onnx.Graph
-	// second: of a binary model's two outputs, the one that is said.
+	// second is true if the graph outputs the probabilities of two classes, of which only the second is returned.
 	second bool
 }
 
@@ -39,37 +39,38 @@ func readONNX(data []byte) (*Model, error) {
 	switch {
 	case g.Metadata[treesKey] != "":
 		return m.followedBy(g, g.Metadata[treesKey])
-	case g.Unbounded && g.Probabilities: // the margins of a classifier, or independent probabilities
+	case g.Unbounded && g.Probabilities: // the outputs are a classifier's margins, or probabilities that do not add up to 1
 		m.Predicts, m.Outputs, c = Number, g.Outputs, &graphModel{graph: g}
 	case g.Network:
 		m.Scale = Logits
 	}
-	return m.of(c)
+	return m.withComputer(c)
 }
 
-// treesKey names the entry in an ONNX file's metadata that holds a LightGBM or XGBoost model as text. The graph's outputs are its inputs.
+// treesKey names the entry in an ONNX file's metadata that holds a LightGBM or XGBoost model as text. That model takes
+// the graph's outputs as its inputs.
 const treesKey = "tidemill.trees.1"
 
-// pipeline is a graph that prepares the columns for trees.
+// pipeline is an ONNX graph that preprocesses the columns, followed by a tree model.
 type pipeline struct {
 	graph *onnx.Graph
 	trees computer
 }
 
-// followedBy returns m with the predictions of the trees in a file.
+// followedBy completes m as a pipeline of the graph g and the tree model in file.
 func (m *Model) followedBy(g *onnx.Graph, file string) (*Model, error) {
 	if !isLightGBM([]byte(file)) && file[0] != '{' {
-		return nil, fmt.Errorf("%s holds no model of LightGBM or XGBoost", treesKey)
+		return nil, fmt.Errorf("%s does not hold a LightGBM or XGBoost model", treesKey)
 	}
 	t, err := Read([]byte(file))
 	if err != nil {
 		return nil, err
 	}
 	if len(t.Inputs) != g.Outputs {
-		return nil, fmt.Errorf("the graph makes %d columns, and the trees after it read %d", g.Outputs, len(t.Inputs))
+		return nil, fmt.Errorf("the graph outputs %d columns, but the trees after it read %d", g.Outputs, len(t.Inputs))
 	}
 	m.Predicts, m.Outputs, m.Scale, m.OneVersusRest, m.Classes = t.Predicts, t.Outputs, t.Scale, t.OneVersusRest, nil
-	return m.of(&pipeline{g, t.compute})
+	return m.withComputer(&pipeline{g, t.compute})
 }
 
 func (p *pipeline) prepare(in []Values, n int) ([]Values, error) {
@@ -101,7 +102,7 @@ func (p *pipeline) logOdds(dst []float64, in []Values, n, class int) (err error)
 	return p.trees.logOdds(dst, in, n, class)
 }
 
-// columns gives a graph the values of its inputs.
+// columns adapts input values to the onnx.Columns interface.
 type columns []Values
 
 func (c columns) Numbers(i int) []float64 { return c[i].Numbers }

@@ -10,20 +10,20 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Models are known by the SHA-256 of their files, as the object store has them. Whoever compiles a job holds its models first, since
-// compiling does no I/O; one that some job still computes with is found without its file.
+// held caches models by the SHA-256 of their files, which is also their key in the object store. Compiling a job does
+// no I/O, so the caller must first load the job's models with Hold. A model that any job still uses stays in the cache.
 //
-// What a name stands for never changes, so one list serves the process, like a table of interned values.
+// A hash always names the same model, so the whole process shares one cache.
 var held struct {
 	sync.Mutex
 	models map[string]weak.Pointer[Model]
-	newest []*Model // of those that were asked for last, which stay a while
+	newest []*Model // strong references to the most recently requested models, which keep them cached
 }
 
-// maxNewest is how many models stay in memory that nothing computes with.
+// maxNewest is the number of recently used models that stay in memory even if no job uses them.
 const maxNewest = 16
 
-// Held returns the model with a SHA-256, or nil where this process does not have it.
+// Held returns the cached model with the given SHA-256, or nil if it is not cached.
 func Held(sum string) *Model {
 	held.Lock()
 	defer held.Unlock()
@@ -34,7 +34,7 @@ func Held(sum string) *Model {
 	return m
 }
 
-// keep moves m to the end of those that stay. The caller has the lock.
+// keep marks m as the most recently used model. The caller must hold the lock.
 func keep(m *Model) {
 	held.newest = append(slices.DeleteFunc(held.newest, func(o *Model) bool { return o == m }), m)
 	if len(held.newest) > maxNewest {
@@ -42,7 +42,7 @@ func keep(m *Model) {
 	}
 }
 
-// Hold returns the model with a SHA-256; read returns its file, and is called where this process does not have the model.
+// Hold returns the model with the given SHA-256. If the model is not cached, Hold calls read to get its file.
 func Hold(sum string, read func() ([]byte, error)) (*Model, error) {
 	if m := Held(sum); m != nil {
 		return m, nil
@@ -57,7 +57,7 @@ func Hold(sum string, read func() ([]byte, error)) (*Model, error) {
 	}
 	held.Lock()
 	defer held.Unlock()
-	for s, p := range held.models { // those that are gone
+	for s, p := range held.models { // remove the entries of garbage-collected models
 		if p.Value() == nil {
 			delete(held.models, s)
 		}
@@ -70,7 +70,7 @@ func Hold(sum string, read func() ([]byte, error)) (*Model, error) {
 	return m, nil
 }
 
-// HoldFiles holds the models that the columns of s compute with. read returns a stored file by its SHA-256.
+// HoldFiles caches the models that the computed columns of s use. read returns a stored file by its SHA-256.
 func HoldFiles(ctx context.Context, s *tidemill.Spec, read func(ctx context.Context, sum string) ([]byte, error)) error {
 	for name, sum := range s.Files {
 		if _, err := Hold(sum, func() ([]byte, error) { return read(ctx, sum) }); err != nil {

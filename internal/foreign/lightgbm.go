@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// readLightGBM reads what booster.save_model writes: lines KEY=VALUE, for the whole, then for each tree.
+// readLightGBM parses the text that booster.save_model writes: KEY=VALUE lines for the whole model, followed by such
+// lines for each tree.
 func readLightGBM(text string) (*Model, error) {
 	head, rest, ok := strings.Cut(text, "\nTree=")
 	if !ok {
@@ -59,17 +60,18 @@ func readLightGBM(text string) (*Model, error) {
 	m.ranges = strings.Fields(whole["feature_infos"])
 	m.keepFormer("Column_").assignFormerly(m.ranges)
 	m.Inputs = nil
-	for i, name := range strings.FieldsFunc(whole["feature_names"], func(r rune) bool { return r == ' ' }) { // a name may hold other spaces
+	// split only at ASCII spaces, because a name may contain other white space
+	for i, name := range strings.FieldsFunc(whole["feature_names"], func(r rune) bool { return r == ' ' }) {
 		m.Inputs = append(m.Inputs, Input{Name: name, Categorical: i < len(m.ranges) && m.ranges[i] != "none" && m.ranges[i][0] != '['})
 	}
 	m.Numbered = numbered(m.Inputs, "Column_")
 	if settled, err := m.assign(func(i int, _ []string) Fit { return Fit{Can: true, Must: m.Inputs[i].Categorical} }); err == nil {
-		m.Inputs = settled.Inputs // for callers without a topic; Settle may know better
+		m.Inputs = settled.Inputs // provisional assignment for callers without a topic; Settle may correct it
 	}
-	return m.of(t)
+	return m.withComputer(t)
 }
 
-// lines reads KEY=VALUE, and KEY alone.
+// lines parses lines of the form KEY=VALUE or KEY into a map.
 func lines(part string) map[string]string {
 	m := map[string]string{}
 	for line := range strings.Lines(part) {
@@ -79,9 +81,9 @@ func lines(part string) map[string]string {
 	return m
 }
 
-// lightGBMObjective finds what the sums mean.
+// lightGBMObjective sets the kind of prediction and the link function from the model's objective.
 func lightGBMObjective(m *Model, t *treeModel, objective []string) error {
-	if len(objective) == 0 { // of one's own
+	if len(objective) == 0 { // the model was trained with a custom objective
 		m.Predicts = Number
 		return nil
 	}
@@ -112,33 +114,35 @@ func lightGBMObjective(m *Model, t *treeModel, objective []string) error {
 			t.link = root
 		}
 	default:
-		return fmt.Errorf("objective %.40q is not known", name)
+		return fmt.Errorf("unknown objective %.40q", name)
 	}
 	return nil
 }
 
-// numbers reads a list; first is where the fields of a tree keep their first mistake.
+// numbers parses a space-separated list of numbers. It stores a parse error in *first, unless that already holds an
+// error.
 func numbers(s string, first *error) []float64 {
 	words := strings.Fields(s)
 	out := make([]float64, len(words))
 	for i, w := range words {
 		v, err := strconv.ParseFloat(w, 64)
 		if err != nil && !math.IsInf(v, 0) && *first == nil {
-			*first = fmt.Errorf("%.40q is no number", w)
+			*first = fmt.Errorf("%.40q is not a number", w)
 		}
 		out[i] = v
 	}
 	return out
 }
 
-// wholes reads a list of whole numbers.
+// wholes parses a space-separated list of 32-bit integers. It stores a parse error in *first, unless that already holds
+// an error.
 func wholes(s string, first *error) []int32 {
 	words := strings.Fields(s)
 	out := make([]int32, len(words))
 	for i, w := range words {
 		v, err := strconv.ParseInt(w, 10, 64)
 		if (err != nil || v != int64(int32(v)) && v != int64(uint32(v))) && *first == nil {
-			*first = fmt.Errorf("%.40q is no whole number of 32 bits", w)
+			*first = fmt.Errorf("%.40q is not a 32-bit integer", w)
 		}
 		out[i] = int32(v)
 	}
@@ -161,7 +165,7 @@ func lightGBMTree(to *forest.Trees, tree map[string]string, output int32) error 
 	if len(values) != n+1 || len(splits) != n || len(kinds) != n || len(left) != n || len(right) != n {
 		return fmt.Errorf("it has %d splits and %d leaves", n, len(values))
 	}
-	node := func(child int32) int32 { // leaf k is written as -1-k
+	node := func(child int32) int32 { // the file encodes leaf k as the child -1-k
 		if child < 0 {
 			return first + int32(n) - 1 - child
 		}
@@ -170,14 +174,14 @@ func lightGBMTree(to *forest.Trees, tree map[string]string, output int32) error 
 	for i := range n {
 		d := forest.Node{Split: splits[i], Column: columns[i], Left: node(left[i]), Right: node(right[i]), MissingLeft: kinds[i]&2 != 0, Test: forest.AtMost}
 		switch missing := kinds[i] >> 2 & 3; {
-		case kinds[i]&1 != 0: // categories
+		case kinds[i]&1 != 0: // this is a categorical split
 			set, err := setOf(splits[i], bounds, words)
 			if err != nil {
 				return err
 			}
 			d.Test, d.Split, d.MissingLeft = forest.OneOf, float64(len(to.Sets)), false
 			to.Sets = append(to.Sets, set)
-		case missing == 0: // what is missing counts as 0
+		case missing == 0: // a missing value counts as 0
 			d.MissingLeft = splits[i] >= 0
 		case missing == 1:
 			d.Test = forest.ZeroMiss
@@ -193,11 +197,12 @@ func lightGBMTree(to *forest.Trees, tree map[string]string, output int32) error 
 	return nil
 }
 
-// setOf returns set k of a tree, whose bits are in words[bounds[k]:bounds[k+1]], of 32 each.
+// setOf returns category set k of a tree. The file stores it as a bitmap in the 32-bit words
+// words[bounds[k]:bounds[k+1]].
 func setOf(k float64, bounds, words []int32) ([]uint64, error) {
 	i := int(k)
 	if !(k >= 0) || k >= float64(len(bounds)-1) || bounds[i] < 0 || bounds[i+1] < bounds[i] || int(bounds[i+1]) > len(words) {
-		return nil, fmt.Errorf("there is no set %v of categories", k)
+		return nil, fmt.Errorf("category set %v does not exist", k)
 	}
 	words = words[bounds[i]:bounds[i+1]]
 	set := make([]uint64, (len(words)+1)/2)
@@ -207,7 +212,8 @@ func setOf(k float64, bounds, words []int32) ([]uint64, error) {
 	return set, nil
 }
 
-// lightGBMCategories reads the categories that pandas had. The file lists them without names, in the order of the columns.
+// lightGBMCategories reads the values of the pandas categorical columns. The file lists them in column order, without
+// the columns' names.
 func lightGBMCategories(m *Model, tail string) error {
 	for line := range strings.Lines(tail) {
 		v, ok := strings.CutPrefix(strings.TrimSpace(line), "pandas_categorical:")
@@ -231,7 +237,7 @@ func lightGBMCategories(m *Model, tail string) error {
 	return nil
 }
 
-// sigmoidOf is 1/(1+e⁻ˣ) in 64 bits.
+// sigmoidOf returns 1/(1+e⁻ˣ) in float64.
 func sigmoidOf(x float64) float64 {
 	e := kernel.Exp(-math.Abs(x))
 	if x < 0 {

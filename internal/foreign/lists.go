@@ -7,16 +7,19 @@ import (
 	"strings"
 )
 
-// A LightGBM file lists the values of each pandas category in the order of the columns, but does not name these columns. They need not be
-// those with categorical splits: an ordered category is split like a number, and a column of integers can be split by category.
+// A LightGBM file lists the values of each pandas categorical column in column order, but does not name these columns.
+// They need not be the columns with categorical splits: an ordered category is split like a number, and a column of
+// integers can be split by category.
 
-// Fit says whether a column can have been a category with certain values, and whether it must have been some category, as a text must.
+// Fit describes how a topic's column matches a category list. Can is true if the column may have been a category with
+// these values. Must is true if it must have been some category, as a text column must.
 type Fit struct{ Can, Must bool }
 
-// ErrLists means that the columns of a LightGBM file's categories cannot be told.
+// ErrLists means that the category lists of a LightGBM file cannot be matched to its columns unambiguously.
 var ErrLists = errors.New("the file lists the values of pandas categories, and it is not clear to which columns they belong")
 
-// Settle returns m with each list of categories at its input. Other models than LightGBM's are returned as they are.
+// Settle returns m with each category list assigned to its input. Models from libraries other than LightGBM are
+// returned unchanged.
 func (m *Model) Settle(fit func(i int, categories []string) Fit) (*Model, error) {
 	switch {
 	case len(m.lists) == 0:
@@ -27,7 +30,8 @@ func (m *Model) Settle(fit func(i int, categories []string) Fit) (*Model, error)
 	return m.assign(fit)
 }
 
-// assign finds the best assignment of the lists to the inputs, by dynamic programming. It fails unless there is exactly one.
+// assign finds the best assignment of the category lists to the inputs, by dynamic programming. It fails unless the
+// best assignment is unique.
 func (m *Model) assign(fit func(i int, categories []string) Fit) (*Model, error) {
 	type choice struct {
 		input  int
@@ -41,7 +45,7 @@ func (m *Model) assign(fit func(i int, categories []string) Fit) (*Model, error)
 	if spare < 0 || spare*len(m.lists) > 1<<24 {
 		return nil, ErrLists
 	}
-	best := make([]state, len(m.lists)+1) // by the number of lists that the inputs so far have taken
+	best := make([]state, len(m.lists)+1) // best partial assignment, indexed by the number of lists assigned so far
 	best[0].ways = 1
 	for i := range m.Inputs {
 		must, evidence := fit(i, nil).Must, m.evidence(i)
@@ -59,7 +63,7 @@ func (m *Model) assign(fit func(i int, categories []string) Fit) (*Model, error)
 			with := state{best[k-1].score + gain, best[k-1].ways, &choice{i, best[k-1].last}}
 			if best[k].ways == 0 || with.score > best[k].score {
 				best[k] = with
-			} else if with.score == best[k].score && gain > 0 { // no tree reads a constant column, so the choice among them is free
+			} else if with.score == best[k].score && gain > 0 { // a tie between constant columns (gain 0) is harmless, because no tree reads them
 				best[k].ways = 2
 			}
 		}
@@ -78,12 +82,13 @@ func (m *Model) assign(fit func(i int, categories []string) Fit) (*Model, error)
 	return &s, nil
 }
 
-// evidence returns a function that says whether the training values of input i can have been the codes of n categories, and how well they fit.
+// evidence returns a function that reports whether the training values of input i could be the codes of n categories,
+// and how well they fit.
 func (m *Model) evidence(i int) func(n int) (gain int, possible bool) {
 	if i >= len(m.ranges) || m.ranges[i] == "none" {
 		return func(int) (int, bool) { return 0, true }
 	}
-	// A range of numbers is written as [low:high], and categories as a:b:c, where -1 is the missing one.
+	// A range of numbers is written as [low:high], and categories as a:b:c, where -1 stands for a missing value.
 	gain, lowest := 3, -1
 	if m.ranges[i][0] == '[' {
 		gain, lowest = 1, 0

@@ -11,51 +11,53 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Prediction is what kind of thing a model says of a row.
+// Prediction is the kind of output that a model produces for a row.
 type Prediction uint8
 
-// Predictions.
+// Kinds of prediction.
 const (
-	Number  Prediction = iota // numbers, mostly one
+	Number  Prediction = iota // one or more numbers, usually one
 	Binary                    // the probability of the second of two classes
 	Classes                   // a probability for each class
 )
 
-// Scale says how a number relates to a probability.
+// Scale describes how a predicted number relates to a probability.
 type Scale uint8
 
-// Scales.
+// Values of Scale.
 const (
-	UnknownScale Scale = iota // a regressor's, for example
+	UnknownScale Scale = iota // no known relation to a probability, as in a regression model
 	Probability
 	LogOdds
 	Logits // the outputs of a network, which are log-odds by convention
 )
 
-// Input is one value that a model reads of a row.
+// An Input is one value that a model reads from each row.
 type Input struct {
-	// Name is the column's, "" where the file has none: it then goes by its place.
+	// Name is the column's name. It is "" if the file has no name for the input, which is then matched by position.
 	Name string
-	// Text inputs take texts as they are, others numbers.
+	// Text is true if the input takes text. Other inputs take numbers.
 	Text bool
-	// Categorical inputs take the code of a category, which is its place in Categories; without those, the topic's own whole numbers.
+	// Categorical is true if the input takes a category code, which is the value's index in Categories. If Categories
+	// is empty, the topic's integers are used as codes.
 	Categorical bool
 	Categories  []string
-	// Encoded are the values that the model itself looks up. It takes such a value, and not a code.
+	// Encoded lists the category values that the model encodes itself. Such an input takes the value, not a code.
 	Encoded []string
 	// Uncoded is true if the model was trained on categories whose values the file may have lost.
 	Uncoded bool
 }
 
-// Model is what a file says. It is immutable and safe for concurrent use.
+// A Model is a parsed model file. It is immutable and safe for concurrent use.
 type Model struct {
-	Maker    string // who wrote the file
+	Maker    string // name and version of the library that wrote the file
 	Inputs   []Input
 	Predicts Prediction
-	// Classes are named as the file does, in the order of outputs; a Binary model has two. Many files name none.
+	// Classes holds the class names from the file, in the order of the outputs. A Binary model has two. Many files have
+	// no class names.
 	Classes []string
-	Outputs int // numbers for a row
-	// Scale is that of a model that predicts a Number.
+	Outputs int // number of values predicted per row
+	// Scale is the scale of the output if the model predicts a Number.
 	Scale Scale
 	// MayLackLink is true if the format does not record the loss, so that a Number may be a logarithm.
 	MayLackLink bool
@@ -66,23 +68,25 @@ type Model struct {
 	// Unsupported is the reason why new jobs and imports must refuse the model, or nil.
 	Unsupported error
 
-	former *Model   // see Former
-	owner  *Model   // set in a copy, to keep the original in the cache of Held
-	ranges []string // LightGBM's feature_infos
+	former *Model   // legacy interpretation of the file; see Former
+	owner  *Model   // in a copy, the original model, which this reference keeps in the cache of Held
+	ranges []string // value range of each input, from LightGBM's feature_infos
 
 	compute computer
-	// LightGBM's lists of categories whose columns the file leaves open: open are the inputs that may have one.
+	// lists holds LightGBM's category lists that are not yet assigned to columns. open holds the indexes of the inputs
+	// that may take one.
 	lists [][]string
 	open  []int
 }
 
-// Values are those of one input, a row each: numbers, or texts where the input takes them. NaN is a missing number, "" a missing text.
+// Values holds one input's values, one per row: Texts for a text input, and otherwise Numbers. A missing number is NaN,
+// and a missing text is "".
 type Values struct {
 	Numbers []float64
 	Texts   []string
 }
 
-// computer computes a model's outputs of n rows.
+// computer computes a model's outputs for n rows.
 type computer interface {
 	// predict writes predictions to dst [n × outputs].
 	predict(dst []float64, in []Values, n int) error
@@ -90,27 +94,29 @@ type computer interface {
 	logOdds(dst []float64, in []Values, n, class int) error
 }
 
-// MaxBytes is how long a file can be.
+// MaxBytes is the maximum size of a model file.
 const MaxBytes = 512 << 20
 
-// Known reports whether a file begins as one that is read here, or as a model of another kind, of which Read says how to export it.
+// Known reports whether data begins like a supported model file, or like an unsupported one for which Read gives export
+// instructions.
 func Known(data []byte) bool {
-	return len(data) > 1 && (isLightGBM(data) || data[0] == '{' || data[0] == 0x08 && data[1] < 0x20 || mistaken(data) != nil) // ONNX: field 1, a small version
+	// an ONNX file begins with field 1, a small version number
+	return len(data) > 1 && (isLightGBM(data) || data[0] == '{' || data[0] == 0x08 && data[1] < 0x20 || unsupportedFormat(data) != nil)
 }
 
 func isLightGBM(data []byte) bool {
 	return bytes.HasPrefix(data, []byte("tree\n")) || bytes.HasPrefix(data, []byte("tree\r\n"))
 }
 
-// Read returns the model that a file holds. An error says what is wrong with it, and how to write one that is read.
+// Read parses a model file. An error describes the problem and how to write a supported file.
 func Read(data []byte) (m *Model, err error) {
 	if len(data) > MaxBytes {
-		return nil, tidemill.Invalid("a model file of %d bytes", fmt.Sprintf("at most %d MiB", MaxBytes>>20), len(data))
+		return nil, tidemill.Invalid("the model file has %d bytes", fmt.Sprintf("the limit is %d MiB", MaxBytes>>20), len(data))
 	}
-	if err := mistaken(data); err != nil {
+	if err := unsupportedFormat(data); err != nil {
 		return nil, err
 	}
-	defer func() { // a check that is missing must not end the process
+	defer func() { // a damaged file that slips past the checks must not crash the process
 		if r := recover(); r != nil {
 			m, err = nil, tidemill.Invalid("the model file is damaged: %v", "export it again", r)
 		}
@@ -129,10 +135,10 @@ func Read(data []byte) (m *Model, err error) {
 	return m, nil
 }
 
-// of completes m with what computes it.
-func (m *Model) of(c computer) (*Model, error) {
+// withComputer sets c as the implementation of m, and returns m.
+func (m *Model) withComputer(c computer) (*Model, error) {
 	if m.compute = c; m.former != nil && m.former.compute == nil {
-		_, _ = m.former.of(c)
+		_, _ = m.former.withComputer(c)
 	}
 	if t, ok := c.(*treeModel); ok {
 		for len(m.Inputs) < t.forest.Width() {
@@ -142,8 +148,9 @@ func (m *Model) of(c computer) (*Model, error) {
 	return m, nil
 }
 
-// Predict writes what the model says of n rows to dst [n × Outputs]: as predict_proba and predict of the library that made it, but that a
-// Binary one says the probability of the second class alone. in has the values of each input.
+// Predict writes the predictions for n rows to dst [n × Outputs]. They equal the results of predict_proba or predict in
+// the model's library, except that a Binary model returns only the probability of the second class. in holds the values
+// of each input.
 func (m *Model) Predict(dst []float64, in []Values, n int) error {
 	if err := m.check(len(dst), n*m.Outputs, in, n); err != nil || n == 0 {
 		return err
@@ -151,8 +158,9 @@ func (m *Model) Predict(dst []float64, in []Values, n int) error {
 	return m.compute.predict(dst, in, n)
 }
 
-// Score writes one number for each of n rows to dst, as another model reads it best: a class's log-odds ln(p/(1-p)), or the number that is
-// predicted. Probabilities of 0 and 1, as forests say, are held at 2⁻²⁴. class is an output's place; a Binary model has the classes 0 and 1.
+// Score writes one number per row to dst, in the form best suited as input to another model: a class's log-odds
+// ln(p/(1-p)), or the predicted number. Probabilities of exactly 0 or 1, which forests produce, are clamped by 2⁻²⁴.
+// class is the index of an output; a Binary model has the classes 0 and 1.
 func (m *Model) Score(dst []float64, in []Values, n, class int) error {
 	if err := m.check(len(dst), n, in, n); err != nil || n == 0 {
 		return err
@@ -167,7 +175,7 @@ func (m *Model) Score(dst []float64, in []Values, n, class int) error {
 		}
 		return err
 	case class < 0 || class >= m.Outputs:
-		return tidemill.Invalid("class %d of %d", "", class, m.Outputs)
+		return tidemill.Invalid("class %d is out of range: the model has %d outputs", "", class, m.Outputs)
 	case m.Predicts == Classes:
 		return m.compute.logOdds(dst, in, n, class)
 	case m.Outputs == 1:
@@ -183,7 +191,7 @@ func (m *Model) Score(dst []float64, in []Values, n, class int) error {
 
 func (m *Model) check(got, want int, in []Values, n int) error {
 	if got != want || len(in) != len(m.Inputs) {
-		return tidemill.Invalid("%d columns and room for %d numbers", fmt.Sprintf("the model reads %d columns and makes %d", len(m.Inputs), want), len(in), got)
+		return tidemill.Invalid("got %d input columns and a buffer for %d outputs", fmt.Sprintf("the model reads %d columns and writes %d outputs", len(m.Inputs), want), len(in), got)
 	}
 	for i := range in {
 		have := len(in[i].Numbers)
@@ -197,7 +205,7 @@ func (m *Model) check(got, want int, in []Values, n int) error {
 	return nil
 }
 
-// least is the smallest probability that log-odds are made of.
+// least is the smallest probability from which log-odds are computed. Smaller ones are clamped.
 const least = 0x1p-24
 
 // oddsOf returns ln(p/(1-p)).
@@ -219,7 +227,7 @@ func numbered(inputs []Input, prefix string) bool {
 	return true
 }
 
-// float32Of rounds to float32, and keeps what is missing.
+// float32Of rounds v to float32 precision. NaN is returned unchanged.
 func float32Of(v float64) float64 {
 	if math.IsNaN(v) {
 		return v

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// table is a CSV file by columns.
+// table holds the cells of a CSV file, column by column.
 type table struct {
 	names []string
 	cells [][]string
@@ -40,7 +40,7 @@ func readTable(t testing.TB, path string, header bool) *table {
 
 func (t *table) rows() int { return len(t.cells[0]) }
 
-// fill puts a value into gaps.
+// fill replaces empty cells with value.
 func (t *table) fill(value string) {
 	for _, cells := range t.cells {
 		for r, c := range cells {
@@ -58,7 +58,7 @@ func numeric(cell string) float64 {
 	return math.NaN()
 }
 
-// values joins the columns of t to a model's inputs: by name, else by place.
+// values matches the columns of t to a model's inputs, by name or else by position.
 func (t *table) values(tb testing.TB, m *Model) []Values {
 	tb.Helper()
 	out := make([]Values, len(m.Inputs))
@@ -86,7 +86,7 @@ func (t *table) values(tb testing.TB, m *Model) []Values {
 	return out
 }
 
-// part returns rows from … to-1.
+// part returns the rows in [from, to).
 func part(in []Values, from, to int) []Values {
 	out := make([]Values, len(in))
 	for i, v := range in {

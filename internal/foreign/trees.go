@@ -9,32 +9,33 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// link turns the sums of trees into predictions.
+// A link is the function that turns the sums of trees into predictions.
 type link uint8
 
 const (
 	identity  link = iota
-	logit          // 1/(1+e⁻ᵏˣ), for each output alone
-	softmax        // over all outputs
-	logarithm      // eˣ
-	root           // x², with the sign of x
-	intensity      // ln(1+eˣ)
+	logit          // 1/(1+e⁻ᵏˣ), applied to each output separately
+	softmax        // softmax over all outputs
+	logarithm      // log link: the prediction is eˣ
+	root           // square-root link: the prediction is x², with the sign of x
+	intensity      // softplus: the prediction is ln(1+eˣ)
 )
 
-// treeModel is an ensemble with what its sums mean.
+// treeModel is a tree ensemble with its link function.
 type treeModel struct {
 	forest *forest.Forest
 	link   link
-	scale  float64 // k of logit; 0 is 1
-	narrow bool    // columns are float32
+	scale  float64 // factor k of the logit link; 0 means 1
+	narrow bool    // true if inputs are rounded to float32
 
-	rows sync.Pool // of *[]float64
+	rows sync.Pool // pool of *[]float64 scratch buffers
 }
 
-// blockRows is how many rows are turned from columns to rows, and computed, at a time.
+// blockRows is the number of rows that are transposed to row-major order and computed at a time.
 const blockRows = 256
 
-// sums calls f with the sums of some rows, which it may change, and the first row's number.
+// sums computes the tree sums block by block. It calls f with each block's sums, which f may modify, and the index of
+// the block's first row.
 func (t *treeModel) sums(in []Values, n int, f func(sums []float64, from int)) {
 	outputs, width := t.forest.Outputs(), len(in)
 	need := blockRows * (width + outputs)
@@ -116,7 +117,7 @@ func (t *treeModel) logOdds(dst []float64, in []Values, n, class int) error {
 	return nil
 }
 
-// softmaxOf makes probabilities of scores, in place.
+// softmaxOf converts scores to probabilities in place.
 func softmaxOf(x []float64) {
 	most, sum := slices.Max(x), 0.0
 	for i, v := range x {
@@ -128,7 +129,7 @@ func softmaxOf(x []float64) {
 	}
 }
 
-// oddsAmong returns the log-odds of a class under a row of scores: x[class] - ln Σ e^x of the others.
+// oddsAmong returns the log-odds of a class given the softmax scores x: x[class] - ln Σ e^x over the other classes.
 func oddsAmong(x []float64, class int) float64 {
 	most, sum := math.Inf(-1), 0.0
 	for i, v := range x {

@@ -7,13 +7,14 @@ import (
 	"math"
 )
 
-// UBJSON is JSON in bytes: a letter for a value's type, then the value, numbers with the highest byte first. XGBoost writes arrays of one
-// type, whose letter stands once before them.
+// UBJSON is a binary form of JSON. Each value is a type letter followed by its data, and numbers are big-endian.
+// XGBoost writes typed arrays, which state the type letter once before all elements.
 
-// ubjson reads values.
+// ubjson is a UBJSON decoder.
 type ubjson struct {
 	b []byte
-	// values is how many more there can be: some take no byte of their own, such as ten billion nulls of one type.
+	// values is the number of values that may still be decoded. It is needed because some values take no bytes, such as
+	// the elements of a typed array of ten billion nulls.
 	values int
 }
 
@@ -21,7 +22,8 @@ var errShort = errors.New("the file ends early")
 
 const maxDepth = 64
 
-// readUBJSON returns a value as encoding/json does, but that whole numbers are int64 and typed arrays of other numbers than int64 are []float64.
+// readUBJSON decodes a value as encoding/json does, except that integers become int64, and typed arrays of any numeric
+// type but int64 become []float64.
 func readUBJSON(data []byte) (any, error) {
 	u := &ubjson{b: data, values: 2*len(data) + 64}
 	t, err := u.letter()
@@ -52,7 +54,7 @@ func (u *ubjson) take(n int) ([]byte, error) {
 	return b, nil
 }
 
-// width is how many bytes a number of a type has, 0 for what is none.
+// width returns the size in bytes of a number of type t, or 0 if t is not a numeric type.
 func width(t byte) int {
 	switch t {
 	case 'i', 'U':
@@ -67,7 +69,7 @@ func width(t byte) int {
 	return 0
 }
 
-// number reads one; whole reports whether its type is of whole numbers.
+// number decodes a number of type t. whole reports whether t is an integer type.
 func number(t byte, b []byte) (f float64, i int64, whole bool) {
 	switch t {
 	case 'i':
@@ -90,7 +92,7 @@ func number(t byte, b []byte) (f float64, i int64, whole bool) {
 
 func (u *ubjson) value(t byte, depth int) (any, error) {
 	if u.values--; u.values < 0 || depth > maxDepth {
-		return nil, errors.New("it has more values than bytes, or too many inside each other")
+		return nil, errors.New("it has more values than bytes, or is nested too deeply")
 	}
 	if w := width(t); w > 0 {
 		b, err := u.take(w)
@@ -120,7 +122,7 @@ func (u *ubjson) value(t byte, depth int) (any, error) {
 	case '{':
 		return u.object(depth)
 	}
-	return nil, fmt.Errorf("a value of type %q", t)
+	return nil, fmt.Errorf("unknown value type %q", t)
 }
 
 func (u *ubjson) length() (int, error) {
@@ -130,7 +132,7 @@ func (u *ubjson) length() (int, error) {
 	}
 	w := width(t)
 	if w == 0 || t == 'd' || t == 'D' {
-		return 0, fmt.Errorf("a length of type %q", t)
+		return 0, fmt.Errorf("invalid type %q for a length", t)
 	}
 	b, err := u.take(w)
 	if err != nil {
@@ -151,8 +153,8 @@ func (u *ubjson) text() (string, error) {
 	return string(b), err
 }
 
-// start reads what may stand before the values of an array or an object: their type, 0 for one each, and how many there are, -1 for those
-// before an end.
+// start reads the optional header of an array or object. t is the element type, or 0 if each element has its own. count
+// is the number of elements, or -1 if an end marker follows them.
 func (u *ubjson) start() (t byte, count int, err error) {
 	if len(u.b) > 1 && u.b[0] == '$' {
 		t, u.b = u.b[1], u.b[2:]
@@ -163,12 +165,12 @@ func (u *ubjson) start() (t byte, count int, err error) {
 		return t, count, err
 	}
 	if t != 0 {
-		return 0, 0, errors.New("a type without a number of values")
+		return 0, 0, errors.New("a typed container has no element count")
 	}
 	return 0, -1, nil
 }
 
-// ended takes the end of a list that has no length.
+// ended reports whether a container ends before element i. If the container has no count, it consumes the end marker.
 func (u *ubjson) ended(count, i int, end byte) bool {
 	if count >= 0 {
 		return i >= count

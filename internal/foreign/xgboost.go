@@ -15,12 +15,12 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// readXGBoost reads what save_model writes, as JSON or UBJSON: the same fields in both.
+// readXGBoost parses the output of save_model, in JSON or UBJSON. Both formats have the same fields.
 func readXGBoost(data []byte) (*Model, error) {
 	var whole any
 	var err error
 	if text := strings.TrimLeft(string(data[1:min(len(data), 64)]), " \t\r\n"); strings.HasPrefix(text, `"`) || strings.HasPrefix(text, "}") {
-		err = json.Unmarshal(bare(data), &whole)
+		err = json.Unmarshal(standardJSON(data), &whole)
 	} else {
 		whole, err = readUBJSON(data)
 	}
@@ -29,7 +29,7 @@ func readXGBoost(data []byte) (*Model, error) {
 	}
 	learner := dig(whole, "learner")
 	if learner.v == nil {
-		return nil, errors.New("this JSON is no model of XGBoost: write booster.save_model('model.json')")
+		return nil, errors.New("this JSON is not an XGBoost model: write booster.save_model('model.json')")
 	}
 	booster := learner.at("gradient_booster")
 	name := booster.at("name").text()
@@ -37,7 +37,7 @@ func readXGBoost(data []byte) (*Model, error) {
 	if name == "dart" {
 		drop, booster = booster.at("weight_drop").numbers(), booster.at("gbtree")
 	} else if name != "gbtree" {
-		return nil, fmt.Errorf("booster %.40q is not read: train with booster='gbtree' or 'dart'", name)
+		return nil, fmt.Errorf("booster %.40q is not supported: train with booster='gbtree' or 'dart'", name)
 	}
 	r := &xgboostReader{trees: &forest.Trees{Narrow: true}, drop: drop}
 	m := &Model{Maker: "XGBoost"}
@@ -47,7 +47,7 @@ func readXGBoost(data []byte) (*Model, error) {
 	param := learner.at("learner_model_param")
 	outputs := max(1, param.at("num_class").whole(), param.at("num_target").whole())
 	if outputs > forest.MaxOutputs {
-		return nil, fmt.Errorf("%d outputs, at most %d", outputs, forest.MaxOutputs)
+		return nil, fmt.Errorf("the model has %d outputs, and the limit is %d", outputs, forest.MaxOutputs)
 	}
 	m.Outputs = outputs
 	t := &treeModel{narrow: true}
@@ -73,10 +73,10 @@ func readXGBoost(data []byte) (*Model, error) {
 		m.Inputs[i].Uncoded = m.Inputs[i].Categorical && cats.v == nil
 	}
 	exactIDs(m, cats, data)
-	return m.of(t)
+	return m.withComputer(t)
 }
 
-// exactIDs reads those integer categories again that a float64 has rounded.
+// exactIDs rereads the integer categories that are too large for a float64 to hold exactly.
 func exactIDs(m *Model, cats value, data []byte) {
 	isLarge := func(enc any) bool {
 		return slices.ContainsFunc(dig(enc, "values").numbers(), func(v float64) bool { return math.Abs(v) >= 1<<53 })
@@ -85,9 +85,9 @@ func exactIDs(m *Model, cats value, data []byte) {
 	if !slices.ContainsFunc(all, isLarge) {
 		return
 	}
-	exact := all // UBJSON keeps integers
+	exact := all // UBJSON preserves integers, so only JSON needs a second decoding
 	var whole any
-	d := json.NewDecoder(bytes.NewReader(bare(data)))
+	d := json.NewDecoder(bytes.NewReader(standardJSON(data)))
 	if d.UseNumber(); d.Decode(&whole) == nil {
 		booster := dig(whole, "learner").at("gradient_booster")
 		if inner := booster.at("gbtree"); inner.v != nil {
@@ -105,8 +105,9 @@ func exactIDs(m *Model, cats value, data []byte) {
 	}
 }
 
-// bare returns JSON of a text with NaN and Infinity in it, which XGBoost before version 2 wrote as they are: nothing, and a number beyond float32.
-func bare(data []byte) []byte {
+// standardJSON replaces the literals NaN and Infinity, which XGBoost before version 2 wrote, by null and by a number
+// beyond the range of float32.
+func standardJSON(data []byte) []byte {
 	if !bytes.Contains(data, []byte("NaN")) && !bytes.Contains(data, []byte("Infinity")) {
 		return data
 	}
@@ -134,8 +135,8 @@ func bare(data []byte) []byte {
 	return out
 }
 
-// bestOf returns how many rounds predictions are made with, 0 for all. Models of scikit-learn's kind that stopped early use those up to
-// the best one; a bare Booster uses all.
+// bestOf returns the number of boosting rounds to use for predictions, or 0 for all. A model from the scikit-learn API
+// that stopped early uses the rounds up to its best one. A plain Booster uses all.
 func bestOf(attributes value) int {
 	if attributes.at("scikit_learn").v == nil || attributes.at("best_iteration").v == nil {
 		return 0
@@ -143,7 +144,8 @@ func bestOf(attributes value) int {
 	return attributes.at("best_iteration").whole() + 1
 }
 
-// xgboostObjective finds what the sums mean, and what they begin with: base_score is a prediction, sums are before their link.
+// xgboostObjective sets the kind of prediction and the link function from the objective, and returns the initial value
+// of each sum. base_score is on the scale of predictions, so it is converted with the link function.
 func xgboostObjective(m *Model, t *treeModel, name string, score value) ([]float64, error) {
 	var scores []float64
 	for _, s := range strings.Split(strings.Trim(score.text(), "[]"), ",") {
@@ -169,18 +171,19 @@ func xgboostObjective(m *Model, t *treeModel, name string, score value) ([]float
 		m.Scale = LogOdds
 	case "reg:squarederror", "reg:absoluteerror", "reg:pseudohubererror", "reg:squaredlogerror", "reg:quantileerror", "rank:pairwise", "rank:ndcg", "rank:map":
 	default:
-		return nil, fmt.Errorf("objective %.40q is not known", name)
+		return nil, fmt.Errorf("unknown objective %.40q", name)
 	}
 	base := make([]float64, m.Outputs)
 	for i := range base {
 		if base[i] = float32Of(start(scores[i%len(scores)])); math.IsNaN(base[i]) {
-			return nil, fmt.Errorf("base_score %v for objective %s", scores, name)
+			return nil, fmt.Errorf("base_score %v is invalid for objective %s", scores, name)
 		}
 	}
 	return base, nil
 }
 
-// xgboostInputs names the columns, with the texts of their categories, which files have since version 3.1.
+// xgboostInputs sets the names of the inputs and their category values. Files contain category values since XGBoost
+// 3.1.
 func xgboostInputs(m *Model, learner, cats value) error {
 	names, types := learner.at("feature_names").list(), learner.at("feature_types").list()
 	for i, n := range names {
@@ -203,7 +206,8 @@ func xgboostInputs(m *Model, learner, cats value) error {
 	return nil
 }
 
-// categoriesOf reads texts, which lie one after the other, or numbers.
+// categoriesOf reads the categories of one column, which are stored either as concatenated texts with offsets or as
+// numbers.
 func categoriesOf(enc value) ([]string, error) {
 	offsets, values := enc.at("offsets").numbers(), enc.at("values").numbers()
 	var texts []string
@@ -215,31 +219,32 @@ func categoriesOf(enc value) ([]string, error) {
 	}
 	all := make([]byte, len(values))
 	for i, v := range values {
-		// XGBoost 3.2 counts letters where it means bytes, so that texts after such a letter are cut elsewhere and the last ones are lost.
+		// XGBoost 3.2 counts characters instead of bytes. After a non-ASCII character, texts are therefore split at the
+		// wrong places and the last ones are lost.
 		if all[i] = byte(int(v)); all[i] >= utf8.RuneSelf {
-			return nil, errors.New("XGBoost does not store texts beyond ASCII whole: write such categories otherwise before training, or train with LightGBM")
+			return nil, errors.New("XGBoost truncates category names that are not ASCII: rename such categories before training, or train with LightGBM")
 		}
 	}
 	for k := range len(offsets) - 1 {
 		from, to := offsets[k], offsets[k+1]
 		if !(from >= 0 && from <= to && to <= float64(len(all))) {
-			return nil, fmt.Errorf("a text from %v to %v of %d bytes", from, to, len(all))
+			return nil, fmt.Errorf("the text range from %v to %v is invalid for %d bytes", from, to, len(all))
 		}
 		texts = append(texts, string(all[int(from):int(to)]))
 	}
 	return texts, nil
 }
 
-// xgboostReader collects trees.
+// xgboostReader converts XGBoost's trees to forest.Trees.
 type xgboostReader struct {
 	trees *forest.Trees
-	drop  []float64 // dart: what each tree's leaves count
+	drop  []float64 // weight of each tree in a dart model; empty for gbtree
 }
 
 func (r *xgboostReader) read(model value, outputs, rounds int) error {
 	trees, info := model.at("trees").list(), model.at("tree_info").numbers()
 	if len(info) != len(trees) || len(r.drop) != 0 && len(r.drop) != len(trees) {
-		return fmt.Errorf("%d trees with notes on %d", len(trees), len(info))
+		return fmt.Errorf("the model has %d trees, but tree_info describes %d", len(trees), len(info))
 	}
 	if perRound := outputs * max(1, model.at("gbtree_model_param").at("num_parallel_tree").whole()); rounds > 0 && rounds < len(trees)/perRound {
 		trees = trees[:rounds*perRound]
@@ -279,10 +284,10 @@ func (r *xgboostReader) tree(t value, output int32, factor float64) error {
 			continue
 		}
 		if !(left[i] < float64(n) && right[i] >= 0 && right[i] < float64(n) && columns[i] >= 0 && columns[i] < forest.MaxColumns) {
-			return fmt.Errorf("node %d leads to %v and %v by column %v", i, left[i], right[i], columns[i])
+			return fmt.Errorf("node %d has invalid children %v and %v or an invalid column %v", i, left[i], right[i], columns[i])
 		}
 		d := forest.Node{Test: forest.Less, Split: float32Of(splits[i]), Column: int32(columns[i]), Left: first + int32(left[i]), Right: first + int32(right[i]), MissingLeft: missing[i] != 0}
-		if len(kinds) > 0 && kinds[i] == 1 { // what is in the set goes right
+		if len(kinds) > 0 && kinds[i] == 1 { // XGBoost sends categories in the set to the right, so the children are swapped
 			set, ok := sets[i]
 			if !ok {
 				return fmt.Errorf("node %d has no categories", i)
@@ -295,9 +300,9 @@ func (r *xgboostReader) tree(t value, output int32, factor float64) error {
 	return nil
 }
 
-// categories returns the sets of a tree's nodes, by node.
+// categories adds the category sets of a tree to r.trees.Sets, and returns the index of each node's set.
 func (r *xgboostReader) categories(t value) (map[int]int, error) {
-	const most = 1 << 24 // XGBoost's own bound
+	const most = 1 << 24 // XGBoost's own limit on category codes
 	all, nodes := t.at("categories").numbers(), t.at("categories_nodes").numbers()
 	starts, sizes := t.at("categories_segments").numbers(), t.at("categories_sizes").numbers()
 	if len(starts) != len(nodes) || len(sizes) != len(nodes) {
@@ -330,7 +335,8 @@ func (r *xgboostReader) categories(t value) (map[int]int, error) {
 	return sets, nil
 }
 
-// value is a part of a JSON document. What is not there, or of another type, reads as nothing.
+// value is a part of a decoded JSON document. Its methods return zero values for parts that are missing or have another
+// type.
 type value struct{ v any }
 
 func dig(v any, key string) value { return value{v}.at(key) }
@@ -344,7 +350,7 @@ func (v value) list() []any { l, _ := v.v.([]any); return l }
 
 func (v value) text() string { s, _ := v.v.(string); return s }
 
-// whole reads a whole number, which XGBoost mostly writes as text.
+// whole returns a non-negative integer, which XGBoost usually writes as a string.
 func (v value) whole() int {
 	switch x := v.v.(type) {
 	case string:
@@ -358,7 +364,8 @@ func (v value) whole() int {
 	return 0
 }
 
-// numbers reads a list of numbers, NaN where one is not given, or truth values. Where one is something else the list is empty, which whoever asked compares with others.
+// numbers returns a list of numbers or booleans as floats, with NaN for null. It returns nil if an element has another
+// type. Callers detect that when they compare the lengths of lists.
 func (v value) numbers() []float64 {
 	if all, ok := v.v.([]float64); ok {
 		return all

@@ -9,16 +9,16 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Limits of a manifest. Those that architectures have too are the same there.
+// Limits on a manifest. Where the built-in architectures have the same limit, the values agree.
 const (
-	maxTensor = 1 << 28 // values of a parameter
-	maxDim    = 1 << 12 // of a table
-	maxWidth  = 1 << 12 // of a prediction
-	maxLength = 1 << 12 // ids of an example in one input
-	maxList   = 4096    // inputs, tables, parameters
+	maxTensor = 1 << 28 // number of values in a parameter
+	maxDim    = 1 << 12 // embedding dimension of a table
+	maxWidth  = 1 << 12 // number of values in a prediction
+	maxLength = 1 << 12 // number of ids per example in one input
+	maxList   = 4096    // number of inputs, of tables, and of parameters
 )
 
-// members checks what the manifest says by itself.
+// members validates the fields of the manifest, without reference to the graph.
 func (r *reader) members(m *Manifest) error {
 	bad := func(what string, args ...any) error {
 		return r.bad("export the model again with tidemill.keras.export", "manifest: "+what, args...)
@@ -32,7 +32,7 @@ func (r *reader) members(m *Manifest) error {
 			return bad("%s %.200q: a name has 1 to 200 visible ASCII characters", kind, name)
 		}
 		if names[kind+" "+name] {
-			return bad("%s %q stands twice", kind, name)
+			return bad("%s %q appears twice", kind, name)
 		}
 		names[kind+" "+name] = true
 		return nil
@@ -47,7 +47,7 @@ func (r *reader) members(m *Manifest) error {
 			return bad("table %q has dim %d instead of 1 to %d", t.Name, t.Dim, maxDim)
 		}
 		if _, ok := initKinds[t.Init.Kind]; !ok || math.IsNaN(float64(t.Init.Scale)) || math.IsInf(float64(t.Init.Scale), 0) {
-			return bad("table %q begins as %v %q", t.Name, t.Init.Scale, t.Init.Kind)
+			return bad("table %q has an invalid initializer: scale %v, kind %q", t.Name, t.Init.Scale, t.Init.Kind)
 		}
 		dims[t.Name] = t.Dim
 	}
@@ -61,11 +61,11 @@ func (r *reader) members(m *Manifest) error {
 		}
 		switch {
 		case p.Kind == Trained && (p.Gradient == "" || p.Contribution != "" || p.Momentum != 0):
-			return bad("parameter %q is trained, and has no gradient, or a moving statistic's members", p.Name)
+			return bad("parameter %q is trained, but has no gradient, or has the fields of a moving statistic", p.Name)
 		case p.Kind == Moving && (p.Contribution == "" || p.Gradient != "" || !(p.Momentum >= 0 && p.Momentum < 1)):
-			return bad("parameter %q is a moving statistic, and has no contribution, a gradient, or momentum %v", p.Name, p.Momentum)
+			return bad("parameter %q is a moving statistic, but has no contribution, has a gradient, or has an invalid momentum %v", p.Name, p.Momentum)
 		case p.Kind != Trained && p.Kind != Moving:
-			return bad("parameter %q is of kind %.100q", p.Name, p.Kind)
+			return bad("parameter %q has the unknown kind %.100q", p.Name, p.Kind)
 		}
 	}
 	for i := range m.Inputs {
@@ -86,7 +86,7 @@ func (r *reader) members(m *Manifest) error {
 	}
 	switch l := m.Label; {
 	case !slices.Contains([]string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}, l.Type):
-		return bad("label type %.100q", l.Type)
+		return bad("unknown label type %.100q", l.Type)
 	case (l.Type == tidemill.Multiclass) != (l.Classes > 0) || l.Classes == 1 || l.Classes < 0:
 		return bad("a %s label with %d classes", l.Type, l.Classes)
 	}
@@ -102,7 +102,7 @@ func (r *reader) members(m *Manifest) error {
 	return nil
 }
 
-// input checks one input. dims are the tables' by name.
+// input validates one input. dims holds the dimension of each table, by name.
 func (r *reader) input(in *Input, dims map[string]int) error {
 	bad := func(what string, args ...any) error {
 		return r.bad("export the model again with tidemill.keras.export", "manifest: input %.200q: "+what, append([]any{in.Tensor}, args...)...)
@@ -117,7 +117,7 @@ func (r *reader) input(in *Input, dims map[string]int) error {
 	sparse, table := in.Kind == Rows || in.Kind == Present, in.Kind == Rows
 	switch {
 	case (in.Kind == Numbers) != (len(in.Features) > 0), sparse != (in.Feature != ""), table != (in.Table != ""), table != (in.Gradient != ""):
-		return bad("an input of kind %.100q has members that another kind has, or lacks its own", in.Kind)
+		return bad("an input of kind %.100q lacks fields that it needs, or has fields of another kind", in.Kind)
 	}
 	switch in.Kind {
 	case Numbers:
@@ -130,7 +130,7 @@ func (r *reader) input(in *Input, dims map[string]int) error {
 		case !ok:
 			return bad("there is no table %.200q", in.Table)
 		case len(in.Shape) < 2 || len(in.Shape) > 3 || in.Shape[len(in.Shape)-1] != dim:
-			return bad("shape %v for rows of dim %d", in.Shape, dim)
+			return bad("shape %v does not match rows of dim %d", in.Shape, dim)
 		}
 		if n, _ := in.Positions(); n > maxLength {
 			return bad("%d ids in an example, more than %d", n, maxLength)
@@ -149,8 +149,7 @@ func (r *reader) input(in *Input, dims map[string]int) error {
 	return nil
 }
 
-// join checks that the manifest and the graph fit together, and fills in what of the inputs
-// a prediction depends on.
+// join checks that the manifest matches the graph, and records which inputs and parameters the prediction depends on.
 func (r *reader) join(f *File, g *graph) error {
 	m := &f.Manifest
 	bad := func(what string, args ...any) error {
@@ -273,7 +272,7 @@ func (r *reader) join(f *File, g *graph) error {
 	return nil
 }
 
-// same reports whether a placeholder's shape is the one that a manifest says.
+// same reports whether a placeholder's shape equals the shape in the manifest.
 func same(s shape, want []int) bool {
 	if len(s) != len(want) {
 		return false

@@ -1,8 +1,7 @@
-// Package graphfile reads graph files: models that TensorFlow computes, exported from Keras.
-// It needs no TensorFlow. What it accepts is checked node by node against a table of ops, so
-// that a driver need not defend itself against what a file says of itself.
+// Package graphfile reads graph files, which hold models that are exported from Keras and computed by TensorFlow. The
+// package does not need TensorFlow. It checks every node against a table of allowed ops, so an engine driver can trust
+// a decoded file.
 //
-// Decode reads a file. File.Tables and File.Tensors are the parameters that it implies,
-// File.Fit joins its inputs to the features of a job. The bytes are described in
-// docs/format/graph.md.
+// Decode reads a file. File.Tables and File.Tensors return its parameters, and File.Fit binds its inputs to the
+// features of a job. The format is described in docs/format/graph.md.
 package graphfile

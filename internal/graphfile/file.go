@@ -14,46 +14,45 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Limits of a file, in bytes.
+// Size limits of a file and of its manifest, in bytes.
 const (
 	MaxBytes    = 512 << 20
 	maxManifest = 16 << 20
 )
 
-// Entries of the archive.
+// Names of the entries in the archive.
 const (
 	entryManifest   = "manifest.json"
 	entryGraph      = "graph.pb"
 	entryParameters = "parameters.bin"
 )
 
-// Known reports whether a file begins as a graph file: an archive whose first entry is the manifest.
+// Known reports whether data begins like a graph file: a ZIP archive whose first entry is the manifest.
 func Known(data []byte) bool {
 	return bytes.HasPrefix(data, []byte("PK\x03\x04")) && bytes.Contains(data[:min(len(data), 100)], []byte(entryManifest))
 }
 
-// File is a graph file that passed every check. It is immutable; its slices are not to be
-// changed.
+// File is a graph file that has passed every check. Callers must not modify it or its slices.
 type File struct {
 	Manifest Manifest
-	GraphDef []byte      // serialized, as the file has it
-	Initial  [][]float32 // by Manifest.Parameters, row-major
+	GraphDef []byte      // serialized TensorFlow GraphDef, as stored in the file
+	Initial  [][]float32 // initial values of each of Manifest.Parameters, in row-major order
 	Hash     string      // SHA-256 of the whole file, in hexadecimal
-	// Forward has an entry for each of Manifest.Inputs: whether prediction depends on it.
+	// Forward reports, for each of Manifest.Inputs, whether the prediction depends on it.
 	Forward []bool
-	// ForwardParameters is the same for Manifest.Parameters.
+	// ForwardParameters reports, for each of Manifest.Parameters, whether the prediction depends on it.
 	ForwardParameters []bool
 }
 
-// reader checks one file; name is how its errors call it.
+// reader validates one file. name identifies the file in errors.
 type reader struct{ name string }
 
 func (r *reader) bad(remedy, what string, args ...any) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: r.name}, What: fmt.Sprintf(what, args...), Remedy: remedy}
 }
 
-// Decode reads a graph file and checks all of it. It keeps data. name says in errors which file
-// it is; they wrap tidemill.ErrInvalid, and name the node or tensor and the remedy.
+// Decode parses and fully validates a graph file. It keeps data. name identifies the file in errors. Errors wrap
+// tidemill.ErrInvalid, and name the node or tensor and the remedy.
 func Decode(data []byte, name string) (*File, error) {
 	r := &reader{name}
 	parts, err := r.entries(data)
@@ -104,7 +103,7 @@ func (r *reader) entries(data []byte) (map[string][]byte, error) {
 		case data[0] == 0x0a || data[0] == 0x08:
 			return nil, r.bad(export, "this may be a SavedModel, a GraphDef or an ONNX model, not a graph file")
 		}
-		return nil, r.bad(export, "this is no graph file")
+		return nil, r.bad(export, "this is not a graph file")
 	}
 	parts := map[string][]byte{}
 	var total uint64
@@ -122,10 +121,10 @@ func (r *reader) entries(data []byte) (map[string][]byte, error) {
 			return nil, r.bad(export, "entry %.100q of the archive does not belong to a graph file", e.Name)
 		}
 		if _, twice := parts[e.Name]; twice {
-			return nil, r.bad(export, "entry %s stands twice in the archive", e.Name)
+			return nil, r.bad(export, "entry %s appears twice in the archive", e.Name)
 		}
 		if e.Method != zip.Store || e.Flags&1 != 0 || e.UncompressedSize64 != e.CompressedSize64 {
-			return nil, r.bad("export the model again; the archive is not to be packed again", "entry %s is compressed or encrypted", e.Name)
+			return nil, r.bad("export the model again, and do not repack the archive", "entry %s is compressed or encrypted", e.Name)
 		}
 		if total += e.UncompressedSize64; total > uint64(len(data)) || e.UncompressedSize64 > uint64(len(data)) {
 			return nil, r.bad(export, "the archive's entries overlap")
@@ -145,7 +144,7 @@ func (r *reader) entries(data []byte) (map[string][]byte, error) {
 	return parts, nil
 }
 
-// read returns an entry's content, whose checksum it compares.
+// read returns the content of an archive entry and verifies its checksum.
 func read(e *zip.File) ([]byte, error) {
 	f, err := e.Open()
 	if err != nil {
@@ -156,16 +155,16 @@ func read(e *zip.File) ([]byte, error) {
 	if _, err := io.ReadFull(f, b); err != nil {
 		return nil, err
 	}
-	if _, err := f.Read(make([]byte, 1)); err != io.EOF { // the checksum is compared at the end
+	if _, err := f.Read(make([]byte, 1)); err != io.EOF { // the zip reader verifies the checksum only at EOF
 		if err == nil {
-			err = fmt.Errorf("it is longer than it says")
+			err = fmt.Errorf("it is longer than its declared size")
 		}
 		return nil, err
 	}
 	return b, nil
 }
 
-// parts compares the other entries with what the manifest says of them.
+// parts checks the other entries of the archive against the sizes and hashes in the manifest.
 func (r *reader) parts(m *Manifest, parts map[string][]byte) error {
 	listed := map[string]bool{}
 	for _, p := range m.Parts {
@@ -185,12 +184,12 @@ func (r *reader) parts(m *Manifest, parts map[string][]byte) error {
 		}
 	}
 	if (len(m.Parameters) > 0) != listed[entryParameters] {
-		return r.bad("export the model again", "the manifest has %d parameters, and part %s is there: %t", len(m.Parameters), entryParameters, listed[entryParameters])
+		return r.bad("export the model again", "the manifest has %d parameters, which does not match the presence of part %s (%t)", len(m.Parameters), entryParameters, listed[entryParameters])
 	}
 	return nil
 }
 
-// initial reads the values that parameters begin with.
+// initial reads the initial values of the parameters.
 func (r *reader) initial(m *Manifest, data []byte) ([][]float32, error) {
 	values := make([][]float32, len(m.Parameters))
 	for i := range m.Parameters {
@@ -203,7 +202,7 @@ func (r *reader) initial(m *Manifest, data []byte) ([][]float32, error) {
 		for k := range v {
 			x := math.Float32frombits(binary.LittleEndian.Uint32(data[4*k:]))
 			if math.IsNaN(float64(x)) || math.IsInf(float64(x), 0) {
-				return nil, r.bad("make the model anew, or load weights that are finite, and export it again", "parameter %q begins with %v at position %d", p.Name, x, k)
+				return nil, r.bad("rebuild the model, or load finite weights, and export it again", "parameter %q has the initial value %v at position %d", p.Name, x, k)
 			}
 			v[k] = x
 		}
@@ -215,8 +214,8 @@ func (r *reader) initial(m *Manifest, data []byte) ([][]float32, error) {
 	return values, nil
 }
 
-// product returns the number of values of shape, whose sizes are at least 1, or false where
-// there are more than maxTensor.
+// product returns the number of values in a tensor of the given shape. It returns false if a dimension is below 1 or
+// the number exceeds maxTensor.
 func product(shape []int) (int64, bool) {
 	n := int64(1)
 	for _, d := range shape {

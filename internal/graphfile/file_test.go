@@ -63,7 +63,8 @@ func TestDecode(t *testing.T) {
 	}
 }
 
-// refuses checks that a file is refused with an error that has a place, a remedy and want.
+// refuses checks that Decode rejects data with an error that has a place and a remedy, and contains each string in
+// want.
 func refuses(t *testing.T, data []byte, want ...string) {
 	t.Helper()
 	_, err := Decode(data, "some.graph")
@@ -100,7 +101,7 @@ func TestRefusesOtherFiles(t *testing.T) {
 		want []string
 	}{
 		"empty":       {nil, []string{"empty", "tidemill.keras.export"}},
-		"text":        {[]byte("hello, this is no model at all"), []string{"no graph file"}},
+		"text":        {[]byte("hello, this is no model at all"), []string{"this is not a graph file"}},
 		"keras":       {packed("metadata.json", "config.json", "model.weights.h5"), []string{".keras", "tidemill.keras.export"}},
 		"hdf5":        {[]byte("\x89HDF\r\n\x1a\n and so on"), []string{"HDF5"}},
 		"saved model": {[]byte("\x08\x01\x12\x04node"), []string{"SavedModel"}},
@@ -119,7 +120,7 @@ func TestRefusesOtherFiles(t *testing.T) {
 }
 
 func TestRefusesDamage(t *testing.T) {
-	const moving = 6 // the first moving statistic of the example
+	const moving = 6 // index of the example's first moving statistic
 	for what, c := range map[string]struct {
 		spoil func(a *archive)
 		want  string
@@ -156,7 +157,7 @@ func TestRefusesDamage(t *testing.T) {
 		"not finite":       {func(a *archive) { copy(a.entries[entryParameters], "\x00\x00\xc0\x7f") }, "NaN at position 0"},
 		"no such tensor":   {func(a *archive) { a.manifest["loss"] = "nowhere:0" }, "nowhere:0"},
 		"no such output":   {func(a *archive) { a.manifest["loss"] = "label:1" }, "label:1"},
-		"bad tensor":       {func(a *archive) { a.manifest["loss"] = "label" }, "no name of a tensor"},
+		"bad tensor":       {func(a *archive) { a.manifest["loss"] = "label" }, "not a valid tensor name"},
 		"not fed":          {func(a *archive) { a.input(Label)["tensor"] = a.manifest["loss"] }, "instead of a Placeholder"},
 		"fed twice":        {func(a *archive) { a.input(Weight)["tensor"] = "label:0" }, "same node"},
 		"ops missing":      {func(a *archive) { a.manifest["ops"] = a.manifest["ops"].([]any)[1:] }, "does not list op AddN"},
@@ -211,9 +212,9 @@ func TestRefusesGraphs(t *testing.T) {
 		"field":      {with(&protoNode{name: "odd", op: "NoOp", extra: []byte(message(9, "x"))}), []string{"field 9"}},
 		"dangling":   {with(float(&protoNode{name: "odd", op: "Neg", inputs: []string{"gone"}})), []string{`"odd"`, `"gone"`}},
 		"control":    {with(&protoNode{name: "odd", op: "NoOp", inputs: []string{"^gone"}}), []string{"gone"}},
-		"order":      {with(float(&protoNode{name: "odd", op: "Add", inputs: []string{"^label", "label", "weight"}})), []string{"after what it only waits for"}},
+		"order":      {with(float(&protoNode{name: "odd", op: "Add", inputs: []string{"^label", "label", "weight"}})), []string{"follows a control input"}},
 		"output":     {with(float(&protoNode{name: "odd", op: "Neg", inputs: []string{"label:1"}})), []string{"1 outputs"}},
-		"input name": {with(float(&protoNode{name: "odd", op: "Neg", inputs: []string{"label:01"}})), []string{"no name of a tensor"}},
+		"input name": {with(float(&protoNode{name: "odd", op: "Neg", inputs: []string{"label:01"}})), []string{"not a valid tensor name"}},
 		"too few":    {with(float(&protoNode{name: "odd", op: "Add", inputs: []string{"label"}})), []string{"1 inputs instead of 2"}},
 		"too many":   {with(float(&protoNode{name: "odd", op: "Neg", inputs: []string{"label", "label"}})), []string{"2 inputs instead of 1"}},
 		"types":      {with(float(&protoNode{name: "odd", op: "Neg", inputs: []string{"keys"}})), []string{"float32", "uint64"}},
@@ -281,7 +282,7 @@ func TestRefusesGraphs(t *testing.T) {
 	}
 }
 
-// A graph that differs in one byte is taken or refused, and never panics or reads without bound.
+// Decode accepts or rejects a file with one changed byte, but never panics or reads without bound.
 func TestSpoiledBytes(t *testing.T) {
 	whole := take(t, example(t))
 	rapid.Check(t, func(rt *rapid.T) {
@@ -309,7 +310,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// FuzzGraph gets past the checksums.
+// FuzzGraph recomputes the checksums, so that the fuzzed graph reaches the parser.
 func FuzzGraph(f *testing.F) {
 	a := take(f, example(f))
 	f.Add(a.entries[entryGraph])

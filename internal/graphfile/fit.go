@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Tables returns the sparse tables that the file implies, in the manifest's order.
+// Tables returns the sparse tables that the model needs, in the manifest's order.
 func (f *File) Tables() []tidemill.TableSpec {
 	out := make([]tidemill.TableSpec, len(f.Manifest.Tables))
 	for i, t := range f.Manifest.Tables {
@@ -19,8 +19,8 @@ func (f *File) Tables() []tidemill.TableSpec {
 	return out
 }
 
-// Tensors returns the dense tensors that the file implies, in the order of its parameters. Their
-// first values are f.Initial, whatever Init says.
+// Tensors returns the dense tensors that the model needs, in the order of its parameters. Their initial values are in
+// f.Initial; the Init field of the results does not apply.
 func (f *File) Tensors() []tidemill.TensorSpec {
 	out := make([]tidemill.TensorSpec, len(f.Manifest.Parameters))
 	for i, p := range f.Manifest.Parameters {
@@ -29,22 +29,21 @@ func (f *File) Tensors() []tidemill.TensorSpec {
 	return out
 }
 
-// Binding says where the inputs of a graph come from in engine.Inputs.
+// A Binding maps each input of a graph to its source in engine.Inputs.
 type Binding struct {
-	// Columns[i] are, for an input of kind Numbers, the columns of Inputs.Dense in row-major
-	// order; nil for others.
+	// Columns[i] lists the columns of Inputs.Dense that feed input i, in row-major order. It is nil unless the input is
+	// of kind Numbers.
 	Columns [][]int
 	// Field[i] is the sparse field of an input of kind Rows or Present; -1 for others.
 	Field []int
 	// Table[i] is the table of an input of kind Rows; -1 for others.
 	Table []int
-	// Uses[t][f] says whether field f looks rows up in table t.
+	// Uses[t][f] reports whether field f looks up rows in table t.
 	Uses [][]bool
 }
 
-// Fit joins the file's inputs to the features of spec, which have the given shape. A feature
-// that is missing, of another kind or unused, and a label that the graph does not learn, are
-// refused with tidemill.ErrInvalid.
+// Fit binds the file's inputs to the features of spec, which have the given shape. It returns tidemill.ErrInvalid if a
+// feature is missing, unused or of the wrong kind, or if the graph predicts another type of label.
 func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 	m := &f.Manifest
 	label, classes := cmp.Or(spec.Label.Type, tidemill.Binary), 0
@@ -68,7 +67,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 			own := *mh
 			features[i].MultiHot = &own
 		}
-		features[i].Bucketize, features[i].Vocabulary = nil, nil // not asked for here
+		features[i].Bucketize, features[i].Vocabulary = nil, nil // bucket bounds and vocabularies are not needed here
 		feature.Defaults(&features[i])
 	}
 	used := map[string]bool{}
@@ -111,7 +110,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 	}
 	for _, name := range slices.Concat(shape.FieldNames, shape.DenseNames) {
 		if !used[name] {
-			return nil, tidemill.Invalid("feature %q is no input of the graph", "leave it out; the graph takes "+strings.Join(f.Features(), ", "), name)
+			return nil, tidemill.Invalid("feature %q is not an input of the graph", "leave it out; the graph takes "+strings.Join(f.Features(), ", "), name)
 		}
 	}
 	return b, nil
@@ -119,7 +118,7 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 
 // sharesIDs returns an error if features have the same ids, and the graph looks them up in different tables.
 func (b *Binding) sharesIDs(features []tidemill.FeatureSpec, shape engine.Shape) error {
-	first := map[string]int{} // field by the name of its ids
+	first := map[string]int{} // first field that uses each id space, by the id space's name
 	for i := range features {
 		ids, field := cmp.Or(features[i].IDs, features[i].Name), slices.Index(shape.FieldNames, features[i].Name)
 		if field < 0 {
@@ -151,11 +150,11 @@ func (f *File) Features() []string {
 	return names
 }
 
-// noFeature is the error for a feature that the job lacks, or has of another kind.
+// noFeature returns the error for a feature that the job lacks or that has the wrong kind.
 func noFeature(in *Input, name, want string, have, other []string) error {
 	if slices.Contains(other, name) {
 		if want == "ids" {
-			return tidemill.Invalid("feature %q is a number, and the graph looks rows of table %s up by its ids",
+			return tidemill.Invalid("feature %q is a number, but the graph needs ids to look up rows of table %s",
 				"give the feature bucketize, or hash: {} to take its values as ids", name, in.Table)
 		}
 		return tidemill.Invalid("feature %q has ids, and input %q of the graph takes numbers",
@@ -165,21 +164,21 @@ func noFeature(in *Input, name, want string, have, other []string) error {
 	if near := tidemill.Nearest(name, have); near != "" {
 		remedy = "did you mean " + near + "?"
 	}
-	return tidemill.Invalid("the job has no feature %q, of which the graph takes %s", remedy, name, want)
+	return tidemill.Invalid("the job has no feature %q, which the graph takes as %s", remedy, name, want)
 }
 
-// fits checks that an input has room for all ids that its feature can have in an example.
+// fits checks that an input can hold all the ids that its feature can have in one example.
 func fits(in *Input, features []tidemill.FeatureSpec) error {
 	find := func(name string) int {
 		return slices.IndexFunc(features, func(f tidemill.FeatureSpec) bool { return f.Name == name })
 	}
 	i := find(in.Feature)
 	if i < 0 {
-		return nil // the caller knows it
+		return nil // the caller has already checked that the field exists
 	}
 	for _, part := range features[i].Cross {
 		if k := find(part); k >= 0 && features[k].MultiHot != nil {
-			return tidemill.Invalid("feature %q crosses %q, which has several ids in an example", "cross features of one id", in.Feature, part)
+			return tidemill.Invalid("feature %q crosses %q, which has several ids in an example", "cross only features that have a single id", in.Feature, part)
 		}
 	}
 	if features[i].MultiHot == nil {
@@ -191,7 +190,7 @@ func fits(in *Input, features []tidemill.FeatureSpec) error {
 	case !axis:
 		return tidemill.Invalid("feature %q has several ids in an example, and the graph takes one", "leave multi_hot out, or give the model's input a length: Input((20,))", in.Feature)
 	case have > room:
-		return tidemill.Invalid("feature %q has up to %d ids in an example, and the graph takes %d", "set multi_hot.max to what the graph takes", in.Feature, have, room)
+		return tidemill.Invalid("feature %q has up to %d ids in an example, and the graph takes %d", "set multi_hot.max to the length of the graph's input", in.Feature, have, room)
 	}
 	return nil
 }

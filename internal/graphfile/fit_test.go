@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// job is a spec that the example fits, over columns user, item, age, hour and click.
+// job returns a spec that matches the example graph, with the columns user, item, age, hour and click.
 func job() *tidemill.Spec {
 	return &tidemill.Spec{
 		Label: tidemill.LabelSpec{Column: "click", Type: tidemill.Binary, Positive: []string{"1"}},
@@ -49,7 +49,7 @@ func TestFit(t *testing.T) {
 		got := fmt.Sprint(b.Columns[i], b.Field[i], b.Table[i])
 		want := "[] -1 -1"
 		switch {
-		case in.Kind == Numbers: // age, hour; the job has hour first
+		case in.Kind == Numbers: // the graph takes age and hour, but the job lists hour first
 			want = "[1 0] -1 -1"
 		case in.Feature == "user":
 			want = "[] 0 0"
@@ -100,7 +100,7 @@ func TestFitRefuses(t *testing.T) {
 	}
 }
 
-// An input with room for several ids takes as many as it has room for.
+// An input for several ids accepts a multi-hot feature only if its maximum fits the input's length.
 func TestFitLists(t *testing.T) {
 	in := &Input{Kind: Rows, Feature: "tags", Shape: []int{-1, 20, 4}}
 	spec := []tidemill.FeatureSpec{{Name: "tags", MultiHot: &tidemill.MultiHot{Max: 20}}, {Name: "x"}, {Name: "y", Cross: []string{"x", "tags"}}}

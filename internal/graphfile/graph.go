@@ -5,15 +5,15 @@ import (
 	"strings"
 )
 
-// graph is a checked GraphDef.
+// graph is a validated GraphDef.
 type graph struct {
 	nodes  []*node
 	byName map[string]int
-	order  []int // every node after those that it takes from
+	order  []int // node indexes in topological order: each node comes after its inputs
 }
 
-// whyNot says why op is not in the table, and what to do.
-func whyNot(op string) (what, remedy string) {
+// refusalOf returns the reason why op is not allowed, and the remedy.
+func refusalOf(op string) (what, remedy string) {
 	for _, r := range ops().refused {
 		for _, part := range r.parts {
 			if strings.Contains(op, part) {
@@ -21,7 +21,7 @@ func whyNot(op string) (what, remedy string) {
 			}
 		}
 	}
-	return fmt.Sprintf("op %.100q is not known to be safe", op), "write that part of the model with other layers; docs/format/graph.md says where the list of ops is"
+	return fmt.Sprintf("op %.100q is not known to be safe", op), "write that part of the model with other layers; see docs/format/graph.md for the allowed ops"
 }
 
 // graph reads a GraphDef and checks every node of it.
@@ -49,7 +49,7 @@ func (r *reader) graph(data []byte) (*graph, error) {
 				return fmt.Errorf("it has a library of functions")
 			}
 			return nil
-		case 3, 4: // versions
+		case 3, 4: // fields 3 and 4 hold versions, which are ignored
 			return nil
 		}
 		return f.unexpected()
@@ -60,7 +60,7 @@ func (r *reader) graph(data []byte) (*graph, error) {
 	var constants int64
 	for i, n := range g.nodes {
 		if !goodName(n.name) {
-			return nil, r.bad(again, "node %.200q has a name that TensorFlow does not take", n.name)
+			return nil, r.bad(again, "node %.200q has a name that TensorFlow does not accept", n.name)
 		}
 		if _, twice := g.byName[n.name]; twice {
 			return nil, r.bad(again, "two nodes are called %q", n.name)
@@ -68,7 +68,7 @@ func (r *reader) graph(data []byte) (*graph, error) {
 		g.byName[n.name] = i
 		sig, ok := ops().allowed[n.op]
 		if !ok {
-			what, remedy := whyNot(n.op)
+			what, remedy := refusalOf(n.op)
 			return nil, r.bad(remedy, "node %q: %s", n.name, what)
 		}
 		if err := n.checkAttrs(&sig); err != nil {
@@ -80,10 +80,10 @@ func (r *reader) graph(data []byte) (*graph, error) {
 		if n.op == "Const" {
 			c := n.attrs["value"].value
 			if c.dtype != uint64(n.attrs["dtype"].int) {
-				return nil, r.bad(again, "node %q (Const) is said to be %s and holds %s", n.name, typeName(uint64(n.attrs["dtype"].int)), typeName(c.dtype))
+				return nil, r.bad(again, "node %q (Const) is declared as %s but holds %s", n.name, typeName(uint64(n.attrs["dtype"].int)), typeName(c.dtype))
 			}
 			if constants += c.bytes; constants > maxConstants {
-				return nil, r.bad("make what is large trainable, so that it is a parameter", "the graph's constants take more than %d MiB", maxConstants>>20)
+				return nil, r.bad("make the large constants trainable, so that they become parameters", "the graph's constants take more than %d MiB", maxConstants>>20)
 			}
 		}
 	}
@@ -93,12 +93,12 @@ func (r *reader) graph(data []byte) (*graph, error) {
 		}
 	}
 	if at := g.sort(); at != nil {
-		return nil, r.bad("graphs with loops are not taken: give recurrent layers unroll=True", "node %q (%s) depends on itself", at.name, at.op)
+		return nil, r.bad("graphs with loops are not supported: give recurrent layers unroll=True", "node %q (%s) depends on itself", at.name, at.op)
 	}
 	return g, nil
 }
 
-// resolve finds the nodes that n takes from, and checks that types agree.
+// resolve finds the nodes that supply the inputs of n, and checks that their types match.
 func (g *graph) resolve(n *node) error {
 	sig := ops().allowed[n.op]
 	want, err := n.expand(sig.in)
@@ -111,18 +111,18 @@ func (g *graph) resolve(n *node) error {
 		if from, control := strings.CutPrefix(e.name, "^"); control {
 			at, ok := g.byName[from]
 			if !ok {
-				return fmt.Errorf("it waits for node %.200q, which is not there", from)
+				return fmt.Errorf("its control input %.200q does not exist", from)
 			}
 			e.node, e.output = at, -1
 			continue
 		}
 		if data != i {
-			return fmt.Errorf("it takes %.200q after what it only waits for", e.name)
+			return fmt.Errorf("its data input %.200q follows a control input", e.name)
 		}
 		data++
 		from, k, ok := splitTensor(e.name)
 		if !ok {
-			return fmt.Errorf("%.200q is no name of a tensor", e.name)
+			return fmt.Errorf("%.200q is not a valid tensor name", e.name)
 		}
 		at, ok := g.byName[from]
 		if !ok {
@@ -142,7 +142,7 @@ func (g *graph) resolve(n *node) error {
 	return nil
 }
 
-// sort fills order in, or returns a node of a cycle.
+// sort sets g.order to a topological order. If the graph has a cycle, it returns a node that cannot be ordered.
 func (g *graph) sort() *node {
 	waits := make([]int, len(g.nodes))
 	users := make([][]int, len(g.nodes))
@@ -173,11 +173,11 @@ func (g *graph) sort() *node {
 	return nil
 }
 
-// tensor returns the node that a tensor comes from and its type.
+// tensor returns the index of the node that produces a tensor, and the tensor's type.
 func (g *graph) tensor(name string) (at int, dtype uint64, err error) {
 	from, k, ok := splitTensor(name)
 	if !ok || !strings.Contains(name, ":") {
-		return 0, 0, fmt.Errorf("%.200q is no name of a tensor", name)
+		return 0, 0, fmt.Errorf("%.200q is not a valid tensor name", name)
 	}
 	at, ok = g.byName[from]
 	if !ok || k >= len(g.nodes[at].outputs) {
@@ -186,7 +186,7 @@ func (g *graph) tensor(name string) (at int, dtype uint64, err error) {
 	return at, g.nodes[at].outputs[k], nil
 }
 
-// needs marks every node that node at depends on, itself included.
+// needs reports, for each node, whether the node with index at depends on it. That node itself is included.
 func (g *graph) needs(at int) []bool {
 	seen := make([]bool, len(g.nodes))
 	seen[at] = true

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// example is what tidemill.keras.export made of a model with two tables, batch norm, dropout and
-// regularisation: features user and item (rows), age and hour (numbers).
+// example returns a file that tidemill.keras.export wrote for a model with two tables, batch norm, dropout and
+// regularisation. Its features are user and item (rows), and age and hour (numbers).
 func example(t testing.TB) []byte {
 	t.Helper()
 	data, err := os.ReadFile("testdata/ratings.graph")
@@ -25,11 +25,11 @@ func example(t testing.TB) []byte {
 	return data
 }
 
-// archive is a graph file taken apart.
+// An archive is an unpacked graph file that tests can modify.
 type archive struct {
 	manifest map[string]any
 	entries  map[string][]byte
-	stale    bool // keep the manifest's checksums as they are
+	stale    bool // if set, pack does not update the manifest's checksums
 	method   uint16
 }
 
@@ -52,7 +52,7 @@ func take(t testing.TB, data []byte) *archive {
 	return a
 }
 
-// pack puts a back together, with right checksums.
+// pack rebuilds the graph file, with correct checksums unless a.stale is set.
 func (a *archive) pack(t testing.TB) []byte {
 	t.Helper()
 	if !a.stale {
@@ -90,7 +90,7 @@ func (a *archive) pack(t testing.TB) []byte {
 	return out.Bytes()
 }
 
-// at returns a member of the manifest: keys are names and positions.
+// at returns an object inside the manifest. Each key is a field name or an array index.
 func (a *archive) at(keys ...any) map[string]any {
 	var v any = a.manifest
 	for _, k := range keys {
@@ -120,7 +120,7 @@ func (a *archive) addOp(ops ...string) {
 	}
 }
 
-// edit calls f with the node of a name and puts what it returns in its place.
+// edit replaces the named node with the result of letting f modify it.
 func (a *archive) edit(t testing.TB, name string, f func(*protoNode)) {
 	t.Helper()
 	found := false
@@ -146,18 +146,18 @@ func (a *archive) edit(t testing.TB, name string, f func(*protoNode)) {
 	a.entries[entryGraph] = out
 }
 
-// add appends a node.
+// add appends a node to the graph.
 func (a *archive) add(n *protoNode) {
 	b := protowire.AppendTag(a.entries[entryGraph], 1, protowire.BytesType)
 	a.entries[entryGraph] = protowire.AppendBytes(b, n.bytes())
 }
 
-// protoNode is a NodeDef whose attributes are not looked into.
+// protoNode is a NodeDef whose attribute values stay serialized.
 type protoNode struct {
 	name, op string
 	inputs   []string
 	device   string
-	attrs    [][2]string // name, AttrValue
+	attrs    [][2]string // pairs of a name and a serialized AttrValue
 	extra    []byte
 }
 
@@ -198,7 +198,7 @@ func (n *protoNode) bytes() []byte {
 	return append(b, n.extra...)
 }
 
-// set gives n an attribute, in place of one of the same name.
+// set sets an attribute of n, replacing any with the same name.
 func (n *protoNode) set(name, v string) *protoNode {
 	for i := range n.attrs {
 		if n.attrs[i][0] == name {
@@ -210,7 +210,7 @@ func (n *protoNode) set(name, v string) *protoNode {
 	return n
 }
 
-// drop takes an attribute away.
+// drop removes an attribute.
 func (n *protoNode) drop(name string) {
 	for i := range n.attrs {
 		if n.attrs[i][0] == name {
@@ -220,7 +220,7 @@ func (n *protoNode) drop(name string) {
 	}
 }
 
-// Values of attributes and parts of tensors, serialized.
+// The following helpers serialize attribute values and parts of tensors.
 func varint(num protowire.Number, v int64) string {
 	return string(protowire.AppendVarint(protowire.AppendTag(nil, num, protowire.VarintType), uint64(v)))
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Format is the number of the format that this package reads.
+// Format is the version of the file format that this package reads.
 const Format = 1
 
 // Kinds of input.
 const (
-	Numbers = "numbers" // dense features
-	Rows    = "rows"    // gathered rows of a table
-	Present = "present" // which positions of a Rows input hold an id
+	Numbers = "numbers" // the values of dense features
+	Rows    = "rows"    // embedding rows looked up in a table
+	Present = "present" // a mask of the positions of a Rows input that hold an id
 	Label   = "label"
 	Weight  = "weight"
-	Keys    = "keys" // engine.Inputs.Keys
+	Keys    = "keys" // the examples' keys, from engine.Inputs.Keys
 )
 
 // Kinds of parameter.
 const (
-	Trained = "weight" // changed by its gradient
-	Moving  = "moving" // a moving statistic
+	Trained = "weight" // a parameter that is updated by its gradient
+	Moving  = "moving" // a moving statistic, such as the mean in batch normalization
 )
 
 // Kinds of prediction.
@@ -35,7 +35,7 @@ const (
 	Classes     = "classes"
 )
 
-// Manifest says what the tensors of a graph mean.
+// A Manifest describes the role of each tensor of a graph.
 type Manifest struct {
 	Format     int         `json:"format"`
 	Name       string      `json:"name"`
@@ -46,29 +46,29 @@ type Manifest struct {
 	Tables     []Table     `json:"tables"`
 	Parameters []Parameter `json:"parameters"`
 	Prediction Prediction  `json:"prediction"`
-	Loss       string      `json:"loss"` // tensor [N]
+	Loss       string      `json:"loss"` // name of the tensor with the loss of each example, of shape [N]
 	Ops        []string    `json:"ops"`
 	Check      SelfCheck   `json:"check"`
 }
 
-// Made names the versions of what wrote a file.
+// Made holds the versions of the software that wrote a file.
 type Made struct {
 	Tidemill   string `json:"tidemill"`
 	Keras      string `json:"keras"`
 	TensorFlow string `json:"tensorflow"`
 }
 
-// Part is another entry of the file.
+// A Part describes an entry of the archive other than the manifest.
 type Part struct {
 	Name   string `json:"name"`
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
 }
 
-// LabelType is what a graph learns to predict.
+// LabelType describes the label that a graph predicts.
 type LabelType struct {
-	Type    string `json:"type"`              // as tidemill.LabelSpec
-	Classes int    `json:"classes,omitempty"` // multiclass only
+	Type    string `json:"type"`              // same values as tidemill.LabelSpec.Type
+	Classes int    `json:"classes,omitempty"` // number of classes; set only for a multiclass label
 }
 
 // Input is a placeholder that is fed for each batch. Shape begins with -1 for the batch.
@@ -76,14 +76,13 @@ type Input struct {
 	Kind     string   `json:"kind"`
 	Tensor   string   `json:"tensor"`
 	Shape    []int    `json:"shape"`
-	Features []string `json:"features,omitempty"` // Numbers: as many as an example has values
-	Feature  string   `json:"feature,omitempty"`  // Rows, Present
-	Table    string   `json:"table,omitempty"`    // Rows
-	Gradient string   `json:"gradient,omitempty"` // Rows: tensor of the input's shape
+	Features []string `json:"features,omitempty"` // for kind Numbers, the feature name of each of an example's values
+	Feature  string   `json:"feature,omitempty"`  // for kinds Rows and Present, the feature that supplies the ids
+	Table    string   `json:"table,omitempty"`    // for kind Rows, the table in which the ids are looked up
+	Gradient string   `json:"gradient,omitempty"` // for kind Rows, the name of the gradient tensor, which has the input's shape
 }
 
-// Positions returns how many ids of an example a Rows or Present input has room for, and
-// whether it has an axis for them.
+// Positions returns how many ids per example a Rows or Present input can hold, and whether it has an axis for them.
 func (in *Input) Positions() (n int, axis bool) {
 	if in.Kind == Present || len(in.Shape) == 3 {
 		return in.Shape[1], true
@@ -91,39 +90,40 @@ func (in *Input) Positions() (n int, axis bool) {
 	return 1, false
 }
 
-// Table is a sparse table.
+// Table describes a sparse embedding table.
 type Table struct {
 	Name string `json:"name"`
 	Dim  int    `json:"dim"`
 	Init Init   `json:"init"`
 }
 
-// Init is how rows begin.
+// Init describes how new rows of a table are initialized.
 type Init struct {
-	Kind  string  `json:"kind"` // zero, normal, uniform, constant
+	Kind  string  `json:"kind"` // one of zero, normal, uniform and constant
 	Scale float32 `json:"scale,omitempty"`
 }
 
-// Parameter is a dense tensor that is fed.
+// A Parameter is a dense tensor that is fed to the graph through a placeholder.
 type Parameter struct {
-	Name         string  `json:"name"`
-	Kind         string  `json:"kind"`
-	Tensor       string  `json:"tensor"`
-	Shape        []int   `json:"shape"`
-	Gradient     string  `json:"gradient,omitempty"`     // Trained
-	Momentum     float32 `json:"momentum,omitempty"`     // Moving: in [0, 1)
-	Contribution string  `json:"contribution,omitempty"` // Moving: a batch turns v into Momentum·v + Contribution
+	Name     string  `json:"name"`
+	Kind     string  `json:"kind"`
+	Tensor   string  `json:"tensor"`
+	Shape    []int   `json:"shape"`
+	Gradient string  `json:"gradient,omitempty"` // for kind Trained, the name of the gradient tensor
+	Momentum float32 `json:"momentum,omitempty"` // for kind Moving, the decay factor, in [0, 1)
+	// for kind Moving, the name of a tensor; each batch updates the value v to Momentum·v + Contribution
+	Contribution string `json:"contribution,omitempty"`
 }
 
 // Prediction is the output of a model.
 type Prediction struct {
-	Tensor string `json:"tensor"` // [N] or [N, Width]
+	Tensor string `json:"tensor"` // name of the output tensor, of shape [N] or [N, Width]
 	Kind   string `json:"kind"`
 	Width  int    `json:"width"`
 }
 
-// SelfCheck is what the export found when it compared the graph with Keras: the largest
-// differences, relative to the largest value.
+// SelfCheck holds the result of the exporter's comparison of the graph with Keras: the largest differences, relative to
+// the largest value.
 type SelfCheck struct {
 	Rows     int     `json:"rows"`
 	Loss     float64 `json:"loss"`
@@ -140,7 +140,7 @@ func (r *reader) manifest(data []byte) (*Manifest, error) {
 		Format *int `json:"format"`
 	}
 	if err := json.Unmarshal(data, &format); err != nil {
-		return nil, r.bad("export the model again", "manifest.json is not what an export writes: %v", err)
+		return nil, r.bad("export the model again", "manifest.json is invalid: %v", err)
 	}
 	switch {
 	case format.Format == nil:
@@ -152,10 +152,10 @@ func (r *reader) manifest(data []byte) (*Manifest, error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	if err := d.Decode(m); err != nil {
-		return nil, r.bad("export the model again", "manifest.json is not what an export writes: %v", err)
+		return nil, r.bad("export the model again", "manifest.json is invalid: %v", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, r.bad("export the model again", "something follows the object in manifest.json")
+		return nil, r.bad("export the model again", "extra data follows the object in manifest.json")
 	}
 	return m, nil
 }

@@ -14,8 +14,8 @@ import (
 // Limits of a graph.
 const (
 	maxNodes     = 100_000
-	maxInputs    = 4096 // of a node
-	maxText      = 1024 // bytes of a name or a text attribute
+	maxInputs    = 4096 // number of inputs of a node
+	maxText      = 1024 // length of a name or a text attribute, in bytes
 	maxConstants = 256 << 20
 )
 
@@ -23,27 +23,27 @@ const (
 type node struct {
 	name    string
 	op      string
-	inputs  []edge // data first, then control
+	inputs  []edge // data inputs, followed by control inputs
 	attrs   map[string]value
-	outputs []uint64 // types
+	outputs []uint64 // TensorFlow DataType of each output
 }
 
-// edge is what a node takes: output of a node, or -1 where it only waits for it.
+// An edge is an input of a node. It refers to an output of another node, or has output -1 for a control dependency.
 type edge struct {
 	node   int
 	output int
-	name   string // as written
+	name   string // name of the input as written in the GraphDef
 }
 
-// value is an attribute's.
+// value is the value of an attribute.
 type value struct {
 	kind  string
-	int   int64    // int, type, bool
-	types []uint64 // list(type)
-	count int      // of a list
+	int   int64    // value of an attribute of kind int, type or bool
+	types []uint64 // value of an attribute of kind list(type)
+	count int      // number of elements of a list
 	text  string
 	shape shape
-	known bool // the shape's rank is known
+	known bool // true if the shape's rank is known
 	value constant
 }
 
@@ -67,7 +67,7 @@ func parseNode(b []byte) (*node, error) {
 			n.inputs = append(n.inputs, edge{name: string(d)})
 		case 4:
 			if len(d) > 0 {
-				return fmt.Errorf("it asks for device %.100q", d)
+				return fmt.Errorf("it requests device %.100q", d)
 			}
 		case 5:
 			return n.parseAttr(d)
@@ -102,7 +102,7 @@ func (n *node) parseAttr(b []byte) error {
 		return err
 	}
 	if _, twice := n.attrs[name]; twice {
-		return fmt.Errorf("attribute %.100q stands twice", name)
+		return fmt.Errorf("attribute %.100q appears twice", name)
 	}
 	v, err := parseValue(body)
 	if err != nil {
@@ -130,7 +130,7 @@ func parseValue(b []byte) (value, error) {
 			return nil
 		case 4:
 			if f.Kind != protowire.Fixed32Type {
-				return fmt.Errorf("field 4 is no float")
+				return fmt.Errorf("field 4 is not a float")
 			}
 			v.kind = "float"
 			if x := float64(math.Float32frombits(uint32(f.Bits))); math.IsNaN(x) || math.IsInf(x, 0) {
@@ -148,7 +148,7 @@ func parseValue(b []byte) (value, error) {
 		case 2:
 			v.kind, v.text = "string", string(d)
 			if len(d) > maxText || !utf8.Valid(d) {
-				return fmt.Errorf("it is a text of %d bytes, or no text", len(d))
+				return fmt.Errorf("its text of %d bytes is too long or not valid UTF-8", len(d))
 			}
 			return nil
 		case 7:
@@ -168,14 +168,13 @@ func parseValue(b []byte) (value, error) {
 		return f.unexpected()
 	})
 	if err == nil && v.kind == "" {
-		// A oneof whose member is an empty list is written as an empty message of field 1, so
-		// nothing at all is no value.
+		// Even an empty list is encoded, as an empty message in field 1. So a message without fields has no value.
 		err = fmt.Errorf("it has no value")
 	}
 	return v, err
 }
 
-// parseList reads an AttrValue.ListValue. An empty one fits every list.
+// parseList reads an AttrValue.ListValue. An empty list is valid for any element type.
 func (v *value) parseList(b []byte) error {
 	v.kind = "list"
 	return fields(b, func(f field) error {
@@ -207,7 +206,7 @@ func (v *value) parseList(b []byte) error {
 	})
 }
 
-// checkAttrs compares n's attributes with its op's and fills in what is left out.
+// checkAttrs validates n's attributes against its op's signature, and fills in the defaults of omitted ones.
 func (n *node) checkAttrs(sig *signature) error {
 	known := make(map[string]bool, len(sig.attrs))
 	for i := range sig.attrs {
@@ -233,15 +232,16 @@ func (n *node) checkAttrs(sig *signature) error {
 		}
 	}
 	if v, ok := n.attrs[fatal[n.op]]; ok && v.int != 0 {
-		return fmt.Errorf("attribute %s is %d: only 0 is taken, since TensorFlow ends the process where it does not know a rank", fatal[n.op], v.int)
+		return fmt.Errorf("attribute %s is %d: only 0 is supported, because TensorFlow crashes if it cannot determine a rank", fatal[n.op], v.int)
 	}
 	return nil
 }
 
-// fatal are attributes, by op, that TensorFlow computes a rank with and does not check.
+// fatal lists, by op, an attribute from which TensorFlow computes a rank without checking it. A value other than 0 can
+// crash the process.
 var fatal = map[string]string{"GatherV2": "batch_dims"}
 
-// check reports whether v is a value that a may have.
+// check returns an error if v is not a valid value for attribute a.
 func (a *attribute) check(v value) error {
 	list := strings.HasPrefix(a.kind, "list(")
 	switch {
@@ -264,7 +264,7 @@ func (a *attribute) check(v value) error {
 	return nil
 }
 
-// expand returns the types of args, as n's attributes say.
+// expand returns the type of each of args, resolved with n's attributes.
 func (n *node) expand(args []arg) ([]uint64, error) {
 	var out []uint64
 	for _, a := range args {
@@ -302,7 +302,7 @@ func splitTensor(s string) (node string, output int, ok bool) {
 	return node, int(k), node != ""
 }
 
-// goodName reports whether s is a name that TensorFlow takes for a node.
+// goodName reports whether TensorFlow accepts s as a node name.
 func goodName(s string) bool {
 	if s == "" || len(s) > maxText {
 		return false

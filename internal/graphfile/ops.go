@@ -17,17 +17,18 @@ var ops = sync.OnceValue(func() opTable { return parseOps(opsText) })
 // opTable lists the ops that a graph may use, and the reasons for refusing others.
 type opTable struct {
 	allowed map[string]signature
-	refused []refusal // the first that fits counts
+	refused []refusal // reasons for refusing ops; the first match applies
 }
 
-// signature is an op as TensorFlow's registry has it.
+// signature describes an op as in TensorFlow's op registry.
 type signature struct {
 	in, out []arg
 	attrs   []attribute
 }
 
-// arg is one argument or result: of a fixed type, of the type that attribute attr says, or one
-// of each type of attribute list; number says how many of it there are.
+// An arg describes an input or output of an op. Its type is either fixed or given by the attribute attr. If list is
+// set, it stands for one tensor per type in that attribute. If number is set, that attribute gives the number of
+// tensors.
 type arg struct {
 	fixed  uint64
 	attr   string
@@ -39,15 +40,15 @@ type arg struct {
 type attribute struct {
 	name     string
 	kind     string
-	optional bool     // it may be left out, and is value then
-	value    int64    // of an int or a type
-	bounded  bool     // an int, or the length of a list, is at least least
-	least    int64    //
-	types    types    // that a type may be
-	texts    []string // that a text may be; nil: any
+	optional bool     // true if the attribute may be omitted; it then defaults to value
+	value    int64    // default of an attribute of kind int or type
+	bounded  bool     // true if an int value, or the length of a list, has a minimum
+	least    int64    // the minimum, if bounded is set
+	types    types    // allowed values of an attribute of kind type
+	texts    []string // allowed values of a string attribute; nil allows any
 }
 
-// refusal is why ops with one of parts in their name are refused.
+// A refusal holds the reason and the remedy for refusing ops whose name contains one of parts.
 type refusal struct {
 	parts        []string
 	what, remedy string
@@ -78,8 +79,9 @@ func parseOps(text string) opTable {
 	return t
 }
 
-// parseOpArgs reads inputs or outputs: 3 is one of that DataType, T one of the type in attribute
-// T, T... one for each type in attribute T, and N*T as many as attribute N says.
+// parseOpArgs reads a list of inputs or outputs. A number such as 3 is a tensor of that DataType. T is a tensor of the
+// type in attribute T. T... is one tensor for each type in attribute T. N*T repeats T as many times as attribute N
+// specifies.
 func parseOpArgs(list string) []arg {
 	var args []arg
 	for word := range strings.FieldsFuncSeq(strings.Trim(list, "()"), func(r rune) bool { return r == ',' }) {

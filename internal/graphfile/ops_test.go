@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Inputs and outputs of the table name only attributes that their op has, each of the right kind.
+// In the table of ops, inputs and outputs refer only to attributes that their op has, and these have the right kind.
 func TestOpArgumentsNameAttributesOfTheirOp(t *testing.T) {
 	if len(ops().allowed) == 0 || len(ops().refused) == 0 {
 		t.Fatalf("the table has %d ops and %d refusals", len(ops().allowed), len(ops().refused))

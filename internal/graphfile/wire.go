@@ -10,19 +10,19 @@ import (
 	"github.com/tidemill/tidemill/internal/protofields"
 )
 
-// types is a set of TensorFlow's DataType numbers, a bit each.
+// types is a bit set of TensorFlow's DataType numbers.
 type types uint32
 
 func (t types) has(d uint64) bool { return d < 32 && t&(1<<d) != 0 }
 
-// Numbers of types that are named here.
+// The TensorFlow DataType numbers that this package refers to by name.
 const (
 	typeFloat  = 1
 	typeString = 7
 	typeUint64 = 23
 )
 
-// sizes are the bytes of a value, by type.
+// sizes maps a DataType number to the size of one value, in bytes.
 var sizes = map[uint64]int64{1: 4, 2: 8, 3: 4, 4: 1, 5: 2, 6: 1, 9: 8, 10: 1, 14: 2, 17: 2, 19: 2, 22: 4, 23: 8}
 
 // typeNames are TensorFlow's names of types, for messages.
@@ -39,7 +39,7 @@ func typeName(d uint64) string {
 	return fmt.Sprintf("type %d", d)
 }
 
-// field is one field of a message.
+// field is one field of a protobuf message.
 type field struct{ protofields.Field }
 
 // fields calls f for each field of a serialized message.
@@ -47,10 +47,10 @@ func fields(b []byte, f func(field) error) error {
 	return protofields.Each(b, func(v protofields.Field) error { return f(field{v}) })
 }
 
-// varint returns the field's number, which has to be a varint.
+// varint returns the field's value, which must be a varint.
 func (f field) varint() (uint64, error) {
 	if f.Kind != protowire.VarintType {
-		return 0, fmt.Errorf("field %d is no number", f.Number)
+		return 0, fmt.Errorf("field %d is not a number", f.Number)
 	}
 	return f.Bits, nil
 }
@@ -58,16 +58,16 @@ func (f field) varint() (uint64, error) {
 // data returns the field's bytes.
 func (f field) data() ([]byte, error) {
 	if f.Kind != protowire.BytesType {
-		return nil, fmt.Errorf("field %d is no text or message", f.Number)
+		return nil, fmt.Errorf("field %d is not a text or message", f.Number)
 	}
 	return f.Bytes, nil
 }
 
-// unexpected is the error for a field that the message is not known to have.
-func (f field) unexpected() error { return fmt.Errorf("it has a field %d that is not known", f.Number) }
+// unexpected returns the error for an unknown field.
+func (f field) unexpected() error { return fmt.Errorf("it has an unknown field %d", f.Number) }
 
-// packed calls add for each number of a repeated field, written packed or one by one; width is
-// 0 for varints, else the bytes of a number. It stops at limit.
+// packed calls add for each number of a repeated field, whether packed or not. width is the size of a number in bytes,
+// or 0 for varints. More than limit numbers are an error.
 func (f field) packed(width int, limit int, add func(uint64)) error {
 	b := f.Bytes
 	if f.Kind != protowire.BytesType {
@@ -107,7 +107,7 @@ type shape []int64
 
 const maxRank = 8
 
-// parseShape reads a TensorShapeProto. With exact, all sizes are known.
+// parseShape reads a TensorShapeProto. If exact is set, unknown sizes and an unknown rank are errors.
 func parseShape(b []byte, exact bool) (shape, error) {
 	s, unknown := shape{}, false
 	err := fields(b, func(f field) error {
@@ -124,7 +124,7 @@ func parseShape(b []byte, exact bool) (shape, error) {
 					v, err := f.varint()
 					size = int64(v)
 					return err
-				case 2: // a name, which nobody uses
+				case 2: // the dimension's name is ignored
 					_, err := f.data()
 					return err
 				}
@@ -158,7 +158,7 @@ func parseShape(b []byte, exact bool) (shape, error) {
 	return s, nil
 }
 
-// values returns the product of s's sizes, or false where it is more than limit.
+// values returns the product of the sizes in s, or false if it exceeds limit.
 func (s shape) values(limit int64) (int64, bool) {
 	n := int64(1)
 	for _, d := range s {
@@ -175,20 +175,20 @@ func (s shape) values(limit int64) (int64, bool) {
 	return n, n <= limit
 }
 
-// constant is what is known of a TensorProto.
+// constant holds the type, shape and size of a TensorProto, without its values.
 type constant struct {
 	dtype uint64
 	shape shape
-	bytes int64 // of its values once TensorFlow has made them
+	bytes int64 // size of the values once TensorFlow has materialized them
 }
 
-const maxConstant = 1 << 26 // values
+const maxConstant = 1 << 26 // limit on the number of values in one constant
 
-// parseTensor reads a TensorProto of numbers, and checks that its values fit its shape.
+// parseTensor reads a numeric TensorProto, and checks that its values match its shape.
 func parseTensor(b []byte) (constant, error) {
 	c := constant{shape: shape{}}
 	content, listed := int64(-1), int64(0)
-	list := uint64(0) // the type whose list of values it has
+	list := uint64(0) // DataType of the typed value list that the message uses; 0 if it has none
 	err := fields(b, func(f field) error {
 		count := func(width int, d uint64) error {
 			if list != 0 && list != d {
@@ -209,7 +209,7 @@ func parseTensor(b []byte) (constant, error) {
 			}
 			c.shape, err = parseShape(d, true)
 			return err
-		case 3: // a version, always 0
+		case 3: // field 3 is a version number, which is always 0
 			_, err := f.varint()
 			return err
 		case 4:
@@ -255,12 +255,12 @@ func parseTensor(b []byte) (constant, error) {
 	case content <= 0 && listed > n:
 		return c, fmt.Errorf("its shape %v takes %d values, and it has %d", c.shape, n, listed)
 	case listed > 0 && list != listOf(c.dtype):
-		return c, fmt.Errorf("it is of %s, and its values are listed as %s", typeName(c.dtype), typeName(list))
+		return c, fmt.Errorf("its type is %s, but its values are listed as %s", typeName(c.dtype), typeName(list))
 	}
 	return c, nil
 }
 
-// listOf returns the type whose list of a TensorProto holds values of type d.
+// listOf returns the DataType of the TensorProto list in which values of type d are stored.
 func listOf(d uint64) uint64 {
 	switch d {
 	case 3, 4, 5, 6, 17:

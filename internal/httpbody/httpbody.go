@@ -17,7 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// Default limits in bytes: of one body after decompression, and of all bodies in memory.
+// DefaultMax limits one body after decompression, and DefaultTotal limits all bodies in memory together. Both are in
+// bytes.
 const (
 	DefaultMax   = 64 << 20
 	DefaultTotal = 8 * DefaultMax
@@ -29,8 +30,8 @@ var (
 	ErrSlow     = fmt.Errorf("the body came too slowly: %w", tidemill.ErrInvalid)
 )
 
-// Account counts one request's part of the memory that all requests share. The first rpc.SmallBody bytes are free, so that small requests
-// are answered however large the others are.
+// An Account tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
+// charged, so that large requests cannot block small ones.
 type Account struct {
 	all     *rpc.Bodies
 	n, held int64
@@ -42,7 +43,7 @@ func NewAccount(all *rpc.Bodies) Account { return Account{all: all} }
 // Bytes returns the number of bytes counted so far.
 func (a *Account) Bytes() int64 { return a.n }
 
-// Add counts n more bytes. It returns tidemill.ErrUnavailable if all requests together have too many.
+// Add counts n more bytes. It returns tidemill.ErrUnavailable if all requests together exceed the memory limit.
 func (a *Account) Add(n int64) error {
 	a.n += n
 	more := a.n - rpc.SmallBody - a.held
@@ -53,15 +54,15 @@ func (a *Account) Add(n int64) error {
 	return a.all.Add(more)
 }
 
-// Release gives the bytes back.
+// Release returns the account's bytes to the shared limit.
 func (a *Account) Release() {
 	if a.held > 0 {
-		_ = a.all.Add(-a.held) // giving back never fails
+		_ = a.all.Add(-a.held) // a negative Add never fails
 		a.held = 0
 	}
 }
 
-// heldBody counts the bytes of a body, and refuses to read on when all bodies have too many.
+// heldBody charges the bytes that it reads to an Account, and fails when the shared memory limit is exceeded.
 type heldBody struct {
 	io.Reader
 	*Account
@@ -75,16 +76,17 @@ func (h *heldBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// steadyBody is a body as it comes from the client, which gets the less time the less of it has come.
+// steadyBody enforces a minimum transfer rate on a request body. Its read deadline moves forward with each byte
+// received.
 type steadyBody struct {
 	io.Reader
-	within func(time.Time) error // sets the deadline of reads
-	start  time.Time
-	n      int64
+	setDeadline func(time.Time) error // sets the connection's read deadline
+	start       time.Time
+	n           int64
 }
 
 func (b *steadyBody) Read(p []byte) (int, error) {
-	if err := b.within(b.start.Add(rpc.BodyGrace + time.Duration(b.n)*time.Second/rpc.BodyRate)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	if err := b.setDeadline(b.start.Add(rpc.BodyGrace + time.Duration(b.n)*time.Second/rpc.BodyRate)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	n, err := b.Reader.Read(p)
@@ -100,9 +102,9 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *Account) ([
 	if r.ContentLength > limit {
 		return nil, ErrTooLarge
 	}
-	within := http.NewResponseController(w).SetReadDeadline
-	defer within(time.Time{}) //nolint:errcheck // where it is not supported there was none
-	var in io.Reader = &steadyBody{Reader: http.MaxBytesReader(w, r.Body, limit), within: within, start: time.Now()}
+	setDeadline := http.NewResponseController(w).SetReadDeadline
+	defer setDeadline(time.Time{}) //nolint:errcheck // where it is not supported there was none
+	var in io.Reader = &steadyBody{Reader: http.MaxBytesReader(w, r.Body, limit), setDeadline: setDeadline, start: time.Now()}
 	encoding := strings.ToLower(strings.TrimSpace(strings.Join(r.Header.Values("Content-Encoding"), ",")))
 	switch encoding {
 	case "", "identity":
@@ -121,7 +123,7 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *Account) ([
 		defer z.Close()
 		in = z
 	default:
-		return nil, tidemill.Invalid("content encoding %.80q", "gzip, deflate or none", encoding)
+		return nil, tidemill.Invalid("unsupported content encoding %.80q", "use gzip, deflate or none", encoding)
 	}
 	data, err := readAll(&heldBody{io.LimitReader(in, limit+1), held}, r.ContentLength)
 	if err != nil {
@@ -133,7 +135,8 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *Account) ([
 	return data, nil
 }
 
-// readAll is io.ReadAll for a body that says how long it is: up to a megabyte it has its memory at once, without copies that are thrown away.
+// readAll is like io.ReadAll for a body of known length. It allocates up to a megabyte in advance, to avoid copies as
+// the buffer grows.
 func readAll(r io.Reader, length int64) ([]byte, error) {
 	var b bytes.Buffer
 	b.Grow(int(min(max(length, 0), 1<<20)) + bytes.MinRead)
@@ -149,7 +152,7 @@ func bodyError(err error, encoding string) error {
 	case errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, ErrSlow):
 		return err
 	case encoding != "":
-		return tidemill.Invalid("the body is no whole %s stream", "", encoding)
+		return tidemill.Invalid("the body is not a complete %s stream", "", encoding)
 	}
 	return tidemill.Invalid("the body ends early", "")
 }

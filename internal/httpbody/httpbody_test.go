@@ -9,11 +9,11 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// A client that stalls in the middle of a body gets the less time the less has come.
+// The read deadline depends on the bytes received so far, so a client that stalls early in a body times out sooner.
 func TestSlowBodies(t *testing.T) {
 	start := time.Now()
 	var until time.Time
-	b := &steadyBody{Reader: strings.NewReader(strings.Repeat(" ", 10*rpc.BodyRate)), within: func(d time.Time) error { until = d; return nil }, start: start}
+	b := &steadyBody{Reader: strings.NewReader(strings.Repeat(" ", 10*rpc.BodyRate)), setDeadline: func(d time.Time) error { until = d; return nil }, start: start}
 	if _, err := io.ReadAll(b); err != nil || until.Sub(start) < rpc.BodyGrace+9*time.Second {
 		t.Errorf("%v; the last read may take until %v", err, until.Sub(start))
 	}

@@ -8,7 +8,7 @@ import (
 	"unsafe"
 )
 
-// flags returns what Linux notes of the mapping that an address is in.
+// flags returns the VmFlags in /proc/self/smaps of the mapping that contains an address.
 func flags(t *testing.T, at uintptr) string {
 	t.Helper()
 	all, err := os.ReadFile("/proc/self/smaps")

@@ -2,5 +2,5 @@
 
 package hugepage
 
-// Advise asks for large pages under s where the system has to be asked; here it has not, or cannot be.
+// Advise requests huge pages for s on Linux. On this system it does nothing.
 func Advise[T any](s []T) {}

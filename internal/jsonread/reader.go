@@ -9,35 +9,36 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// ExactWhole bounds the whole numbers that a float64 tells from their neighbours.
+// ExactWhole is the limit below which a float64 represents every integer exactly.
 const ExactWhole = 1 << 53
 
-// maxDepth is how deep JSON may be nested, and maxKeys how many keys an object may have, with those of the objects that it is in: each
-// has to be remembered.
+// maxDepth limits the nesting of JSON. maxKeys limits the keys of an object and its enclosing objects together, because
+// each key is stored to detect duplicates.
 const (
 	maxDepth = 100
 	maxKeys  = 1 << 16
 )
 
-// Reader reads JSON text without building a tree: objects by callback, arrays of numbers
-// straight into typed slices. It refuses duplicate keys, invalid UTF-8, lone surrogates and
-// what is nested deeper than maxDepth or has more than maxKeys keys. NaN is a value, as Python's json writes it. Errors wrap tidemill.ErrInvalid and name the byte.
+// Reader reads JSON text without building a tree. It reads objects through callbacks, and arrays of numbers straight
+// into typed slices. It rejects duplicate keys, invalid UTF-8, lone surrogates, nesting deeper than maxDepth, and more
+// than maxKeys keys. It accepts NaN as a value, because Python's json writes it. Errors wrap tidemill.ErrInvalid and
+// give the byte offset.
 type Reader struct {
 	data  []byte
 	pos   int
 	depth int
-	keys  int // that are remembered
+	keys  int // number of keys currently stored in maps to detect duplicates
 }
 
 // New returns a Reader of data, which it keeps.
 func New(data []byte) Reader { return Reader{data: data} }
 
-// Fail returns an error that names what is wrong where the Reader stands.
+// Fail returns an error with the message what and the Reader's current byte offset.
 func (r *Reader) Fail(what string) error {
 	return &tidemill.InputError{Place: tidemill.Place{Offset: -1}, What: "JSON: " + what + " at byte " + strconv.Itoa(r.pos)}
 }
 
-// Next skips white space and returns the next byte without taking it; 0 at the end.
+// Next skips white space and returns the next byte without consuming it. It returns 0 at the end of the input.
 func (r *Reader) Next() byte {
 	for r.pos < len(r.data) {
 		switch c := r.data[r.pos]; c {
@@ -50,7 +51,7 @@ func (r *Reader) Next() byte {
 	return 0
 }
 
-// End refuses anything but white space.
+// End returns an error if anything but white space remains.
 func (r *Reader) End() error {
 	if r.Next(); r.pos < len(r.data) {
 		return r.Fail("more text after the value")
@@ -66,7 +67,7 @@ func (r *Reader) enter() error {
 	return nil
 }
 
-// Object calls field for each key; field takes the value.
+// Object reads an object and calls field for each key. field must consume the key's value.
 func (r *Reader) Object(field func(key string) error) error {
 	if r.Next() != '{' {
 		return r.Fail("an object is expected")
@@ -131,7 +132,8 @@ func (r *Reader) Object(field func(key string) error) error {
 	return nil
 }
 
-// Array calls element for each element; element takes it. It may take a run of the following ones too, which i then does not count.
+// Array reads an array and calls element for each element, which it must consume. It may also consume a run of
+// following elements; the index i does not count these.
 func (r *Reader) Array(element func(i int) error) error {
 	if r.Next() != '[' {
 		return r.Fail("an array is expected")
@@ -245,7 +247,7 @@ func (r *Reader) escape(dst []byte) ([]byte, error) {
 	return append(dst, c), nil
 }
 
-// hex reads four digits at p, or returns -1.
+// hex parses four hexadecimal digits at position p, or returns -1 if they are not there.
 func (r *Reader) hex(p int) rune {
 	if p+4 > len(r.data) {
 		return -1
@@ -313,7 +315,7 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 	return r.data[start:r.pos], whole, nil
 }
 
-// Word takes true, false or null if it is next.
+// Word consumes the literal w, such as true, false or null, if it comes next, and reports whether it did.
 func (r *Reader) Word(w string) bool {
 	r.Next()
 	if len(r.data)-r.pos < len(w) || string(r.data[r.pos:r.pos+len(w)]) != w {
@@ -334,7 +336,7 @@ func (r *Reader) Bool() (bool, error) {
 	return false, r.Fail("true or false is expected")
 }
 
-// Int reads a whole number of 64 bits; 3.0 and 1e3 are whole too.
+// Int reads a 64-bit integer. It also accepts forms such as 3.0 and 1e3.
 func (r *Reader) Int() (int64, error) {
 	text, whole, err := r.Number()
 	if err != nil {
@@ -353,7 +355,7 @@ func (r *Reader) Int() (int64, error) {
 	return int64(x), nil
 }
 
-// Skip takes any value and returns its text.
+// Skip consumes any value and returns its raw text.
 func (r *Reader) Skip() ([]byte, error) {
 	c := r.Next()
 	start := r.pos
@@ -383,7 +385,7 @@ func (r *Reader) Skip() ([]byte, error) {
 	return r.data[start:r.pos], err
 }
 
-// Clip cuts s to what an error text can bear.
+// Clip shortens s to about 200 bytes for use in an error message.
 func Clip(s string) string {
 	const most = 200
 	if len(s) <= most {

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// The reader takes nothing that the standard library refuses, but for NaN.
+// The reader accepts nothing that encoding/json rejects, except NaN.
 func FuzzSkip(f *testing.F) {
 	for _, s := range []string{`[[[[1,2]]]]`, `{"a":{"a":null,"b":[true,false]},"c":1e9}`, "\"\\u12", `-`, `[NaN, {"a": NaN}]`, `{"a":"\ud83d\ude00"}`, "\"\xff\"", "[1,]"} {
 		f.Add([]byte(s))

@@ -6,14 +6,15 @@ import (
 	"unicode/utf8"
 )
 
-// This file reads runs of array elements in one loop, which is several times as fast as a callback for each. A run begins after an
-// element, takes each following one with its comma, and ends before the first that is not of the simple form. The caller goes on from
-// there with the general methods, so runs never report an error.
+// This file reads runs of simple array elements in one loop, which is several times as fast as a callback for each. A
+// run begins after an element, consumes each following element with its comma, and stops before the first one that is
+// not simple. The caller continues from there with the general methods, so runs never report an error.
 
-// maxRunDigits is the most digits of a whole number in a run: so many fit an int64.
+// maxRunDigits is the maximum number of digits of an integer in a run. Such a number always fits an int64.
 const maxRunDigits = 18
 
-// AppendIntRun appends the run of whole numbers from lo to hi that follows an array's element, up to dst's capacity.
+// AppendIntRun appends to dst the run of integers in [lo, hi] that follows an array element. It stops when dst reaches
+// its capacity.
 func (r *Reader) AppendIntRun(dst []int64, lo, hi int64) []int64 {
 	data := r.data
 	for len(dst) < cap(dst) {
@@ -30,8 +31,9 @@ func (r *Reader) AppendIntRun(dst []int64, lo, hi int64) []int64 {
 	return dst
 }
 
-// AppendTextRun appends the run of ASCII strings without escapes that follows an array's element: their contents to text, and where
-// each ends there to ends, up to the capacity of ends. The caller checks that text's length still fits an int32.
+// AppendTextRun reads the run of ASCII strings without escapes that follows an array element. It appends their contents
+// to text and their end offsets to ends, and stops when ends reaches its capacity. The caller checks that the length of
+// text still fits an int32.
 func (r *Reader) AppendTextRun(text []byte, ends []int32) ([]byte, []int32) {
 	data := r.data
 	for len(ends) < cap(ends) {
@@ -49,7 +51,7 @@ func (r *Reader) AppendTextRun(text []byte, ends []int32) ([]byte, []int32) {
 	return text, ends
 }
 
-// skipRun takes the run of such numbers and strings, in any mixture, that follows an array's element.
+// skipRun consumes the run of simple integers and strings, in any mixture, that follows an array element.
 func (r *Reader) skipRun() {
 	data := r.data
 	for {
@@ -69,7 +71,8 @@ func (r *Reader) skipRun() {
 	}
 }
 
-// afterComma returns the place of the byte after a comma at pos and at most one space, or -1 if there is no such comma or byte.
+// afterComma expects a comma at pos, optionally followed by one space, and returns the position of the next byte. It
+// returns -1 if there is no comma or the input is about to end.
 func afterComma(data []byte, pos int) int {
 	if pos+2 >= len(data) || data[pos] != ',' {
 		return -1
@@ -80,7 +83,7 @@ func afterComma(data []byte, pos int) int {
 	return pos + 1
 }
 
-// shortInt reads a whole number of at most maxRunDigits digits at pos. end is -1 if anything else is there.
+// shortInt reads an integer of at most maxRunDigits digits at pos. end is -1 if anything else is there.
 func shortInt(data []byte, pos int) (x int64, end int) {
 	negative := data[pos] == '-'
 	if negative {
@@ -99,11 +102,13 @@ func shortInt(data []byte, pos int) (x int64, end int) {
 	return x, end
 }
 
-// plainEnd returns the place of the first quote, backslash, control character or byte beyond ASCII from pos on, or len(data).
+// plainEnd returns the position of the first quote, backslash, control character or non-ASCII byte from pos on, or
+// len(data).
 func plainEnd(data []byte, pos int) int {
 	const ones, high = 0x0101010101010101, 0x8080808080808080
 	for ; pos+8 <= len(data); pos += 8 {
-		// A byte's high bit ends up set if the byte is one of those. Borrows only spoil the bytes after the first such one.
+		// Test eight bytes at once. A byte's high bit ends up set if the byte is special. Borrows corrupt only the
+		// bytes after the first special one.
 		w := binary.LittleEndian.Uint64(data[pos:])
 		if found := (w | (w - ones*' ') | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & high; found != 0 {
 			return pos + bits.TrailingZeros64(found)/8

@@ -24,7 +24,7 @@ func TestPlainEndFindsEachByteAtEachPlace(t *testing.T) {
 	}
 }
 
-// An array gives the same values, or the same error, with runs and without.
+// An array gives the same values, or the same error, whether or not it is read with the run methods.
 func FuzzRuns(f *testing.F) {
 	for _, s := range []string{
 		`[1,2, 3,-4,0,-0,5.0,6e1,7E1,8]`, `[1,007]`, `[1,-]`, `[1,2,]`, `[1,2`, `[1, `, `[1,999999999999999999,9223372036854775807,9223372036854775808]`,

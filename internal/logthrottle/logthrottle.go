@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	sayAgain = time.Minute
-	mostSaid = 1024 // kept in mind
+	repeatInterval = time.Minute
+	maxMessages    = 1024 // limit on the distinct messages that are tracked
 )
 
-// New returns a handler that passes lines on to next.
+// New returns a rate-limiting handler that passes records on to next.
 func New(next slog.Handler) slog.Handler {
-	return &handler{next: next, said: &memory{lines: map[string]*line{}}}
+	return &handler{next: next, recent: &history{lines: map[string]*line{}}}
 }
 
 type frequent struct{}
@@ -29,9 +29,9 @@ type frequent struct{}
 func Frequent(ctx context.Context) context.Context { return context.WithValue(ctx, frequent{}, true) }
 
 type handler struct {
-	next slog.Handler
-	said *memory // of all that came from one New
-	with string  // attributes and groups that each line has
+	next   slog.Handler
+	recent *history // recent messages, shared by all handlers derived from one call of New
+	with   string   // attributes and groups that this handler adds to each record, as text
 }
 
 // Enabled implements slog.Handler.
@@ -39,16 +39,16 @@ func (h *handler) Enabled(ctx context.Context, l slog.Level) bool { return h.nex
 
 // WithAttrs implements slog.Handler.
 func (h *handler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &handler{h.next.WithAttrs(attrs), h.said, h.with + fmt.Sprint(attrs)}
+	return &handler{h.next.WithAttrs(attrs), h.recent, h.with + fmt.Sprint(attrs)}
 }
 
 // WithGroup implements slog.Handler.
 func (h *handler) WithGroup(name string) slog.Handler {
-	return &handler{h.next.WithGroup(name), h.said, h.with + name + "."}
+	return &handler{h.next.WithGroup(name), h.recent, h.with + name + "."}
 }
 
-// varies is what differs between lines of one reason: who connected from which port, the number that a service gave to
-// a request, and how long something took.
+// varies matches the parts that differ between repeats of one message: port numbers, request and host ids, and
+// durations.
 var varies = regexp.MustCompile(`:[0-9]{4,5}\b|(?i:request ?id|host ?id)[:=] ?[^ ,]*|\b[0-9.]+(ns|µs|ms|s)\b`)
 
 // Handle implements slog.Handler.
@@ -62,7 +62,7 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 		fmt.Fprint(&text, " ", a)
 		return true
 	})
-	more, quiet := h.said.note(varies.ReplaceAllString(text.String(), ""), r.Time)
+	more, quiet := h.recent.record(varies.ReplaceAllString(text.String(), ""), r.Time)
 	if quiet {
 		return nil
 	}
@@ -73,29 +73,30 @@ func (h *handler) Handle(ctx context.Context, r slog.Record) error {
 	return h.next.Handle(ctx, r)
 }
 
-// memory of what was said.
-type memory struct {
+// history tracks recently logged messages.
+type history struct {
 	mu    sync.Mutex
-	lines map[string]*line // guarded by mu
+	lines map[string]*line // state of each message, by its text; guarded by mu
 }
 
 type line struct {
-	at   time.Time // when it passed last
-	more int       // since then
+	at         time.Time // time when the message was last logged
+	suppressed int       // number of repeats that were suppressed since the message was last logged
 }
 
-// note reports whether a line was said within a minute, and else how many were kept back since.
-func (m *memory) note(text string, at time.Time) (more int, quiet bool) {
+// record registers an occurrence of a message. quiet is true if the message was logged within the last minute.
+// Otherwise more is the number of repeats suppressed since it was last logged.
+func (m *history) record(text string, at time.Time) (more int, quiet bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l := m.lines[text]
-	if l != nil && at.Sub(l.at) < sayAgain {
-		l.more++
+	if l != nil && at.Sub(l.at) < repeatInterval {
+		l.suppressed++
 		return 0, true
 	}
 	if l != nil {
-		more = l.more
-	} else if len(m.lines) >= mostSaid {
+		more = l.suppressed
+	} else if len(m.lines) >= maxMessages {
 		clear(m.lines)
 	}
 	m.lines[text] = &line{at: at}

@@ -23,7 +23,7 @@ func TestOneLineAMinute(t *testing.T) {
 	}
 	one, two := h.WithAttrs([]slog.Attr{slog.String("job", "one")}), h.WithAttrs([]slog.Attr{slog.String("job", "two")})
 	for i := range 120 {
-		// The same reason, each time from another port, with another number and after another time.
+		// The errors differ only in their port, duration and request id, so they count as one message.
 		err := fmt.Errorf("127.0.0.1:%d refused after %dms, RequestID: X%d, AccessDenied", 40000+i, i, i)
 		say(i, one, slog.LevelWarn, "will try again", "err", err)
 		say(i, one, slog.LevelInfo, "a version is live", "version", i)

@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// Client asks one endpoint. It is safe for concurrent use.
+// A Client sends requests to one endpoint. It is safe for concurrent use.
 type Client struct {
 	conn grpc.ClientConnInterface
 	rpc  servingpb.GRPCInferenceServiceClient
@@ -35,7 +35,7 @@ func New(conn grpc.ClientConnInterface) *Client {
 	return &Client{conn, servingpb.NewGRPCInferenceServiceClient(conn)}
 }
 
-// Columns returns the names of the columns that a model wants, in its order.
+// Columns returns the names of a model's input columns, in the model's order.
 func (c *Client) Columns(ctx context.Context, model string) ([]string, error) {
 	m, err := c.rpc.ModelMetadata(ctx, &servingpb.ModelMetadataRequest{Name: model})
 	if err != nil {
@@ -48,31 +48,32 @@ func (c *Client) Columns(ctx context.Context, model string) ([]string, error) {
 	return names, nil
 }
 
-// Input is a column that a model wants, with the datatype of its tensor.
+// An Input is a column of a model, with the datatype of its tensor.
 type Input struct {
 	Name, Datatype string
-	List           bool // a row has several values
+	List           bool // true if the column holds a list of values in each row
 }
 
-// Inputs returns the columns that a version of a model wants; version "" is the champion.
+// Inputs returns the required input columns of a model version. Version "" means the champion.
 func (c *Client) Inputs(ctx context.Context, model, version string) ([]Input, error) {
 	d, err := c.Describe(ctx, model, version)
 	return d.Wants, err
 }
 
-// Description is what a version of a model takes and can show.
+// A Description lists the inputs and the optional outputs of a model version.
 type Description struct {
-	Wants []Input // what a request has to have
-	Fills []Input // what it fills in unless rows have it
-	Makes []Input // what it makes of a row; see Explain
-	// Version and MaxRows are known only of a held version; otherwise they are Unresolved and 0. Version 0 is a constant.
+	Wants []Input // columns that a request must contain
+	Fills []Input // optional columns, which the replica fills in if a request lacks them
+	Makes []Input // computed columns that the replica can return; see Explain
+	// Version and MaxRows are set only for a held version; otherwise they are Unresolved and 0. Version 0 is the
+	// constant baseline.
 	Version int64
 	MaxRows int
 	// Time is the column of Fills that holds the event time, or "".
 	Time string
 }
 
-// Describe returns what a version of a model takes; version "" is the champion.
+// Describe returns the Description of a model version. Version "" means the champion.
 func (c *Client) Describe(ctx context.Context, model, version string) (Description, error) {
 	m, err := c.rpc.ModelMetadata(ctx, &servingpb.ModelMetadataRequest{Name: model, Version: version})
 	if err != nil {
@@ -89,7 +90,7 @@ func (c *Client) Describe(ctx context.Context, model, version string) (Descripti
 	if v := m.Parameters["version"]; v != nil {
 		d.Version = v.GetInt64Param()
 	}
-	d.Wants = slices.DeleteFunc(d.Wants, func(i Input) bool { // the event time is listed as both
+	d.Wants = slices.DeleteFunc(d.Wants, func(i Input) bool { // the event-time column is listed as both required and optional
 		both := slices.ContainsFunc(d.Fills, func(o Input) bool { return o.Name == i.Name })
 		if both {
 			d.Time = i.Name
@@ -99,18 +100,20 @@ func (c *Client) Describe(ctx context.Context, model, version string) (Descripti
 	return d, nil
 }
 
-// Answer is predictions with the version that made them.
+// An Answer holds predictions and the version that made them.
 type Answer struct {
 	Version int64
-	// Cut is what was learned, as offsets by partition, where that is more than the stored version of that number knows; else "".
+	// Cut is the cut that live updates have advanced the version to, as offsets by partition. It is "" if the version
+	// has no live updates.
 	Cut         string
-	Predictions []float32 // [rows × Outputs]
+	Predictions []float32 // predictions in row-major order, [rows × Outputs]
 	Outputs     int
-	// Wide are the predictions of a model whose label has an offset, of which Predictions has too few digits; else nil.
+	// Wide holds the predictions as float64 if the model's label has an offset, because float32 then has too few
+	// digits. Otherwise it is nil.
 	Wide []float64
 }
 
-// Predict sends the named columns of rows; version "" is the champion.
+// Predict requests predictions for rows, sending only the named columns. Version "" means the champion.
 func (c *Client) Predict(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch) (Answer, error) {
 	req, err := request(model, version, columns, rows)
 	if err != nil {
@@ -123,20 +126,22 @@ func (c *Client) Predict(ctx context.Context, model, version string, columns []s
 	return answer(resp)
 }
 
-// Explained is an Answer with what the version made of the rows before it predicted.
+// Explained is an Answer together with the computed columns and contributions that were requested.
 type Explained struct {
 	Answer
-	Made arrow.RecordBatch // the columns that were asked for; the caller releases it
-	// MemoryThrough is when the newest row was appended that columns remember; zero: none do, or there is no row.
+	Made arrow.RecordBatch // the requested computed columns; the caller releases the batch
+	// MemoryThrough is the append time of the newest row in the windowed aggregates. It is zero if the model has none
+	// or they have no row yet.
 	MemoryThrough time.Time
-	Stale         bool           // what they remember is no longer kept up, or the version is old
-	Contributions *Contributions // nil: they were not asked for
-	Words         [][]Word       // by row, if they were asked for
+	Stale         bool           // true if the windowed aggregates are no longer being updated, or the version is old
+	Contributions *Contributions // contributions of the columns; nil unless requested
+	Words         [][]Word       // contributions of words, indexed by row; nil unless requested
 }
 
 const prediction = "prediction"
 
-// Explain is Predict that also asks for made, some columns of Description.Makes, and for details. Details allow at most 64 rows.
+// Explain is like Predict, but also requests the columns in made, which must be in Description.Makes, and the
+// contributions that detail selects. A request for contributions may have at most 64 rows.
 func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail Detail) (*Explained, error) {
 	req, err := request(model, version, columns, rows)
 	if err != nil {
@@ -194,7 +199,8 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 	return e, nil
 }
 
-// madeColumn decodes an output of n rows that the model has made. One with two dimensions is a history.
+// madeColumn decodes a computed column of n rows from a response. An output with two dimensions is a history column, a
+// padded list per row.
 func madeColumn(o *servingpb.ModelInferResponse_InferOutputTensor, raw []byte, n int) (arrow.Array, error) {
 	nulls := o.Parameters[servingpb.ParamNulls].GetStringParam()
 	if len(o.Shape) != 2 {
@@ -211,10 +217,10 @@ func madeColumn(o *servingpb.ModelInferResponse_InferOutputTensor, raw []byte, n
 	return tensor.Unpad(elements, n)
 }
 
-// Prepared is a request that is encoded, so that sending it costs a client little.
+// Prepared is a request that is already encoded, so that sending it is cheap.
 type Prepared struct{ message rpc.Encoded }
 
-// Prepare encodes what Predict would send.
+// Prepare encodes the request that Predict would send.
 func Prepare(model, version string, columns []string, rows arrow.RecordBatch) (*Prepared, error) {
 	req, err := request(model, version, columns, rows)
 	if err != nil {
@@ -238,7 +244,7 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 	for _, name := range columns {
 		at := rows.Schema().FieldIndices(name)
 		if len(at) == 0 {
-			return nil, tidemill.Invalid("the rows have no column %q", "the model wants it", name)
+			return nil, tidemill.Invalid("the rows have no column %q", "the model needs it", name)
 		}
 		col, shape := rows.Column(at[0]), []int64{rows.NumRows()}
 		var err error
@@ -274,7 +280,7 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 	return req, nil
 }
 
-// Less returns the predictions without the offset of the model's label, as the model computed them.
+// Less returns the predictions minus the offset of the model's label, which is how the model computed them.
 func (a Answer) Less(offset float64) []float32 {
 	if a.Wide == nil {
 		return a.Predictions
@@ -286,7 +292,7 @@ func (a Answer) Less(offset float64) []float32 {
 	return out
 }
 
-// answer reads what the service of a model answers.
+// answer decodes an inference response.
 func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
 	if len(resp.Outputs) != 1 || len(resp.RawOutputContents) != 1 || len(resp.RawOutputContents[0])%4 != 0 {
 		return Answer{}, fmt.Errorf("the answer has %d outputs: %w", len(resp.Outputs), tidemill.ErrCorrupt)

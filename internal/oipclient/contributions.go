@@ -10,24 +10,26 @@ import (
 	"github.com/tidemill/tidemill/internal/tensor"
 )
 
-// Contributions say what each column of the model adds to each row's score: the log-odds of a probability, those of each class relative to the mean over
-// classes, or the number itself.
+// Contributions holds how much each column adds to each row's score. The score is the log-odds for a binary model, each
+// class's log-probability relative to the mean over classes for a multiclass model, and the predicted number for
+// regression.
 type Contributions struct {
 	Columns []string
-	Values  []float64 // [rows × columns+1 × outputs]; the last ones of a row are the base value
-	// Classes are the labels in the order of the outputs, or the negative and the positive one of a binary model. They are nil for
-	// regression, and from a replica of an earlier release.
+	Values  []float64 // contributions, [rows × columns+1 × outputs]; each row's last entry is the base value
+	// Classes holds the class labels in the order of the outputs, or the negative and the positive label of a binary
+	// model. It is nil for regression, and if the replica runs an earlier release.
 	Classes []string
-	// Background is "recent" if rows were compared with a sample of recent rows, and "probes" if with the version's probe rows.
+	// Background names the rows that contributions are relative to: "recent" for a sample of recent rows, or "probes"
+	// for the version's probe rows.
 	Background string
 }
 
-// Contributing is the output that has them.
+// Contributing is the name of the response output that holds the contributions.
 const Contributing = "contributions"
 
 const wordsOutput = "word_contributions"
 
-// Detail says which contributions Explain asks for. Each level includes the one before it.
+// Detail selects the contributions that Explain requests. Each level includes the one before it.
 type Detail int
 
 // Levels of Detail.
@@ -41,10 +43,10 @@ const (
 type Word struct {
 	Column string `json:"column"`
 	Word   string `json:"word"`
-	Value  any    `json:"contribution"` // a float64, or a []any with one for each class
+	Value  any    `json:"contribution"` // a float64, or a []any with one value per class
 }
 
-// decodeWords reads the output wordsOutput.
+// decodeWords decodes the response output named by wordsOutput.
 func decodeWords(raw []byte, rows int) ([][]Word, error) {
 	column, err := tensor.Decode("BYTES", raw, "", rows)
 	if err != nil {
@@ -60,7 +62,7 @@ func decodeWords(raw []byte, rows int) ([][]Word, error) {
 	return out, nil
 }
 
-// newContributions reads the output Contributing.
+// newContributions decodes the response output named by Contributing.
 func newContributions(parameter func(name string) string, raw []byte, rows, outputs int) (*Contributions, error) {
 	c := &Contributions{Background: parameter("background")}
 	if err := json.Unmarshal([]byte(parameter("columns")), &c.Columns); err != nil {

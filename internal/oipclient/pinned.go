@@ -16,17 +16,18 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// holdPrefix before a version's name asks the replica to load the version if necessary, and to keep it loaded.
+// holdPrefix, put before a version's name, requests that the replica load the version if necessary and keep it loaded.
 const holdPrefix = "hold:"
 
 const (
 	renewEvery     = time.Second      // a replica may release a held version after five idle seconds
-	requestTimeout = 2 * time.Minute  // includes loading the version
-	readyTimeout   = 20 * time.Second // for a replica that is not ready
+	requestTimeout = 2 * time.Minute  // limit for one request, including the time to load the version
+	readyTimeout   = 20 * time.Second // how long to retry while a replica is not ready
 	requestRows    = 256
 )
 
-// Unresolved is the number of a version that a replica of an earlier release has not named yet.
+// Unresolved stands for an unknown version number. A replica of an earlier release reveals the number only in its first
+// answer.
 const Unresolved = -1
 
 // Pinned sends any number of requests to one stored version of a model, without its live updates. It is safe for concurrent use.
@@ -39,8 +40,8 @@ type Pinned struct {
 	stop   func()
 
 	mu       sync.Mutex // guards the fields below, and Description.Version
-	name     string     // by which requests ask for the version
-	constant *Answer    // one row's answer, if a constant is pinned
+	name     string     // version name that requests use
+	constant *Answer    // cached answer for one row, if the pinned version is the constant baseline
 }
 
 // Pin resolves a version's name, where "" is the champion, and holds the version until Close.
@@ -51,7 +52,8 @@ func (c *Client) Pin(ctx context.Context, model, version string) (*Pinned, error
 	p := &Pinned{client: c, model: model, name: version, stop: func() {}}
 	var err error
 	p.Description, err = c.Describe(ctx, model, holdPrefix+version)
-	if errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) { // an earlier release, or a name that is wrong anyway
+	// either the replica runs an earlier release without holds, or the name is invalid anyway
+	if errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
 		p.Description, err = c.Describe(ctx, model, version)
 		return p, err
 	}
@@ -63,7 +65,7 @@ func (c *Client) Pin(ctx context.Context, model, version string) (*Pinned, error
 	var renewing sync.WaitGroup
 	renewing.Go(func() {
 		for retry.Sleep(ctx, renewEvery) {
-			_, _ = c.Describe(ctx, model, name) // the next prediction reports a failure
+			_, _ = c.Describe(ctx, model, name) // if renewal fails, the next prediction reports the error
 		}
 	})
 	p.name, p.stop = name, func() { cancel(); renewing.Wait() }
@@ -73,14 +75,15 @@ func (c *Client) Pin(ctx context.Context, model, version string) (*Pinned, error
 // Close lets the replica release the version.
 func (p *Pinned) Close() { p.stop() }
 
-// Name returns the name by which a request reaches the version.
+// Name returns the version name to use in a request.
 func (p *Pinned) Name() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.name
 }
 
-// Answered checks the version that an answer names. The first answer settles a version that is Unresolved.
+// Answered returns an error if an answer came from a version other than the pinned one. If the version is still
+// Unresolved, the first answer determines it.
 func (p *Pinned) Answered(version int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -117,7 +120,7 @@ func (p *Pinned) request(ctx context.Context, columns []string, rows arrow.Recor
 	p.mu.Lock()
 	name, constant := p.name, p.constant
 	p.mu.Unlock()
-	if constant != nil { // the replica may have a newer constant by now
+	if constant != nil { // reuse the first answer, because the replica's constant baseline may have changed since
 		return Answer{Outputs: constant.Outputs, Predictions: slices.Repeat(constant.Predictions, n), Wide: slices.Repeat(constant.Wide, n)}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -144,7 +147,8 @@ func (p *Pinned) request(ctx context.Context, columns []string, rows arrow.Recor
 	return a, nil
 }
 
-// Columns returns the columns to send of rows with this schema: all required ones, and the optional ones that the rows have.
+// Columns returns the columns to send for rows with this schema: all required ones, and the optional ones that the rows
+// have.
 func (d *Description) Columns(schema *arrow.Schema) []string {
 	var names []string
 	for _, in := range d.Wants {

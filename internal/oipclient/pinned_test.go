@@ -21,10 +21,11 @@ import (
 	"github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// replica answers each request with the next of some versions, and with the request's number as the prediction.
+// replica is a fake server. It answers each request with the next entry of versions, and with the request's number as
+// the prediction.
 type replica struct {
 	grpc.ClientConnInterface
-	holds    bool // false for an earlier release
+	holds    bool // whether the replica supports holding a version; false imitates an earlier release
 	versions []int64
 	asked    []string
 	renewals atomic.Int64
@@ -55,7 +56,7 @@ func TestPinned(t *testing.T) {
 	for name, test := range map[string]struct {
 		replica *replica
 		asked   []string
-		last    float32 // the last prediction; 0 means an error
+		last    float32 // expected last prediction; 0 means that an error is expected
 	}{
 		"a held version":                    {&replica{holds: true, versions: []int64{7, 7}}, []string{"hold:7", "hold:7"}, 2},
 		"a constant":                        {&replica{holds: true, versions: []int64{0, 0}}, []string{"hold:0"}, 1},

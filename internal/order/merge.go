@@ -7,29 +7,31 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// NoTime is the Time of a row that has none.
+// NoTime is the Time of a row without an event time.
 const NoTime = math.MinInt64
 
-// lookahead is the number of later rows of its partition with which a row's time is compared. If more than a quarter of them,
-// and at least two, are earlier, the row takes the earliest time. A row with a wrong clock in the future would otherwise hold up its
-// partition until all others have reached that time. A single late row does not move the rows before it.
+// lookahead is the number of following rows in the same partition with which a row's time is compared. If more than a
+// quarter of them, and at least two, are earlier, the row is ordered by the earliest of their times. Otherwise a row
+// with a wrong time in the future would hold up its partition until all others had reached that time. A single late row
+// does not move the rows before it.
 const lookahead = 8
 
-// A Row is the part of a row that decides its rank.
+// A Row holds the fields of a topic row that determine its rank.
 type Row struct {
 	Offset int64
-	// Time is the event time. A row with NoTime follows the row before it at once.
+	// Time is the event time. A row with NoTime directly follows the previous row of its partition.
 	Time int64
 	// Written and Index order the rows of equal Time: when the producer wrote the row, and its number in that write.
 	Written int64
 	Index   int32
 }
 
-// MergeConfig says which offsets a Merge orders. All cuts are by the topic's partitions.
+// MergeConfig defines which offsets a Merge orders. All cuts are indexed by the topic's partitions.
 type MergeConfig struct {
 	// From is the first offset of each partition.
 	From tidemill.Cut
-	// Stops are cuts that the merged log passes through, in this order. A partition beyond a stop's length waits for the next stop.
+	// Stops are cuts that the merged log passes through, in this order. A partition for which a stop has no entry waits
+	// for the next stop.
 	Stops []tidemill.Cut
 	// Bounded ends the log at the last stop.
 	Bounded bool
@@ -45,25 +47,26 @@ type MergeConfig struct {
 // the Merge began. A job that restarts from a snapshot therefore finds the same order again.
 type Merge struct {
 	parts    []partition
-	stops    []tidemill.Cut // not yet reached
+	stops    []tidemill.Cut // stops that have not been reached yet
 	bounded  bool
-	even     bool  // the partitions' stretches end within one offset of each other
+	even     bool  // true if the partitions' values of to differ by at most one; positions are then plain offsets
 	heads    []int // a heap of the partitions that have a row to take
 	buffered int
 }
 
 // partition is the state of one partition in a Merge.
 type partition struct {
-	rows []Row // read and not taken
-	// Offsets below next have a rank, below read were added, and below end exist. Those below released must get a rank soon.
+	rows []Row // rows that were added but have no rank yet
+	// Offsets below next have a rank. Offsets below read were added. Offsets below end exist in the topic. Offsets
+	// below released must get a rank soon.
 	next, read, end, released int64
-	limit                     int64 // the next stop
-	from, to                  int64 // the stretch in which positions are measured
+	limit                     int64 // this partition's offset in the next stop
+	from, to                  int64 // range of offsets relative to which a row's position is measured
 	time                      int64 // the time by which rows[0] is compared
 	position                  float64
 }
 
-// NewMerge returns a Merge that has no rows yet. end is the present end of each partition.
+// NewMerge returns a Merge that has no rows yet. end is the current end of each partition.
 func NewMerge(cfg MergeConfig, end tidemill.Cut) *Merge {
 	m := &Merge{parts: make([]partition, len(cfg.From)), stops: slices.Clone(cfg.Stops), bounded: cfg.Bounded}
 	for p, from := range cfg.From {
@@ -74,7 +77,7 @@ func NewMerge(cfg MergeConfig, end tidemill.Cut) *Merge {
 	return m
 }
 
-// at returns a component of a cut, or 0 if the cut is shorter.
+// at returns the offset of partition p in a cut, or 0 if the cut is shorter.
 func at(c tidemill.Cut, p int) int64 {
 	if p < len(c) {
 		return c[p]
@@ -82,21 +85,22 @@ func at(c tidemill.Cut, p int) int64 {
 	return 0
 }
 
-// Add appends the rows of a partition's offsets below read. end is the partition's end as far as it is known.
+// Add appends the next rows of partition p, which has now been read up to offset read. end is the partition's latest
+// known end.
 func (m *Merge) Add(p int, rows []Row, read, end int64) {
 	q := &m.parts[p]
 	q.rows, q.read, q.end = append(q.rows, rows...), read, max(q.end, read, end)
 	m.buffered += len(rows)
 }
 
-// Release lets Take go on until a partition's offsets below next have a rank. Rows that are not released get a rank only if they
-// come before a released row.
+// Release allows Take to continue until a partition's offsets below next have a rank. Rows that are not released get a
+// rank only if they come before a released row.
 func (m *Merge) Release(p int, next int64) { m.parts[p].released = max(m.parts[p].released, next) }
 
 // Buffered returns the number of rows that were added and have no rank yet.
 func (m *Merge) Buffered() int { return m.buffered }
 
-// Low reports whether a partition has so few rows here that Take may soon have to wait for its next ones.
+// Low reports whether so few rows of a partition are buffered that Take may soon have to wait for more.
 func (m *Merge) Low(p int) bool { return len(m.parts[p].rows) <= lookahead }
 
 // CaughtUp reports whether every released offset has a rank, and no partition is known to have offsets that were not added.
@@ -139,7 +143,8 @@ func (m *Merge) passStops() (passed bool) {
 	return passed
 }
 
-// measure begins a new stretch, up to the known ends, once every partition has passed the present one.
+// measure starts new ranges for measuring positions, up to the known ends, once every partition has passed its current
+// range.
 func (m *Merge) measure() {
 	passed := !slices.ContainsFunc(m.parts, func(q partition) bool { return q.next < q.to })
 	least, most := int64(math.MaxInt64), int64(0)
@@ -153,8 +158,8 @@ func (m *Merge) measure() {
 	m.even = most-least <= 1
 }
 
-// Take gives a rank to the next offsets, about most of them at most, and appends their order to picks.
-// It returns fewer if it needs more rows of some partition, or if no released offset is left.
+// Take assigns ranks to the next offsets and appends their order to picks. It stops at about most offsets, or earlier
+// if it needs more rows of some partition or no released offset is left.
 func (m *Merge) Take(picks Picks, most int64) (_ Picks, taken int64) {
 	w := pickWriter{picks: picks}
 	for again := true; again && w.taken < most; again = m.passStops() {
@@ -164,7 +169,7 @@ func (m *Merge) Take(picks Picks, most int64) (_ Picks, taken int64) {
 	return w.picks, w.taken
 }
 
-// take is Take up to the next stop.
+// take does the work of Take up to the next stop.
 func (m *Merge) take(w *pickWriter, most int64) {
 	m.measure()
 	m.heads = m.heads[:0]
@@ -188,7 +193,7 @@ func (m *Merge) take(w *pickWriter, most int64) {
 		p := m.heads[0]
 		q := &m.parts[p]
 		owed, next := q.owes(), q.rows[0].Offset+1
-		w.add(p, next-q.next) // with the offsets before the row that hold none
+		w.add(p, next-q.next) // this includes any empty offsets before the row
 		q.next, q.rows = next, q.rows[1:]
 		m.buffered--
 		if owed && !q.owes() {
@@ -206,7 +211,7 @@ func (m *Merge) take(w *pickWriter, most int64) {
 	if len(m.heads) > 0 {
 		return
 	}
-	for p := range m.parts { // offsets without a row after the last row
+	for p := range m.parts { // rank the empty offsets that follow each partition's last row
 		if q := &m.parts[p]; q.owes() {
 			next := min(q.read, q.limit)
 			w.add(p, next-q.next)

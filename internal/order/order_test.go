@@ -29,13 +29,13 @@ func expand(from tidemill.Cut, picks Picks) (out []place) {
 	return out
 }
 
-// topic is rows by partition, and where each partition ends.
+// topic holds the rows and the end offset of each partition of a test topic.
 type topic struct {
 	rows [][]Row
 	end  tidemill.Cut
 }
 
-// deal puts rows with the given times into partitions in turn.
+// deal distributes rows with the given times over the partitions, round-robin.
 func deal(partitions int, times ...int64) topic {
 	t := topic{make([][]Row, partitions), make(tidemill.Cut, partitions)}
 	for i, at := range times {
@@ -66,7 +66,7 @@ func (t topic) merge(from tidemill.Cut, stops []tidemill.Cut, size func() int64,
 	return expand(from, picks)
 }
 
-// whole merges a topic in one piece.
+// whole merges all rows of a topic in one step.
 func (t topic) whole(stops ...tidemill.Cut) []place {
 	return t.merge(make(tidemill.Cut, len(t.end)), stops, func() int64 { return 1 << 20 }, func() int { return 0 })
 }
@@ -171,7 +171,7 @@ func TestHeldRowsWaitUnlessAReleasedOneFollows(t *testing.T) {
 	if _, n := m.Take(nil, 10); n != 0 || !m.CaughtUp() {
 		t.Fatalf("%d rows got a rank before any was released", n)
 	}
-	m.Release(1, 1) // partition 2 is idle, and not waited for
+	m.Release(1, 1) // partition 2 is idle, so the merge does not wait for it
 	picks, _ := m.Take(nil, 10)
 	if got, want := expand(from, picks), []place{{0, 0}, {1, 0}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -248,7 +248,7 @@ func TestShortBatchesDoNotMoveLaterBoundaries(t *testing.T) {
 		spec := tidemill.TrainSpec{Batch: rapid.IntRange(1, 100).Draw(t, "batch"), Growth: rapid.IntRange(0, 300).Draw(t, "growth")}
 		spec.FirstBatch, spec.Rest = rapid.IntRange(0, spec.Batch).Draw(t, "first"), rapid.IntRange(0, spec.Batch).Draw(t, "rest")
 		rows := rapid.Int64Range(0, 1<<17).Draw(t, "rows")
-		var begin, size, count int64 // the batch of a backlog that holds this row
+		var begin, size, count int64 // find the batch that would contain this row in a backlog
 		for ; begin+size <= rows; size, count = spec.BatchesAt(begin) {
 			begin += size
 		}

@@ -2,10 +2,12 @@ package order
 
 import "github.com/tidemill/tidemill"
 
-// Parts maps a job's partitions to the parts of the training protocol, which workers own and parameter servers keep a ledger for.
+// Parts maps a job's partitions to the parts of the training protocol. A part is the unit that a worker owns and that
+// parameter servers keep a ledger for.
 //
-// Without lanes each partition is a part. With lanes the first parts are the lanes, which share all partitions of the job's topic,
-// and a lane's offsets count its own rows. Partitions of other topics, which hold replayed dead letters, follow as parts of their own.
+// Without lanes each partition is a part. With lanes the first parts are the lanes, which share all partitions of the
+// job's topic, and a lane's offsets count its own rows. Partitions of other topics, which hold replayed dead letters,
+// follow as parts of their own.
 type Parts struct {
 	Lanes int
 	// Topic holds the job's partition for each partition of the job's topic; nil without lanes.
@@ -38,7 +40,8 @@ func (s Parts) Partition(part int) int {
 	return s.Others[part-s.Lanes]
 }
 
-// Offsets converts a cut by parts to one by the job's partitions. topic is the cut of the topic at the rank that the lanes have reached.
+// Offsets converts a cut indexed by part to a cut indexed by the job's partitions. topic is the topic's cut at the rank
+// that the lanes have reached.
 func (s Parts) Offsets(cut, topic tidemill.Cut) tidemill.Cut {
 	if s.Lanes == 0 {
 		return cut.Clone()
@@ -53,7 +56,7 @@ func (s Parts) Offsets(cut, topic tidemill.Cut) tidemill.Cut {
 	return out
 }
 
-// Start returns the cut at which the generation of an assignment begins, by parts.
+// Start returns the cut at which the generation of an assignment begins, indexed by part.
 func Start(a *tidemill.Assignment) tidemill.Cut {
 	cut := a.Lanes.Clone()
 	for _, p := range PartsOf(a).Others {
@@ -62,12 +65,13 @@ func Start(a *tidemill.Assignment) tidemill.Cut {
 	return cut
 }
 
-// OfTopic returns a cut of the job by the partitions of its topic.
+// OfTopic converts a cut of the job to a cut indexed by the partitions of its topic.
 func OfTopic(a *tidemill.Assignment, cut tidemill.Cut) tidemill.Cut {
 	return cut.OfTopic(a.Spec.Stream.Topic, a.Spec.Stream.Topic, a.Origins)
 }
 
-// Merges reports whether a job needs lanes to read so many partitions of its topic. A single partition with a single lane is read directly.
+// Merges reports whether a job needs a merged log to read a topic with the given number of partitions. A single
+// partition with a single lane is read directly.
 func Merges(t *tidemill.TrainSpec, partitions int) bool {
 	return t.Lanes > 1 || t.Lanes == 1 && partitions > 1
 }
@@ -84,7 +88,8 @@ func FirstLanes(a *tidemill.Assignment) tidemill.Cut {
 	return lanes
 }
 
-// FirstRank returns the rank of the first row that a job trains on, or that the job which it continues trained on.
+// FirstRank returns the rank of the first row that a job trains on. For a job that continues an earlier one, it is the
+// first row of that earlier job.
 func FirstRank(a *tidemill.Assignment) int64 {
 	first := tidemill.Cut(a.Spec.Stream.Offsets).Clone()
 	copy(first, OfTopic(a, a.Spec.Train.Begun))
@@ -94,7 +99,7 @@ func FirstRank(a *tidemill.Assignment) int64 {
 // EndRank returns the rank at which a bounded job ends.
 func EndRank(a *tidemill.Assignment) int64 { return OfTopic(a, a.Spec.Train.End).Rows() }
 
-// MergeOf returns how a job merges its topic from a cut on.
+// MergeOf returns the configuration for merging a job's topic, starting at the cut from.
 func MergeOf(a *tidemill.Assignment, from tidemill.Cut) MergeConfig {
 	t := &a.Spec.Train
 	cfg := MergeConfig{From: from, Stops: []tidemill.Cut{OfTopic(a, t.Begun), t.Backlog}, Begin: a.Spec.Stream.Offsets, Backlog: t.Backlog}

@@ -6,10 +6,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// turnRows is the number of ranks after which other lanes take over rounds that are too small for all lanes.
+// turnRows is the number of ranks after which rounds move to the next group of lanes, if they are too small to use all
+// lanes.
 const turnRows = 4096
 
-// RoundRows returns the most rows of a round of a job with lanes.
+// RoundRows returns the maximum number of rows in a round of a job with lanes.
 func RoundRows(t *tidemill.TrainSpec) int64 {
 	if t.Round > 0 {
 		return int64(t.Round)
@@ -17,22 +18,22 @@ func RoundRows(t *tidemill.TrainSpec) int64 {
 	return int64(t.Batch) * int64(max(1, t.Lanes))
 }
 
-// Rounds is Count consecutive rounds of Rows ranks each. The lanes from FirstLane on share each round: the first has its first
-// Step(0) ranks, the second the next Step(1), and so on.
+// Rounds describes Count consecutive rounds of Rows ranks each. The lanes starting at FirstLane share each round: the
+// first lane gets the first Step(0) ranks, the second lane the next Step(1), and so on.
 type Rounds struct {
 	Rows, Count      int64
 	FirstLane, Lanes int
 }
 
-// Step returns the number of ranks that the i-th of the lanes has in each round.
+// Step returns the number of ranks that the i-th participating lane gets in each round.
 func (r Rounds) Step(i int) int64 {
 	n := int64(r.Lanes)
 	return (r.Rows + n - 1 - int64(i)) / n
 }
 
-// SizeAt returns the size of the rounds that follow so many rows of the job, and their number before they grow.
-// They are the batches that a topic of one partition would have with a train.batch of RoundRows.
-// Where batches do not grow, rounds begin with one batch.
+// SizeAt returns the size of a job's rounds after it has trained on the given number of rows, and how many rounds have
+// that size before it grows. The rounds equal the batches that a single-partition topic would have with a train.batch
+// of RoundRows. If the job's batches do not grow, the first round has the size of one batch.
 func SizeAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	whole := tidemill.TrainSpec{Batch: int(RoundRows(t)), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
 	return BatchesAt(&whole, rows)
@@ -56,10 +57,11 @@ func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	}
 }
 
-// Next returns the rounds that follow so many rows of the job, where available more have a rank. Count is 0 if these are too few
-// for a round, unless short allows a round of all of them.
+// Next returns a job's next rounds, after it has trained on rows rows and when available more have a rank. If these are
+// too few for a full round, Count is 0, unless short is set, which allows one smaller round.
 //
-// A round gets only as many lanes as it needs, because each push has a fixed cost. The shares of a round depend on its size alone.
+// A round gets only as many lanes as it needs, because each push has a fixed cost. The lanes' shares of a round depend
+// only on its size.
 func Next(t *tidemill.TrainSpec, rows, available int64, short bool) Rounds {
 	size, count := SizeAt(t, rows)
 	if available < size && available > 0 && short {
@@ -75,10 +77,11 @@ func Next(t *tidemill.TrainSpec, rows, available int64, short bool) Rounds {
 	return r
 }
 
-// A Share is the ranks that one lane has of a span: Rows of them in each round of Every ranks, after the first Skip.
+// A Share describes one lane's ranks in a span. In each round of Every ranks, the lane gets Rows ranks after the first
+// Skip.
 type Share struct{ Skip, Rows, Every int64 }
 
-// ShareOf returns a lane's share of a run. The parts below lanes are lanes.
+// ShareOf returns a lane's share of a run. lanes is the job's number of lanes; parts with a higher index are ignored.
 func ShareOf(run *tidemill.Run, lane, lanes int) Share {
 	var s Share
 	for _, p := range run.Parts {

@@ -46,10 +46,10 @@ func (p Picks) All() iter.Seq2[int, int64] {
 	}
 }
 
-// A Span is the order of the ranks [Rank, Rank+Rows). Its slices are never changed.
+// A Span records the order of the ranks [Rank, Rank+Rows). Its slices are never changed.
 type Span struct {
 	Rank, Rows int64
-	// From is the cut at Rank, by the topic's partitions. It has an entry for every partition in Picks.
+	// From is the cut at Rank, indexed by the topic's partitions. It has an entry for every partition in Picks.
 	From  tidemill.Cut
 	Picks Picks
 }
@@ -102,7 +102,8 @@ func (s *Span) Encode() []byte {
 // maxOffset bounds decoded ranks and offsets, so that their sums cannot overflow.
 const maxOffset = 1 << 61
 
-// DecodeSpan reads the result of Encode, and keeps a part of b. Any other input is an error that wraps tidemill.ErrCorrupt.
+// DecodeSpan decodes the result of Encode. The Span shares memory with b. Malformed input gives an error that wraps
+// tidemill.ErrCorrupt.
 func DecodeSpan(b []byte) (Span, error) {
 	ok := true
 	number := func(most uint64) int64 {
@@ -134,10 +135,10 @@ type Queue struct {
 	rank, rows int64
 	at         tidemill.Cut
 	picks      []Picks
-	taken      int64 // offsets of the first entry that were handed out
+	taken      int64 // number of offsets of the first entry that were already handed out
 }
 
-// NewQueue returns an empty queue that begins at a rank, whose cut is at.
+// NewQueue returns an empty queue that begins at the given rank. at is the cut at that rank.
 func NewQueue(rank int64, at tidemill.Cut) *Queue { return &Queue{rank: rank, at: at.Clone()} }
 
 // Rank returns the first rank that was not handed out.
@@ -159,7 +160,8 @@ func (q *Queue) Add(picks Picks) {
 	}
 }
 
-// Take removes the next rows ranks, at most Rows.
+// Take removes the given number of ranks from the front of the queue and returns them as a span. The number must not
+// exceed q.Rows().
 func (q *Queue) Take(rows int64) Span {
 	s := Span{Rank: q.rank, Rows: rows, From: q.at.Clone()}
 	q.rank, q.rows = q.rank+rows, q.rows-rows

@@ -1,5 +1,5 @@
-// Package patherr takes file paths out of errors. Messages name a file by its role or base name,
-// because they reach logs and clients that should not learn a machine's directories.
+// Package patherr removes file paths from errors. Messages name a file by its role or base name, because they reach
+// logs and clients that should not see a machine's directories.
 package patherr
 
 import (

@@ -7,15 +7,16 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Constant is the model that knows only how often each label was: it predicts the share of the positive class, the mean, or
-// the share of each class, of the rows that it has learned. It is what every version has to beat.
+// Constant is the constant baseline, which every version has to beat. It predicts the class frequencies or the mean
+// label of the rows that it has learned.
 type Constant struct {
 	spec   *tidemill.Spec
-	weight float64   // of the rows
-	sums   []float64 // weighted, by output: of labels, or of the rows of a class
+	weight float64   // total weight of the learned rows
+	sums   []float64 // weighted sum of the labels; for a multiclass label, the total weight of each class
 }
 
-// NewConstant returns the constant that predicts values [outputs] after rows of the given weight.
+// NewConstant returns a baseline that has learned the prediction values, one per output, from rows of the given total
+// weight.
 func NewConstant(spec *tidemill.Spec, values []float32, weight float64) *Constant {
 	c := &Constant{spec: spec, weight: max(0, weight), sums: make([]float64, len(values))}
 	for k, v := range values {
@@ -24,7 +25,7 @@ func NewConstant(spec *tidemill.Spec, values []float32, weight float64) *Constan
 	return c
 }
 
-// Values returns the prediction. A class never seen is not impossible.
+// Values returns the prediction. Probabilities are smoothed, so an unseen class does not get 0.
 func (c *Constant) Values() []float32 {
 	out := make([]float32, len(c.sums))
 	for k := range out {
@@ -45,8 +46,8 @@ func (c *Constant) value(k int) float64 {
 	return c.sums[k] / c.weight
 }
 
-// Losses returns the loss on each row of predicting the constant of the rows before it, and learns the rows but the first
-// ones that are known already. Without weights each weighs 1.
+// Losses returns the progressive loss on each row: it predicts the row and then learns it. The first known rows are
+// scored but not learned, because the baseline already includes them. Empty weights mean that all weights are 1.
 func (c *Constant) Losses(labels, weights []float32, known int) []float32 {
 	out := make([]float32, len(labels))
 	for i, y := range labels {

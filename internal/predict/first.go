@@ -11,11 +11,11 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// probeRows is how many rows a version carries with its answers to them.
+// probeRows is the number of probe rows that a version stores together with its predictions for them.
 const probeRows = 16
 
-// FirstRows returns the first rows of a model's topic between two cuts that it still has and the model can use, as a request has them, encoded:
-// the probe rows of a version. It returns nil when there are none.
+// FirstRows returns the encoded probe rows for a version. They are the first rows between two cuts that the topic still
+// holds and the model can use, reduced to the columns of a request. It returns nil if there are none.
 func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin, cut tidemill.Cut) ([]byte, error) {
 	topic, err := source.OpenSpec(ctx, stream, &m.Spec.Stream)
 	if err != nil {
@@ -55,11 +55,11 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 		}
 		var probes []byte
 		if good.NumRows() > 0 {
-			var asked []arrow.Field // of a request, beside features
+			var extra []arrow.Field // columns that a request needs in addition to the features
 			if memory := m.Memory; memory.Aggregates() {
-				asked = append(memory.Needs(), memory.TimeFields()...)
+				extra = append(memory.Needs(), memory.TimeFields()...)
 			}
-			needed := m.Plan.Only(good, asked)
+			needed := m.Plan.Only(good, extra)
 			probes, err = EncodeRows(needed)
 			needed.Release()
 		}
@@ -71,8 +71,8 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 	return nil, nil
 }
 
-// firstRows returns the first rows before offset next that the reader has; Rows is nil when
-// there are none.
+// firstRows returns the reader's first non-empty batch that begins before offset next. Its Rows is nil if there is
+// none.
 func firstRows(ctx context.Context, reader source.Reader, next int64) (tidemill.Batch, error) {
 	for reader.Position() < next {
 		b, err := reader.Next(ctx, probeRows)

@@ -5,9 +5,11 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 )
 
-// Parameters is the state of a model that is being trained in this process, as a version would have it. ps.Inline implements it.
+// Parameters gives access to a model that is being trained in this process, in the form that a version would have.
+// ps.Inline implements it.
 type Parameters interface {
-	// Learned returns the public form of the learned state, without the parts that known names.
+	// Learned returns the public form of the learned state. It omits the parts that the caller already has, which known
+	// identifies.
 	Learned(known uint64) ([]byte, error)
 	// Rows copies the weights of ids in a table to dst [len(ids) × dim].
 	Rows(table int, dst []float32, ids []uint64)
@@ -15,8 +17,8 @@ type Parameters interface {
 	Dense(dst [][]float32)
 }
 
-// Live is a Scorer that reads its parameters from training. It answers as a replica with all live updates would, and copies only the
-// rows that it needs. The parameters must not change during a call.
+// Live is a Scorer that reads its parameters directly from training. It predicts as a replica with all live updates
+// would, and copies only the parameter rows that it needs. The parameters must not change during a call.
 type Live struct{ Scorer }
 
 // NewLive returns a scorer of p. Call Refresh before the first use, and after each change of p.
@@ -61,10 +63,10 @@ func (l *Live) Refresh() error {
 	return nil
 }
 
-// gatherLive reads the table rows of the present inputs from s.live.
+// gatherLive reads the parameter rows for the current inputs from s.live.
 func (s *Scorer) gatherLive() {
 	for t := range s.params.Rows {
-		ids := s.look[t].Unique
+		ids := s.lookups[t].Unique
 		s.params.Rows[t] = extend(s.params.Rows[t][:0], len(ids)*s.m.compiled.Layout.Tables[t].Dim)
 		s.live.Rows(t, s.params.Rows[t], ids)
 	}

@@ -27,41 +27,42 @@ type Model struct {
 	version  tidemill.Version
 	compiled *model.Model
 	state    *feature.State
-	learned  []byte // of an engine that learns; nil of others
+	learned  []byte // learned state of an engine that implements engine.Learner; nil for other engines
 	tables   []*table
 	dense    [][]float32
 	probes   snapshot.Probes
-	bytes    int64           // without the layers in shared
-	stream   map[string]bool // the columns of the topic
-	names    colname.Set     // these, and the columns that the job computes
+	bytes    int64           // memory used by the model, in bytes, excluding the layers in shared
+	stream   map[string]bool // set of the topic's column names
+	names    colname.Set     // names of the topic's columns and of the job's computed columns
 	shared   []*sparse.Table // the layers that came from a snapshot.Cache
 	updates  []update        // the live updates, oldest first; each is one of the top layers of every table
 	rootCut  tidemill.Cut    // the cut of the layers below the updates
 
-	beside   *snapshot.Beside   // the memory of this version
-	borrowed []*snapshot.Beside // the memory of other versions that the tables refer to; the first holds the lowest layer
-	part     int                // rows that are computed together; see partWork
+	allocator *snapshot.Beside   // allocator that owns this version's table memory
+	borrowed  []*snapshot.Beside // allocators of other versions whose memory the tables refer to; the first holds the lowest layer
+	part      int                // number of rows that PredictParts computes at a time; see partWork
 }
 
-// partWork is how many products of a row's value and a dense weight are computed before others have their turn: some milliseconds.
+// partWork is the number of multiplications by dense weights that PredictParts does before it yields to other requests.
+// It takes a few milliseconds.
 const partWork = 1 << 28
 
-// Load makes a Model of a version's files, which it keeps: nobody may change them afterwards.
-// Files that do not fit each other wrap tidemill.ErrCorrupt; a spec that this build cannot
-// run wraps tidemill.ErrInvalid.
+// Load builds a Model from a version's files. It keeps them, so the caller must not change them afterwards.
+// Inconsistent files give tidemill.ErrCorrupt, and a spec that this build cannot run gives tidemill.ErrInvalid.
 func Load(f *snapshot.VersionFiles) (*Model, error) { return LoadIn(f, nil) }
 
-// LoadIn is Load for a process that must not end with an engine: what is isolated computes where
-// the isolator has it. The Model is to be closed. A nil isolator is Load.
+// LoadIn is like Load, but runs engines that could crash the process through isolator. The caller must close the Model.
+// With a nil isolator it is the same as Load.
 func LoadIn(f *snapshot.VersionFiles, isolator engine.Isolator) (*Model, error) {
 	return LoadOver(f, nil, isolator)
 }
 
-// Bears reports whether another version can be loaded over m: not where m's tables are in another process.
+// Bears reports whether another version can be loaded on top of m with LoadOver. That is impossible if m's tables are
+// in another process.
 func (m *Model) Bears() bool { return len(m.tables) == len(m.compiled.Engine.Tables()) }
 
-// LoadOver is LoadIn of files whose tables have only what differs from base, whose memory the Model shares unless much differs by now: base may be closed before
-// it.
+// LoadOver is like LoadIn for files whose tables hold only the rows that differ from base. The new Model shares the
+// memory of base, unless the differences have grown large. base may be closed before the new Model.
 func LoadOver(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
 	m, err := load(f, base, isolator)
 	if err != nil {
@@ -73,20 +74,21 @@ func LoadOver(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (
 	return m, nil
 }
 
-// The rows on top of a table's lowest layer are merged into it once they exceed both one in thick of its rows, and few.
+// The upper layers of a table are merged into its lowest layer once they have more than 1/flattenRatio of its rows and
+// more than smallLayerRows rows.
 const (
-	thick = 4
-	few   = 1 << 10
+	flattenRatio   = 4
+	smallLayerRows = 1 << 10
 )
 
-// bears reports whether more rows can lie on top of all tables.
-func (m *Model) bears(more []snapshot.Frozen) bool {
+// canLayer reports whether the rows in more can be stacked on every table without merging them into the lowest layer.
+func (m *Model) canLayer(more []snapshot.Frozen) bool {
 	for i, t := range m.tables[:min(len(m.tables), len(more))] {
 		rows, layers := len(more[i].IDs), t.rows.Layers()
 		for _, l := range layers[1:] {
 			rows += len(l.Top().IDs)
 		}
-		if rows > max(len(layers[0].Top().IDs)/thick, few) {
+		if rows > max(len(layers[0].Top().IDs)/flattenRatio, smallLayerRows) {
 			return false
 		}
 	}
@@ -101,7 +103,7 @@ func (m *Model) borrow(memory ...*snapshot.Beside) {
 	m.borrowed = append(m.borrowed, memory...)
 }
 
-// load returns the Model also with an error, once there is something to close.
+// load implements LoadOver. On an error it still returns the Model if the caller has to close it.
 func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
 	schema, err := model.DecodeSchema(f.SchemaIPC)
 	if err != nil {
@@ -121,7 +123,7 @@ func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Mod
 		return nil, err
 	}
 	if base != nil && base.version.SpecHash != f.Version.SpecHash {
-		return m, fmt.Errorf("%w: it lies over version %d, which has another spec", tidemill.ErrCorrupt, base.version.Number)
+		return m, fmt.Errorf("%w: it is based on version %d, which has a different spec", tidemill.ErrCorrupt, base.version.Number)
 	}
 	if err := m.fill(f); err != nil {
 		return m, err
@@ -137,12 +139,12 @@ func (m *Model) shards() int {
 	return tidemill.DefaultShards
 }
 
-// fillTables gives the model the tables in f, on top of those of base unless it is nil.
+// fillTables gives the model the tables in f. If base is not nil, they are layered on its tables.
 func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 	m.rootCut = f.Version.Cut
-	over := base != nil && base.bears(f.Tables)
+	over := base != nil && base.canLayer(f.Tables)
 	if over {
-		m.borrow(append(slices.Clone(base.borrowed), base.beside)[0])
+		m.borrow(append(slices.Clone(base.borrowed), base.allocator)[0])
 	}
 	for i := range f.Tables {
 		var below *sparse.Table
@@ -175,12 +177,12 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 
 // fill gives a compiled model the state in f, except for the rows of its tables.
 func (m *Model) fill(f *snapshot.VersionFiles) (err error) {
-	m.version, m.probes, m.beside = f.Version, f.Probes, f.Beside
+	m.version, m.probes, m.allocator = f.Version, f.Probes, f.Beside
 	plan := m.compiled.Plan
 	if _, ok := m.compiled.Engine.(engine.Learner); ok {
 		m.learned = f.Transforms
 		if err := m.compiled.Engine.NewStepper().(engine.Deriver).Use(f.Transforms); err != nil {
-			return fmt.Errorf("what it learned: %w", err)
+			return fmt.Errorf("learned state: %w", err)
 		}
 	} else if len(f.Transforms) > 0 || plan.Learns() {
 		if m.state, err = plan.LoadState(f.Transforms); err != nil {
@@ -220,42 +222,42 @@ func (m *Model) fill(f *snapshot.VersionFiles) (err error) {
 	return nil
 }
 
-// Close gives back what the Model's engine holds outside this process, if it does, and memory that the next version can have; nothing may be
-// predicted after it.
+// Close releases any resources that the Model's engine holds outside this process, and frees its memory for reuse by
+// the next version. The Model must not be used afterwards.
 func (m *Model) Close() {
 	m.compiled.Close()
-	m.beside.Free()
+	m.allocator.Free()
 	for _, b := range m.borrowed {
 		b.Free()
 	}
-	m.beside, m.borrowed = nil, nil
+	m.allocator, m.borrowed = nil, nil
 }
 
-// Version says which version this is.
+// Version returns the description of the loaded version.
 func (m *Model) Version() tidemill.Version { return m.version }
 
-// Spec is the job's spec. It must not be changed.
+// Spec returns the job's spec. The caller must not change it.
 func (m *Model) Spec() *tidemill.Spec { return m.compiled.Spec }
 
 // Columns returns the columns that a prediction needs.
 func (m *Model) Columns() []feature.Column { return m.compiled.Plan.Columns() }
 
-// Memory makes the columns that remember; nil: the model has none.
+// Memory returns the plan of the model's windowed aggregates, or nil if it has none.
 func (m *Model) Memory() *windowed.Plan { return m.compiled.Memory }
 
-// Features makes inputs of rows that have all columns.
+// Features returns the plan that turns complete rows into the engine's inputs.
 func (m *Model) Features() *feature.Plan { return m.compiled.Plan }
 
-// InStream reports whether the stream that the model was trained on has a column, used or not.
+// InStream reports whether the model's training topic has the named column, whether or not the model uses it.
 func (m *Model) InStream(column string) bool { return m.stream[column] }
 
-// Names returns the names of the columns of that stream, and of those that the job computes.
+// Names returns the names of the training topic's columns and of the job's computed columns.
 func (m *Model) Names() colname.Set { return m.names }
 
-// Outputs is the number of predictions per row: 1, or the number of classes.
+// Outputs returns the number of predictions per row: 1, or the number of classes.
 func (m *Model) Outputs() int { return m.compiled.Engine.Outputs() }
 
-// Bytes estimates the memory that the model needs beside an earlier version of its job.
+// Bytes estimates the additional memory that the model needs if an earlier version of its job is already loaded.
 func (m *Model) Bytes() int64 {
 	n := m.bytes
 	for _, t := range m.tables {
@@ -269,7 +271,7 @@ func (m *Model) Bytes() int64 {
 // Footprint returns the memory that the model has to itself, in bytes, and the layers that it may share with other versions.
 func (m *Model) Footprint() (own int64, shared []*sparse.Table) { return m.bytes, m.shared }
 
-// Tables returns the rows of the model's tables.
+// Tables returns the model's sparse tables.
 func (m *Model) Tables() []*sparse.Table {
 	all := make([]*sparse.Table, len(m.tables))
 	for i, t := range m.tables {
@@ -281,7 +283,7 @@ func (m *Model) Tables() []*sparse.Table {
 // Finite returns an error that names a value of the model that is not finite, or nil.
 func (m *Model) Finite() error {
 	for _, t := range m.tables {
-		if id, found := t.rows.NonFinite(m.beside); found {
+		if id, found := t.rows.NonFinite(m.allocator); found {
 			return fmt.Errorf("table %s: the weights of id %d are not finite", t.spec.Name, id)
 		}
 	}
@@ -294,20 +296,20 @@ func (m *Model) Finite() error {
 }
 
 func (m *Model) firstNonFinite(v []float32) int {
-	const somewhat = 1 << 16 // values between two rests
-	for from := 0; from < len(v); from += somewhat {
-		for i, x := range v[from:min(from+somewhat, len(v))] {
-			if x-x != 0 { // NaN or Inf
+	const chunk = 1 << 16 // number of values checked between two calls of Rest
+	for from := 0; from < len(v); from += chunk {
+		for i, x := range v[from:min(from+chunk, len(v))] {
+			if x-x != 0 { // x-x is non-zero only for NaN and Inf
 				return from + i
 			}
 		}
-		m.beside.Rest()
+		m.allocator.Rest()
 	}
 	return -1
 }
 
-// Warm answers the probe rows once, whole and row by row, so that the first request meets warm
-// memory. Without probes it does nothing.
+// Warm predicts the probe rows once, as a batch and row by row, so that the first request finds the caches warm.
+// Without probe rows it does nothing.
 func (m *Model) Warm() error {
 	rows, err := DecodeRows(m.probes.Rows)
 	if err != nil || rows == nil {
@@ -330,9 +332,9 @@ func (m *Model) Warm() error {
 	return nil
 }
 
-// Parity answers the probe rows and compares with what was expected of them: the number of
-// predictions compared and the largest difference, relative to max(1, |expected|); NaN if a
-// prediction is not finite. Without probes it compares nothing.
+// Parity predicts the probe rows and compares the results with the stored predictions. It returns the number of rows
+// compared and the largest difference relative to max(1, |expected|), which is NaN if a prediction is not finite.
+// Without probe rows it compares nothing.
 func (m *Model) Parity() (rows int, diff float64, err error) {
 	batch, err := DecodeRows(m.probes.Rows)
 	if err != nil || batch == nil {
@@ -349,11 +351,11 @@ func (m *Model) Parity() (rows int, diff float64, err error) {
 	return int(batch.NumRows()), Distance(got, m.probes.Expected), nil
 }
 
-// Probe returns the rows that the version was tried with when it was made, nil where none were kept. The caller releases them.
+// Probe returns the version's probe rows, or nil if it has none. The caller releases them.
 func (m *Model) Probe() (arrow.RecordBatch, error) { return DecodeRows(m.probes.Rows) }
 
-// Tolerance is how far answers of two processors' instruction levels may lie apart, as Distance says it. Where factors are
-// rounded to bfloat16, the last bit of one decides about a step of 1/256.
+// Tolerance returns the largest acceptable Distance between predictions computed with different instruction sets. It is
+// larger for bfloat16, where a difference in the last bit of a factor can change its rounding by 1/256.
 func Tolerance(s *tidemill.Spec) float64 {
 	if s.Architecture.Precision == tidemill.BFloat16 {
 		return 1e-3
@@ -361,8 +363,8 @@ func Tolerance(s *tidemill.Spec) float64 {
 	return 1e-5
 }
 
-// Distance returns the largest difference between as many predictions, relative to max(1, |want|); NaN if one is
-// not finite.
+// Distance returns the largest difference between two equally long lists of predictions, relative to max(1, |want|). It
+// returns NaN if a prediction is not finite.
 func Distance(got, want []float32) (most float64) {
 	for i, want := range want {
 		d := math.Abs(float64(got[i])-float64(want)) / max(1, math.Abs(float64(want)))
@@ -387,8 +389,8 @@ func EncodeRows(batch arrow.RecordBatch) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// DecodeRows reads what EncodeRows wrote: nil where there is none. The caller releases it.
-// Bytes that are no such stream wrap tidemill.ErrCorrupt.
+// DecodeRows decodes the output of EncodeRows. It returns nil if data holds no batch. The caller releases the result.
+// Malformed data gives an error that wraps tidemill.ErrCorrupt.
 func DecodeRows(data []byte) (arrow.RecordBatch, error) {
 	if len(data) == 0 {
 		return nil, nil
@@ -397,7 +399,7 @@ func DecodeRows(data []byte) (arrow.RecordBatch, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decode rows: %w", err)
 	}
-	// Behind the schema message come one record batch and the mark of the stream's end.
+	// The schema message is followed by one record batch and the end-of-stream marker.
 	batch := data[8+binary.LittleEndian.Uint32(data[4:]):]
 	batch = bytes.TrimSuffix(batch, []byte{0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0})
 	if len(batch) == 0 {

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// TakesDeltas reports whether deltas can be laid over m: not where its engine computes in another process.
+// TakesDeltas reports whether deltas can be applied to m. That is impossible if its engine runs in another process.
 func (m *Model) TakesDeltas() bool {
 	e := m.compiled.Engine
 	if s, ok := e.(*engine.Starting); ok {
@@ -26,27 +26,28 @@ func (m *Model) TakesDeltas() bool {
 // update describes one or more merged deltas.
 type update struct {
 	cut  tidemill.Cut
-	rows int // in all tables
+	rows int // number of changed parameter rows in all tables
 }
 
-// mergeRatio is how many times as many rows an update has as the next newer one, at least. It bounds both the number of layers that a
-// lookup visits and the number of times that a row is copied.
+// mergeRatio is the minimum ratio between the row count of an update and the row count of the next newer update. It
+// bounds both the number of layers that a lookup visits and the number of times that a row is copied.
 const mergeRatio = 4
 
-// With returns m as it is after d, which must follow the cut of m. It shares the memory of m, which may be closed before it. Its
-// version is the number of m's at the cut of d.
+// With returns a new Model that is m with delta d applied. d must follow the cut of m. The result shares the memory of
+// m, and m may be closed first. It has m's version number and the cut of d.
 //
-// stored is the newest stored version that is in memory, or nil. If m has reached its cut, the result lies on top of it, and drops the
-// updates that it includes. Otherwise a model that is updated for a long time would keep an old version alive, and grow.
+// stored is the newest stored version in memory, or nil. If m has reached the cut of stored, the result is layered on
+// stored and drops the updates that stored includes. Otherwise a model that is updated for a long time would keep an
+// old version alive, and grow.
 func (m *Model) With(d *delta.Delta, stored *Model) (next *Model, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("lay a delta at %v over version %d of model %s: %w", d.Cut, m.version.Number, m.version.Model, err)
+			err = fmt.Errorf("apply the delta at %v to version %d of model %s: %w", d.Cut, m.version.Number, m.version.Model, err)
 		}
 	}()
 	tables, tensors := m.compiled.Engine.Tables(), m.compiled.Engine.Tensors()
 	if !m.TakesDeltas() || !d.Fits(m.version.Lineage, m.Outputs()) || len(d.Tables) != len(tables) {
-		return nil, fmt.Errorf("%w: it is of lineage %q with %d tables", tidemill.ErrInvalid, d.Lineage, len(d.Tables))
+		return nil, fmt.Errorf("%w: it has lineage %q and %d tables", tidemill.ErrInvalid, d.Lineage, len(d.Tables))
 	}
 	f := &snapshot.VersionFiles{Version: m.version, Transforms: d.Transforms, Probes: snapshot.Probes{Rows: m.probes.Rows, Expected: d.Expected}}
 	v := &f.Version
@@ -90,7 +91,7 @@ func (m *Model) overtakenBy(stored *Model) bool {
 		!slices.Equal(m.rootCut, stored.version.Cut) && delta.Between(m.rootCut, stored.version.Cut, m.version.Cut)
 }
 
-// fillUpdated gives m the tables of prev with the rows in f as a further update.
+// fillUpdated gives m the tables of prev, with the rows in f added as one more update.
 func (m *Model) fillUpdated(f *snapshot.VersionFiles, prev, stored *Model) error {
 	root, kept := prev, prev.updates
 	if prev.overtakenBy(stored) {
@@ -100,15 +101,15 @@ func (m *Model) fillUpdated(f *snapshot.VersionFiles, prev, stored *Model) error
 		}
 	}
 	m.rootCut = root.rootCut
-	if m.borrow(root.borrowed...); root.beside != nil {
-		m.borrow(root.beside)
+	if m.borrow(root.borrowed...); root.allocator != nil {
+		m.borrow(root.allocator)
 	}
 	newest := update{cut: f.Version.Cut}
 	for _, t := range f.Tables {
 		newest.rows += len(t.IDs) + len(t.Gone)
 	}
 	apart := len(kept)
-	for ; apart > 0 && kept[apart-1].rows <= max(few, mergeRatio*newest.rows); apart-- {
+	for ; apart > 0 && kept[apart-1].rows <= max(smallLayerRows, mergeRatio*newest.rows); apart-- {
 		newest.rows += kept[apart-1].rows
 	}
 	newest.rows = 0

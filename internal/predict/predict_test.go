@@ -34,8 +34,8 @@ func load(t testing.TB, f *snapshot.VersionFiles) *predict.Model {
 	return m
 }
 
-// reference predicts with maps and the engine's Evaluate, and as training does, with its Step, which may sum in
-// another order.
+// reference computes predictions independently, with maps and the engine's Evaluate. It also computes them with the
+// engine's Step, as training does, which may sum in another order.
 func reference(t testing.TB, f *snapshot.VersionFiles, rows arrow.RecordBatch, profile string) (predictions, losses, trained []float32) {
 	t.Helper()
 	spec := f.Spec
@@ -88,7 +88,7 @@ func TestSameAsTraining(t *testing.T) {
 			spec := predicttest.Spec("m")
 			spec.Architecture = tidemill.Architecture{Kind: kind, Dim: 4, Hidden: []int{8}}
 			f := predicttest.Make(t, spec, 3)
-			rows := predicttest.Rows(300, 11) // has ids that the version has no row for
+			rows := predicttest.Rows(300, 11) // these rows include ids for which the version has no parameter row
 			defer rows.Release()
 			wantP, wantL, trained := reference(t, f, rows, "")
 			s := load(t, f).NewScorer()
@@ -112,7 +112,7 @@ func TestSameAsTraining(t *testing.T) {
 	}
 }
 
-// What one processor answers is near enough to what another one did, whatever their instruction levels.
+// Predictions computed with different instruction sets agree within Tolerance.
 func TestLevelsAgree(t *testing.T) {
 	rows := predicttest.Rows(20_000, 11)
 	defer rows.Release()
@@ -120,7 +120,7 @@ func TestLevelsAgree(t *testing.T) {
 		spec := predicttest.Spec("m")
 		spec.Architecture = tidemill.Architecture{Kind: tidemill.DLRM, Dim: 16, Precision: precision}
 		f := predicttest.Make(t, spec, 3)
-		for _, tensor := range f.Tensors { // to weights of an ordinary size
+		for _, tensor := range f.Tensors { // scale the weights down to a realistic size
 			kernel.Generic.Scale(tensor.Values, 0.2)
 		}
 		want, err := load(t, f).NewScorer().Predict(nil, rows)
@@ -226,7 +226,7 @@ func TestRowsThatCannotBeUsed(t *testing.T) {
 	}
 }
 
-// The constant is scored on each row by what the rows before it were, as often as they weigh.
+// The constant baseline predicts each row from the weighted labels of the rows before it.
 func TestConstant(t *testing.T) {
 	rows := predicttest.Rows(100, 9)
 	defer rows.Release()
@@ -263,8 +263,8 @@ func TestConstant(t *testing.T) {
 	}
 }
 
-// A table with a bound: unknown ids of a full shard have its fallback row, others their
-// initial values.
+// In a table with a row limit, an unknown id gets the fallback row if its shard is full, and otherwise its initial
+// values.
 func TestFallbackOfFullShards(t *testing.T) {
 	spec := predicttest.Spec("m")
 	const shards, most = 4, 5 // rows per shard
@@ -401,7 +401,7 @@ func BenchmarkPredict(b *testing.B) {
 	}
 }
 
-// A large request is predicted in parts where its rows take long, and errors still name the row.
+// An expensive request is predicted in parts, and errors still name the right row.
 func TestParts(t *testing.T) {
 	spec := predicttest.Spec("m")
 	spec.Architecture = tidemill.Architecture{Kind: tidemill.DeepFM, Dim: 4, Hidden: []int{2048, 2048}}
@@ -417,7 +417,7 @@ func TestParts(t *testing.T) {
 	if err != nil || len(got) != len(want) || !(predict.Distance(got, want) <= 1e-5) {
 		t.Errorf("%d predictions in parts, %d at once, %v apart: %v", len(got), len(want), predict.Distance(got, want), err)
 	}
-	if done != 256 { // parts of 64: the last one is followed by none
+	if done != 256 { // parts have 64 rows, and next is not called after the last one
 		t.Errorf("%d rows were done between parts", done)
 	}
 	stop := errors.New("stop")

@@ -10,18 +10,18 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Scorer answers batches for one goroutine at a time, reusing its buffers.
+// A Scorer predicts batches with a Model, reusing its buffers. It is not safe for concurrent use.
 type Scorer struct {
 	m       *Model
 	work    *feature.Workspace
 	in      engine.Inputs
-	look    []engine.Lookup
+	lookups []engine.Lookup
 	scratch engine.Scratch
 	params  engine.Params
 	step    engine.Stepper
-	deriver engine.Deriver // step, where ids follow from what was learned; or nil
-	derived *engine.Inputs // what step computes on
-	live    Parameters     // replaces the model's tables; nil for a version
+	deriver engine.Deriver // step as an engine.Deriver, if the engine derives its ids from learned state; otherwise nil
+	derived *engine.Inputs // inputs that step computes on: the deriver's output, or else in
+	live    Parameters     // source of parameters in place of the model's tables; nil for a stored version
 }
 
 // NewScorer returns a Scorer with buffers of its own.
@@ -32,13 +32,13 @@ func (m *Model) NewScorer() *Scorer {
 	}
 	if s.deriver, _ = s.step.(engine.Deriver); s.deriver != nil {
 		if err := s.deriver.Use(m.learned); err != nil {
-			panic("predict: what a version learned was read before: " + err.Error())
+			panic("predict: cannot reread learned state that Load accepted: " + err.Error())
 		}
 	}
 	return s
 }
 
-// Model returns the model that the Scorer answers with.
+// Model returns the model that the Scorer uses.
 func (s *Scorer) Model() *Model { return s.m }
 
 // Predict appends the predictions of rows, [rows × Outputs], to dst and returns it. Columns
@@ -48,8 +48,8 @@ func (s *Scorer) Predict(dst []float32, rows arrow.RecordBatch) ([]float32, erro
 	return s.PredictParts(dst, rows, nil)
 }
 
-// PredictParts is Predict for whoever shares a processor: between two parts of rows, where all together would take long, it calls next with how many
-// rows the last one had. An error of next ends it.
+// PredictParts is like Predict for callers that share a processor. It splits an expensive batch into parts, and between
+// two parts calls next with the number of rows just computed. An error from next stops it.
 func (s *Scorer) PredictParts(dst []float32, rows arrow.RecordBatch, next func(done int) error) ([]float32, error) {
 	if bad := s.m.compiled.Plan.Check(rows, false); bad != nil {
 		return dst, tidemill.Invalid("row %d, column %q: %s", "", bad[0].Row, bad[0].Column, bad[0].Reason)
@@ -75,7 +75,7 @@ func (s *Scorer) PredictParts(dst []float32, rows arrow.RecordBatch, next func(d
 	return dst, nil
 }
 
-// predict is Predict of rows that were checked.
+// predict implements Predict for rows that are already validated.
 func (s *Scorer) predict(dst []float32, rows arrow.RecordBatch) ([]float32, error) {
 	if err := s.inputs(rows); err != nil {
 		return dst, err
@@ -83,14 +83,13 @@ func (s *Scorer) predict(dst []float32, rows arrow.RecordBatch) ([]float32, erro
 	at := len(dst)
 	dst = extend(dst, s.in.N*s.m.Outputs())
 	if s.in.N > 0 {
-		s.step.Predict(dst[at:], s.derived, s.look, &s.params)
+		s.step.Predict(dst[at:], s.derived, s.lookups, &s.params)
 	}
 	return dst, s.step.Err()
 }
 
-// Losses appends the loss of each row, unweighted, to dst and returns it. The rows carry the
-// label; one that cannot be used for training is refused with tidemill.ErrInvalid. A loss may
-// be infinite or NaN.
+// Losses appends the unweighted loss of each row to dst and returns it. The rows must include the label. A row that
+// cannot be used for training is refused with tidemill.ErrInvalid. A loss may be infinite or NaN.
 func (s *Scorer) Losses(dst []float32, rows arrow.RecordBatch) ([]float32, error) {
 	_, losses, err := s.Evaluate(rows)
 	return append(dst, losses...), err
@@ -108,15 +107,15 @@ func (s *Scorer) Evaluate(rows arrow.RecordBatch) (predictions, losses []float32
 	if s.in.N == 0 {
 		return nil, nil, nil
 	}
-	r := s.step.Evaluate(s.derived, s.look, &s.params)
+	r := s.step.Evaluate(s.derived, s.lookups, &s.params)
 	if err := s.step.Err(); err != nil {
 		return nil, nil, err
 	}
 	return r.Predictions, r.Losses, nil
 }
 
-// Truth returns the labels and the weights of rows, which are the same for all models of a job; no weights where all
-// weigh 1.
+// Truth returns the labels and the weights of rows, which are the same for all versions of a job. weights is empty if
+// all weights are 1.
 func (s *Scorer) Truth(rows arrow.RecordBatch) (labels, weights []float32, err error) {
 	if err := s.m.compiled.Plan.Labels(&s.in, rows); err != nil {
 		return nil, nil, err
@@ -124,7 +123,7 @@ func (s *Scorer) Truth(rows arrow.RecordBatch) (labels, weights []float32, err e
 	return slices.Clone(s.in.Labels[:rows.NumRows()]), slices.Clone(s.in.Weights), nil
 }
 
-// inputs makes the engine's inputs of rows and gathers the parameters they need.
+// inputs converts rows to the engine's inputs and gathers the parameters that they need.
 func (s *Scorer) inputs(rows arrow.RecordBatch) error {
 	plan := s.m.compiled.Plan
 	if err := plan.Sparse(s.work, &s.in, rows, s.m.state); err != nil {
@@ -138,19 +137,19 @@ func (s *Scorer) inputs(rows arrow.RecordBatch) error {
 	if s.deriver != nil {
 		s.derived = s.deriver.Derive(&s.in)
 	}
-	s.look = engine.Lookups(s.look, &s.scratch, s.derived, s.m.compiled.Engine)
+	s.lookups = engine.Lookups(s.lookups, &s.scratch, s.derived, s.m.compiled.Engine)
 	if s.live != nil {
 		s.gatherLive()
 	}
 	for t, table := range s.m.tables {
-		ids := s.look[t].Unique
+		ids := s.lookups[t].Unique
 		s.params.Rows[t] = extend(s.params.Rows[t][:0], len(ids)*table.spec.Dim)
 		table.gather(s.params.Rows[t], ids)
 	}
 	return nil
 }
 
-// extend returns s with n more elements of any value.
+// extend returns s lengthened by n elements, whose values are unspecified.
 func extend(s []float32, n int) []float32 {
 	if cap(s)-len(s) < n {
 		grown := make([]float32, len(s), (len(s)+n)*5/4+16)

@@ -9,9 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Scores appends, for each prediction of rows, the number that it is made of, on which contributions add up: the log-odds of a probability, the
-// logarithm of each of several classes' probabilities less the mean of these logarithms, or the predicted number itself. The rows are such that
-// Predict takes them.
+// Scores appends the raw score behind each prediction of rows. Contributions add up on this scale. The score is the
+// log-odds for a binary model, each class's log-probability minus the mean over classes for a multiclass model, and the
+// predicted number for regression. The rows must be valid for Predict.
 func (s *Scorer) Scores(dst []float64, rows arrow.RecordBatch) ([]float64, error) {
 	if err := s.inputs(rows); err != nil {
 		return dst, err
@@ -22,14 +22,14 @@ func (s *Scorer) Scores(dst []float64, rows arrow.RecordBatch) ([]float64, error
 	spec, k := s.m.Spec(), s.m.Outputs()
 	if k > 1 || spec.Label.Type == tidemill.Regression || spec.Architecture.Kind == tidemill.Graph || engine.Loss(spec) != engine.LossLogistic {
 		values := make([]float32, s.in.N*k)
-		if s.step.Predict(values, s.derived, s.look, &s.params); s.step.Err() != nil {
+		if s.step.Predict(values, s.derived, s.lookups, &s.params); s.step.Err() != nil {
 			return dst, s.step.Err()
 		}
 		return appendScores(dst, values, k, spec.Label.Type == tidemill.Regression), nil
 	}
-	// Near 1 a float32 does not tell how far a probability is from it. The loss for the label 0 does: it is -log(1-p).
+	// A float32 probability near 1 gives 1-p too imprecisely. So use the loss for the label 0, which is -log(1-p).
 	s.derived.Labels, s.derived.Weights = make([]float32, s.in.N), nil
-	r := s.step.Evaluate(s.derived, s.look, &s.params)
+	r := s.step.Evaluate(s.derived, s.lookups, &s.params)
 	if err := s.step.Err(); err != nil {
 		return dst, err
 	}
@@ -39,10 +39,11 @@ func (s *Scorer) Scores(dst []float64, rows arrow.RecordBatch) ([]float64, error
 	return dst, nil
 }
 
-// smallest is the least probability whose logarithm counts.
+// smallest is the lower bound to which probabilities are clamped before taking their logarithm.
 const smallest = 1e-30
 
-// Score returns what Scores does of one row's predictions, as well as these tell.
+// Score converts one row's predictions to the scale of Scores, as precisely as float32 values allow. number is true for
+// regression.
 func Score(values []float32, number bool) []float64 {
 	return appendScores(nil, values, len(values), number)
 }

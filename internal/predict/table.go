@@ -10,16 +10,16 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// table is a sparse table with the rule for ids that have no row. It is immutable.
+// A table is a sparse table together with the rule for ids that have no row. It is immutable.
 type table struct {
 	rows *sparse.Table
 	spec tidemill.TableSpec
 	seed uint64
 	name uint64 // the hash of the table's name
-	full []bool // by shard: it has reached the table's bound; nil if there is no bound
+	full []bool // whether each shard has reached the table's row limit; nil if there is no limit
 }
 
-// newTable returns the table of f. Its rows lie on top of below, which may be nil.
+// newTable builds a table from f, layered on top of below, which may be nil.
 func newTable(f *snapshot.Frozen, below *sparse.Table, seed uint64, mem sparse.Memory) (*table, error) {
 	t := &table{rows: f.Stack, spec: f.TableSpec, seed: seed, name: tidemill.Hash(f.Name)}
 	if t.rows != nil {
@@ -38,7 +38,8 @@ func newTable(f *snapshot.Frozen, below *sparse.Table, seed uint64, mem sparse.M
 	return t, nil
 }
 
-// markFull finds the shards that have reached the table's bound. held is the number of rows in each shard, or nil to count them.
+// markFull finds the shards that have reached the table's row limit. held is the number of rows in each shard, or nil
+// to count them.
 func (t *table) markFull(shards int, held []int64, mem sparse.Memory) {
 	if t.spec.MaxRows == 0 {
 		return

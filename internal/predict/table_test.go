@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// frozen returns a table of n rows whose weights tell the row.
+// frozen returns a table of n rows whose weights identify the row.
 func frozen(n, dim int, maxRows int64) *snapshot.Frozen {
 	f := &snapshot.Frozen{TableSpec: tidemill.TableSpec{Name: "t", Dim: dim, MaxRows: maxRows, Init: tidemill.Init{Kind: tidemill.InitNormal, Scale: 1}}}
 	f.IDs, f.Weights = make([]uint64, n), make([]float32, n*dim)
@@ -26,7 +26,8 @@ func frozen(n, dim int, maxRows int64) *snapshot.Frozen {
 	return f
 }
 
-// Many ids at once get what each gets alone, and a full shard's unknown ids the row that they share.
+// Looking up many ids at once gives the same rows as looking up each alone. Unknown ids in a full shard get its
+// fallback row.
 func TestGather(t *testing.T) {
 	const n, dim, shards = 1000, 3, 4
 	for _, maxRows := range []int64{0, n / 2, 100 * n} {
@@ -70,7 +71,7 @@ func tableOf(t testing.TB, f *snapshot.Frozen, shards int) *table {
 	return table
 }
 
-// Rows may come in any order, but an id must not come twice.
+// Rows may be in any order, but a duplicate id is an error.
 func TestUnsortedRows(t *testing.T) {
 	f := frozen(100, 1, 0)
 	slices.Reverse(f.IDs)
@@ -84,8 +85,8 @@ func TestUnsortedRows(t *testing.T) {
 	}
 }
 
-// A model answers as a whole table with the same rows does, whether they came as stored differences or as live updates, and whichever
-// stored version the updates lie on.
+// A layered model predicts the same as a flat table with the same rows. That holds for stored differences and for live
+// updates, whichever stored version the updates are layered on.
 func TestRowsOverRows(t *testing.T) {
 	const dim, shards, ids = 2, 4, 8000
 	for _, maxRows := range []int64{0, 4800, 100_000} {
@@ -141,7 +142,7 @@ func TestRowsOverRows(t *testing.T) {
 			m = load(train(400, false), m)
 			compare(m)
 		}
-		var stored, made *Model // a version arrives some updates after it was made
+		var stored, made *Model // a stored version reaches the replica a few updates after it was made
 		for step := range 60 {
 			f := train([]int{20, 300, 3000}[r.IntN(3)], true)
 			next := &Model{compiled: compiled, version: f.Version}
@@ -163,14 +164,15 @@ func TestRowsOverRows(t *testing.T) {
 	}
 }
 
-// The row that a full shard's ids share counts for no shard: its own id's hash says another one, which may have a place free.
+// A fallback row does not count towards any shard's limit. Its id hashes to another shard, which may still have space
+// for one row.
 func TestSharedRowsFillNoShard(t *testing.T) {
 	const most, shards = 3, 4
 	f := frozen(0, 1, most*shards)
 	var rows [shards]int
 	for id := uint64(0); len(f.IDs) < most*shards-shards+1; id++ {
 		s := tidemill.ShardOf(id, shards)
-		if rows[s] < most-1 || s == 1 && rows[s] < most { // shard 1 is full, the others have one place free
+		if rows[s] < most-1 || s == 1 && rows[s] < most { // shard 1 is full, and the others have space for one more row
 			f.IDs, f.Weights = append(f.IDs, id), append(f.Weights, 1)
 			rows[s]++
 		}
@@ -182,7 +184,7 @@ func TestSharedRowsFillNoShard(t *testing.T) {
 	}
 }
 
-// BenchmarkGather looks up the ids of 20 rows with 26 categories in a table that is in no cache.
+// BenchmarkGather looks up the ids of 20 rows with 26 categories in a table that is too large for the CPU caches.
 func BenchmarkGather(b *testing.B) {
 	const n, dim = 4_000_000, 17
 	table := tableOf(b, frozen(n, dim, 0), 1)

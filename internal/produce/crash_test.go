@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// A child process of the test produces until it is killed; these say so.
+// These environment variables make a child process of the test produce a file until it is killed.
 const (
 	childDir  = "TIDEMILL_TEST_PRODUCE_DIR"
 	childFile = "TIDEMILL_TEST_PRODUCE_FILE"
@@ -57,8 +57,8 @@ func child(dir, file string) error {
 	return err
 }
 
-// TestKilled kills the producer and its broker again and again, mid-append, and runs it
-// again on what they left on disk.
+// TestKilled repeatedly kills the producer and its broker in the middle of an append, and restarts them on the same
+// directory.
 func TestKilled(t *testing.T) {
 	const rows, kills = 3000, 4
 	dir := filepath.Join(t.TempDir(), "store")
@@ -80,7 +80,7 @@ func TestKilled(t *testing.T) {
 		if err := cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		_ = cmd.Wait() // it was killed
+		_ = cmd.Wait() // an error is expected, because the process was killed
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

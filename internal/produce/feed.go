@@ -13,19 +13,23 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// Feed adds the rows of one input as somebody brings them, in order: what Run does with a file. It belongs to one goroutine.
+// A Feed appends the rows of one input as the caller supplies them, in order, just as Run does for a file. It is not
+// safe for concurrent use.
 type Feed struct {
 	r          *runner
 	id, former string
 	begun      bool
-	first      int64 // of the next row, among all of the input
+	first      int64 // index of the next row within the whole input
 }
 
-// NewFeed returns a feed into cfg.Topic; of cfg it also takes partitions, key column and limits. id is what the input is known again
-// by, the prefix of its append keys: a feed of the same id and rows goes on where another one ended, and former is a second id that it
-// may have been begun under. Without an id the rows are events, which are added whatever is there. Close it.
+// NewFeed returns a feed into cfg.Topic. It also uses the partitions, key column and limits of cfg. The caller closes
+// the feed.
+//
+// id identifies the input and is the prefix of its append keys. A feed with the same id and rows resumes where an
+// earlier one ended. former is a second id under which the input may have been begun. Without an id the rows are
+// events, which are always appended.
 func NewFeed(stream source.Stream, cfg Config, id, former string) (*Feed, error) {
-	// A key has a slash, a number, the one that it follows, and how many partitions there were.
+	// Reserve space for the rest of an append key: a slash, its number, the previous number, and the partition count.
 	const longest = source.MaxKeyLength - 100
 	for _, s := range []string{id, former} {
 		if len(s) > longest || strings.ContainsAny(s, "\x00\r\n") {
@@ -39,20 +43,20 @@ func NewFeed(stream source.Stream, cfg Config, id, former string) (*Feed, error)
 	return &Feed{r: r, id: id, former: former}, nil
 }
 
-// Close lets the topic go.
+// Close closes the topic.
 func (f *Feed) Close() {
 	if f.r.topic != nil {
 		f.r.topic.Close()
 	}
 }
 
-// Result says what was added so far.
+// Result returns the counts of rows and appends so far.
 func (f *Feed) Result() Result { return *f.r.res }
 
-// Begin makes the topic, or adds the columns that it lacks of schema, which that of the next rows is.
+// Begin announces the schema of the next rows. It creates the topic, or adds the columns that the topic lacks.
 func (f *Feed) Begin(ctx context.Context, schema *arrow.Schema) error {
 	r := f.r
-	if _, err := newDealer(schema, 1, r.cfg.KeyColumn); err != nil { // before the topic is created or changed
+	if _, err := newDealer(schema, 1, r.cfg.KeyColumn); err != nil { // validate the key column before the topic is created or changed
 		return err
 	}
 	if !f.begun {
@@ -73,7 +77,7 @@ func (f *Feed) Begin(ctx context.Context, schema *arrow.Schema) error {
 	return nil
 }
 
-// find learns how far the input is there.
+// find determines how much of the input the topic already holds.
 func (f *Feed) find(ctx context.Context) error {
 	r := f.r
 	if f.former != "" {
@@ -85,20 +89,22 @@ func (f *Feed) find(ctx context.Context) error {
 	if begun || err != nil {
 		return err
 	}
-	// Texts are compared record by record, which these rows are not.
+	// A text input has checksums of its records in its keys. A feed has no such checksums, so it cannot resume a text
+	// input.
 	if name, ok := strings.CutSuffix(f.id, "/0"); ok {
 		if begun, err = r.resume(ctx, f.id+":rows"); err != nil {
 			return err
 		}
 		if begun {
-			return tidemill.Invalid("id %q is that of a text which `tidemill produce` has begun to add to topic %q", "go on with that command, or give another id", name, r.cfg.Topic)
+			return tidemill.Invalid("id %q belongs to a text input that `tidemill produce` has begun to add to topic %q", "resume with that command, or give another id", name, r.cfg.Topic)
 		}
 	}
 	_, err = r.resume(ctx, f.id)
 	return err
 }
 
-// Put adds rows; Begin was given their schema. They form one source.Write, and are durable when Put returns.
+// Put appends rows, whose schema must have been passed to Begin. They form one source.Write, and are durable when Put
+// returns.
 func (f *Feed) Put(ctx context.Context, rec arrow.RecordBatch) error {
 	r := f.r
 	deal, err := newDealer(rec.Schema(), len(r.from), r.cfg.KeyColumn)

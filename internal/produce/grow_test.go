@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// An input that was stopped and goes on after its topic has grown stays where it was begun,
-// row by row; one that is begun later is dealt over all partitions.
+// An interrupted input that resumes after its topic has grown keeps its original partitions for every row. An input
+// that is begun later uses all partitions.
 func TestGoesOnAfterTheTopicGrew(t *testing.T) {
 	testrun.FewChecks(t, 25)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -65,7 +65,7 @@ func TestGoesOnAfterTheTopicGrew(t *testing.T) {
 				}
 			}
 		}
-		// Done is done.
+		// Running a finished input again appends nothing.
 		if res, err = Run(t.Context(), s, later); err != nil || res.Rows != 0 || res.Skipped != int64(n) {
 			rt.Fatalf("again: %+v %v", res, err)
 		}

@@ -16,16 +16,16 @@ import (
 
 // input is one file, or the standard input.
 type input struct {
-	name     string // for messages
+	name     string // name of the input in messages
 	format   file.Format
 	r        io.Reader
 	close    func() error
-	read     *int64 // bytes read, nil when not counted
+	read     *int64 // counter of the bytes read; nil if they are not counted
 	size     int64
-	pipe     bool   // rows come when somebody writes them
-	prefix   string // of its append keys
-	settings string // what numbers and deals its rows, as a part of a prefix
-	hashed   bool   // prefix is of the content, and of the settings that number its rows
+	pipe     bool   // true for a pipe, whose rows may arrive at any time
+	prefix   string // prefix of the input's append keys
+	settings string // part of the prefix that encodes the settings by which rows are numbered and partitioned
+	hashed   bool   // true if prefix is derived from the content and the settings instead of an ID
 }
 
 // open opens the i-th input of cfg.
@@ -64,7 +64,7 @@ func open(cfg *Config, i int) (*input, error) {
 	}
 	switch in.format {
 	case file.Parquet:
-		in.r = f // sought in, so there is nothing to count
+		in.r = f // Parquet is read by seeking, so bytes read would not measure progress
 	default:
 		c := &counter{File: f}
 		in.r, in.read = c, &c.n
@@ -72,7 +72,7 @@ func open(cfg *Config, i int) (*input, error) {
 	return in, nil
 }
 
-// counter counts what is read in order. It can be sought in, which formats with a footer need.
+// counter counts the bytes read sequentially from a file. It still supports seeking, which formats with a footer need.
 type counter struct {
 	*os.File
 	n int64
@@ -84,7 +84,7 @@ func (c *counter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// identify sets the key prefix and size, and leaves f at its beginning.
+// identify sets the input's key prefix and size, and leaves f positioned at its beginning.
 func (in *input) identify(cfg *Config, i int, f *os.File) error {
 	fi, err := f.Stat()
 	if err != nil {
@@ -99,22 +99,22 @@ func (in *input) identify(cfg *Config, i int, f *os.File) error {
 		return nil
 	}
 	if in.pipe {
-		return tidemill.Invalid("%s is a pipe, which has no identity to go on by", "give it one with --id", in.name)
+		return tidemill.Invalid("%s is a pipe, so it needs an ID by which a later run can resume it", "give it one with --id", in.name)
 	}
 	h := xxh3.New()
 	if _, err := io.Copy(h, f); err != nil {
 		return fmt.Errorf("read %s: %w", in.name, err)
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return fmt.Errorf("%s cannot be read twice, which finding its identity takes: give an ID: %w", in.name, tidemill.ErrInvalid)
+		return fmt.Errorf("%s cannot be read twice, so it cannot be identified by its content: give an ID: %w", in.name, tidemill.ErrInvalid)
 	}
 	sum := h.Sum128().Bytes()
 	in.prefix, in.hashed = fmt.Sprintf("%s:%s", in.format, hex.EncodeToString(sum[:])), true
 	return nil
 }
 
-// settle completes the prefix of a content's append keys by what numbers and deals its rows.
-func (in *input) settle(cfg *Config, rs file.Rows) {
+// addSettings extends a content-based key prefix with the settings by which rows are numbered and partitioned.
+func (in *input) addSettings(cfg *Config, rs file.Rows) {
 	if !in.hashed {
 		return
 	}

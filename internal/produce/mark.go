@@ -11,15 +11,16 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// mark is how far an input is in a partition. The number of its key has the row above a sum of all records before
-// it, so that another input that begins with as many rows is not taken for this one. Inputs without records, and those
-// that were begun by an earlier release, have the row alone.
+// A mark records how much of an input a partition holds. The number in its append key has the row count in the high
+// bits and a checksum of all earlier records in the low bits. The checksum keeps another input with as many rows from
+// being mistaken for this one. For inputs without text records, and inputs begun by an earlier release, the number is
+// just the row count.
 type mark struct {
 	row    int64
-	number int64 // of the key; -1: others have added the rows
+	number int64 // number in the append key; -1 if the rows were skipped because of Config.There
 }
 
-// sumBits are those of a key's number that hold a sum; 36 are left for rows.
+// sumBits is the number of bits of a key's number that hold the checksum. That leaves 36 bits for the row count.
 const sumBits = 27
 
 func (r *runner) markOf(number int64) mark {
@@ -29,7 +30,7 @@ func (r *runner) markOf(number int64) mark {
 	return mark{row: number, number: number}
 }
 
-// after is the mark behind row i of c.
+// after returns the mark that follows row i of c.
 func (r *runner) after(c file.Chunk, i int) mark {
 	row := c.First + int64(i) + 1
 	if r.sums {
@@ -38,8 +39,8 @@ func (r *runner) after(c file.Chunk, i int) mark {
 	return mark{row: row, number: row}
 }
 
-// find learns how far the input is there. Earlier releases named it by its whole content, or by its ID, and counted rows: one
-// that they began goes on so.
+// find determines how much of the input the topic already holds. Earlier releases identified an input by its whole
+// content or its ID, and used no checksums. An input that they began is resumed in the same way.
 func (r *runner) find(ctx context.Context, rs file.Rows, opts file.Options) error {
 	r.sums = false
 	prefix := r.in.prefix
@@ -52,7 +53,7 @@ func (r *runner) find(ctx context.Context, rs file.Rows, opts file.Options) erro
 		_, err := r.resume(ctx, prefix+":rows")
 		return err
 	}
-	// Files that begin alike are told apart by their sums, and numbered.
+	// Different files with the same beginning get consecutive numbers, and are distinguished by their checksums.
 	for n := 0; ; n++ {
 		begun, err := r.resume(ctx, fmt.Sprintf("%s:from=%016x:%d%s", r.in.format, file.Beginning(rs), n, r.in.settings))
 		if !begun || err != nil {
@@ -64,7 +65,7 @@ func (r *runner) find(ctx context.Context, rs file.Rows, opts file.Options) erro
 	}
 }
 
-// continues reads the input's file again as far as it is said to be there, and reports whether it is the same so far.
+// continues rereads the input file up to the marks in r.from, and reports whether its checksums match them.
 func (r *runner) continues(opts file.Options) (bool, error) {
 	f, err := os.Open(r.in.name)
 	if err != nil {
@@ -80,13 +81,13 @@ func (r *runner) continues(opts file.Options) (bool, error) {
 	for {
 		c, err := rs.Next(4096)
 		if errors.Is(err, io.EOF) {
-			return r.ended() == nil, nil
+			return r.checkLength() == nil, nil
 		}
 		if err != nil {
 			return false, err
 		}
 		r.seen = c.First + c.Rows.NumRows()
-		err = r.same(c)
+		err = r.checkSums(c)
 		c.Rows.Release()
 		if err != nil || r.seen >= r.furthest() {
 			return err == nil, nil
@@ -94,7 +95,7 @@ func (r *runner) continues(opts file.Options) (bool, error) {
 	}
 }
 
-// furthest is the row that the input is said to be there up to, in the partition that has most of it.
+// furthest returns the highest input row count among the marks of all partitions.
 func (r *runner) furthest() (row int64) {
 	for _, m := range r.from {
 		row = max(row, m.row)
@@ -102,24 +103,24 @@ func (r *runner) furthest() (row int64) {
 	return row
 }
 
-// same refuses rows that are said to be there and are others.
-func (r *runner) same(c file.Chunk) error {
+// checkSums returns an error if the rows of c do not match the checksums of the rows that the topic already holds.
+func (r *runner) checkSums(c file.Chunk) error {
 	r.seen = c.First + c.Rows.NumRows()
 	if !r.sums {
 		return nil
 	}
 	for _, m := range r.from {
 		if i := m.row - 1 - c.First; m.row > 0 && m.number >= 0 && i >= 0 && i < c.Rows.NumRows() && r.after(c, int(i)) != m {
-			return r.other(fmt.Sprintf("its first %d rows are others than those", m.row))
+			return r.differentInput(fmt.Sprintf("its first %d rows differ", m.row))
 		}
 	}
 	return nil
 }
 
-// sameKey refuses an input that was begun under this ID with another key column: rows would be repeated or lost. It checks that the last
-// row in each partition still belongs there.
+// sameKey returns an error if the input was begun under this ID with another key column, because rows would then be
+// repeated or lost. It checks that the last row in each partition still belongs there.
 func (r *runner) sameKey(deal dealer, c file.Chunk) error {
-	if !r.sums || r.in.hashed { // the key column is part of a hashed identity
+	if !r.sums || r.in.hashed { // a content-based key prefix already includes the key column
 		return nil
 	}
 	for p, m := range r.from {
@@ -137,14 +138,14 @@ func (r *runner) sameKey(deal dealer, c file.Chunk) error {
 	return nil
 }
 
-// ended refuses an input that has fewer rows than are there of it.
-func (r *runner) ended() error {
+// checkLength returns an error if the input has ended with fewer rows than the topic already holds from it.
+func (r *runner) checkLength() error {
 	if most := r.furthest(); r.sums && r.seen < most && r.from[0].number >= 0 {
-		return r.other(fmt.Sprintf("it ends after %d rows where there are %d", r.seen, most))
+		return r.differentInput(fmt.Sprintf("it ends after %d rows, but the topic has %d of its rows", r.seen, most))
 	}
 	return nil
 }
 
-func (r *runner) other(why string) error {
+func (r *runner) differentInput(why string) error {
 	return tidemill.Invalid("%s is not the input that is in topic %q under this ID: %s", "give it an ID of its own", r.in.name, r.cfg.Topic, why)
 }

@@ -20,8 +20,7 @@ var numberedSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "x", Type: arrow.PrimitiveTypes.Float64, Nullable: true},
 }, nil)
 
-// Several runs of one input at the same time, each with appends of another size: every row is there
-// once, in the order of the input.
+// Concurrent runs of one input with different batch sizes store every row once, in the order of the input.
 func TestRunsAtTheSameTime(t *testing.T) {
 	testrun.FewChecks(t, 25)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -32,7 +31,7 @@ func TestRunsAtTheSameTime(t *testing.T) {
 		path := write(t, "a.csv", numbered(n))
 		partitions := rapid.IntRange(1, 3).Draw(rt, "partitions")
 		sizes := rapid.SliceOfN(rapid.IntRange(1, 60), 2, 4).Draw(rt, "sizes")
-		// The topic is there, so that the runs begin together.
+		// Create the topic first, so that the runs begin together.
 		if _, err := s.Create(t.Context(), "t", partitions, numberedSchema); err != nil {
 			rt.Fatal(err)
 		}
@@ -56,7 +55,7 @@ func TestRunsAtTheSameTime(t *testing.T) {
 	})
 }
 
-// between appends the first rows of an input under another run's eyes.
+// between is a stream that calls the function then just before its first append, so that another run can get ahead.
 type between struct {
 	source.Stream
 	then func()
@@ -83,7 +82,7 @@ func (t betweenTopic) Append(ctx context.Context, p int, rows arrow.RecordBatch,
 	return t.Topic.Append(ctx, p, rows, key)
 }
 
-// A run that another one has overtaken, with an append that ends within its own, goes on behind it.
+// If another run appends part of this run's next batch first, this run continues after those rows.
 func TestOvertaken(t *testing.T) {
 	s := mem.New(mem.Config{})
 	defer s.Close()

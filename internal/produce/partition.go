@@ -11,11 +11,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// dealer sends rows to partitions.
+// A dealer assigns rows to partitions.
 type dealer struct {
-	n     int   // partitions
-	key   int   // column, or -1
-	shift int64 // the partition of input row 0 where there is no key column
+	n     int   // number of partitions
+	key   int   // index of the key column, or -1 if there is none
+	shift int64 // partition of input row 0 if there is no key column
 }
 
 func newDealer(schema *arrow.Schema, partitions int, keyColumn string) (dealer, error) {
@@ -41,15 +41,17 @@ func newDealer(schema *arrow.Schema, partitions int, keyColumn string) (dealer, 
 		arrow.INT8, arrow.INT16, arrow.INT32, arrow.INT64, arrow.UINT8, arrow.UINT16, arrow.UINT32, arrow.UINT64,
 		arrow.FLOAT32, arrow.FLOAT64, arrow.TIMESTAMP, arrow.DATE32:
 	default:
-		return d, tidemill.Invalid("key column %q has type %s", "use one of numbers, text or times", keyColumn, t)
+		return d, tidemill.Invalid("key column %q has type %s", "use a column of numbers, text or times", keyColumn, t)
 	}
 	return d, nil
 }
 
-// Dealer sends rows of other origin to the partitions that Run would send them to by Config.KeyColumn.
+// A Dealer assigns rows to the same partitions as Run does with Config.KeyColumn. It is for callers that append rows
+// themselves.
 type Dealer struct{ d dealer }
 
-// NewDealer returns one that deals by a column of schema. The error says why that cannot be.
+// NewDealer returns a Dealer that partitions by a column of schema. It fails if the column is missing or has an
+// unsupported type.
 func NewDealer(schema *arrow.Schema, partitions int, keyColumn string) (Dealer, error) {
 	d, err := newDealer(schema, partitions, keyColumn)
 	return Dealer{d}, err
@@ -61,8 +63,8 @@ func (d Dealer) Deal(rec arrow.RecordBatch) [][]int {
 	return byPart
 }
 
-// deal returns the rows of rec, whose first one has input index first, by partition: those
-// with an input index of at least from[p], in order.
+// deal groups the row indexes of rec by partition, in order. first is the input index of the first row of rec. A row
+// for partition p is skipped if its input index is below from[p].
 func (d dealer) deal(rec arrow.RecordBatch, first int64, from []int64) (byPart [][]int, skipped int64) {
 	byPart = make([][]int, d.n)
 	var hash func(i int) uint64
@@ -83,8 +85,8 @@ func (d dealer) deal(rec arrow.RecordBatch, first int64, from []int64) (byPart [
 	return byPart, skipped
 }
 
-// hasher hashes a value of the column by its meaning, not its width: 7 goes where 7 goes,
-// from whatever format. Nulls go together.
+// hasher returns a function that hashes the value in a row of a. The hash does not depend on the type's width, so the
+// integer 7 goes to the same partition from any file format. All nulls have the same hash.
 func hasher(a arrow.Array) func(i int) uint64 {
 	var value func(i int) uint64
 	number := func(v uint64) uint64 {

@@ -19,19 +19,18 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Run produces cfg's input into its topic and returns when every row is durable, or at the
-// first error; the Result tells what was done either way. Rows of one append belong to one
-// partition, and a partition has them in the order of the input.
+// Run appends cfg's input to its topic, and returns when every row is durable or at the first error. The Result is
+// valid in either case. Each append goes to one partition, and each partition keeps the order of the input.
 //
-// The topic is made when there is none, with the input's schema; columns that an existing
-// one lacks are added to it. A column of another type is refused by name. Where text leaves
-// a column's type open, the topic's own decides.
+// If the topic does not exist, Run creates it with the input's schema. Otherwise it adds the columns that the topic
+// lacks. A column of a conflicting type is an error that names the column. If a text format leaves a column's type
+// ambiguous, the topic's type is used.
 func Run(ctx context.Context, stream source.Stream, cfg Config) (Result, error) {
 	res := Result{Topic: cfg.Topic}
 	if err := cfg.validate(); err != nil {
 		return res, err
 	}
-	r := &runner{cfg: cfg, stream: stream, res: &res, began: time.Now(), there: cfg.There}
+	r := &runner{cfg: cfg, stream: stream, res: &res, began: time.Now(), knownRows: cfg.There}
 	n := max(1, len(cfg.Files))
 	for i := range n {
 		if err := r.file(ctx, i); err != nil {
@@ -41,7 +40,7 @@ func Run(ctx context.Context, stream source.Stream, cfg Config) (Result, error) 
 	return res, nil
 }
 
-// runner is a Run under way.
+// runner holds the state of one Run.
 type runner struct {
 	cfg    Config
 	stream source.Stream
@@ -49,20 +48,20 @@ type runner struct {
 	info   source.Info
 	res    *Result
 	began  time.Time
-	events bool // the input has no identity, so its rows are appended without keys
+	events bool // true if the input has no identity, so that its rows are appended without keys
 
-	in    *input
-	there int64  // rows that the topic begins with, of this file and the next ones
-	sums  bool   // keys have sums
-	seen  int64  // rows that were read
-	from  []mark // per partition that rows are dealt to, the first input row that was not there when the run began
-	at    []mark // likewise, the first that is not there as far as is known now: the number of the last key
+	in        *input
+	knownRows int64  // remainder of Config.There: rows of this and later files that the topic already holds
+	sums      bool   // true if the append keys contain checksums
+	seen      int64  // number of rows read from the current input
+	from      []mark // for each partition, how much of the input it held when the run began
+	at        []mark // for each partition, how much of the input it is known to hold now, from its last append key
 }
 
-// patience is how long the first rows of a pipe wait for others that tell more of their types.
-const patience = 300 * time.Millisecond
+// inferenceWait is how long the first rows of a pipe wait for more rows, which improve type inference.
+const inferenceWait = 300 * time.Millisecond
 
-// file produces the i-th input.
+// file appends the i-th input to the topic.
 func (r *runner) file(ctx context.Context, i int) (err error) {
 	if r.in, err = open(&r.cfg, i); err != nil {
 		return err
@@ -74,7 +73,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 	opts := r.cfg.Read
 	opts.Format = r.in.format
 	if r.in.pipe {
-		opts.Wait = patience
+		opts.Wait = inferenceWait
 	}
 	if r.topic != nil && opts.Schema == nil {
 		opts.Types = typesOf(r.info.Schema, opts.Types)
@@ -97,11 +96,12 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 	if file.Empty(rs) {
 		return nil
 	}
-	r.in.settle(&r.cfg, rs)
-	if _, err := newDealer(rs.Schema(), 1, r.cfg.KeyColumn); err != nil { // before the topic is created
+	r.in.addSettings(&r.cfg, rs)
+	if _, err := newDealer(rs.Schema(), 1, r.cfg.KeyColumn); err != nil { // validate the key column before the topic is created
 		return err
 	}
-	// An existing topic is changed only once the input is known not to be refused as another one under the same ID.
+	// An existing topic's schema is changed only after the input has been checked against any earlier input with the
+	// same ID.
 	prepared := r.topic == nil
 	if prepared {
 		if err := r.prepare(ctx, rs.Schema()); err != nil {
@@ -112,10 +112,10 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		return err
 	}
 	r.at, r.seen = slices.Clone(r.from), 0
-	if len(r.from) == 1 && r.from[0].row < r.there {
-		r.from[0], r.at[0].row = mark{row: r.there, number: -1}, r.there
+	if len(r.from) == 1 && r.from[0].row < r.knownRows {
+		r.from[0], r.at[0].row = mark{row: r.knownRows, number: -1}, r.knownRows
 	}
-	defer func() { r.there = max(0, r.there-r.seen) }()
+	defer func() { r.knownRows = max(0, r.knownRows-r.seen) }()
 	schema := rs.Schema()
 	deal, err := newDealer(schema, len(r.from), r.cfg.KeyColumn)
 	if err != nil {
@@ -132,7 +132,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		}
 		if err == io.EOF {
 			r.progress()
-			if err = r.ended(); err == nil && !prepared {
+			if err = r.checkLength(); err == nil && !prepared {
 				err = r.prepare(ctx, schema)
 			}
 			return err
@@ -140,7 +140,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		if err != nil {
 			return err
 		}
-		if err = r.same(c); err == nil {
+		if err = r.checkSums(c); err == nil {
 			err = r.sameKey(deal, c)
 		}
 		if err == nil && !prepared && slices.ContainsFunc(r.from, func(m mark) bool { return m.row < r.seen }) {
@@ -157,10 +157,10 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 	}
 }
 
-// lookUp opens the topic if there is one.
+// lookUp opens the topic if it exists, and refreshes r.info.
 func (r *runner) lookUp(ctx context.Context) error {
 	if r.topic == nil {
-		t, err := patient(ctx, r, func(ctx context.Context) (source.Topic, error) { return r.stream.Open(ctx, r.cfg.Topic) })
+		t, err := retrying(ctx, r, func(ctx context.Context) (source.Topic, error) { return r.stream.Open(ctx, r.cfg.Topic) })
 		if errors.Is(err, tidemill.ErrNotFound) {
 			return nil
 		}
@@ -169,17 +169,17 @@ func (r *runner) lookUp(ctx context.Context) error {
 		}
 		r.topic = t
 	}
-	return r.learn(ctx)
+	return r.refreshInfo(ctx)
 }
 
-func (r *runner) learn(ctx context.Context) (err error) {
-	if r.info, err = patient(ctx, r, r.topic.Info); err != nil {
+func (r *runner) refreshInfo(ctx context.Context) (err error) {
+	if r.info, err = retrying(ctx, r, r.topic.Info); err != nil {
 		return err
 	}
 	if err := source.CheckExisting(r.cfg.Topic, r.info.Partitions, r.cfg.Partitions); err != nil {
 		return err
 	}
-	for len(r.res.Next) < r.info.Partitions { // the topic may have grown since the last look
+	for len(r.res.Next) < r.info.Partitions { // the topic may have gained partitions since the last refresh
 		r.res.Next = append(r.res.Next, 0)
 	}
 	return nil
@@ -194,21 +194,21 @@ func typesOf(schema *arrow.Schema, given map[string]arrow.DataType) map[string]a
 	return types
 }
 
-// prepare makes the topic or adds what it lacks of schema.
+// prepare creates the topic, or extends its schema so that it can hold rows of schema.
 func (r *runner) prepare(ctx context.Context, schema *arrow.Schema) error {
 	if r.topic == nil {
-		t, err := patient(ctx, r, func(ctx context.Context) (source.Topic, error) {
+		t, err := retrying(ctx, r, func(ctx context.Context) (source.Topic, error) {
 			return r.stream.Create(ctx, r.cfg.Topic, r.cfg.Partitions, schema)
 		})
 		if err != nil {
 			return err
 		}
 		r.topic = t
-		if err := r.learn(ctx); err != nil {
+		if err := r.refreshInfo(ctx); err != nil {
 			return err
 		}
 	}
-	// Another producer may add columns at the same time; then look again.
+	// Another producer may add columns at the same time. In that case, reread the schema and retry.
 	const tries = 5
 	for try := 1; ; try++ {
 		fields, wider := append([]arrow.Field(nil), r.info.Schema.Fields()...), false
@@ -219,7 +219,7 @@ func (r *runner) prepare(ctx context.Context, schema *arrow.Schema) error {
 				f.Nullable = true
 				fields = append(fields, f)
 			case f.Name != r.cfg.KeyColumn && rows.Widens(fields[at[0]].Type, f.Type):
-				if err := r.keeps(ctx, f.Name); err != nil {
+				if err := r.checkWidening(ctx, f.Name); err != nil {
 					return err
 				}
 				fields[at[0]].Type, wider = f.Type, true
@@ -236,16 +236,16 @@ func (r *runner) prepare(ctx context.Context, schema *arrow.Schema) error {
 		if err != nil && (try == tries || !errors.Is(err, tidemill.ErrInvalid) && !errors.Is(err, tidemill.ErrConflict)) {
 			return err
 		}
-		if err := r.learn(ctx); err != nil {
+		if err := r.refreshInfo(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// resume asks each partition how far the input of a prefix is there, and reports whether it is at all. An input that was
-// begun before the topic grew goes on over as many partitions as it was begun with: which partition a row
-// belongs to must not change between two runs. The number is part of the keys of inputs that
-// are begun after the topic has grown.
+// resume finds how much of the input with the given key prefix each partition holds, and reports whether any holds
+// some. An input that was begun before the topic grew keeps its original number of partitions, because a row's
+// partition must not change between two runs. Inputs that are begun after the topic has grown have the partition count
+// in their keys.
 func (r *runner) resume(ctx context.Context, prefix string) (begun bool, err error) {
 	sizes := append(slices.Clone(r.info.Former), r.info.Partitions)
 	for i := len(sizes) - 1; i >= 0; i-- {
@@ -258,7 +258,7 @@ func (r *runner) resume(ctx context.Context, prefix string) (begun bool, err err
 			return begun, err
 		}
 	}
-	// New here: over all partitions.
+	// The input is new, so it uses all partitions.
 	r.from = make([]mark, r.info.Partitions)
 	r.in.prefix = prefix
 	if len(sizes) > 1 {
@@ -267,7 +267,8 @@ func (r *runner) resume(ctx context.Context, prefix string) (begun bool, err err
 	return false, nil
 }
 
-// begun reads how far the input is in each of n partitions, and reports whether it is at all.
+// begun reads the input's mark in each of the first n partitions, and reports whether any of them holds rows of the
+// input.
 func (r *runner) begun(ctx context.Context, n int) (begun bool, err error) {
 	r.from = make([]mark, n)
 	for p := range r.from {
@@ -279,9 +280,9 @@ func (r *runner) begun(ctx context.Context, n int) (begun bool, err error) {
 	return begun, nil
 }
 
-// last returns the last key under the input's prefix in partition p; the zero mark: there is none.
+// last returns the mark of the input's last append key in partition p, or the zero mark if there is none.
 func (r *runner) last(ctx context.Context, p int) (mark, error) {
-	key, err := patient(ctx, r, func(ctx context.Context) (string, error) { return r.topic.LastKey(ctx, p, r.in.prefix) })
+	key, err := retrying(ctx, r, func(ctx context.Context) (string, error) { return r.topic.LastKey(ctx, p, r.in.prefix) })
 	if err != nil || key == "" {
 		return mark{}, err
 	}
@@ -289,7 +290,7 @@ func (r *runner) last(ctx context.Context, p int) (mark, error) {
 	return r.markOf(n), err
 }
 
-// chunk is how many rows to read for the next appends.
+// chunk returns the number of rows to read for the next appends.
 func (r *runner) chunk() int {
 	n := r.cfg.BatchRows * r.info.Partitions
 	if r.cfg.Rate > 0 {
@@ -316,8 +317,9 @@ func bounded[T any](ctx context.Context, timeout time.Duration, waiting func(), 
 	return got, err
 }
 
-// patient is bounded for questions, which a stream gives up sooner than an append: it may only be restarted, and they are asked again.
-func patient[T any](ctx context.Context, r *runner, f func(context.Context) (T, error)) (T, error) {
+// retrying is like bounded for read requests and topic creation, which time out sooner than appends. The stream may
+// only be restarting, so it retries f while the stream is unavailable, until Config.Timeout.
+func retrying[T any](ctx context.Context, r *runner, f func(context.Context) (T, error)) (T, error) {
 	return bounded(ctx, r.cfg.Timeout, r.cfg.Waiting, func(ctx context.Context) (T, error) {
 		for {
 			got, err := f(ctx)
@@ -329,7 +331,7 @@ func patient[T any](ctx context.Context, r *runner, f func(context.Context) (T, 
 	})
 }
 
-// pace waits until n more rows are due.
+// pace waits until Config.Rate allows n more rows.
 func (r *runner) pace(ctx context.Context, n int64) error {
 	if r.cfg.Rate <= 0 {
 		return ctx.Err()
@@ -345,7 +347,8 @@ func (r *runner) pace(ctx context.Context, n int64) error {
 	}
 }
 
-// large puts a row aside that no append has room for, or refuses it.
+// large handles a row that is too large for any append. It writes the row to Config.DeadLetter if that is set, and
+// otherwise returns the error.
 func (r *runner) large(b file.BadRow) error {
 	if r.cfg.DeadLetter == nil {
 		return b.Err
@@ -353,8 +356,8 @@ func (r *runner) large(b file.BadRow) error {
 	return r.bad(b)
 }
 
-// bad writes a malformed row to the dead letters, unless an earlier run got past it: then
-// that run has written it.
+// bad writes a malformed row to Config.DeadLetter. It skips a row that an earlier run has passed, because that run has
+// already written it.
 func (r *runner) bad(b file.BadRow) error {
 	r.res.Bad++
 	for _, from := range r.from {

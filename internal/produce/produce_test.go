@@ -35,7 +35,7 @@ func write(t testing.TB, name, text string) string {
 	return path
 }
 
-// numbered is n rows whose id is their number.
+// numbered returns a CSV text of n rows whose id is their row number.
 func numbered(n int) string {
 	var b strings.Builder
 	b.WriteString("id,user,x\n")
@@ -120,14 +120,14 @@ func TestOnceAndAgain(t *testing.T) {
 			}
 		}
 	}
-	// Again, under another name and in other batches: nothing happens.
+	// Producing the same content under another file name and with another batch size appends nothing.
 	cfg.Files = []string{write(t, "b.csv", numbered(1000))}
 	cfg.BatchRows = 7
 	if res, err = Run(t.Context(), s, cfg); err != nil || res.Rows != 0 || res.Skipped != 1000 {
 		t.Fatalf("again: %+v %v", res, err)
 	}
 	once(t, ids(t, s, "t"), 1000)
-	// With an ID of its own it is another input.
+	// With its own ID, the same content counts as a new input.
 	cfg.ID = "second"
 	if res, err = Run(t.Context(), s, cfg); err != nil || res.Rows != 1000 {
 		t.Fatalf("with an ID: %+v %v", res, err)
@@ -158,8 +158,8 @@ func TestKeyColumn(t *testing.T) {
 	}
 }
 
-// failing refuses appends after a number of them, some after having carried them out: what
-// a lost connection or a killed process leaves behind.
+// failing is a stream whose appends fail after a given number of them. It can also store the rows before it reports the
+// failure, as happens with a lost connection or a killed process.
 type failing struct {
 	source.Stream
 	mu    sync.Mutex // guards left
@@ -205,7 +205,7 @@ func (t failingTopic) Append(ctx context.Context, p int, rows arrow.RecordBatch,
 	return t.Topic.Append(ctx, p, rows, key)
 }
 
-// TestInterrupted stops runs anywhere and goes on with other batches, until one ends.
+// TestInterrupted stops runs at random points and resumes them with other batch sizes, until one completes.
 func TestInterrupted(t *testing.T) {
 	testrun.FewChecks(t, 25)
 	path := write(t, "a.csv", numbered(300))
@@ -281,7 +281,7 @@ func TestSchemas(t *testing.T) {
 	if _, err := run("a.csv", "id,x\n1,0.5\n"); err != nil {
 		t.Fatal(err)
 	}
-	// Whole numbers go into the topic's float column; a new column is added; one is missing.
+	// Integers go into the topic's float column. The second file adds a new column and lacks an existing one.
 	if _, err := run("b.csv", "id,x\n2,7\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -320,14 +320,14 @@ func TestStdin(t *testing.T) {
 	if res, err := Run(t.Context(), s, cfg); err != nil || res.Rows != 50 {
 		t.Fatalf("%+v %v", res, err)
 	}
-	cfg.Stdin = strings.NewReader(numbered(80)) // the same, and more
+	cfg.Stdin = strings.NewReader(numbered(80)) // the same 50 rows as before, and 30 more
 	if res, err := Run(t.Context(), s, cfg); err != nil || res.Rows != 30 || res.Skipped != 50 {
 		t.Fatalf("%+v %v", res, err)
 	}
 	once(t, ids(t, s, "t"), 80)
 }
 
-// TestPipeDoesNotWait: rows that came down a pipe are there before the next ones come.
+// Rows from a pipe are appended without waiting for later rows.
 func TestPipeDoesNotWait(t *testing.T) {
 	s := mem.New(mem.Config{})
 	defer s.Close()

@@ -20,9 +20,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Request is an input that is in memory as a whole, such as the body of an HTTP request.
+// A Request is an input that is entirely in memory, such as the body of an HTTP request.
 type Request struct {
-	Body []byte // a text in the format that Config.Read names; it is not decompressed
+	Body []byte // uncompressed text in the format that Config.Read names
 	// Key makes the request idempotent for as long as the stream remembers a source.RequestPrefix. With "" the rows are always appended.
 	Key string
 	// Decoding is called before Body is decoded, and may wait. The function that it returns is called afterwards. It may be nil.
@@ -31,11 +31,12 @@ type Request struct {
 	Hold func(bytes int64) error
 }
 
-// Append adds the rows of a request to cfg.Topic, which it creates or extends as Run does. Of cfg it also uses Read, Partitions,
-// KeyColumn, Warn and the limits. Warn also receives a notice for each new column.
+// Append adds the rows of a request to cfg.Topic, which it creates or extends as Run does. It also uses the fields
+// Read, Partitions, KeyColumn and Warn of cfg, and its limits. Warn also receives a notice for each new column.
 //
-// All rows are checked first: a malformed one refuses the request, and nothing is changed. If the stream fails, some rows may be stored;
-// the same request with the same Key adds the others. Another request under that Key is refused with tidemill.ErrExists.
+// All rows are checked first: a malformed row fails the request, and nothing is changed. If the stream fails, some rows
+// may be stored; repeating the request with the same Key adds the others. A different request with that Key is refused
+// with tidemill.ErrExists.
 func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) (Result, error) {
 	res := Result{Topic: cfg.Topic}
 	if err := cfg.prepare(); err != nil {
@@ -53,7 +54,7 @@ func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) 
 	isNew := r.topic == nil
 	err := r.request(ctx, &req)
 	if err != nil && isNew && r.topic == nil && r.lookUp(ctx) == nil && r.topic != nil {
-		err = r.request(ctx, &req) // another request has created the topic meanwhile, with other columns
+		err = r.request(ctx, &req) // retry, because another request has meanwhile created the topic with other columns
 	}
 	return res, err
 }
@@ -65,7 +66,7 @@ func (r *runner) request(ctx context.Context, req *Request) error {
 	if err := r.decode(ctx, req, d); err != nil || len(d.chunks) == 0 {
 		return err
 	}
-	// The sum in every append key is that of the whole request.
+	// Every append key carries the checksum of the whole request.
 	sum := xxh3.HashSeed(req.Body, xxh3.HashString(string(r.cfg.Read.Format)+" "+r.cfg.KeyColumn))
 	// An existing topic is changed only after the key has been checked.
 	before := r.info.Schema
@@ -81,7 +82,7 @@ func (r *runner) request(ctx context.Context, req *Request) error {
 	if err := r.prepare(ctx, d.schema); err != nil {
 		return err
 	}
-	r.tellColumns(before, d)
+	r.reportColumns(before, d)
 	deal, err := newDealer(d.schema, len(r.from), r.cfg.KeyColumn)
 	if err != nil {
 		return err
@@ -96,8 +97,8 @@ func (r *runner) request(ctx context.Context, req *Request) error {
 	return nil
 }
 
-// findRequest learns which rows of a request are stored. It returns the partition of the first row, which differs between requests so
-// that short ones do not all go to partition 0.
+// findRequest determines which rows of a request are already stored. It returns the partition of the first row, which
+// differs between requests so that short ones do not all go to partition 0.
 func (r *runner) findRequest(ctx context.Context, key string, sum uint64) (shift int64, err error) {
 	if key == "" {
 		r.from, r.at = make([]mark, r.info.Partitions), make([]mark, r.info.Partitions)
@@ -117,8 +118,9 @@ func (r *runner) findRequest(ctx context.Context, key string, sum uint64) (shift
 	return int64(hash.Lo % uint64(len(r.from))), nil
 }
 
-// tellColumns passes the reader's warnings to Config.Warn, and the columns that a topic of schema before lacked. before may be nil.
-func (r *runner) tellColumns(before *arrow.Schema, d *decoded) {
+// reportColumns calls Config.Warn for each of the reader's warnings and for each new column. before is the topic's
+// earlier schema, or nil for a new topic.
+func (r *runner) reportColumns(before *arrow.Schema, d *decoded) {
 	if r.cfg.Warn == nil {
 		return
 	}
@@ -134,10 +136,10 @@ func (r *runner) tellColumns(before *arrow.Schema, d *decoded) {
 
 // decoded holds the rows of a request.
 type decoded struct {
-	schema   *arrow.Schema // the topic's columns, then the new ones
+	schema   *arrow.Schema // the topic's columns, followed by the new ones
 	chunks   []file.Chunk
 	warnings []string
-	hold     func(int64) error // Request.Hold
+	hold     func(int64) error // callback from Request.Hold; may be nil
 }
 
 func (d *decoded) release() {
@@ -167,7 +169,8 @@ func (d *decoded) count(bytes int) error {
 	return d.hold(int64(bytes))
 }
 
-// decode fills d with the rows of req, in the form in which they are appended. It returns every error that the rows can cause.
+// decode fills d with the rows of req, in the form in which they are appended. It detects every error that the rows can
+// cause, before anything is appended.
 func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 	if req.Decoding != nil {
 		done, err := req.Decoding(ctx)
@@ -178,7 +181,8 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 	}
 	opts := r.cfg.Read
 	if r.topic != nil && strings.EqualFold(opts.Encoding, "utf-8") && opts.Decimal != ',' {
-		// Most requests are written by programs and have the topic's columns. The others, and all errors, take the slower way below.
+		// Fast path: most requests are written by programs and have exactly the topic's columns. Other requests, and
+		// all errors, take the slower path below.
 		rs, err := file.OpenExact(r.in.name, req.Body, opts.Format, r.info.Schema)
 		if err == nil && r.read(ctx, rs, d) == nil && d.hasValues(r.cfg.KeyColumn) {
 			return r.fit(d, rs.Schema())
@@ -186,7 +190,7 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 		d.release()
 	}
 	opts.Plain, opts.Empty, opts.Widen, opts.Key = true, true, true, r.cfg.KeyColumn
-	opts.InferRows = len(req.Body) + 1 // any row may bring a new column
+	opts.InferRows = len(req.Body) + 1 // infer the schema from all rows, because any row may add a column
 	if r.topic != nil {
 		opts.Types = typesOf(r.info.Schema, nil)
 	}
@@ -220,8 +224,8 @@ func (r *runner) read(ctx context.Context, rs file.Rows, d *decoded) error {
 	return nil
 }
 
-// fit gives all chunks the columns that the topic will have. read is the schema of the last chunk, which has the widest types. A new column
-// without any value is left out, so that a later request decides its type.
+// fit converts all chunks to the schema that the topic will have. read is the schema of the last chunk, which has the
+// widest types. A new column without any value is left out, so that a later request decides its type.
 func (r *runner) fit(d *decoded, read *arrow.Schema) error {
 	if _, err := newDealer(read, 1, r.cfg.KeyColumn); err != nil {
 		return err

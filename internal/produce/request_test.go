@@ -123,7 +123,8 @@ func TestRequestsExtendTheTopic(t *testing.T) {
 	}
 }
 
-// The first requests race to create the topic, each with a column of its own, and each is sent twice. Single rows reach all partitions.
+// Concurrent first requests race to create the topic. Each has its own extra column and is sent twice. Requests of a
+// single row are spread over all partitions.
 func TestConcurrentRequests(t *testing.T) {
 	s := mem.New(mem.Config{})
 	defer s.Close()

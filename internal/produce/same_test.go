@@ -18,7 +18,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/mem"
 )
 
-// A file that grows between runs has each row in the topic once; another one that begins alike is all there.
+// A file that grows between runs has each row in the topic once. A different file with the same beginning is appended
+// in full.
 func TestGrown(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := mem.New(mem.Config{})
@@ -39,7 +40,7 @@ func TestGrown(t *testing.T) {
 		if n < 2 {
 			return
 		}
-		other := strings.Replace(numbered(n), "\n1,", "\n1000,", 1) // its second row
+		other := strings.Replace(numbered(n), "\n1,", "\n1000,", 1) // this file differs only in its second row
 		cfg.Files = []string{write(t, "other.csv", other)}
 		for _, want := range []int64{int64(n), 0} {
 			if res, err := Run(t.Context(), s, cfg); err != nil || res.Rows != want {
@@ -49,7 +50,7 @@ func TestGrown(t *testing.T) {
 	})
 }
 
-// Under the ID of another input, rows are refused, not counted as there.
+// Different rows under an ID that is already in use are refused, not skipped.
 func TestAnotherPipe(t *testing.T) {
 	s := mem.New(mem.Config{})
 	defer s.Close()
@@ -69,7 +70,7 @@ func TestAnotherPipe(t *testing.T) {
 	}
 }
 
-// Rows that were appended under the keys of earlier releases, which count rows alone, are known again.
+// Rows that earlier releases appended, with keys that have no checksum, are recognized and skipped.
 func TestEarlierKeys(t *testing.T) {
 	s := mem.New(mem.Config{})
 	defer s.Close()
@@ -106,7 +107,7 @@ func TestEarlierKeys(t *testing.T) {
 	once(t, ids(t, s, "t"), 30)
 }
 
-// away is a stream that has stopped to answer.
+// away is a stream that has stopped answering.
 type away struct{ source.Stream }
 
 type awayTopic struct{ source.Topic }

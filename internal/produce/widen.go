@@ -10,13 +10,14 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// lookedAt is how many rows of a topic are looked at before a column of whole numbers takes decimals.
-const lookedAt = 20_000
+// widenSampleRows is the number of topic rows that are checked before an integer column is widened to floats.
+const widenSampleRows = 20_000
 
-// keeps refuses to have a column of whole numbers take decimals where it has ids: beyond 2⁵³ they would lose digits.
-func (r *runner) keeps(ctx context.Context, column string) error {
+// checkWidening returns an error if an integer column holds values beyond 2⁵³, such as ids, which would lose digits as
+// floats.
+func (r *runner) checkWidening(ctx context.Context, column string) error {
 	var lost int64
-	err := source.Sample(ctx, r.topic, r.info, lookedAt, func(_ int, rec arrow.RecordBatch) {
+	err := source.Sample(ctx, r.topic, r.info, widenSampleRows, func(_ int, rec arrow.RecordBatch) {
 		at := rec.Schema().FieldIndices(column)
 		if len(at) == 0 {
 			return
@@ -29,7 +30,7 @@ func (r *runner) keeps(ctx context.Context, column string) error {
 		}
 	})
 	if err == nil && lost != 0 {
-		err = tidemill.Invalid("column %q of topic %q has whole numbers such as %d, which would lose digits beside decimals", "write whole numbers, or give the decimals a column of their own", column, r.cfg.Topic, lost)
+		err = tidemill.Invalid("column %q of topic %q has whole numbers such as %d, which would lose digits if converted to decimals", "write whole numbers, or give the decimals a column of their own", column, r.cfg.Topic, lost)
 	}
 	return err
 }

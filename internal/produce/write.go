@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// These bound the appends that are in flight at once. The bound on bytes keeps large appends from timing out behind each
+// Limits on the appends that are in flight at once. The limit on bytes keeps large appends from timing out behind each
 // other on a slow connection.
 const (
 	maxAppendsInFlight = 128
@@ -27,7 +27,7 @@ const (
 // lastWriteTime is the Time of the latest write of this process.
 var lastWriteTime atomic.Int64
 
-// nextWriteTime returns the present time in Unix nanoseconds, raised if necessary to follow the latest write.
+// nextWriteTime returns the current time in Unix nanoseconds, raised if necessary to be later than the previous write.
 func nextWriteTime() int64 {
 	for {
 		last := lastWriteTime.Load()
@@ -41,17 +41,17 @@ func nextWriteTime() int64 {
 type writer struct {
 	r       *runner
 	c       file.Chunk
-	batch   int     // the most rows of one append
-	time    int64   // Time of the source.Write
+	batch   int     // maximum number of rows in one append
+	time    int64   // value for source.Write.Time
 	of      int32   // the value for source.Write.Of; 0 if the topic has one partition and needs no stamp
-	numbers []int32 // the number in the write of each row of c
+	numbers []int32 // for each row of c, its index within the write
 	waiting func()  // calls Config.Waiting once for all appends; may be nil
 
-	failed atomic.Bool // an append has failed, so no further one is begun
+	failed atomic.Bool // set once an append has failed, so that no further one starts
 	mu     sync.Mutex  // guards r.res, r.from, r.at and r.seen
 }
 
-// put appends the rows of one chunk that the topic lacks, as one source.Write.
+// put appends, as one source.Write, the rows of a chunk that the topic does not have yet.
 func (r *runner) put(ctx context.Context, deal dealer, c file.Chunk) error {
 	from := make([]int64, len(r.from))
 	for p, m := range r.from {
@@ -70,7 +70,7 @@ func (r *runner) put(ctx context.Context, deal dealer, c file.Chunk) error {
 	if r.cfg.Waiting != nil {
 		var once sync.Once
 		w.waiting = func() { once.Do(r.cfg.Waiting) }
-		defer once.Do(func() {}) // waits for a call that is under way
+		defer once.Do(func() {}) // wait for a running call of Config.Waiting to return
 	}
 	if r.info.Partitions > 1 {
 		w.time, w.of, w.numbers = nextWriteTime(), int32(n), numberRows(byPart, c.Rows.NumRows())
@@ -159,8 +159,8 @@ func (w *writer) append(ctx context.Context, p int, idx []int) error {
 // the same input has added meanwhile.
 func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, idx []int) error {
 	r, first := w.r, w.c.First
-	// The key's number is the input row after the piece's last one; it is to follow the last key
-	// that is known, so that a run which cuts its appends elsewhere does not add a row again.
+	// The key's number is the mark after the piece's last row. The key also names the last known key as its
+	// predecessor, so that a run with different batch boundaries cannot add a row again.
 	end := r.after(w.c, idx[len(idx)-1])
 	key := source.Key{Prefix: r.in.prefix, Number: end.number}
 	for {
@@ -194,7 +194,7 @@ func (w *writer) sendOnce(ctx context.Context, p int, piece arrow.RecordBatch, i
 	}
 }
 
-// advance records that partition p has the input up to m, and that some of its rows were skipped.
+// advance records that partition p holds the input up to m, and counts the rows that were skipped.
 func (w *writer) advance(p int, m mark, skipped int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -202,12 +202,13 @@ func (w *writer) advance(p int, m mark, skipped int) {
 	w.r.res.Skipped += int64(skipped)
 }
 
-// overtaken records that another run has added the input to partition p up to m. It fails if that run has other rows.
+// overtaken records that another run has added the input to partition p up to m. It fails if that run's rows differ
+// from this one's.
 func (w *writer) overtaken(p int, m mark) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.r.at[p], w.r.from[p] = m, m
-	return w.r.same(w.c)
+	return w.r.checkSums(w.c)
 }
 
 // send appends rec, the rows idx of the chunk, to partition p and counts them in the Result.

@@ -33,8 +33,8 @@ func numberedRows(from, to int) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// inWriteOrder returns the ids of the rows of topic t that belong to a write, sorted by their stamps. It returns an error
-// unless each write has exactly the rows that it counts.
+// inWriteOrder returns the ids of the rows of topic t that belong to a write, sorted by their stamps. It returns an
+// error unless each write has exactly the number of rows that it declares.
 func inWriteOrder(t *testing.T, s source.Stream) ([]int64, error) {
 	top, err := s.Open(t.Context(), "t")
 	if err != nil {
@@ -126,12 +126,13 @@ func produceRows(t *testing.T, s source.Stream, cfg Config, kind string, from, t
 	return err
 }
 
-// After an interrupted write, the partitions have got unequally far. The next run numbers only the rows that it appends.
+// After an interrupted write, some partitions are further than others. The next run numbers only the rows that it
+// appends.
 func TestResumedWriteIsWhole(t *testing.T) {
 	s := mem.New(mem.Config{})
 	defer s.Close()
 	cfg := Config{Topic: "t", Files: []string{write(t, "a.csv", numbered(100))}, Partitions: 4}
-	// The failing topic is no WriteAppender, so inWriteOrder leaves out the rows of this run.
+	// The failing topic does not implement WriteAppender, so inWriteOrder leaves out the rows of this run.
 	if _, err := Run(t.Context(), &failing{Stream: s, left: 2}, cfg); !errors.Is(err, errLost) {
 		t.Fatal(err)
 	}
@@ -165,7 +166,7 @@ func BenchmarkWrite(b *testing.B) {
 	must(feed.Begin(b.Context(), numberedSchema))
 	rec := numberedRows(0, 100)
 	defer rec.Release()
-	for range 3 { // the first append to a partition reads its tail
+	for range 3 { // warm up, because the first append to a partition reads its tail
 		must(feed.Put(b.Context(), rec))
 	}
 	for b.Loop() {

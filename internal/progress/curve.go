@@ -2,33 +2,36 @@ package progress
 
 import "math"
 
-// Curve is how good predictions were over time, each made before its row was learned.
+// Curve is a job's learning curve: its progressive loss over time, with each prediction made before its row was
+// learned.
 type Curve struct {
 	Windows []Window `json:"windows"`
-	// Calibration is how often the newest predictions came true, by tenths of the probability; of binary labels.
+	// Calibration compares the newest predictions with their labels, in ten bins of probability. It is set only for
+	// binary labels.
 	Calibration []Bin `json:"calibration,omitempty"`
 }
 
-// Window is a stretch of the examples.
+// A Window holds the mean losses on a range of consecutive examples.
 type Window struct {
-	Until    int64   `json:"until"` // examples up to its end
+	Until    int64   `json:"until"` // number of examples up to the end of the window
 	Loss     float64 `json:"loss"`
-	Constant float64 `json:"constant_loss"` // of a constant that knows the labels' frequencies
+	Constant float64 `json:"constant_loss"` // loss of the constant baseline on the same examples
 }
 
-// Bin is the predictions of one tenth.
+// A Bin summarizes the predictions whose probability lies in one tenth of the range from 0 to 1.
 type Bin struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
-	Rows float64 `json:"rows"` // as often as they weigh
+	Rows float64 `json:"rows"` // weighted number of rows in the bin
 	Mean float64 `json:"mean_prediction"`
 	True float64 `json:"true_share"`
 }
 
-// calibrated is how many examples Calibration is of, at least, where there are as many.
-const calibrated = 5000
+// calibrationRows is the minimum number of examples that Curve.Calibration covers, once there are that many.
+const calibrationRows = 5000
 
-// Curve returns how predictions were by windows. The last one waits until it has a fourth of the rows of the others.
+// Curve returns the loss in each window. The last window is left out until it has a quarter as many rows as the
+// largest.
 func (s *State) Curve() Curve {
 	c := Curve{Windows: []Window{}}
 	until, most := int64(0), int64(0)
@@ -45,14 +48,14 @@ func (s *State) Curve() Curve {
 		c.Windows = append(c.Windows, Window{until, r.Loss, r.PriorLoss})
 	}
 	var t Sums
-	for k := len(s.windows) - 1; k >= 0 && t.N < calibrated; k-- {
+	for k := len(s.windows) - 1; k >= 0 && t.N < calibrationRows; k-- {
 		t.merge(&s.windows[k])
 	}
 	c.Calibration = t.calibration()
 	return c
 }
 
-// calibration joins the histogram of the score's logit into tenths of the score.
+// calibration regroups the histogram of the scores' logits into ten bins of probability.
 func (t *Sums) calibration() []Bin {
 	tenths := make([]Bin, 10)
 	for i := range t.Pos {

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// The windows of a curve add up to the whole, and predictions that are right on average lie on the diagonal.
+// The windows of a curve add up to the total, and well-calibrated predictions lie on the diagonal.
 func TestCurve(t *testing.T) {
 	for _, n := range []int{1, 900, 1100, 5600, 200_000} {
 		outs := random(5, n)
@@ -37,7 +37,7 @@ func TestCurve(t *testing.T) {
 				t.Errorf("%d rows: %+v", n, b)
 			}
 		}
-		if rows < calibrated {
+		if rows < calibrationRows {
 			t.Errorf("calibration of %g rows", rows)
 		}
 	}

@@ -8,12 +8,12 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Outcome is one example's prediction against its label.
+// An Outcome records one example's prediction, label and loss.
 type Outcome struct {
 	Score   float32 // probability of the positive class, predicted value, or probability of the true class
-	Label   float32 // 0/1, value, or class index
+	Label   float32 // the label: 0 or 1, the numeric value, or the class index
 	Loss    float32
-	Correct bool // the thresholded or arg-max prediction was right; false for regression
+	Correct bool // true if the predicted class was right; always false for regression
 }
 
 const outcomeBytes = 13
@@ -34,7 +34,7 @@ func AppendOutcomes(dst []byte, outs []Outcome) []byte {
 	return dst
 }
 
-// AppendWeights appends the weights of a batch's examples, 4 bytes each; none where all are 1.
+// AppendWeights appends the weights of a batch's examples, 4 bytes each. It appends nothing if all weights are 1.
 func AppendWeights(dst []byte, weights []float32) []byte {
 	for _, w := range weights {
 		if w == 1 {
@@ -58,8 +58,8 @@ func outcomeAt(data []byte, i int) Outcome {
 	}
 }
 
-// Judge makes the outcome of one example of the given label type from its predictions (one
-// value, or one per class) and loss.
+// Judge builds the Outcome of one example from its predictions, label and loss. pred has one value, or one per class
+// for a multiclass label.
 func Judge(labelType string, pred []float32, label, loss float32) Outcome {
 	o := Outcome{Label: label, Loss: loss}
 	switch labelType {
@@ -83,8 +83,8 @@ func Judge(labelType string, pred []float32, label, loss float32) Outcome {
 	return o
 }
 
-// Outcomes yields what AppendOutcomes wrote, with its position. Bytes after the last whole one are
-// not looked at.
+// Outcomes iterates over the outcomes that AppendOutcomes wrote, with their indexes. It ignores an incomplete outcome
+// at the end.
 func Outcomes(data []byte) iter.Seq2[int, Outcome] {
 	return func(yield func(int, Outcome) bool) {
 		for i := range len(data) / outcomeBytes {

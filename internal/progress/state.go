@@ -9,28 +9,28 @@ import (
 )
 
 const (
-	bins       = 512 // of the logit, over [-logitMax, logitMax]
+	bins       = 512 // number of histogram bins for the score's logit, over [-logitMax, logitMax]
 	logitMax   = 12
 	maxWindows = 64
-	// FirstWindow is how many offsets of each partition one window covers until there are
-	// maxWindows of them; then pairs merge and the width doubles.
-	FirstWindow = 1000
-	stateFormat = 1 // of a state whose examples all weigh 1
-	stateWeighs = 2 // of any other: what is a count there is a sum of weights here
+	// FirstWindow is the initial width of a window, in offsets of each partition. When more than maxWindows windows are
+	// needed, pairs of them merge and the width doubles.
+	FirstWindow    = 1000
+	stateFormat    = 1 // format byte of a state in which every example has weight 1
+	weightedFormat = 2 // format byte of a weighted state, which stores sums of weights instead of counts
 )
 
-// Sums is what a window, or the whole, adds up to: each example as often as it weighs, but in N.
+// Sums holds the totals over one window or over all examples. Every field except N is weighted.
 type Sums struct {
-	N         int64 // examples
+	N         int64 // unweighted number of examples
 	Weight    float64
 	Loss      float64
 	Correct   float64
 	Score     float64
 	Label     float64
 	LabelSq   float64
-	NoChange  float64 // "repeat the last label" was right
+	NoChange  float64 // weight of the examples whose label equals the previous label
 	NoChangeN float64
-	Pos, Neg  []float64 // histogram of the score's logit by label; binary labels only
+	Pos, Neg  []float64 // histograms of the score's logit for positive and negative examples; binary labels only
 }
 
 // State is the running total of a job, kept in its home shard.
@@ -39,9 +39,9 @@ type State struct {
 	width     int64
 	total     Sums
 	windows   []Sums
-	last      []float32 // per partition, the last label; NaN before the first
+	last      []float32 // last label of each partition; NaN before its first example
 	classes   map[float32]float64
-	weighs    bool // an example did not weigh 1
+	weighted  bool // true once any example has had a weight other than 1
 }
 
 // New returns an empty state for a label type.
@@ -49,8 +49,8 @@ func New(labelType string) *State {
 	return &State{labelType: labelType, width: FirstWindow, classes: map[float32]float64{}}
 }
 
-// Add adds the outcomes of a batch (AppendOutcomes) of partition whose first offset is given, and
-// their weights (AppendWeights). Batches of one partition must be added in offset order, each once.
+// Add adds the outcomes of a batch that starts at offset first of a partition. outcomes and weights are encoded by
+// AppendOutcomes and AppendWeights. The batches of one partition must be added in offset order, each once.
 func (s *State) Add(partition int, first int64, outcomes, weights []byte) error {
 	if len(outcomes)%outcomeBytes != 0 || len(weights) != 0 && len(weights)/4*outcomeBytes != len(outcomes) {
 		return fmt.Errorf("progress: outcomes of %d bytes with weights of %d: %w", len(outcomes), len(weights), tidemill.ErrCorrupt)
@@ -64,7 +64,8 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 		known := s.last[partition] == s.last[partition]
 		same := s.last[partition] == o.Label
 		if s.total.Weight == 0 && s.labelType == tidemill.Regression {
-			// Before any label is known a number can only be guessed, and a wrong guess may outweigh all other errors.
+			// The first prediction of a regression is a blind guess whose error could outweigh all others, so its loss
+			// is not counted.
 			o.Loss = 0
 		}
 		s.last[partition] = o.Label
@@ -75,7 +76,7 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 		weight := 1.0
 		if len(weights) > 0 {
 			weight = float64(math.Float32frombits(binary.LittleEndian.Uint32(weights[4*i:])))
-			s.weighs = s.weighs || weight != 1
+			s.weighted = s.weighted || weight != 1
 		}
 		s.add(&s.total, o, weight, score, known, same)
 		s.add(w, o, weight, score, known, same)
@@ -86,10 +87,10 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 	return nil
 }
 
-// add adds an outcome whose score is in the given bin, if labels are binary.
+// add adds one outcome to t. For binary labels, score is the histogram bin of its score.
 func (s *State) add(t *Sums, o Outcome, weight float64, score int, known, same bool) {
 	t.N++
-	if weight == 0 { // whatever its loss: 0 times infinity is no number
+	if weight == 0 { // skip the example, because 0 times an infinite loss would be NaN
 		return
 	}
 	t.Weight += weight
@@ -123,7 +124,7 @@ func bin(p float32) int {
 	if x != x {
 		return 0
 	}
-	// Clamped before the conversion: a probability of 1 has an infinite logit, which no integer holds.
+	// Clamp before converting to int, because a probability of 1 has an infinite logit.
 	return int(max(0, min(bins-1, (x+logitMax)*bins/(2*logitMax))))
 }
 
@@ -172,11 +173,11 @@ func (t *Sums) merge(o *Sums) {
 // Examples returns how many outcomes were added.
 func (s *State) Examples() int64 { return s.total.N }
 
-// Weight returns what they weigh together.
+// Weight returns the total weight of the added outcomes.
 func (s *State) Weight() float64 { return s.total.Weight }
 
-// Prior returns the constant that a model would predict knowing only the labels so far: the
-// positive rate, the mean, or the share of each class (by class index).
+// Prior returns the constant baseline's prediction for the labels so far: the positive rate, the mean, or the frequency
+// of each class by class index.
 func (s *State) Prior(outputs int) []float32 {
 	p := make([]float32, outputs)
 	n := s.total.Weight
@@ -192,23 +193,23 @@ func (s *State) Prior(outputs int) []float32 {
 	return p
 }
 
-// Report is a summary for people and programs; all but Examples is weighted. Fields that do not apply to the label type are
-// zero.
+// A Report summarizes progressive validation. All fields except Examples are weighted. Fields that do not apply to the
+// label type are zero.
 type Report struct {
 	Examples         int64   `json:"examples"`
 	Loss             float64 `json:"loss"`
 	PriorLoss        float64 `json:"prior_loss"`
-	NE               float64 `json:"normalized_entropy"` // Loss / PriorLoss (He et al., ADKDD 2014)
+	NE               float64 `json:"normalized_entropy"` // normalized entropy, Loss / PriorLoss (He et al., ADKDD 2014)
 	AUC              float64 `json:"auc"`
 	Accuracy         float64 `json:"accuracy"`
 	NoChangeAccuracy float64 `json:"no_change_accuracy"`
-	Calibration      float64 `json:"calibration"` // Σ score / Σ label
+	Calibration      float64 `json:"calibration"` // sum of the scores divided by the sum of the labels
 }
 
-// Total reports on everything.
+// Total returns the report on all examples.
 func (s *State) Total() Report { return s.report(&s.total) }
 
-// Since reports on the examples whose offset is at least first, rounded up to a window.
+// Since returns the report on the examples from offset first on. first is rounded up to a window boundary.
 func (s *State) Since(first int64) Report {
 	var t Sums
 	for k := int((first + s.width - 1) / s.width); k < len(s.windows); k++ {
@@ -217,7 +218,7 @@ func (s *State) Since(first int64) Report {
 	return s.report(&t)
 }
 
-// Recent reports on the newest windows that together hold at least n examples.
+// Recent returns the report on the newest windows that together hold at least n examples.
 func (s *State) Recent(n int64) Report {
 	var t Sums
 	for k := len(s.windows) - 1; k >= 0 && t.N < n; k-- {
@@ -269,8 +270,7 @@ func entropy(p float64) float64 {
 	return -p*math.Log(p) - (1-p)*math.Log(1-p)
 }
 
-// auc is the probability that a positive scores above a negative, ties and equal bins
-// counting half.
+// auc returns the probability that a positive example scores above a negative one. Pairs in the same bin count half.
 func auc(pos, neg []float64) float64 {
 	var below, sum, np float64
 	for i := range pos {
@@ -284,14 +284,14 @@ func auc(pos, neg []float64) float64 {
 	return sum / (np * below)
 }
 
-// AppendBinary appends the state: a format byte, the window width, then total and windows
-// with histograms as (gap, count) varint pairs. Where examples weigh other than 1 the format byte is another
-// one, and counts are float64.
+// AppendBinary appends the encoded state: a format byte, the window width, and then the total and the windows.
+// Histograms are stored as (gap, count) varint pairs. A weighted state has another format byte and stores counts as
+// float64.
 func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 	count := appendCount
-	if s.weighs {
+	if s.weighted {
 		count = appendFloat
-		dst = append(dst, stateWeighs)
+		dst = append(dst, weightedFormat)
 	} else {
 		dst = append(dst, stateFormat)
 	}
@@ -303,11 +303,11 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 		dst = binary.LittleEndian.AppendUint32(dst, math.Float32bits(v))
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(s.windows)))
-	dst = s.total.append(dst, s.weighs)
+	dst = s.total.append(dst, s.weighted)
 	for i := range s.windows {
-		dst = s.windows[i].append(dst, s.weighs)
+		dst = s.windows[i].append(dst, s.weighted)
 	}
-	// Class counts by ascending class so that equal states have equal bytes.
+	// Write class counts in ascending class order, so that equal states have equal bytes.
 	dst = binary.AppendUvarint(dst, uint64(len(s.classes)))
 	for k, seen := float32(0), 0; seen < len(s.classes); k++ {
 		if n, ok := s.classes[k]; ok {
@@ -325,10 +325,10 @@ func appendFloat(dst []byte, x float64) []byte {
 	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(x))
 }
 
-func (t *Sums) append(dst []byte, weighs bool) []byte {
+func (t *Sums) append(dst []byte, weighted bool) []byte {
 	count := appendCount
 	dst = binary.AppendUvarint(dst, uint64(t.N))
-	if weighs {
+	if weighted {
 		count = appendFloat
 		dst = count(dst, t.Weight)
 	}
@@ -358,16 +358,16 @@ func (t *Sums) append(dst []byte, weighs bool) []byte {
 	return dst
 }
 
-// Load reads what AppendBinary wrote, or returns tidemill.ErrCorrupt.
+// Load decodes a state that AppendBinary wrote. It returns tidemill.ErrCorrupt for malformed data.
 func Load(data []byte) (*State, error) {
 	r := reader{data: data}
 	format := r.byte()
-	if format != stateFormat && format != stateWeighs {
+	if format != stateFormat && format != weightedFormat {
 		return nil, fmt.Errorf("progress: state of format %d: %w", format, tidemill.ErrCorrupt)
 	}
-	r.weighs = format == stateWeighs
+	r.weighted = format == weightedFormat
 	s := New(string(r.bytes(r.uint(64))))
-	s.weighs = r.weighs
+	s.weighted = r.weighted
 	s.width = int64(r.uint(math.MaxInt64))
 	if s.width < 1 {
 		r.bad = true
@@ -395,9 +395,9 @@ func Load(data []byte) (*State, error) {
 }
 
 type reader struct {
-	data   []byte
-	weighs bool // counts are sums of weights
-	bad    bool
+	data     []byte
+	weighted bool // true if counts are stored as float64 sums of weights
+	bad      bool
 }
 
 func (r *reader) fail() { r.bad, r.data = true, nil }
@@ -441,9 +441,9 @@ func (r *reader) fixed(n uint64) uint64 {
 	return v
 }
 
-// count reads a number of examples, or what they weigh.
+// count reads a number of examples, or their total weight in a weighted state.
 func (r *reader) count(most uint64) float64 {
-	if !r.weighs {
+	if !r.weighted {
 		return float64(r.uint(most))
 	}
 	v := math.Float64frombits(r.fixed(8))
@@ -457,7 +457,7 @@ func (r *reader) count(most uint64) float64 {
 func (r *reader) sums() Sums {
 	t := Sums{N: int64(r.uint(math.MaxInt64))}
 	t.Weight = float64(t.N)
-	if r.weighs {
+	if r.weighted {
 		t.Weight = r.count(0)
 	}
 	for _, p := range []*float64{&t.Correct, &t.NoChange, &t.NoChangeN} {

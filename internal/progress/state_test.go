@@ -87,7 +87,7 @@ func TestReportAgreesWithDirectSums(t *testing.T) {
 }
 
 func TestSplitsOfABatchAddUpAndRoundTrip(t *testing.T) {
-	outs := random(11, 200_000) // more than the first windows hold: pairs merge
+	outs := random(11, 200_000) // more examples than the initial windows hold, so that windows merge
 	whole, split := New(tidemill.Binary), New(tidemill.Binary)
 	if err := whole.Add(2, 0, AppendOutcomes(nil, outs), nil); err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestSplitsOfABatchAddUpAndRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		at += n
-		if r.IntN(50) == 0 { // a snapshot and restore anywhere changes nothing
+		if r.IntN(50) == 0 { // saving and restoring the state at any point must not change the result
 			b, _ := split.AppendBinary(nil)
 			var err error
 			if split, err = Load(b); err != nil {
@@ -117,7 +117,7 @@ func TestSplitsOfABatchAddUpAndRoundTrip(t *testing.T) {
 	}
 }
 
-// An example that weighs k counts as k examples, and one that weighs nothing as none, whatever its loss.
+// An example with weight k counts as k examples. An example with weight 0 does not count, whatever its loss.
 func TestWeights(t *testing.T) {
 	for _, kind := range []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass} {
 		weighted, repeated := New(kind), New(kind)
@@ -128,7 +128,7 @@ func TestWeights(t *testing.T) {
 		for i := range outs {
 			weights[i] = float32(r.IntN(4))
 			if i == 0 {
-				weights[i] = 1 // of numbers the first guess does not count
+				weights[i] = 1 // in regression the first example's loss is not counted, so it must not be repeated
 			}
 			if weights[i] == 0 {
 				outs[i].Loss = float32(math.Inf(1))

@@ -7,7 +7,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// NoUsableRow says why a job has trained on no row. counts holds the rows that it has read, by the cause for which they were left out.
+// NoUsableRow returns a message that explains why a job has not trained on any row. counts holds the number of skipped
+// rows by cause.
 func NoUsableRow(s *tidemill.Spec, counts map[string]int64) string {
 	var parts []string
 	add := func(n int64, why string) {

@@ -1,4 +1,4 @@
-// Package protofields reads the fields of a serialized protocol buffer whose type this program does not have as code.
+// Package protofields reads the fields of a serialized protocol buffer without generated code for its type.
 package protofields
 
 import (
@@ -11,14 +11,15 @@ import (
 type Field struct {
 	Number protowire.Number
 	Kind   protowire.Type
-	Bits   uint64 // of a varint or a fixed value
-	Bytes  []byte // of text, bytes and messages; it shares the message's memory
+	Bits   uint64 // value of a varint or fixed-size field
+	Bytes  []byte // content of a string, bytes or message field; it shares the message's memory
 }
 
-// ErrCut is what is wrong with bytes that are no message, or not a whole one.
+// ErrCut means that the bytes are not a valid message, or are truncated.
 var ErrCut = errors.New("it is cut off or damaged")
 
-// Each calls f for each field of a serialized message. It returns ErrCut, or an error of f.
+// Each calls f for each field of a serialized message. It returns ErrCut for a malformed message, or the first error
+// from f.
 func Each(b []byte, f func(Field) error) error {
 	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeTag(b)

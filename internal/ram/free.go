@@ -13,10 +13,11 @@ import (
 	"strings"
 )
 
-// Free returns how many bytes there are, or false where the system does not say.
+// Free returns the number of bytes of memory still available to this process. It returns false if the system does not
+// report it.
 func Free() (int64, bool) { return free(os.DirFS("/")) }
 
-// free reads what Linux tells of the machine, and of the groups that limit the process.
+// free implements Free for Linux. It reads /proc/meminfo and the limits of the process's cgroup and its ancestors.
 func free(root fs.FS) (int64, bool) {
 	machine := fields(root, "proc/meminfo")
 	available, known := machine["MemAvailable:"]
@@ -29,7 +30,7 @@ func free(root fs.FS) (int64, bool) {
 		most, limited := number(root, dir+"/memory.max")
 		used, _ := number(root, dir+"/memory.current")
 		if limited {
-			// Files that were read count as used, and go when memory is needed.
+			// Inactive page cache counts as used, but the kernel reclaims it when memory is needed.
 			left = min(left, max(0, most-used+fields(root, dir+"/memory.stat")["inactive_file"]))
 		}
 		if group == "." || group == "/" {
@@ -38,7 +39,7 @@ func free(root fs.FS) (int64, bool) {
 	}
 }
 
-// groupOf returns the path of the process's group, without a slash before it.
+// groupOf returns the path of the process's cgroup, without a leading slash.
 func groupOf(root fs.FS) string {
 	text, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
@@ -52,7 +53,8 @@ func groupOf(root fs.FS) string {
 	return "."
 }
 
-// number reads a file of one number; false: there is none, as where it says max.
+// number reads a file that holds one integer. It returns false if the file is missing or holds something else, such as
+// "max".
 func number(root fs.FS, name string) (int64, bool) {
 	text, err := fs.ReadFile(root, name)
 	if err != nil {
@@ -62,7 +64,7 @@ func number(root fs.FS, name string) (int64, bool) {
 	return n, err == nil
 }
 
-// fields reads a file of a name and a number a line.
+// fields reads a file in which each line has a name and a number.
 func fields(root fs.FS, name string) map[string]int64 {
 	all := map[string]int64{}
 	text, err := fs.ReadFile(root, name)
@@ -79,8 +81,8 @@ func fields(root fs.FS, name string) map[string]int64 {
 	return all
 }
 
-// Enough reports whether as many bytes are free as somebody needs, by what free says, and how many are. What nobody has collected yet is
-// collected before the answer is no. Where the system does not say, there is enough.
+// Enough reports whether need bytes are available according to free, and how many are. Before it reports a shortage, it
+// collects garbage and measures again. If free memory is unknown, it reports that there is enough.
 func Enough(need int64, free func() (int64, bool)) (left int64, enough bool) {
 	left, known := free()
 	if known && need > left {
@@ -90,7 +92,8 @@ func Enough(need int64, free func() (int64, bool)) (left int64, enough bool) {
 	return left, !known || need <= left
 }
 
-// ForHeap returns by how many bytes the live heap of this process can grow, or false if nothing tells. It respects GOMEMLIMIT.
+// ForHeap returns by how many bytes the live heap of this process can grow, taking GOMEMLIMIT into account. It returns
+// false if no limit is known.
 func ForHeap() (int64, bool) {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
 	metrics.Read(samples)

@@ -22,33 +22,35 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Options say what an Evaluator measures.
+// Options select the measurements of an Evaluator.
 type Options struct {
-	Label      string // the column with the label; "" means the job's
-	By         string // a column whose values group the rows; "" means none
-	Bins       int    // for a By column of numbers or times; see evaluate.Grouping.Groups
+	Label      string // name of the label column; "" means the job's label column
+	By         string // column whose values group the rows; "" means no grouping
+	Bins       int    // number of bins for a By column of numbers or times; see evaluate.Grouping.Groups
 	Goals      []evaluate.Goal
 	Importance bool
-	All        bool // also count the rows of the job's topic that the version was trained on
+	All        bool // if set, rows of the job's topic that the version was trained on are counted too
 }
 
 // Evaluation is the quality of one version on labelled rows.
 type Evaluation struct {
 	Model    string `json:"model"`
-	Version  int64  `json:"version"` // 0 is the constant baseline
+	Version  int64  `json:"version"` // version number; 0 is the constant baseline
 	Label    string `json:"label"`
 	Positive string `json:"positive,omitempty"` // the class whose probability a binary model predicts
 	evaluate.Result
-	// LowThresholds continue Result.Thresholds below 0.1. Curve is thinned; Choices are made on the whole curve.
+	// LowThresholds extends Result.Thresholds below 0.1. Curve is a thinned curve, but Choices are computed on the full
+	// one.
 	LowThresholds []evaluate.Threshold `json:"low_thresholds,omitempty"`
 	Curve         evaluate.Curve       `json:"curve,omitempty"`
 	Choices       []evaluate.Choice    `json:"chosen_thresholds,omitempty"`
 
-	// Unlabelled rows have no label, or one that the model does not know. Like the skipped and the refused rows, they are not in Result.
+	// Unlabelled counts the rows with a missing or unknown label. Like the skipped and the refused rows, they are not
+	// in Result.
 	Unlabelled int64 `json:"unlabelled"`
 	Skipped
-	Refused int64  `json:"refused,omitempty"` // rows of a topic with a value that the model cannot take
-	Where   string `json:"where,omitempty"`   // the job's condition
+	Refused int64  `json:"refused,omitempty"` // number of topic rows with a value that the model cannot accept
+	Where   string `json:"where,omitempty"`   // the job's where condition
 
 	By     string           `json:"by,omitempty"`
 	Slices []evaluate.Group `json:"slices,omitempty"`
@@ -57,7 +59,8 @@ type Evaluation struct {
 	Notes      []string                `json:"notes,omitempty"`
 }
 
-// Remarks returns a sentence for each kind of row that was left out, followed by the notes. count prints a number of rows.
+// Remarks returns a sentence for each kind of row that was left out, followed by the notes. count formats a number of
+// rows.
 func (e *Evaluation) Remarks(count func(int64) string) []string {
 	var out []string
 	add := func(rows int64, text string) {
@@ -73,24 +76,25 @@ func (e *Evaluation) Remarks(count func(int64) string) []string {
 	return append(out, e.Notes...)
 }
 
-// curvePoints is about the number of points of an Evaluation's curve.
+// curvePoints is the approximate number of points in an Evaluation's curve.
 const curvePoints = 200
 
 // An Evaluator measures one stored version, on one topic or table.
 type Evaluator struct {
 	Replay
 	Options
-	// Version is the one that Predict asks. If Constant is set, Predict asks the constant baseline that serves in its place.
+	// Version is the version that Predict uses. If Constant is set, Predict uses the constant baseline that serves in
+	// its place.
 	Version  tidemill.Version
 	Constant bool
 	Predict  attribution.Predict
-	// Inputs returns the columns that Predict reads of rows with a schema.
+	// Inputs returns the columns that Predict reads from rows with the given schema.
 	Inputs func(*arrow.Schema) []string
-	// Format prints a value of the By column.
+	// Format formats a value of the By column.
 	Format func(column arrow.Array, row int) string
 
 	out      Evaluation
-	lenient  bool // rows that the model refuses are skipped, as the job skips bad rows
+	lenient  bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
 	truth    *feature.Truth
 	sheet    *evaluate.Sheet
 	computed *expr.Maker
@@ -98,11 +102,12 @@ type Evaluator struct {
 	byTime   bool
 	inputs   []string
 	sample   *attribution.Sample
-	clock    *feature.Clock // set if rows may be older than the version
-	old      int64          // rows from the period that the version was trained on
+	clock    *feature.Clock // reads event times; set only if rows may be from the version's training period
+	old      int64          // number of rows from the period that the version was trained on
 }
 
-// OnTopic evaluates the version on a topic. Of the job's own topic, only the rows count that the version was not trained on.
+// OnTopic evaluates the version on a topic. In the job's own topic it uses only the rows that the version was not
+// trained on, unless All is set.
 func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, error) {
 	l, err := e.OpenLog(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -118,13 +123,14 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 	from := l.Clamp(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
 	switch trained := from.Rows() - l.Info.First.Rows(); {
 	case e.All && trained > 0 && e.Spec.Stream.Kafka != nil && !slices.Contains([]string{"", tidemill.KafkaArrow}, e.Spec.Stream.Kafka.Format):
-		e.note("the rows include those that the version was trained on, so the metrics overstate its quality") // not every offset is a row
+		// no count is given, because a Kafka offset need not hold a row
+		e.note("the rows include those that the version was trained on, so the metrics overstate its quality")
 		from = l.Info.First
 	case e.All && trained > 0:
 		e.note("the rows include %d that the version was trained on, so the metrics overstate its quality", trained)
 		from = l.Info.First
 	case !e.All && from.Rows() >= l.Info.Next.Rows():
-		return nil, tidemill.Invalid("version %d of %s has learned all rows of topic %s", "wait for new ones, or count them all the same with --all", e.Version.Number, e.Version.Model, name)
+		return nil, tidemill.Invalid("version %d of %s has learned all rows of topic %s", "wait for new ones, or include the learned rows with --all", e.Version.Number, e.Version.Model, name)
 	}
 	return e.run(ctx, func(f Visitor) error { return e.Topic(ctx, l, l.Info.First, from, l.Info.Next, f) })
 }
@@ -148,7 +154,7 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 		return nil, tidemill.Invalid("model %s has no threshold, because its label is not binary", "leave out --precision, --recall and --share", e.Version.Model)
 	}
 	if e.Importance && e.Constant {
-		return nil, tidemill.Invalid("no column matters to %s: a constant answers in its place", "name a version, as in "+e.Version.Model+"@7, which `tidemill versions` lists", e.Version.Model)
+		return nil, tidemill.Invalid("model %s has no column importance, because the constant baseline answers in its place", "name a version, as in "+e.Version.Model+"@7, which `tidemill versions` lists", e.Version.Model)
 	}
 	e.sheet = evaluate.New(label)
 	e.out = Evaluation{Model: e.Version.Model, Label: label.Column, Positive: evaluate.Positive(label), Where: e.Spec.Where, By: e.By}
@@ -166,7 +172,7 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 	return e.finish(ctx)
 }
 
-// respell gives Label and By the spelling of the rows' columns, or of those that the job computes.
+// respell replaces Label and By with the exact names of the matching input columns or computed columns.
 func (e *Evaluator) respell(schema *arrow.Schema) {
 	names := colname.Of(schema)
 	for i := range e.Spec.Columns {
@@ -180,7 +186,7 @@ func (e *Evaluator) respell(schema *arrow.Schema) {
 	}
 }
 
-// begin prepares for rows of a schema.
+// begin prepares the Evaluator for rows with the given schema.
 func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 	e.respell(schema)
 	e.out.By = e.By
@@ -262,9 +268,10 @@ func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
 	return e.score(ctx, labelled, y, w)
 }
 
-// score records the predictions of labelled rows. If lenient, it finds the rows that the model refuses by halving the batch.
+// score records the predictions for labelled rows. If e.lenient is set, it isolates the rows that the model refuses by
+// halving the batch.
 func (e *Evaluator) score(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) error {
-	const maxRefusedFirst = 100 // before any row is accepted; more mean that the fault is not in single rows
+	const maxRefusedFirst = 100 // limit on refused rows before any is accepted; beyond it the problem is not in individual rows
 	n := len(labels)
 	got, err := e.Predict(ctx, batch)
 	if e.lenient && errors.Is(err, tidemill.ErrInvalid) && (e.sheet.Rows() > 0 || e.out.Refused < maxRefusedFirst) {
@@ -343,7 +350,7 @@ func (e *Evaluator) group(batch arrow.RecordBatch) (err error) {
 	return nil
 }
 
-// bound prints the bound of a bin.
+// bound formats the bound of a bin.
 func (e *Evaluator) bound(x float64) string {
 	switch {
 	case e.byTime:

@@ -18,16 +18,17 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// history fills windows with the rows of a topic that came before a table.
+// A history fills windowed aggregates with the topic rows that precede a table.
 //
-// Times alone cannot separate the two: many rows may share the time at which the table begins, and a table may have late rows. So a
-// row of the topic is also left out if the table has a row with the same time and values.
+// Times alone cannot separate the topic's rows from the table's: many rows may share the time at which the table
+// begins, and a table may have late rows. So a row of the topic is also left out if the table has a row with the same
+// time and values.
 type history struct {
 	r       *Replay
-	log     *Log // nil if the topic cannot be read
+	log     *Log // the topic with the earlier rows; nil if it cannot be read
 	plan    *windowed.Plan
-	columns []string       // that identify a row, together with its time
-	inTable map[uint64]int // counts the table's rows up to the time of its first, by fingerprint
+	columns []string       // columns whose values, together with the time, identify a row
+	inTable map[uint64]int // number of table rows with each fingerprint, among those not later than the table's first row
 	// first and newest are the times of the table's first and of its newest row, or feature.NoTime.
 	first, newest int64
 	buffer        []byte
@@ -41,7 +42,8 @@ func newHistory(r *Replay, l *Log, plan *windowed.Plan, table *arrow.Schema) *hi
 	number := func(t arrow.DataType) bool { return arrow.IsInteger(t.ID()) || t.ID() == arrow.FLOAT64 }
 	for _, f := range l.Info.Schema.Fields() {
 		other, _ := table.FieldsByName(f.Name)
-		if len(other) == 0 || f.Name == r.Spec.Label.Column || slices.Contains(timeColumns(r.Spec), f.Name) { // a label may have been corrected
+		// the label does not identify a row, because it may have been corrected
+		if len(other) == 0 || f.Name == r.Spec.Label.Column || slices.Contains(timeColumns(r.Spec), f.Name) {
 			continue
 		}
 		if arrow.TypeEqual(f.Type, other[0].Type) || number(f.Type) && number(other[0].Type) {
@@ -51,7 +53,7 @@ func newHistory(r *Replay, l *Log, plan *windowed.Plan, table *arrow.Schema) *hi
 	return h
 }
 
-// timeColumns returns the columns of the topic that a job's event times are made of.
+// timeColumns returns the columns of the topic from which a job's event times are computed.
 func timeColumns(s *tidemill.Spec) []string {
 	for i := range s.Columns {
 		if m := &s.Columns[i]; m.Name == s.Time.Column && m.Expr != "" {
@@ -79,7 +81,8 @@ func (h *history) exclude(batch arrow.RecordBatch, i int, ms int64) {
 	}
 }
 
-// before returns the windows of the topic's rows up to a time, which is at most that of the table's first row.
+// before returns the windowed aggregates of the topic's rows up to the time begin, which must not be later than the
+// table's first row.
 func (h *history) before(ctx context.Context, begin int64) (*windowed.Pages, error) {
 	r, l := h.r, h.log
 	if l == nil {
@@ -112,7 +115,7 @@ func (h *history) before(ctx context.Context, begin int64) (*windowed.Pages, err
 	if pages == nil {
 		pages = r.newPages(h.plan)
 	}
-	add := remember(h.plan, pages)
+	add := aggregate(h.plan, pages)
 	keep := r.newFilter("topic "+l.Info.Name, l.Info.Schema, h.plan)
 	return pages, r.scan(ctx, l, start, l.Info.Next, keep.then(new(Skipped), func(batch arrow.RecordBatch) error {
 		var bad []feature.BadRow
@@ -128,14 +131,15 @@ func (h *history) before(ctx context.Context, begin int64) (*windowed.Pages, err
 	}))
 }
 
-// seek returns a cut below which all rows are older than since. It relies on rows being appended after they happen, and starts at the
-// beginning of a partition whose rows contradict that.
+// seek returns a cut below which all rows are older than since. It assumes that rows are appended after their event
+// time. If a partition's rows contradict that, the cut is at that partition's beginning.
 func (h *history) seek(ctx context.Context, since int64) (tidemill.Cut, error) {
-	const checked = 256 // rows before the offset
+	const checked = 256 // number of rows before the found offset that are checked
 	l := h.log
 	start := l.Info.First.Clone()
 	for p, first := range l.Info.First {
-		offset, err := l.Topic.OffsetAt(ctx, p, time.UnixMilli(max(0, since)).Add(-24*time.Hour)) // a time zone may be missing
+		// allow a day for event times that lack a time zone
+		offset, err := l.Topic.OffsetAt(ctx, p, time.UnixMilli(max(0, since)).Add(-24*time.Hour))
 		if err != nil {
 			return nil, err
 		}

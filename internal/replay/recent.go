@@ -15,7 +15,8 @@ import (
 const (
 	// Recent draws from at most recentRows rows, and from fewer if they have more than recentValues values.
 	recentRows, recentValues = 100_000, 8_000_000
-	// warmUpRows is the number of earlier rows that fill the windows if no snapshot has them.
+	// warmUpRows is the number of earlier rows that are read to fill the windowed aggregates if no snapshot provides
+	// them.
 	warmUpRows = 1 << 20
 	// SampleRows is the size of the sample that Recent returns. It is a power of two.
 	SampleRows = 64
@@ -53,7 +54,7 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 		kept   []arrow.RecordBatch
 		refs   []rows.Ref
 		chance = rand.New(rand.NewPCG(1, 2))
-		// Rows are thinned while they are read, so that long texts take little memory.
+		// Rows are subsampled while they are read, so that long texts take little memory.
 		share = min(1, 128*SampleRows/float64(max(1, to.Rows()-from.Rows())))
 	)
 	defer func() { releaseAll(kept) }()
@@ -81,8 +82,8 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 	if err != nil || len(refs) == 0 {
 		return nil, err
 	}
-	// One random row of each of SampleRows stretches, so that a cycle in the rows cannot match the sample's spacing. The stretches are
-	// taken in bit-reversed order.
+	// Pick one random row from each of SampleRows equal ranges, so that a cycle in the rows cannot match the sample's
+	// spacing. The ranges are visited in bit-reversed order.
 	var sample []rows.Ref
 	for k := range uint64(SampleRows) {
 		stretch := int(bits.Reverse64(k) >> (64 - bits.Len(SampleRows-1))) //nolint:gosec // below SampleRows
@@ -93,7 +94,7 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 	return rows.Gather(kept, sample, nil)
 }
 
-// back returns the cut about n rows before another. Each partition gives up the same share of its rows.
+// back returns the cut about n rows before from. Each partition moves back by the same fraction of its rows.
 func (l *Log) back(from tidemill.Cut, n int64) tidemill.Cut {
 	held := from.Rows() - l.Info.First.Rows()
 	if held <= n {

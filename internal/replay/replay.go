@@ -17,10 +17,11 @@ import (
 // A Replay reads rows as one job does. It is used for one pass, by one goroutine.
 type Replay struct {
 	Spec *tidemill.Spec
-	// Job names the job. Its snapshots in Store provide the windows of earlier rows. Store is optional.
+	// Job is the job's name. Its snapshots in Store provide the windowed aggregates of earlier rows. Store is optional.
 	Job   string
 	Store *blob.Bucket
-	// Stream holds the job's topic. If it is nil, the windows of a table start empty, and NoStream says why.
+	// Stream holds the job's topic. If it is nil, the windowed aggregates of a table start empty, and NoStream holds
+	// the reason.
 	Stream   source.Stream
 	NoStream error
 
@@ -31,9 +32,9 @@ type Replay struct {
 
 // Skipped counts the rows that a Replay left out.
 type Skipped struct {
-	Excluded int64 `json:"excluded,omitempty"` // the job's condition is not true for them
-	Untimed  int64 `json:"untimed,omitempty"`  // they have no time, which windows need
-	Repeated int64 `json:"repeated,omitempty"` // the job has dedup, and an earlier row has their id
+	Excluded int64 `json:"excluded,omitempty"` // number of rows that fail the job's condition
+	Untimed  int64 `json:"untimed,omitempty"`  // number of rows without an event time, which windowed aggregates need
+	Repeated int64 `json:"repeated,omitempty"` // number of rows whose dedup id appeared in an earlier row
 }
 
 // A Visitor receives one or more rows, which it does not release.
@@ -45,7 +46,8 @@ func (r *Replay) note(format string, args ...any) {
 	}
 }
 
-// defaultPages bounds the windows of a job without train.max_rows, to about a gigabyte for each kind of page.
+// defaultPages limits the windowed aggregates of a job without train.max_rows to about a gigabyte for each kind of
+// page.
 const defaultPages = 4 << 20
 
 func (r *Replay) newPages(plan *windowed.Plan) *windowed.Pages {
@@ -55,10 +57,10 @@ func (r *Replay) newPages(plan *windowed.Plan) *windowed.Pages {
 	return plan.Pages(defaultPages)
 }
 
-// checkRoom adds a note if the windows had no room for some keys.
-func (r *Replay) checkRoom(pages *windowed.Pages) {
+// noteOverflow adds a note if some keys did not fit into the windowed aggregates.
+func (r *Replay) noteOverflow(pages *windowed.Pages) {
 	if pages.Forgotten > 0 {
-		r.note("%d windowed values are missing, because the windows had no room for their keys (train.max_rows)", pages.Forgotten)
+		r.note("%d windowed values are missing, because there were more keys than train.max_rows allows", pages.Forgotten)
 	}
 }
 
@@ -77,7 +79,7 @@ func (r *Replay) windows(schema *arrow.Schema) (*windowed.Plan, error) {
 // A filter finds the rows that the job does not train on.
 type filter struct {
 	where *expr.Maker
-	plan  *windowed.Plan // nil if rows need no time
+	plan  *windowed.Plan // plan of the windowed aggregates; nil if rows need no event time
 }
 
 // newFilter returns the filter for rows of a schema. If the condition cannot be computed for them, it passes every row and adds a note.
@@ -123,7 +125,8 @@ func (f filter) then(counts *Skipped, next Visitor) Visitor {
 	}
 }
 
-// withoutRepeats returns a Visitor for rows with their windowed columns. The Visitor drops repeated rows.
+// withoutRepeats returns a Visitor that drops repeated rows and passes the others to next. The rows must already have
+// their windowed columns.
 func (r *Replay) withoutRepeats(next Visitor) Visitor {
 	return func(rows arrow.RecordBatch) error {
 		repeats := feature.Repeats(rows)

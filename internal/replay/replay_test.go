@@ -48,7 +48,7 @@ type payment struct {
 	card, country string
 }
 
-// payments returns n rows in time order. Each minute has perMinute of them.
+// payments returns n rows in time order, with perMinute rows in each minute.
 func payments(n, perMinute int) []payment {
 	r, all := rand.New(rand.NewPCG(1, 1)), make([]payment, n)
 	for i := range all {
@@ -57,7 +57,8 @@ func payments(n, perMinute int) []payment {
 	return all
 }
 
-// counts returns the window of each row, by id, without package windowed. A request counts itself even if the job excludes its row.
+// counts computes the expected windowed count of each row, by id, without package windowed. A request counts itself
+// even if the job excludes its row.
 func counts(all []payment) map[int64]int64 {
 	out := map[int64]int64{}
 	for i, p := range all {
@@ -97,7 +98,7 @@ func tableOf(all []payment, lacks ...string) Table {
 	}}
 }
 
-// fill deals rows to the partitions of a topic in turn, and returns its end.
+// fill creates a topic, distributes the rows over its partitions round-robin, and returns its end.
 func fill(t *testing.T, s source.Stream, name string, partitions int, all []payment) tidemill.Cut {
 	t.Helper()
 	topic, err := s.Create(t.Context(), name, partitions, schema)
@@ -131,7 +132,7 @@ func ints(batch arrow.RecordBatch, name string) []int64 {
 	return batch.Column(batch.Schema().FieldIndices(name)[0]).(*array.Int64).Int64Values()
 }
 
-// seen records the windows of replayed rows.
+// seen records the ids and windowed counts of replayed rows.
 type seen struct {
 	ids    []int64
 	counts map[int64]int64
@@ -147,7 +148,8 @@ func (s *seen) visit(batch arrow.RecordBatch) error {
 	return nil
 }
 
-// check compares with the given rows, in their order, and with their windows among all rows.
+// check verifies that exactly the given rows were seen, in order, with the windowed counts that they have among all
+// rows.
 func (s *seen) check(t *testing.T, rows, all []payment) {
 	t.Helper()
 	want := counts(all)
@@ -220,7 +222,7 @@ func TestHistoryComesFromTheFollowedTopic(t *testing.T) {
 	got.check(t, included(all[2000:]), all)
 }
 
-// Rows that were appended before they happened are history too.
+// Rows that were appended before their event time are still found as history.
 func TestHistoryWithEarlyAppends(t *testing.T) {
 	all, r := payments(3000, 2), newReplay(t, job)
 	r.Stream = mem.New(mem.Config{Now: func() time.Time { return time.Unix(1e9, 0) }})
@@ -245,7 +247,7 @@ func TestNotesSayWhatIsMissing(t *testing.T) {
 	}
 }
 
-// evaluator returns one whose model predicts 1/(1+n), and that records the windows that it is given.
+// evaluator returns an Evaluator whose model predicts 1/(1+n) and records the windowed counts that it receives.
 func evaluator(r Replay, got *seen) *Evaluator {
 	return &Evaluator{
 		Replay: r, Options: Options{Bins: evaluate.AutoBins}, Version: tidemill.Version{Model: "m", Number: 3},
@@ -280,7 +282,7 @@ func TestTopicCountsOnlyUnseenRows(t *testing.T) {
 			t.Errorf("%d partitions: version %d on %d rows, %d excluded", partitions, out.Version, out.Rows, out.Excluded)
 		}
 
-		// Another topic is a table, and the job's own topic is its history.
+		// Another topic is treated as a table, with the job's own topic as its history.
 		fill(t, r.Stream, "copy", partitions, all[5000:])
 		got = seen{}
 		_, err = evaluator(r, &got).OnTopic(t.Context(), "copy")
@@ -388,7 +390,7 @@ func TestRecentIsSpreadOverRecentRows(t *testing.T) {
 		must(t, s.visit(sample))
 	}
 	want := counts(all)
-	for _, n := range []int{4, SampleRows} { // the first n rows are spread too
+	for _, n := range []int{4, SampleRows} { // a prefix of the sample must be spread evenly too
 		ids := slices.Sorted(slices.Values(got.ids[:n]))
 		for k, id := range ids {
 			if at := float64(id-(before-recentRows)) / recentRows; math.Abs(at-float64(k)/float64(n)) > 0.04 || id >= before {

@@ -16,15 +16,16 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// A Table is rows that are not read from the job's own topic, such as those of a file.
+// A Table is a source of rows other than the job's own topic, such as a file.
 type Table struct {
-	Name   string // for messages
+	Name   string // name of the table in messages
 	Schema *arrow.Schema
 	// Scan calls f with all rows in order. It is called twice for a job with windows, and must give the same rows again.
 	Scan func(ctx context.Context, f Visitor) error
 }
 
-// Alias returns t with a column under a second name, unless t has a column of that name.
+// Alias returns t with a copy of column under a second name. It returns t unchanged if that name is taken or the column
+// is missing.
 func (t Table) Alias(column, name string) Table {
 	at := t.Schema.FieldIndices(column)
 	if len(at) == 0 || t.Schema.HasField(name) {
@@ -42,14 +43,16 @@ func (t Table) Alias(column, name string) Table {
 	}}
 }
 
-// Rows replays the rows of a table that the job would train on. It adds the windowed aggregates that the table lacks, computed along the
-// table and starting from the topic's rows before it. If the table has no times, the rows are passed on without them, and a note says so.
+// Rows replays the rows of a table that the job would train on. It adds the windowed aggregates that the table lacks,
+// computed over the topic's earlier rows and then over the table. If the table has no times, the rows are passed on
+// without aggregates, and a note is added.
 func (r *Replay) Rows(ctx context.Context, t Table, f Visitor) error {
 	return r.table(ctx, t, false, r.withoutRepeats(f))
 }
 
-// AllRows is Rows for predictions: it skips no row. A row that the job would leave out gets the aggregates that a request would get at
-// that point, and counts for no other row. A table without times is an error.
+// AllRows is like Rows, but is meant for predictions and skips no row. A row that the job would leave out gets the
+// aggregates that a request would get at that point, and does not count in the aggregates of other rows. A table
+// without times is an error.
 func (r *Replay) AllRows(ctx context.Context, t Table, f Visitor) error {
 	return r.table(ctx, t, true, f)
 }
@@ -72,14 +75,15 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 		return t.Scan(ctx, keep.then(&r.Skipped, f))
 	}
 	events := own
-	if follow := r.Spec.Stream.Follow; follow != "" && own != nil { // the job's own topic gets its rows only with their labels
+	// use the followed topic, because the job's own topic gets a row only once its label is known
+	if follow := r.Spec.Stream.Follow; follow != "" && own != nil {
 		if events, err = r.OpenLog(ctx, follow); err != nil {
 			return err
 		}
 		defer events.Topic.Close()
 	}
-	if !plan.Timed() { // only times can tell which rows of the topic come before the table
-		r.note("windows in rows start empty at the first row of %s", t.Name)
+	if !plan.Timed() { // without times there is no way to find the topic rows that precede the table
+		r.note("windows that are measured in rows start empty at the first row of %s", t.Name)
 		events, own = nil, nil
 	}
 	w := &tableWindows{plan: plan, history: newHistory(r, events, plan, t.Schema)}
@@ -102,7 +106,7 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 	if err := w.compute(ctx, pages, all); err != nil {
 		return err
 	}
-	r.checkRoom(pages)
+	r.noteOverflow(pages)
 	return w.join(ctx, t, f)
 }
 
@@ -148,13 +152,14 @@ func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan
 
 // tableWindows computes the windowed aggregates of a table. Between the two passes it keeps only the columns that windows read.
 type tableWindows struct {
-	plan     *windowed.Plan
-	history  *history
-	labelled *history            // of the job's own topic, if history is of a topic without labels and windows read the label
-	inputs   []arrow.RecordBatch // the columns that windows read
-	events   []event             // in the order of the replay
-	made     []arrow.RecordBatch // the aggregates, in the order of events
-	places   []rows.Ref          // by row of the table: its place in made. Batch is -1 for a row that is left out
+	plan    *windowed.Plan
+	history *history
+	// history from the job's own topic; set if history reads a topic without labels and an aggregate needs the label
+	labelled *history
+	inputs   []arrow.RecordBatch // copies of the columns that the aggregates read
+	events   []event             // the table's rows, in replay order
+	made     []arrow.RecordBatch // the computed aggregates, in the order of events
+	places   []rows.Ref          // position in made of each table row; Batch is -1 for a row that is left out
 }
 
 // event is one row of a table.
@@ -167,7 +172,7 @@ type event struct {
 
 func (w *tableWindows) release() { releaseAll(slices.Concat(w.inputs, w.made)) }
 
-// before returns the windows of the rows that came before the table, which begins at the given time.
+// before returns the windowed aggregates of the rows that precede the table, which begins at the given time.
 func (w *tableWindows) before(ctx context.Context, begin int64) (*windowed.Pages, error) {
 	pages, err := w.history.before(ctx, begin)
 	if err != nil || w.labelled == nil {
@@ -186,7 +191,8 @@ func releaseAll(batches []arrow.RecordBatch) {
 	}
 }
 
-// collect is the first pass.
+// collect implements the first pass over the table. It records each row's time and the columns that the aggregates
+// read.
 func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Skipped) error {
 	bad, err := keep.skips(batch, counts)
 	if err != nil {
@@ -197,7 +203,7 @@ func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Ski
 		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(w.plan.LabelColumns(), name) || name == w.plan.IDColumn()
 	})
 	defer narrow.Release()
-	input, err := rows.Copy(narrow, nil) // the batch's columns may share one buffer
+	input, err := rows.Copy(narrow, nil) // copy, because the batch's columns may share one large buffer
 	if err != nil {
 		return err
 	}
@@ -255,7 +261,7 @@ func (w *tableWindows) sortIfShuffled(slack int64) bool {
 	return true
 }
 
-// compute makes the aggregates of the events. Skipped ones get theirs only with all.
+// compute computes the aggregates of the events. Skipped events get aggregates only if all is set.
 func (w *tableWindows) compute(ctx context.Context, pages *windowed.Pages, all bool) error {
 	w.places = slices.Repeat([]rows.Ref{{Batch: -1}}, len(w.events))
 	if !all {
@@ -301,7 +307,7 @@ func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch
 			err     error
 		)
 		if events[from].skipped {
-			columns, err = w.look(&looker, pages, run)
+			columns, err = w.requestColumns(&looker, pages, run)
 		} else {
 			columns, err = w.plan.Columns(pages, run)
 		}
@@ -314,8 +320,9 @@ func (w *tableWindows) aggregates(pages *windowed.Pages, input arrow.RecordBatch
 	return rows.Concat(runs, nil)
 }
 
-// look returns the windowed columns that requests with these rows would get. A row without a time gets that of the table's last row.
-func (w *tableWindows) look(l *windowed.Looker, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
+// requestColumns returns the windowed columns that requests with these rows would get. A row without a time is given
+// the table's newest time.
+func (w *tableWindows) requestColumns(l *windowed.Looker, pages *windowed.Pages, run arrow.RecordBatch) ([]arrow.Array, error) {
 	out, err := w.plan.Look(l, []*windowed.Pages{pages}, run, max(0, w.history.newest))
 	if err != nil {
 		return nil, err
@@ -328,7 +335,8 @@ func (w *tableWindows) look(l *windowed.Looker, pages *windowed.Pages, run arrow
 	return columns, nil
 }
 
-// join is the second pass. It calls f with the table's rows, in their own order, and their aggregates.
+// join implements the second pass. It calls f with the table's rows, in their original order, together with their
+// aggregates.
 func (w *tableWindows) join(ctx context.Context, t Table, f Visitor) error {
 	changed := fmt.Errorf("%s changed while it was read: %w", t.Name, tidemill.ErrConflict)
 	places := w.places

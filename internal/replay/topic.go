@@ -47,8 +47,9 @@ func (l *Log) Clamp(c tidemill.Cut) tidemill.Cut {
 	return out
 }
 
-// Topic replays the rows between two cuts of the job's own topic. Their windows start from a snapshot of the job. If there is none
-// before from, the rows between warm and from fill them. All three cuts lie within l.
+// Topic replays the rows between the cuts from and to of the job's own topic. Their windowed aggregates start from a
+// snapshot of the job. If there is no snapshot before from, the rows between warm and from fill the aggregates. All
+// three cuts must lie within l.
 func (r *Replay) Topic(ctx context.Context, l *Log, warm, from, to tidemill.Cut, f Visitor) error {
 	plan, err := r.windows(l.Info.Schema)
 	if err != nil {
@@ -64,10 +65,10 @@ func (r *Replay) Topic(ctx context.Context, l *Log, warm, from, to tidemill.Cut,
 			r.note("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
 		}
 	}
-	if err := r.scan(ctx, l, start, from, keep.then(new(Skipped), remember(plan, pages))); err != nil {
+	if err := r.scan(ctx, l, start, from, keep.then(new(Skipped), aggregate(plan, pages))); err != nil {
 		return err
 	}
-	defer r.checkRoom(pages)
+	defer r.noteOverflow(pages)
 	return r.scan(ctx, l, from, to, keep.then(&r.Skipped, func(batch arrow.RecordBatch) error {
 		out, err := plan.Batch(pages, batch)
 		if err != nil {
@@ -78,8 +79,8 @@ func (r *Replay) Topic(ctx context.Context, l *Log, warm, from, to tidemill.Cut,
 	}))
 }
 
-// remember returns a Visitor that adds rows to the windows.
-func remember(plan *windowed.Plan, pages *windowed.Pages) Visitor {
+// aggregate returns a Visitor that adds rows to the windowed aggregates.
+func aggregate(plan *windowed.Plan, pages *windowed.Pages) Visitor {
 	return func(batch arrow.RecordBatch) error {
 		columns, err := plan.Columns(pages, batch)
 		rows.ReleaseAll(columns)
@@ -87,8 +88,8 @@ func remember(plan *windowed.Plan, pages *windowed.Pages) Visitor {
 	}
 }
 
-// snapshot returns the windows of the job's newest snapshot at or before a cut, and the cut at which reading goes on. The windows are nil
-// if there is no such snapshot, or if the caller may not read it.
+// snapshot returns the windowed aggregates of the job's newest snapshot at or before a cut, and the cut at which to
+// continue reading. The aggregates are nil if there is no such snapshot, or if the caller may not read it.
 func (r *Replay) snapshot(ctx context.Context, l *Log, plan *windowed.Plan, until tidemill.Cut) (*windowed.Pages, tidemill.Cut) {
 	if r.Store == nil {
 		return nil, nil
@@ -98,7 +99,7 @@ func (r *Replay) snapshot(ctx context.Context, l *Log, plan *windowed.Plan, unti
 		return nil, nil
 	}
 	start := l.Clamp(past.Cut)
-	if start.Rows() != past.Cut.Rows() { // the topic has dropped rows after the snapshot
+	if start.Rows() != past.Cut.Rows() { // the topic no longer holds all the rows that follow the snapshot
 		return nil, nil
 	}
 	for p, other := range past.Pages[1:] {
@@ -114,8 +115,8 @@ func (r *Replay) Table(l *Log) Table {
 	}}
 }
 
-// scan calls f with the rows between two cuts. For a job with windows it merges the partitions by time, because a request sees the rows
-// of all partitions. The order of other jobs' rows does not change any prediction.
+// scan calls f with the rows between two cuts. For a job with windowed aggregates it merges the partitions by time,
+// because a request sees the rows of all partitions. For other jobs the order of rows does not affect any prediction.
 func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visitor) (err error) {
 	if !windowed.Needed(r.Spec) || len(from) == 1 || from.Rows() == to.Rows() {
 		for p := range from {
@@ -126,7 +127,7 @@ func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visi
 		return nil
 	}
 	s := *r.Spec
-	if l.Info.Name != s.Stream.Topic || s.Train.Lanes == 0 { // the job has decided no order for this topic
+	if l.Info.Name != s.Stream.Topic || s.Train.Lanes == 0 { // the job has no merged log of this topic, so choose an order here
 		s.Stream.Offsets, s.Train.Backlog = nil, nil
 		if s.Train.OrderBy, err = merged.Column(ctx, &s, l.Topic, l.Info); err != nil {
 			return err
@@ -141,7 +142,7 @@ func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visi
 	})
 }
 
-// scanPartition calls f with the batches of a range that hold rows. f does not release them.
+// scanPartition calls f with the non-empty batches in a range of offsets. f does not release them.
 func (l *Log) scanPartition(ctx context.Context, p int, rng tidemill.Range, f func(tidemill.Batch) error) error {
 	if rng.First >= rng.Next {
 		return nil
@@ -156,7 +157,7 @@ func (l *Log) scanPartition(ctx context.Context, p int, rng tidemill.Range, f fu
 		if err != nil {
 			return fmt.Errorf("read topic %s: %w", l.Info.Name, err)
 		}
-		if b.Range.Next > rng.Next { // offsets have gaps
+		if b.Range.Next > rng.Next { // gaps in the offsets can make a batch overshoot the range
 			whole := b
 			b = whole.Slice(tidemill.Range{First: b.Range.First, Next: rng.Next})
 			whole.Rows.Release()

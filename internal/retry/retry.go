@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Do repeats f until it succeeds, fails for good, or ctx ends.
+// Do repeats f with back-off until it succeeds, fails with a permanent error, or ctx ends.
 func Do(ctx context.Context, log *slog.Logger, what string, f func() error) error {
 	wait := Backoff{First: 20 * time.Millisecond, Most: 2 * time.Second}
 	for {
@@ -29,7 +29,7 @@ func Do(ctx context.Context, log *slog.Logger, what string, f func() error) erro
 	}
 }
 
-// Read is Do for an f that reads: it also ends once it is known that what is read is gone.
+// Read is like Do for an f that reads something. It also treats tidemill.ErrNotFound as permanent.
 func Read(ctx context.Context, log *slog.Logger, what string, f func() error) error {
 	var gone error
 	err := Do(ctx, log, what, func() error {
@@ -42,13 +42,13 @@ func Read(ctx context.Context, log *slog.Logger, what string, f func() error) er
 	return cmp.Or(err, gone)
 }
 
-// Lasts reports whether an error would be the same if what failed was tried again.
+// Lasts reports whether an error is permanent, so that a retry would fail in the same way.
 func Lasts(err error) bool {
 	return errors.Is(err, tidemill.ErrExists) || errors.Is(err, tidemill.ErrConflict) ||
 		errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, tidemill.ErrCorrupt)
 }
 
-// Lost reports whether what was to be read is damaged or gone.
+// Lost reports whether err means that the data to be read is corrupt or missing.
 func Lost(err error) bool {
 	return errors.Is(err, tidemill.ErrCorrupt) || errors.Is(err, tidemill.ErrNotFound)
 }

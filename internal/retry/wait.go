@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Sleep returns after d, or when ctx ends. It reports whether ctx goes on.
+// Sleep waits for d or until ctx ends. It returns false if ctx ended.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -17,19 +17,19 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Backoff is how long to wait between tries: First at first, then twice as long each time, up to Most.
+// Backoff is an exponential back-off. The first wait lasts First, and each later one twice as long, up to Most.
 type Backoff struct {
 	First, Most time.Duration
 
-	next time.Duration // 0: First
+	next time.Duration // length of the next wait; 0 means First
 }
 
-// Wait waits for as long as it is time for, or until ctx ends. It reports whether ctx goes on.
+// Wait sleeps for the next back-off interval or until ctx ends. It returns false if ctx ended.
 func (b *Backoff) Wait(ctx context.Context) bool {
 	d := max(b.next, b.First)
 	b.next = min(2*d, b.Most)
 	return Sleep(ctx, d)
 }
 
-// Reset has the next wait be the first one.
+// Reset makes the next wait last First again.
 func (b *Backoff) Reset() { b.next = 0 }

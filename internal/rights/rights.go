@@ -17,16 +17,16 @@ import (
 
 // Verbs for topics.
 const (
-	Produce = "produce" // create the topic, add columns, append rows
-	Train   = "train"   // submit jobs and pipes that read the topic
-	Delete  = "delete"  // delete the topic
+	Produce = "produce" // allows creating the topic, adding columns and appending rows
+	Train   = "train"   // allows submitting jobs and pipes that read the topic
+	Delete  = "delete"  // allows deleting the topic
 )
 
-// Verbs for jobs, pipes and models, which share their names.
+// Verbs for jobs, pipes and models, which share one namespace.
 const (
-	View    = "view"    // read state, spec, events and versions
-	Manage  = "manage"  // submit, control, promote and delete; includes View
-	Predict = "predict" // request predictions
+	View    = "view"    // allows reading the state, spec, events and versions
+	Manage  = "manage"  // allows submitting, controlling, promoting and deleting; includes View
+	Predict = "predict" // allows requesting predictions
 )
 
 // Verbs returns all verbs.
@@ -41,7 +41,7 @@ type Right struct{ Verb, Pattern string }
 func Parse(s string) (Right, error) {
 	verb, pattern, _ := strings.Cut(s, ":")
 	if !slices.Contains(Verbs(), verb) {
-		return Right{}, tidemill.Invalid("%.80q is no right", "write VERB:NAME, where VERB is one of "+strings.Join(Verbs(), ", "), s)
+		return Right{}, tidemill.Invalid("%.80q is not a valid right", "write VERB:NAME, where VERB is one of "+strings.Join(Verbs(), ", "), s)
 	}
 	if pattern == "" || strings.Trim(pattern, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.*") != "" {
 		return Right{}, tidemill.Invalid("right %.80q has no valid name", "write "+verb+":NAME, with letters, digits, - _ . and * for any text", s)
@@ -60,7 +60,7 @@ func (r Right) URI() *url.URL {
 // Set is the rights of one certificate.
 type Set []Right
 
-// Of returns the rights among a certificate's URIs. It skips rights that this program does not know.
+// Of returns the rights among a certificate's URIs. It skips rights that this program cannot parse.
 func Of(uris []*url.URL) Set {
 	var s Set
 	for _, u := range uris {
@@ -84,12 +84,12 @@ func (s Set) String() string {
 // Allows reports whether a right allows verb on name.
 func (s Set) Allows(verb, name string) bool {
 	return slices.ContainsFunc(s, func(r Right) bool {
-		matches, _ := path.Match(r.Pattern, name) // Parse lets no malformed pattern through
+		matches, _ := path.Match(r.Pattern, name) // Parse has already rejected malformed patterns
 		return matches && (r.Verb == verb || r.Verb == Manage && verb == View)
 	})
 }
 
-// Check returns tidemill.ErrDenied, and names the missing right, unless verb is allowed on name.
+// Check returns nil if verb is allowed on name. Otherwise it returns a tidemill.ErrDenied that names the missing right.
 func (s Set) Check(verb, name string) error {
 	if s.Allows(verb, name) {
 		return nil
@@ -100,7 +100,7 @@ func (s Set) Check(verb, name string) error {
 	return s.Lacks(fmt.Sprintf("the right %s:%.200s", verb, name))
 }
 
-// CheckAny is Check for a request that names nothing: one right with the verb is enough.
+// CheckAny is like Check for a request that names no topic or model. Any right with the verb is enough.
 func (s Set) CheckAny(verb string) error {
 	if slices.ContainsFunc(s, func(r Right) bool { return r.Verb == verb }) {
 		return nil
@@ -108,7 +108,7 @@ func (s Set) CheckAny(verb string) error {
 	return s.Lacks("a right " + verb + ":NAME")
 }
 
-// Lacks returns the refusal of a request that needs more than s.
+// Lacks returns the error for a request that needs a right or role that s does not include.
 func (s Set) Lacks(needed string) error {
 	return fmt.Errorf("this needs a certificate with %s, and the caller's has %s; tidemill certs makes one: %w", needed, s, tidemill.ErrDenied)
 }

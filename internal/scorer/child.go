@@ -12,37 +12,37 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Compile makes a model of a spec, in the child's process.
+// Compile builds a model from a spec. It runs in the child process.
 type Compile func(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error)
 
-// order is what a child is to compute with.
-type order struct {
+// A compileRequest describes the model that a child must build.
+type compileRequest struct {
 	Spec    tidemill.Spec `json:"spec"`
 	Shape   engine.Shape  `json:"shape"`
 	Threads int           `json:"threads"`
 }
 
-// facts are what a Model says of itself.
-type facts struct {
+// modelInfo holds the properties of a compiled model, which the child reports to its parent.
+type modelInfo struct {
 	Tables  []tidemill.TableSpec  `json:"tables"`
 	Tensors []tidemill.TensorSpec `json:"tensors"`
-	Uses    [][]bool              `json:"uses"` // [tables][fields]
+	Uses    [][]bool              `json:"uses"` // whether each field uses each table, indexed [table][field]
 	Outputs int                   `json:"outputs"`
 	Profile string                `json:"profile"`
 }
 
-// child is the served side: one model, and the sets of dense tensors that it may be asked with.
+// child is the state of a child process: one model, and the sets of dense tensors that requests may refer to.
 type child struct {
 	compile Compile
 
-	mu    sync.RWMutex // guards the rest
+	mu    sync.RWMutex // guards the fields below
 	model engine.Model
-	facts facts
+	info  modelInfo
 	sets  map[uint64][][]float32
 }
 
-// Serve answers on every lane until all of them are closed by the other end. It returns what
-// broke a lane, if not that.
+// Serve answers requests on every lane until the other end has closed all of them. It returns the errors of lanes that
+// ended for any other reason.
 func Serve(lanes []io.ReadWriteCloser, compile Compile) error {
 	c := &child{compile: compile, sets: map[uint64][][]float32{}}
 	errs := make(chan error, len(lanes))
@@ -60,11 +60,12 @@ func Serve(lanes []io.ReadWriteCloser, compile Compile) error {
 	return errors.Join(all...)
 }
 
-// serve answers on one lane. A message that is none ends it: what follows cannot be told from it.
+// serve answers requests on one lane. A malformed message ends the lane, because the start of the next message cannot
+// be found.
 func (c *child) serve(lane io.ReadWriter) error {
 	r := &reader{r: bufio.NewReaderSize(lane, 1<<16)}
 	w := &writer{w: bufio.NewWriterSize(lane, 1<<16)}
-	l := &answering{c: c}
+	l := &laneState{c: c}
 	for {
 		op, err := r.begin()
 		if err != nil {
@@ -75,7 +76,7 @@ func (c *child) serve(lane io.ReadWriter) error {
 		}
 		switch op {
 		case opCompile:
-			c.order(r, w)
+			c.compileModel(r, w)
 		case opDense:
 			c.dense(r, w)
 		case opForget:
@@ -98,16 +99,16 @@ func (c *child) serve(lane io.ReadWriter) error {
 	}
 }
 
-// order makes the model.
-func (c *child) order(r *reader, w *writer) {
+// compileModel handles opCompile: it builds the model and replies with its modelInfo.
+func (c *child) compileModel(r *reader, w *writer) {
 	text := r.blob("JSON", maxJSON)
 	graph := r.blob("graph", maxGraph)
 	if r.err != nil {
 		return
 	}
-	f, err := func() (f facts, err error) {
-		defer caught(&err)
-		var o order
+	f, err := func() (f modelInfo, err error) {
+		defer recoverError(&err)
+		var o compileRequest
 		if err := json.Unmarshal(text, &o); err != nil {
 			return f, tidemill.Invalid("model for scoring: %v", "", err)
 		}
@@ -115,7 +116,7 @@ func (c *child) order(r *reader, w *writer) {
 		if err != nil {
 			return f, err
 		}
-		f = facts{Tables: m.Tables(), Tensors: m.Tensors(), Outputs: m.Outputs(), Profile: m.Profile()}
+		f = modelInfo{Tables: m.Tables(), Tensors: m.Tensors(), Outputs: m.Outputs(), Profile: m.Profile()}
 		for t := range f.Tables {
 			uses := make([]bool, o.Shape.Fields)
 			for i := range uses {
@@ -125,7 +126,7 @@ func (c *child) order(r *reader, w *writer) {
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.model, c.facts = m, f
+		c.model, c.info = m, f
 		clear(c.sets)
 		return f, nil
 	}()
@@ -140,12 +141,12 @@ func (c *child) order(r *reader, w *writer) {
 	writeArray(w, text)
 }
 
-// dense takes a set of dense tensors.
+// dense handles opDense: it stores a set of dense tensors.
 func (c *child) dense(r *reader, w *writer) {
 	id := r.number()
 	n := r.count("tensors", maxArrays)
 	c.mu.RLock()
-	tensors, known := c.facts.Tensors, c.model != nil
+	tensors, known := c.info.Tensors, c.model != nil
 	c.mu.RUnlock()
 	var set [][]float32
 	var err error
@@ -174,25 +175,25 @@ func (c *child) dense(r *reader, w *writer) {
 	w.byte(answerOK)
 }
 
-// answering is what one lane computes with.
-type answering struct {
+// laneState holds the stepper and the buffers of one lane in the child.
+type laneState struct {
 	c     *child
-	of    engine.Model // that step was made by
+	model engine.Model // the model from which step was made
 	step  engine.Stepper
 	req   request
 	preds []float32
 }
 
-func (l *answering) score(r *reader, w *writer, op byte) {
+func (l *laneState) score(r *reader, w *writer, op byte) {
 	l.c.mu.RLock()
-	m, f := l.c.model, l.c.facts
+	m, f := l.c.model, l.c.info
 	l.c.mu.RUnlock()
 	err := l.req.read(r, f.Tables, op == opEvaluate)
 	if r.err != nil {
 		return
 	}
 	if err == nil && m == nil {
-		err = tidemill.Invalid("a request before there is a model", "")
+		err = tidemill.Invalid("a request arrived before the model", "")
 	}
 	var losses []float32
 	if err == nil {
@@ -209,16 +210,16 @@ func (l *answering) score(r *reader, w *writer, op byte) {
 	}
 }
 
-func (l *answering) compute(m engine.Model, f facts, op byte) (losses []float32, err error) {
-	defer caught(&err)
+func (l *laneState) compute(m engine.Model, f modelInfo, op byte) (losses []float32, err error) {
+	defer recoverError(&err)
 	l.c.mu.RLock()
 	set, ok := l.c.sets[l.req.set]
 	l.c.mu.RUnlock()
 	if !ok {
-		return nil, fmt.Errorf("dense tensors %d are not here", l.req.set)
+		return nil, fmt.Errorf("unknown set %d of dense tensors", l.req.set)
 	}
-	if l.of != m {
-		l.of, l.step = m, m.NewStepper()
+	if l.model != m {
+		l.model, l.step = m, m.NewStepper()
 	}
 	p := engine.Params{Rows: l.req.rows, Dense: set}
 	n := l.req.in.N * f.Outputs
@@ -231,11 +232,11 @@ func (l *answering) compute(m engine.Model, f facts, op byte) (losses []float32,
 	l.preds = l.preds[:n]
 	if op == opPredict {
 		if n > 0 {
-			l.step.Predict(l.preds, &l.req.in, l.req.look, &p)
+			l.step.Predict(l.preds, &l.req.in, l.req.lookups, &p)
 		}
 		return nil, l.step.Err()
 	}
-	res := l.step.Evaluate(&l.req.in, l.req.look, &p)
+	res := l.step.Evaluate(&l.req.in, l.req.lookups, &p)
 	if err := l.step.Err(); err != nil {
 		return nil, err
 	}
@@ -243,9 +244,9 @@ func (l *answering) compute(m engine.Model, f facts, op byte) (losses []float32,
 	return res.Losses, nil
 }
 
-// caught turns a panic into an error: what a caller joined wrongly is that request's failure.
-func caught(err *error) {
+// recoverError turns a panic into an error, so that inconsistent inputs fail only their own request.
+func recoverError(err *error) {
 	if p := recover(); p != nil {
-		*err = tidemill.Invalid("the engine cannot compute with this: %v", "", p)
+		*err = tidemill.Invalid("the engine cannot compute this request: %v", "", p)
 	}
 }

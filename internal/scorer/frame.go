@@ -28,22 +28,22 @@ const (
 	answerFailed
 )
 
-// Limits of a message. They are far above what is scored at a time, and below what a length that
-// was never meant as one would ask for.
+// Limits on a message. They are far above any real batch, but low enough to reject most garbage that is misread as a
+// length.
 const (
-	maxElements = 1 << 28 // of all arrays of a message
+	maxElements = 1 << 28 // total number of elements in all arrays of a message
 	maxText     = 64 << 10
 	maxJSON     = 16 << 20
 	maxGraph    = 1 << 30
-	maxArrays   = 1 << 16 // tables, tensors
-	step        = 1 << 16 // elements that memory is made for before they have arrived
+	maxArrays   = 1 << 16 // number of tables or tensors
+	allocStep   = 1 << 16 // number of array elements that are allocated ahead of the data received
 )
 
-// errFrame is what a message that cannot be one wraps.
+// errFrame is wrapped by the error for any malformed message.
 var errFrame = errors.New("message is malformed")
 
-// element is what arrays are of. Both ends are the same binary on the same machine, so values
-// travel as memory has them.
+// element lists the element types of arrays. Both ends are the same binary on the same machine, so values are sent in
+// their in-memory form.
 type element interface {
 	byte | int32 | uint64 | float32
 }
@@ -55,7 +55,7 @@ func bytesOf[T element](s []T) []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(s))), len(s)*int(unsafe.Sizeof(s[0])))
 }
 
-// writer writes messages; the first error stays.
+// writer writes messages. It keeps the first error, and writes nothing after it.
 type writer struct {
 	w   *bufio.Writer
 	err error
@@ -91,10 +91,10 @@ func (w *writer) flush() error {
 	return w.err
 }
 
-// reader reads messages; the first error stays, and all that follows reads as zero.
+// reader reads messages. It keeps the first error, and returns zero values after it.
 type reader struct {
 	r    *bufio.Reader
-	left int // elements that the message may still have
+	left int // number of array elements that the rest of the message may contain
 	err  error
 }
 
@@ -129,7 +129,7 @@ func (r *reader) number() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// count reads a number that is at most limit.
+// count reads a number, and fails if it exceeds limit.
 func (r *reader) count(what string, limit int) int {
 	n := r.number()
 	if r.err == nil && n > uint64(limit) {
@@ -141,14 +141,14 @@ func (r *reader) count(what string, limit int) int {
 	return int(n)
 }
 
-// readArray reads an array into dst's memory where it is enough.
+// readArray reads an array, reusing the memory of dst if it is large enough.
 func readArray[T element](r *reader, dst []T, what string) []T {
 	n := r.count(what, r.left)
 	r.left -= n
 	dst = dst[:0]
 	for len(dst) < n && r.err == nil {
 		at := len(dst)
-		more := min(n-at, max(step, cap(dst)-at))
+		more := min(n-at, max(allocStep, cap(dst)-at))
 		if cap(dst)-at < more {
 			grown := make([]T, at, max(at+more, min(n, 2*at)))
 			copy(grown, dst)
@@ -163,7 +163,7 @@ func readArray[T element](r *reader, dst []T, what string) []T {
 	return dst
 }
 
-// blob reads bytes that are kept.
+// blob reads a byte string into a new slice that the caller may keep.
 func (r *reader) blob(what string, limit int) []byte {
 	n := r.count("bytes of "+what, limit)
 	r.left = max(r.left, n)
@@ -176,15 +176,15 @@ func (r *reader) blob(what string, limit int) []byte {
 	return b
 }
 
-// request is a batch as a child gets it. Its buffers are reused.
+// A request is a batch as the child receives it. Its buffers are reused.
 type request struct {
-	set  uint64
-	in   engine.Inputs
-	look []engine.Lookup
-	rows [][]float32
+	set     uint64
+	in      engine.Inputs
+	lookups []engine.Lookup
+	rows    [][]float32
 }
 
-// writeRequest writes all that a prediction depends on; dropout's keys are not part of it.
+// writeRequest writes all inputs that a prediction depends on. The keys for dropout are not sent.
 func writeRequest(w *writer, op byte, set uint64, in *engine.Inputs, look []engine.Lookup, rows [][]float32) {
 	w.byte(op)
 	w.number(set)
@@ -205,8 +205,7 @@ func writeRequest(w *writer, op byte, set uint64, in *engine.Inputs, look []engi
 	}
 }
 
-// read reads what follows the kind of a request and checks that it fits together, for tables of
-// these dimensions.
+// read reads the body of a request and checks that it is consistent with the given tables.
 func (q *request) read(r *reader, tables []tidemill.TableSpec, labels bool) error {
 	q.set = r.number()
 	q.in.N = r.count("examples", maxElements)
@@ -222,12 +221,12 @@ func (q *request) read(r *reader, tables []tidemill.TableSpec, labels bool) erro
 	if r.err == nil && n != len(tables) {
 		r.fail("%d tables, and the model has %d", n, len(tables))
 	}
-	for len(q.look) < len(tables) {
-		q.look, q.rows = append(q.look, engine.Lookup{}), append(q.rows, nil)
+	for len(q.lookups) < len(tables) {
+		q.lookups, q.rows = append(q.lookups, engine.Lookup{}), append(q.rows, nil)
 	}
 	for t := range tables {
-		q.look[t].Unique = readArray(r, q.look[t].Unique, "distinct ids")
-		q.look[t].Index = readArray(r, q.look[t].Index, "places of rows")
+		q.lookups[t].Unique = readArray(r, q.lookups[t].Unique, "distinct ids")
+		q.lookups[t].Index = readArray(r, q.lookups[t].Index, "row indexes")
 		q.rows[t] = readArray(r, q.rows[t], "row values")
 	}
 	if r.err != nil {
@@ -237,9 +236,9 @@ func (q *request) read(r *reader, tables []tidemill.TableSpec, labels bool) erro
 		return err
 	}
 	for t, spec := range tables {
-		l := &q.look[t]
+		l := &q.lookups[t]
 		if len(l.Index) != len(q.in.IDs) || len(q.rows[t]) != len(l.Unique)*spec.Dim {
-			return tidemill.Invalid("table %s: %d places and %d row values for %d ids, %d of them distinct", "", spec.Name, len(l.Index), len(q.rows[t]), len(q.in.IDs), len(l.Unique))
+			return tidemill.Invalid("table %s: %d row indexes and %d row values for %d ids, %d of them distinct", "", spec.Name, len(l.Index), len(q.rows[t]), len(q.in.IDs), len(l.Unique))
 		}
 		for _, at := range l.Index {
 			if at < -1 || int(at) >= len(l.Unique) {
@@ -250,7 +249,7 @@ func (q *request) read(r *reader, tables []tidemill.TableSpec, labels bool) erro
 	return nil
 }
 
-// writeError writes the answer that a request failed.
+// writeError writes the answer for a failed request.
 func writeError(w *writer, err error) {
 	kind := answerFailed
 	if errors.Is(err, tidemill.ErrInvalid) {
@@ -261,8 +260,8 @@ func writeError(w *writer, err error) {
 	writeArray(w, []byte(text[:min(len(text), maxText)]))
 }
 
-// answer reads the kind of an answer, and the error where it is one. broken says that the
-// connection is of no further use.
+// answer reads the kind of an answer, and returns the child's error if it reports one. broken is true if the connection
+// can no longer be used.
 func (r *reader) answer() (broken bool, err error) {
 	kind, err := r.begin()
 	if err != nil {
@@ -284,7 +283,7 @@ func (r *reader) answer() (broken bool, err error) {
 	return true, fmt.Errorf("%w: answer of kind %d", errFrame, kind)
 }
 
-// remoteError is an error that a child reports: its text is whole.
+// remoteError is an error that a child reported. Its text is the complete message.
 type remoteError struct {
 	text string
 	kind error
@@ -293,7 +292,7 @@ type remoteError struct {
 func (e remoteError) Error() string { return e.text }
 func (e remoteError) Unwrap() error { return e.kind }
 
-// readExactly reads an array that has to have the length of dst.
+// readExactly reads an array that must have the length of dst.
 func readExactly(r *reader, dst []float32, what string) {
 	if n := r.number(); r.err == nil && n != uint64(len(dst)) {
 		r.fail("%d %s instead of %d", n, what, len(dst))

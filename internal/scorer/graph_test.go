@@ -20,7 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 )
 
-// A good graph passes its trial; one that the job does not fit says why.
+// A valid graph passes its trial. A graph that does not match the job is refused with the reason.
 func TestTensorFlowGraph(t *testing.T) {
 	graph, err := os.ReadFile("../graphfile/testdata/ratings.graph")
 	if err != nil {
@@ -58,7 +58,7 @@ func TestTensorFlowGraph(t *testing.T) {
 	}
 }
 
-// exploding returns a graph file whose parameters begin so large that no loss is finite.
+// exploding returns a graph file whose initial parameters are so large that no loss is finite.
 func exploding(t *testing.T, graph []byte) []byte {
 	z, err := zip.NewReader(bytes.NewReader(graph), int64(len(graph)))
 	if err != nil {

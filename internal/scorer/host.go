@@ -18,40 +18,40 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Config of a Host.
+// Config holds the settings of a Host.
 type Config struct {
-	// Command starts a child: a program and its arguments. Required.
+	// Command is the program that runs a child, followed by its arguments. It is required.
 	Command []string
 	// Env is added to the environment of children.
 	Env []string
-	// Lanes is how many requests a child answers at a time; 0 is one per processor.
+	// Lanes is the number of requests that a child handles at a time; 0 means one per processor.
 	Lanes int
-	// Memory that a child may use in bytes; 0 is 4 GiB, less than 0 no limit.
+	// Memory limits a child's memory, in bytes. 0 means 4 GiB, and a negative value means no limit.
 	Memory int64
-	// Timeout is how long a request may take before its child is replaced; 0 is 30 s. Starting, and
-	// making the model, may take ten times as long.
+	// Timeout is how long a request may take before its child is replaced; 0 means 30 s. Starting a child and building
+	// its model may take ten times as long.
 	Timeout time.Duration
-	// Shared lets models of one spec and graph share a child; else each has its own, and a swap
-	// of models is one of children.
+	// Shared lets models with the same spec and graph share a child. Otherwise each model has its own child, so every
+	// new model starts a new process.
 	Shared bool
-	// Linger is how long a shared child outlives its last model; 0 is a minute.
+	// Linger is how long a shared child keeps running after its last model is closed; 0 means a minute.
 	Linger time.Duration
-	// Restarted is called when a child has ended which should not have, with the model's name.
+	// Restarted is called with the model's name when a child has ended unexpectedly.
 	Restarted func(model string)
-	Logger    *slog.Logger // nil discards
+	Logger    *slog.Logger // destination of log records; nil discards them
 }
 
-// Host makes models that compute in children. It is safe for concurrent use.
+// A Host creates models that compute in child processes. It is safe for concurrent use.
 type Host struct {
 	cfg Config
 
-	mu     sync.Mutex // guards the rest
-	shared map[[sha256.Size]byte]*ward
-	all    map[*ward]struct{}
+	mu     sync.Mutex // guards the fields below
+	shared map[[sha256.Size]byte]*supervisor
+	all    map[*supervisor]struct{}
 	closed bool
 }
 
-// NewHost returns a Host without children.
+// NewHost returns a Host that has not started any children yet.
 func NewHost(cfg Config) *Host {
 	if cfg.Lanes <= 0 {
 		cfg.Lanes = runtime.GOMAXPROCS(0)
@@ -69,20 +69,20 @@ func NewHost(cfg Config) *Host {
 	if cfg.Restarted == nil {
 		cfg.Restarted = func(string) {}
 	}
-	return &Host{cfg: cfg, shared: map[[sha256.Size]byte]*ward{}, all: map[*ward]struct{}{}}
+	return &Host{cfg: cfg, shared: map[[sha256.Size]byte]*supervisor{}, all: map[*supervisor]struct{}{}}
 }
 
-// Compile makes a model that computes in a child; its caller closes it. What the child's engine
-// refuses is returned as it says it.
+// Compile returns a model that computes in a child. The caller closes it. If the child's engine rejects the model,
+// Compile returns the engine's error message unchanged.
 func (h *Host) Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
-	text, err := json.Marshal(order{Spec: *s, Shape: shape, Threads: o.Threads})
+	text, err := json.Marshal(compileRequest{Spec: *s, Shape: shape, Threads: o.Threads})
 	if err != nil {
-		return nil, fmt.Errorf("write a model for scoring: %w", err)
+		return nil, fmt.Errorf("encode a model for scoring: %w", err)
 	}
 	if len(text) > maxJSON || len(o.Graph) > maxGraph {
-		return nil, tidemill.Invalid("a spec of %d bytes with a graph of %d", "at most 16 MiB and 1 GiB", len(text), len(o.Graph))
+		return nil, tidemill.Invalid("the spec has %d bytes and the graph %d", "the limits are 16 MiB and 1 GiB", len(text), len(o.Graph))
 	}
-	w, err := h.ward(s.Model, text, o.Graph)
+	w, err := h.supervisorFor(s.Model, text, o.Graph)
 	if err != nil {
 		return nil, err
 	}
@@ -91,10 +91,10 @@ func (h *Host) Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (
 		w.release()
 		return nil, err
 	}
-	return &Model{ward: w, facts: f, fields: shape.Fields, id: w.next.Add(1)}, nil
+	return &Model{supervisor: w, info: f, fields: shape.Fields, id: w.next.Add(1)}, nil
 }
 
-// Close ends all children; models that are still open answer nothing more.
+// Close ends all children. Models that are still open fail all further requests.
 func (h *Host) Close() {
 	h.mu.Lock()
 	h.closed = true
@@ -110,14 +110,14 @@ func (h *Host) Close() {
 	}
 }
 
-// ward returns what looks after the child of a model, with a reference for the caller.
-func (h *Host) ward(model string, text, graph []byte) (*ward, error) {
+// supervisorFor returns the supervisor of a model's child, and counts a reference for the caller.
+func (h *Host) supervisorFor(model string, text, graph []byte) (*supervisor, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed {
 		return nil, errClosed
 	}
-	w := &ward{h: h, model: model, text: text, graph: graph, refs: 1, over: make(chan struct{})}
+	w := &supervisor{h: h, model: model, text: text, graph: graph, refs: 1, done: make(chan struct{})}
 	if !h.cfg.Shared {
 		h.all[w] = struct{}{}
 		return w, nil
@@ -138,32 +138,32 @@ func (h *Host) ward(model string, text, graph []byte) (*ward, error) {
 	return w, nil
 }
 
-var errClosed = fmt.Errorf("scoring has ended here: %w", tidemill.ErrNotReady)
+var errClosed = fmt.Errorf("scoring has been shut down: %w", tidemill.ErrNotReady)
 
-// ward keeps one child alive.
-type ward struct {
+// A supervisor keeps one child process running, and restarts it if it fails.
+type supervisor struct {
 	h           *Host
 	model       string
 	text, graph []byte
-	next        atomic.Uint64 // numbers sets of dense tensors
+	next        atomic.Uint64 // counter that assigns ids to sets of dense tensors
 
 	key    [sha256.Size]byte
-	refs   int         // guarded by h.mu
-	linger *time.Timer // guarded by h.mu; set when refs fell to 0
+	refs   int         // number of models that use the child; guarded by h.mu
+	linger *time.Timer // timer that stops a shared child, set when refs falls to 0; guarded by h.mu
 
-	over   chan struct{} // closed by close
+	done   chan struct{} // closed when the supervisor shuts down
 	ending sync.Once
 
-	mu     sync.Mutex // guards the rest; held while a child is started
-	p      *process
-	facts  facts
-	closed bool
-	fails  int       // children in a row that ended before they had lived for a while
-	began  time.Time // of p
-	wait   time.Time // no child is started before
+	mu        sync.Mutex // guards the fields below; held while a child is being started
+	p         *process
+	info      modelInfo
+	closed    bool
+	fails     int       // number of consecutive children that ended before stableAfter
+	began     time.Time // time when the current child started
+	nextStart time.Time // earliest time at which the next child may be started
 }
 
-func (w *ward) release() {
+func (w *supervisor) release() {
 	h := w.h
 	h.mu.Lock()
 	w.refs--
@@ -190,11 +190,11 @@ func (w *ward) release() {
 	}
 }
 
-func (w *ward) close() {
+func (w *supervisor) close() {
 	w.h.mu.Lock()
 	delete(w.h.all, w)
 	w.h.mu.Unlock()
-	w.ending.Do(func() { close(w.over) })
+	w.ending.Do(func() { close(w.done) })
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.closed = true
@@ -204,62 +204,63 @@ func (w *ward) close() {
 	}
 }
 
-// steady is how long a child has to live for its end not to count as another failure in a row.
-const steady = time.Minute
+// stableAfter is how long a child must run before the count of consecutive failures is reset.
+const stableAfter = time.Minute
 
-// patience is how long requests wait for a child that is to be started, instead of being refused.
-const patience = time.Second
+// maxStartWait is the longest back-off that a request waits out. If the next start is further away, the request fails
+// at once.
+const maxStartWait = time.Second
 
-// process returns the child, which it starts if there is none.
-func (w *ward) process() (*process, facts, error) {
+// process returns the running child, and starts one if there is none.
+func (w *supervisor) process() (*process, modelInfo, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed {
-		return nil, w.facts, errClosed
+		return nil, w.info, errClosed
 	}
 	if w.p != nil {
 		select {
 		case <-w.p.ended:
 			w.lost(w.p)
 		default:
-			return w.p, w.facts, nil
+			return w.p, w.info, nil
 		}
 	}
-	left := time.Until(w.wait)
-	if left > 0 && left <= patience {
+	left := time.Until(w.nextStart)
+	if left > 0 && left <= maxStartWait {
 		select {
 		case <-time.After(left):
-		case <-w.over:
-			return nil, w.facts, errClosed
+		case <-w.done:
+			return nil, w.info, errClosed
 		}
 		left = 0
 	}
 	if left > 0 {
-		return nil, w.facts, fmt.Errorf("the scoring process of model %s failed %d times in a row, and is started again in %v: %w", w.model, w.fails, left.Round(time.Millisecond), tidemill.ErrNotReady)
+		return nil, w.info, fmt.Errorf("the scoring process of model %s failed %d times in a row, and is started again in %v: %w", w.model, w.fails, left.Round(time.Millisecond), tidemill.ErrNotReady)
 	}
 	c := &w.h.cfg
 	p, err := start(c.Command, c.Env, c.Lanes, c.Memory, c.Logger)
 	if err != nil {
 		w.failed()
-		return nil, w.facts, fmt.Errorf("%w: %w", err, tidemill.ErrNotReady)
+		return nil, w.info, fmt.Errorf("%w: %w", err, tidemill.ErrNotReady)
 	}
 	l := <-p.lanes
-	f, broken, err := w.order(l)
+	f, broken, err := w.sendModel(l)
 	if err != nil {
 		p.kill()
 		if broken {
 			w.failed()
-			err = fmt.Errorf("the scoring process of model %s ended while it made the model (%s): %w", w.model, p.why(), tidemill.ErrNotReady)
+			err = fmt.Errorf("the scoring process of model %s ended while it loaded the model (%s): %w", w.model, p.why(), tidemill.ErrNotReady)
 		}
-		return nil, w.facts, err
+		return nil, w.info, err
 	}
 	p.lanes <- l
-	w.p, w.facts, w.began = p, f, time.Now()
+	w.p, w.info, w.began = p, f, time.Now()
 	return p, f, nil
 }
 
-// order gives a new child its model.
-func (w *ward) order(l *lane) (f facts, broken bool, err error) {
+// sendModel has a new child build its model, and returns the model's properties.
+func (w *supervisor) sendModel(l *lane) (f modelInfo, broken bool, err error) {
 	if err := l.conn.SetDeadline(time.Now().Add(10 * w.h.cfg.Timeout)); err != nil {
 		return f, true, err
 	}
@@ -282,21 +283,21 @@ func (w *ward) order(l *lane) (f facts, broken bool, err error) {
 	return f, false, nil
 }
 
-// replace ends a child that cannot be used any more, so that the next request starts another.
-func (w *ward) replace(p *process, why error) {
+// replace kills a child that can no longer be used, so that the next request starts a new one.
+func (w *supervisor) replace(p *process, why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.p != p {
-		return // somebody else did
+		return // another request has already replaced it
 	}
 	p.kill()
 	w.lost(p)
 	w.h.cfg.Logger.Error("a scoring process is replaced", "model", w.model, "err", why, "ended", p.why())
 }
 
-// lost forgets a child that has ended. mu is held.
-func (w *ward) lost(p *process) {
-	if time.Since(w.began) > steady {
+// lost records that a child has ended. The caller must hold w.mu.
+func (w *supervisor) lost(p *process) {
+	if time.Since(w.began) > stableAfter {
 		w.fails = 0
 	}
 	w.p = nil
@@ -305,16 +306,17 @@ func (w *ward) lost(p *process) {
 	w.h.cfg.Restarted(w.model)
 }
 
-// failed counts a failure and says when to try again: at once after the first ones. mu is held.
-func (w *ward) failed() {
+// failed counts a failure and sets the back-off before the next start. The first three failures cause no back-off. The
+// caller must hold w.mu.
+func (w *supervisor) failed() {
 	w.fails++
 	if w.fails > 3 {
-		w.wait = time.Now().Add(min(10*time.Second, 50*time.Millisecond<<min(w.fails-3, 8)))
+		w.nextStart = time.Now().Add(min(10*time.Second, 50*time.Millisecond<<min(w.fails-3, 8)))
 	}
 }
 
-// call runs f on a lane of the child, once more on another child if the first is lost meanwhile.
-func (w *ward) call(set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) error {
+// call runs f on a lane of the child. If the child is lost during the call, it retries once on a new child.
+func (w *supervisor) call(set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) error {
 	var lost error
 	for range 2 {
 		p, _, err := w.process()
@@ -328,10 +330,10 @@ func (w *ward) call(set uint64, dense [][]float32, f func(l *lane) (broken bool,
 		w.replace(p, err)
 		lost = err
 	}
-	return fmt.Errorf("the scoring process of model %s was lost twice while it computed this (%v): %w", w.model, lost, tidemill.ErrNotReady)
+	return fmt.Errorf("the scoring process of model %s was lost twice while it computed this request (%v): %w", w.model, lost, tidemill.ErrNotReady)
 }
 
-func (w *ward) once(p *process, set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) (broken bool, err error) {
+func (w *supervisor) once(p *process, set uint64, dense [][]float32, f func(l *lane) (broken bool, err error)) (broken bool, err error) {
 	var l *lane
 	select {
 	case l = <-p.lanes:
@@ -361,7 +363,7 @@ func (w *ward) once(p *process, set uint64, dense [][]float32, f func(l *lane) (
 	return broken, err
 }
 
-// send gives the child a set of dense tensors.
+// send sends a set of dense tensors to the child.
 func (l *lane) send(set uint64, dense [][]float32) (broken bool, err error) {
 	l.w.byte(opDense)
 	l.w.number(set)
@@ -375,8 +377,8 @@ func (l *lane) send(set uint64, dense [][]float32) (broken bool, err error) {
 	return l.r.answer()
 }
 
-// forget tells the child that a set is not asked for again.
-func (w *ward) forget(set uint64) {
+// forget has the child free a set of dense tensors that is no longer needed.
+func (w *supervisor) forget(set uint64) {
 	w.mu.Lock()
 	p := w.p
 	w.mu.Unlock()

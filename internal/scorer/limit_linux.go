@@ -6,14 +6,14 @@ import (
 	"syscall"
 )
 
-// Limit bounds the memory of this process: what it may write to, of its own. An allocation beyond
-// ends it. 0 is no limit.
+// Limit bounds the private writable memory of this process. An allocation beyond the limit ends the process. 0 means no
+// limit.
 func Limit(bytes int64) error {
 	if bytes <= 0 {
 		return nil
 	}
 	debug.SetMemoryLimit(bytes / 10 * 9)
-	const data = 2 // RLIMIT_DATA, which counts private writable memory, and not what is only reserved
+	const data = 2 // RLIMIT_DATA, which counts private writable memory but not merely reserved address space
 	if err := syscall.Setrlimit(data, &syscall.Rlimit{Cur: uint64(bytes), Max: uint64(bytes)}); err != nil {
 		return fmt.Errorf("limit memory to %d bytes: %w", bytes, err)
 	}

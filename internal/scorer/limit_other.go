@@ -4,8 +4,7 @@ package scorer
 
 import "runtime/debug"
 
-// Limit bounds the memory of this process as far as the system lets it: what Go manages. 0 is no
-// limit.
+// Limit sets a soft limit on the memory that Go manages, because this system offers no stricter one. 0 means no limit.
 func Limit(bytes int64) error {
 	if bytes > 0 {
 		debug.SetMemoryLimit(bytes / 10 * 9)

@@ -8,45 +8,45 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Model is an engine.Model that computes in a child. It predicts and evaluates; it has no
-// gradients. The dense tensors that its Steppers are given must not change: they are sent once.
+// Model is an engine.Model that computes in a child. It can predict and evaluate, but cannot compute gradients. The
+// dense tensors passed to its Steppers must not change, because they are sent to the child only once.
 type Model struct {
-	ward   *ward
-	facts  facts
-	fields int
+	supervisor *supervisor
+	info       modelInfo
+	fields     int
 
-	mu    sync.Mutex // guards the rest
-	id    uint64     // of the set that dense begins
+	mu    sync.Mutex // guards the fields below
+	id    uint64     // id of the set of dense tensors that dense points to
 	dense unsafe.Pointer
 	done  bool
 }
 
 // Tables implements engine.Model.
-func (m *Model) Tables() []tidemill.TableSpec { return m.facts.Tables }
+func (m *Model) Tables() []tidemill.TableSpec { return m.info.Tables }
 
 // Tensors implements engine.Model.
-func (m *Model) Tensors() []tidemill.TensorSpec { return m.facts.Tensors }
+func (m *Model) Tensors() []tidemill.TensorSpec { return m.info.Tensors }
 
 // UsesField implements engine.Model.
-func (m *Model) UsesField(t, f int) bool { return m.facts.Uses[t][f] }
+func (m *Model) UsesField(t, f int) bool { return m.info.Uses[t][f] }
 
 // Outputs implements engine.Model.
-func (m *Model) Outputs() int { return m.facts.Outputs }
+func (m *Model) Outputs() int { return m.info.Outputs }
 
 // Profile implements engine.Model.
-func (m *Model) Profile() string { return m.facts.Profile }
+func (m *Model) Profile() string { return m.info.Profile }
 
-// Close gives the child back; Steppers must not be used after it.
+// Close releases the model's child. Its Steppers must not be used afterwards.
 func (m *Model) Close() error {
 	m.mu.Lock()
 	done, id := m.done, m.id
 	m.done = true
 	m.mu.Unlock()
 	if !done {
-		if m.ward.h.cfg.Shared {
-			m.ward.forget(id)
+		if m.supervisor.h.cfg.Shared {
+			m.supervisor.forget(id)
 		}
-		m.ward.release()
+		m.supervisor.release()
 	}
 	return nil
 }
@@ -54,13 +54,14 @@ func (m *Model) Close() error {
 // NewStepper implements engine.Model.
 func (m *Model) NewStepper() engine.Stepper { return &stepper{m: m} }
 
-// set returns the number of a set of dense tensors; one that is not the last one has a new number.
+// set returns the id of a set of dense tensors. It assigns a new id whenever the slice differs from the previous
+// call's.
 func (m *Model) set(dense [][]float32) uint64 {
 	at := unsafe.Pointer(unsafe.SliceData(dense))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.dense != at && m.dense != nil {
-		m.id = m.ward.next.Add(1)
+		m.id = m.supervisor.next.Add(1)
 	}
 	m.dense = at
 	return m.id
@@ -85,7 +86,7 @@ func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 
 // Evaluate implements engine.Stepper.
 func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Params) *engine.Result {
-	s.res.Predictions = engine.Sized(s.res.Predictions, in.N*s.m.facts.Outputs)
+	s.res.Predictions = engine.Sized(s.res.Predictions, in.N*s.m.info.Outputs)
 	s.res.Losses = engine.Sized(s.res.Losses, in.N)
 	s.err = s.m.call(opEvaluate, in, look, p, func(r *reader) {
 		readExactly(r, s.res.Predictions, "predictions")
@@ -94,14 +95,14 @@ func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, p *engine.Pa
 	return &s.res
 }
 
-// Step implements engine.Stepper: there are no gradients here.
+// Step implements engine.Stepper. It always fails, because a scoring process computes no gradients.
 func (s *stepper) Step(*engine.Inputs, []engine.Lookup, *engine.Params) *engine.Result {
-	s.err = tidemill.Invalid("a process that scores computes no gradients", "compute them in the worker's process")
+	s.err = tidemill.Invalid("a scoring process computes no gradients", "compute them in the worker's process")
 	return &s.res
 }
 
 func (m *Model) call(op byte, in *engine.Inputs, look []engine.Lookup, p *engine.Params, read func(r *reader)) error {
-	if len(look) != len(m.facts.Tables) || len(p.Rows) != len(look) || in.Fields != m.fields {
+	if len(look) != len(m.info.Tables) || len(p.Rows) != len(look) || in.Fields != m.fields {
 		panic("scorer: inputs, lookups or rows do not match the model's fields and tables")
 	}
 	if in.N == 0 {
@@ -112,7 +113,7 @@ func (m *Model) call(op byte, in *engine.Inputs, look []engine.Lookup, p *engine
 	if dense == nil {
 		dense = [][]float32{}
 	}
-	return m.ward.call(id, dense, func(l *lane) (bool, error) {
+	return m.supervisor.call(id, dense, func(l *lane) (bool, error) {
 		writeRequest(l.w, op, id, in, look, p.Rows)
 		if err := l.w.flush(); err != nil {
 			return true, err

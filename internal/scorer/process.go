@@ -17,23 +17,23 @@ import (
 	"time"
 )
 
-// firstLane is the descriptor that a child has its first lane at.
+// firstLane is the file descriptor of a child's first lane.
 const firstLane = 3
 
-// process is one child.
+// process is one running child process.
 type process struct {
 	cmd   *exec.Cmd
-	lanes chan *lane // those that nobody uses
+	lanes chan *lane // idle lanes
 	all   []*lane
-	ended chan struct{} // closed when the process is gone
-	state string        // how it ended; written before ended is closed
+	ended chan struct{} // closed when the process has exited
+	state string        // exit status of the process; written before ended is closed
 	last  *tail
 
 	mu   sync.Mutex // guards sent
 	sent map[uint64]bool
 }
 
-// lane is one end of a pair of sockets.
+// A lane is the parent's end of a socket pair to a child.
 type lane struct {
 	conn net.Conn
 	r    *reader
@@ -49,9 +49,10 @@ func start(command []string, env []string, n int, memory int64, log *slog.Logger
 	}
 	p.cmd.Env = append(os.Environ(), env...)
 	p.cmd.Stderr = p.last
-	// A signal to this process's group, such as an interrupt from a terminal, is not the child's.
+	// Give the child its own process group, so that signals to the parent's group, such as a terminal interrupt, do not
+	// reach it.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	// A grandchild that keeps the standard error open must not keep Wait.
+	// Do not let Wait block on a grandchild that keeps standard error open.
 	p.cmd.WaitDelay = time.Second
 	var theirs []*os.File
 	defer func() {
@@ -87,7 +88,7 @@ func start(command []string, env []string, n int, memory int64, log *slog.Logger
 	return p, nil
 }
 
-// pair makes two connected sockets, the second to be inherited.
+// pair creates two connected sockets. The second is for the child to inherit.
 func pair() (net.Conn, *os.File, error) {
 	syscall.ForkLock.RLock()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
@@ -115,13 +116,13 @@ func (p *process) hangUp() {
 	}
 }
 
-// kill ends the process and what it started, and waits until it is gone.
+// kill kills the child's process group, and waits until the child has exited.
 func (p *process) kill() {
 	_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
 	<-p.ended
 }
 
-// close lets the process end by itself: its lanes are closed. One that does not is killed.
+// close closes the lanes, which makes the child exit. It kills a child that is still running after two seconds.
 func (p *process) close() {
 	p.hangUp()
 	select {
@@ -131,16 +132,16 @@ func (p *process) close() {
 	}
 }
 
-// why says how a process ended, once it has.
+// why waits for the process to exit, and returns its exit status with its last output.
 func (p *process) why() string {
 	<-p.ended
 	if t := p.last.text(); t != "" {
-		return p.state + "; it last said: " + t
+		return p.state + "; its last output: " + t
 	}
 	return p.state
 }
 
-// tail keeps the end of what a child says, and logs it.
+// tail logs a child's standard error, and keeps the last tailLen bytes of it.
 type tail struct {
 	log *slog.Logger
 
@@ -155,7 +156,7 @@ func (t *tail) Write(b []byte) (int, error) {
 	t.end = append(t.end, b[max(0, len(b)-tailLen):]...)
 	t.end = t.end[max(0, len(t.end)-tailLen):]
 	t.mu.Unlock()
-	t.log.Debug("a scoring process says", "text", string(b[:min(len(b), tailLen)]))
+	t.log.Debug("output of a scoring process", "text", string(b[:min(len(b), tailLen)]))
 	return len(b), nil
 }
 
@@ -165,18 +166,18 @@ func (t *tail) text() string {
 	return string(t.end)
 }
 
-// Lanes returns the lanes that a child was started with.
+// Lanes returns the n lanes that this process inherited when it was started as a child.
 func Lanes(n int) ([]io.ReadWriteCloser, error) {
 	var lanes []io.ReadWriteCloser
 	for i := range n {
 		f := os.NewFile(uintptr(firstLane+i), "lane")
 		if f == nil {
-			return nil, errors.New("a lane is missing: this command is started by others")
+			return nil, errors.New("a lane is missing: this is an internal command that only tidemill starts")
 		}
 		conn, err := net.FileConn(f)
 		f.Close()
 		if err != nil {
-			return nil, fmt.Errorf("lane %d is no socket; this command is started by others: %w", i, err)
+			return nil, fmt.Errorf("lane %d is not a socket; this is an internal command that only tidemill starts: %w", i, err)
 		}
 		lanes = append(lanes, conn)
 	}

@@ -23,7 +23,7 @@ type lane struct {
 	w    *writer
 }
 
-var errSystem = errors.New("scoring in a process of its own needs a Unix system")
+var errSystem = errors.New("scoring in a separate process needs a Unix system")
 
 func start([]string, []string, int, int64, *slog.Logger) (*process, error) { return nil, errSystem }
 
@@ -32,5 +32,5 @@ func (p *process) kill()       {}
 func (p *process) close()      {}
 func (p *process) why() string { return "" }
 
-// Lanes needs a Unix system.
+// Lanes always fails on this system, because lanes need Unix sockets.
 func Lanes(int) ([]io.ReadWriteCloser, error) { return nil, errSystem }

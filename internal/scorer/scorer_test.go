@@ -25,7 +25,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// asChild makes this test binary a child, which behaves as the value says.
+// asChild is the environment variable that makes this test binary act as a child. Its value selects the behaviour.
 const asChild = "TIDEMILL_TEST_SCORER"
 
 func TestMain(m *testing.M) {
@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// beChild is what the command does, or something worse.
+// beChild acts as the scoring command, or misbehaves in the way that how selects.
 func beChild(how string, args []string) int {
 	flag := func(name string) int {
 		n, err := strconv.Atoi(args[slices.Index(args, name)+1])
@@ -69,7 +69,7 @@ func beChild(how string, args []string) int {
 	return 0
 }
 
-// odd is a model that misbehaves when it is asked for as many examples as say so.
+// odd is a model that misbehaves on requests with one particular number of examples.
 type odd struct {
 	engine.Model
 	how string
@@ -134,7 +134,7 @@ func deepFM() (*tidemill.Spec, engine.Shape) {
 	}, engine.Shape{Fields: 3, Width: 2, FieldNames: []string{"a", "b", "c"}, DenseNames: []string{"x", "y"}, IsCross: make([]bool, 3), Outputs: 1}
 }
 
-// problem is a batch with parameters for it.
+// A problem is a batch together with its parameters.
 type problem struct {
 	in   *engine.Inputs
 	look []engine.Lookup
@@ -178,7 +178,7 @@ func floats(r *rand.Rand, n int) []float32 {
 	return f
 }
 
-// pairOf returns a model in a child, and the same one here.
+// pairOf returns the same model twice: once in a child, and once in this process.
 func pairOf(t *testing.T, h *Host) (there, here engine.Model, shape engine.Shape) {
 	t.Helper()
 	spec, shape := deepFM()
@@ -193,7 +193,7 @@ func pairOf(t *testing.T, h *Host) (there, here engine.Model, shape engine.Shape
 	return there, here, shape
 }
 
-// predict answers x with a new Stepper.
+// predict predicts x with a new Stepper.
 func predict(m engine.Model, x problem) ([]float32, error) {
 	dst := make([]float32, x.in.N*m.Outputs())
 	s := m.NewStepper()
@@ -252,8 +252,7 @@ func TestARefusedModel(t *testing.T) {
 	}
 }
 
-// A request that ends its child has an error of its own; the next one is answered, and the process
-// of the test goes on.
+// A request that crashes its child fails alone. The next request is answered, and the parent process survives.
 func TestChildrenThatFailAreReplaced(t *testing.T) {
 	testrun.Slow(t, "children hang until their time is over")
 	for _, how := range []string{"exits", "hangs", "garbage", "hog"} {
@@ -314,7 +313,7 @@ func waitFor(t *testing.T, ok func() bool) {
 	}
 }
 
-// Children are killed while many ask: every answer is right, and few requests fail.
+// When children are killed under concurrent load, every answer is still right and few requests fail.
 func TestKillsUnderLoad(t *testing.T) {
 	h := host(t, "serves", nil)
 	there, here, shape := pairOf(t, h)
@@ -344,7 +343,7 @@ func TestKillsUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	w := there.(*Model).ward
+	w := there.(*Model).supervisor
 	const kills = 5
 	for range kills {
 		before := answered.Load()
@@ -364,7 +363,7 @@ func TestKillsUnderLoad(t *testing.T) {
 	t.Logf("%d kills: %d answered, %d failed", kills, answered.Load(), failed.Load())
 }
 
-// answer compares both models' answers, with dense tensors that all requests of a model share.
+// answer compares the predictions of both models, using dense tensors that all requests share.
 func answer(there, here engine.Model, x problem) (same bool, err error) {
 	shared.Do(func() {
 		r := rand.New(rand.NewPCG(9, 9))
@@ -386,16 +385,16 @@ var (
 	dense  [][]float32
 )
 
-// Models of one spec share a child; it outlives the last of them for a while, and no longer.
+// Models with the same spec share a child, which exits after Config.Linger once the last of them is closed.
 func TestSharing(t *testing.T) {
 	h := host(t, "serves", func(c *Config) { c.Shared, c.Linger = true, 50*time.Millisecond })
 	a, here, shape := pairOf(t, h)
 	b, _, _ := pairOf(t, h)
-	if a.(*Model).ward != b.(*Model).ward {
+	if a.(*Model).supervisor != b.(*Model).supervisor {
 		t.Fatal("two children for one spec")
 	}
 	x, y := newProblem(here, shape, 1, 4), newProblem(here, shape, 2, 4)
-	for range 3 { // sets of dense tensors are not mixed up
+	for range 3 { // alternate between the models to check that their dense tensors are not mixed up
 		for m, p := range map[engine.Model]problem{a: x, b: y} {
 			got, err := predict(m, p)
 			want, _ := predict(here, p)
@@ -404,7 +403,7 @@ func TestSharing(t *testing.T) {
 			}
 		}
 	}
-	w := a.(*Model).ward
+	w := a.(*Model).supervisor
 	a.(*Model).Close()
 	if got, err := predict(b, y); err != nil || len(got) != 4 {
 		t.Fatal("the child went with the first of its models:", err)
@@ -425,8 +424,7 @@ func TestSharing(t *testing.T) {
 	}
 }
 
-// Malformed messages end the lane that they came on, and what is well formed but does not fit is
-// answered with an error.
+// A malformed message ends its lane. A well-formed message that does not match the model is answered with an error.
 func FuzzServe(f *testing.F) {
 	spec, shape := deepFM()
 	here, err := native.Driver().Compile(spec, shape, engine.Options{})
@@ -453,7 +451,7 @@ func FuzzServe(f *testing.F) {
 		f.Add(b.Bytes())
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		c := &child{sets: map[uint64][][]float32{}, model: here, facts: facts{Tables: here.Tables(), Tensors: here.Tensors(), Outputs: 1}}
+		c := &child{sets: map[uint64][][]float32{}, model: here, info: modelInfo{Tables: here.Tables(), Tensors: here.Tensors(), Outputs: 1}}
 		var out bytes.Buffer
 		_ = c.serve(struct {
 			io.Reader

@@ -21,28 +21,28 @@ import (
 	proc "github.com/tidemill/tidemill/internal/process"
 )
 
-// trialTimeout is how long a trial may take; the library alone takes a second to load.
+// trialTimeout is how long a trial may take. Loading the TensorFlow library alone takes a second.
 const trialTimeout = 2 * time.Minute
 
-// maxChildOutput bounds what is kept of what a child says.
+// maxChildOutput limits the bytes of a child's output that are kept.
 const maxChildOutput = 64 << 10
 
-// trialRequest is what a child is asked; the graph file follows it.
+// trialRequest is the header of a trial child's input. The graph file follows it.
 type trialRequest struct {
-	Spec   *tidemill.Spec `json:"spec"`   // nil: the file is another library's model
-	Schema []byte         `json:"schema"` // Arrow IPC stream without batches
+	Spec   *tidemill.Spec `json:"spec"`   // the job's spec; nil if the file is a model from another library
+	Schema []byte         `json:"schema"` // the topic's schema, as an Arrow IPC stream without batches
 }
 
-// trialResult is what a child found.
+// trialResult is the result that a trial child reports.
 type trialResult struct {
-	Done   bool   `json:"done"` // it came to an end
+	Done   bool   `json:"done"` // true if the trial ran to completion
 	What   string `json:"what,omitempty"`
 	Remedy string `json:"remedy,omitempty"`
 }
 
-// TryGraph tries a job's graph in a child: program with args, which calls AnswerTrial. A graph that is
-// refused, fails or ends the child's process is refused with tidemill.ErrInvalid; a child that
-// could not be started, or took too long, is tidemill.ErrUnavailable.
+// TryGraph tests a job's graph in a child process. The child is program with args, and must call AnswerTrial. If the
+// graph is rejected, fails or crashes the child, the error is tidemill.ErrInvalid. If the child cannot be started or
+// times out, the error is tidemill.ErrUnavailable.
 func TryGraph(ctx context.Context, program string, args []string, spec *tidemill.Spec, schema, graph []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
@@ -72,11 +72,11 @@ func TryGraph(ctx context.Context, program string, args []string, spec *tidemill
 	if spec == nil {
 		return tidemill.Invalid("the model file ended the process that tried it (%v): %s", "export it again, or a smaller model", failed, problems.why())
 	}
-	return tidemill.Invalid("the graph ended the process that tried it (%v): %s", "export the model again with tidemill.keras.export; if that does not help, leave the layer out that it names",
+	return tidemill.Invalid("the graph ended the process that tried it (%v): %s", "export the model again with tidemill.keras.export; if that does not help, remove the layer that the message names",
 		failed, problems.why())
 }
 
-// childOutput keeps the beginning of what is written.
+// childOutput keeps the first maxChildOutput bytes written to it.
 type childOutput struct{ bytes.Buffer }
 
 func (w *childOutput) Write(p []byte) (int, error) {
@@ -84,9 +84,9 @@ func (w *childOutput) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// why returns the line that says what was wrong, or the last one.
+// why returns TensorFlow's "Check failed" message if the output has one, and otherwise the last line.
 func (w *childOutput) why() string {
-	last := "it said nothing"
+	last := "it printed nothing"
 	for line := range strings.Lines(w.String()) {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
@@ -99,7 +99,7 @@ func (w *childOutput) why() string {
 	return last
 }
 
-// AnswerTrial answers one question.
+// AnswerTrial runs in a trial child. It reads one request from in, runs the trial, and writes the result to out.
 func AnswerTrial(in io.Reader, out io.Writer) error {
 	a := trialResult{Done: true}
 	if err := try(in); err != nil {
@@ -114,11 +114,11 @@ func AnswerTrial(in io.Reader, out io.Writer) error {
 func try(in io.Reader) error {
 	var size [4]byte
 	if _, err := io.ReadFull(in, size[:]); err != nil {
-		return fmt.Errorf("no question: %w", tidemill.ErrInvalid)
+		return fmt.Errorf("the trial request is missing: %w", tidemill.ErrInvalid)
 	}
 	n := int64(binary.LittleEndian.Uint32(size[:]))
 	if n > 64<<20 {
-		return tidemill.Invalid("a question of %d bytes", "", n)
+		return tidemill.Invalid("the trial request of %d bytes is too large", "", n)
 	}
 	head, err := io.ReadAll(io.LimitReader(in, n))
 	if err != nil {
@@ -126,7 +126,7 @@ func try(in io.Reader) error {
 	}
 	var q trialRequest
 	if err := json.Unmarshal(head, &q); err != nil {
-		return fmt.Errorf("no question: %v: %w", err, tidemill.ErrInvalid)
+		return fmt.Errorf("the trial request is malformed: %v: %w", err, tidemill.ErrInvalid)
 	}
 	graph, err := io.ReadAll(io.LimitReader(in, graphfile.MaxBytes+1))
 	if err != nil {
@@ -166,15 +166,15 @@ func try(in io.Reader) error {
 	}
 	if !begins {
 		return &tidemill.InputError{
-			What:   fmt.Sprintf("the loss%s is %v on made-up rows, with the values that parameters begin with", lossOf(graph), loss),
-			Remedy: "mend the loss or the initializers and export the model again: training would not begin",
+			What:   fmt.Sprintf("the loss%s is %v on made-up rows, with the initial parameter values", lossOf(graph), loss),
+			Remedy: "fix the loss or the initializers and export the model again: training could not start",
 		}
 	}
 	return nil
 }
 
-// tryModel reads another library's model and has it predict a row. Made-up values may not be ones that it takes, so only a file that
-// cannot be read, or that ends the process, is refused.
+// tryModel reads another library's model and predicts one row with it. The model may not accept the made-up values, so
+// prediction errors are ignored. Only a file that cannot be read, or that crashes the process, is refused.
 func tryModel(file []byte) error {
 	m, err := foreign.Read(file)
 	if err != nil {
@@ -188,17 +188,17 @@ func tryModel(file []byte) error {
 	return nil
 }
 
-// lossOf names the tensor that is a graph's loss.
+// lossOf returns the name of a graph's loss tensor, formatted for an error message.
 func lossOf(graph []byte) string {
 	f, err := graphfile.Decode(graph, "")
 	if err != nil {
-		return "" // a spec that needs none
+		return "" // the job has no graph file
 	}
 	return fmt.Sprintf(" (tensor %q)", f.Manifest.Loss)
 }
 
-// madeUpBatch makes up n examples, with the parameters that a job begins with. Numbers are normal, or all positive: a
-// model may take their logarithms.
+// madeUpBatch returns n synthetic examples and the job's initial parameters. Numbers are normally distributed, or all
+// positive if positive is set, because a model may take their logarithms.
 func madeUpBatch(m *model.Model, n int, positive bool) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	r := rand.New(rand.NewPCG(uint64(n), 1))
 	shape := m.Plan.Shape()

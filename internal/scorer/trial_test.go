@@ -27,7 +27,7 @@ func beTrialChild(how string) {
 		fmt.Fprintln(os.Stderr, "*** stack trace ***")
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 		select {}
-	case "deaf": // ends before it has read all
+	case "deaf": // exit before reading all input
 		fmt.Fprintln(os.Stderr, "out of memory")
 		os.Exit(2)
 	case "liar":
@@ -55,9 +55,9 @@ func TestTryGraphOutlivesItsChild(t *testing.T) {
 	for how, want := range map[string]string{
 		"abort": "Check failed: rank >= 0 (-31 vs. 0) rank must not be negative",
 		"deaf":  "out of memory",
-		"liar":  "it said nothing",
+		"liar":  "it printed nothing",
 		"flood": "xxx",
-		"try":   "", // of no schema, whatever it says
+		"try":   "", // the request has no schema, so any error message is accepted
 	} {
 		err := run(t.Context(), t, how)
 		if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {

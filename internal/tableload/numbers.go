@@ -15,12 +15,14 @@ import (
 	"github.com/tidemill/tidemill/internal/autospec"
 )
 
-// Numbers returns the labels of rows as numbers: 0 or 1, the number itself, or that of the class from 0; NaN where there is none.
+// Numbers returns the labels of rows as numbers: 0 or 1, the numeric value, or the class index from 0. A missing label
+// is NaN.
 func Numbers(label *tidemill.LabelSpec, rec arrow.RecordBatch) []float64 {
 	return autospec.Numbers(label, rec)
 }
 
-// Constant returns the best constant prediction, by output: the share of the positive class, the mean, or the share of each class.
+// Constant returns the constant baseline's prediction for each output: the share of the positive class, the mean, or
+// the share of each class.
 func (t *Table) Constant(label *tidemill.LabelSpec) []float64 {
 	sum, n := make([]float64, max(1, len(label.Classes))), 0.0
 	_ = t.Each(context.Background(), 0, nil, func(rec arrow.RecordBatch) error {
@@ -43,8 +45,8 @@ func (t *Table) Constant(label *tidemill.LabelSpec) []float64 {
 	return sum
 }
 
-// WriteNumbered writes the rows that have a label to a csv file, in their order: the column label holds Numbers, the others are c0, c1 and
-// so on. Columns that count the rows of a shuffled table are left out.
+// WriteNumbered writes the labelled rows to a CSV file, in order. The column "label" holds the result of Numbers, and
+// the other columns are named c0, c1 and so on. The columns in t.Counting are left out.
 func (t *Table) WriteNumbered(ctx context.Context, name string, label *tidemill.LabelSpec) error {
 	f, err := os.Create(name)
 	if err != nil {

@@ -24,53 +24,56 @@ import (
 const (
 	chunkRows  = 4096
 	sampleRows = 1000
-	// inferRows is how many rows decide the columns' types.
+	// inferRows is the number of rows from which column types are inferred.
 	inferRows = 100_000
-	// maxShuffled is how many bytes of rows are shuffled at most; that takes them all in memory.
+	// maxShuffled is the size in bytes of the largest table that is reordered, which requires all rows in memory.
 	maxShuffled = 2 << 30
 )
 
-// Config of a table.
+// Config holds the settings for reading a table.
 type Config struct {
 	Files []string
 	Read  file.Options
 	Label string
-	Task  string // what the label is; "": its values say so
-	Seed  uint64 // of shuffling
+	Task  string // type of the label; "" infers it from the values
+	Seed  uint64 // seed for shuffling the rows
 	// KeepOrder keeps the files' order even if it seems to reveal the label.
 	KeepOrder bool
-	// Progress, when given, is told how many rows were read.
+	// Progress, if set, is called with the number of rows read so far.
 	Progress func(rows int64)
 }
 
-// Table is the rows of some files, read once.
+// A Table describes the rows of one or more files, which Open has scanned.
 type Table struct {
-	cfg    Config
-	schema *arrow.Schema
-	rows   int64
-	labels *autospec.Labels
-	sample []arrow.RecordBatch
-	mixed  arrow.RecordBatch // all rows, shuffled; nil: they are read from the files again
+	cfg       Config
+	schema    *arrow.Schema
+	rows      int64
+	labels    *autospec.Labels
+	sample    []arrow.RecordBatch
+	reordered arrow.RecordBatch // all rows in their new order; nil if the order is kept and the files are read again
 
 	order *autospec.Order
 
-	// Order says what was found about the files' order. Where it is not to stay, rows are in that of their own times, or Shuffled, or the table is TooLarge
-	// for either.
+	// Order is the result of checking the files' row order. If that order should not be kept, the rows are sorted by
+	// their time column, or else shuffled, which sets Shuffled. TooLarge is set if the table is too large to reorder.
 	Order              autospec.Verdict
 	Shuffled, TooLarge bool
-	// Counting lists columns that rise with every row of a table whose order is not kept: they would tell where a row had stood.
+	// Counting lists the columns of a reordered table that increase with every row. They would reveal a row's original
+	// position.
 	Counting []string
-	// Warnings say how the files were read where another reading was possible, each after its file's name. Files that repeat one are not named.
+	// Warnings lists the ambiguous choices made while reading, each prefixed with its file's name. A warning that
+	// applies to several files is listed only for the first.
 	Warnings []string
 }
 
-// Schema has the columns of all files; each may be null.
+// Schema returns the union of the columns of all files. Every column is nullable.
 func (t *Table) Schema() *arrow.Schema { return t.schema }
 
-// Rows is how many there are.
+// Rows returns the number of rows in the table.
 func (t *Table) Rows() int64 { return t.rows }
 
-// Check completes label from its values, or finds what of them no model can learn. The error wraps tidemill.ErrInvalid.
+// Check completes the label spec from the label's values. If no model can learn these values, it returns an error that
+// wraps tidemill.ErrInvalid.
 func (t *Table) Check(label *tidemill.LabelSpec) error {
 	with, _ := t.labels.Rows()
 	switch {
@@ -88,10 +91,10 @@ func (t *Table) Close() {
 	for _, r := range t.sample {
 		r.Release()
 	}
-	if t.mixed != nil {
-		t.mixed.Release()
+	if t.reordered != nil {
+		t.reordered.Release()
 	}
-	t.sample, t.mixed = nil, nil
+	t.sample, t.reordered = nil, nil
 }
 
 // Open reads all files once. The caller closes the table.
@@ -118,7 +121,8 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 		return nil
 	}
 	err := t.read(ctx, nil, take)
-	for wider := (*widerError)(nil); errors.As(err, &wider); err = t.read(ctx, nil, take) { // from the beginning, with the types that later rows need
+	// later rows need wider types, so read again from the beginning
+	for wider := (*widerError)(nil); errors.As(err, &wider); err = t.read(ctx, nil, take) {
 		t.Close()
 		t.cfg.Read.Types = maps.Clone(t.cfg.Read.Types)
 		if t.cfg.Read.Types == nil {
@@ -144,7 +148,7 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	return t, nil
 }
 
-// CheckColumn refuses a name that is not a column of the table.
+// CheckColumn returns an error if name is not a column of the table.
 func (t *Table) CheckColumn(name string) error {
 	if t.schema.HasField(name) {
 		return nil
@@ -164,7 +168,7 @@ func (t *Table) noColumn(schema *arrow.Schema, name string) error {
 	return &tidemill.InputError{Place: tidemill.Place{File: t.cfg.Files[0]}, What: fmt.Sprintf("there is no column %q", name), Remedy: remedy}
 }
 
-// joined lists the first of many names.
+// joined formats a list of names for a message, and truncates a long list.
 func joined(names []string) string {
 	const most = 12
 	out := ""
@@ -180,8 +184,8 @@ func joined(names []string) string {
 	return out
 }
 
-// read calls f with all rows of all files, in order. types decide columns' types where they are given; t.schema becomes what
-// the files read so far have together.
+// read calls f with all rows of all files, in order. types overrides the types of the columns that it lists. t.schema
+// becomes the union of the schemas of the files read so far.
 func (t *Table) read(ctx context.Context, types map[string]arrow.DataType, f func(schema *arrow.Schema, rec arrow.RecordBatch) error) error {
 	for _, name := range t.cfg.Files {
 		if err := t.readFile(ctx, name, types, f); err != nil {
@@ -214,7 +218,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 	}
 	defer rs.Close()
 	for _, w := range file.Describe(rs).Warnings {
-		if !slices.ContainsFunc(t.Warnings, func(said string) bool { return strings.HasSuffix(said, ": "+w) }) {
+		if !slices.ContainsFunc(t.Warnings, func(earlier string) bool { return strings.HasSuffix(earlier, ": "+w) }) {
 			t.Warnings = append(t.Warnings, name+": "+w)
 		}
 	}
@@ -260,7 +264,7 @@ func (t *Table) readFile(ctx context.Context, name string, types map[string]arro
 	return ctx.Err()
 }
 
-// widerError says which columns of whole numbers have decimals in later rows.
+// widerError lists the integer columns that have decimals in later rows.
 type widerError struct{ types map[string]arrow.DataType }
 
 func (e *widerError) Error() string { return "later rows have decimals" }
@@ -278,14 +282,14 @@ func widerThan(schema, rec *arrow.Schema) error {
 	return &widerError{types}
 }
 
-// task is what the label is, as far as its values tell.
+// task returns the label's type, as configured or as inferred from its values.
 func (t *Table) task() string {
 	label := tidemill.LabelSpec{Column: t.cfg.Label, Type: t.cfg.Task}
-	_, _, _ = autospec.Task(&label, t.schema.Field(t.schema.FieldIndices(t.cfg.Label)[0]), t.labels) // Check tells what is wrong
+	_, _, _ = autospec.Task(&label, t.schema.Field(t.schema.FieldIndices(t.cfg.Label)[0]), t.labels) // Check reports any error later
 	return label.Type
 }
 
-// arrange takes all rows into memory, in the order of their own times, or in one that the seed gives.
+// arrange loads all rows into memory, and sorts them by their time column or shuffles them with the seed.
 func (t *Table) arrange(ctx context.Context) error {
 	t.Counting = autospec.Counting(t.schema, t.sample)
 	var parts []arrow.RecordBatch
@@ -311,17 +315,17 @@ func (t *Table) arrange(ctx context.Context) error {
 	}
 	defer whole.Release()
 	order := rand.New(rand.NewPCG(t.cfg.Seed, 0x7469_6465)).Perm(int(whole.NumRows()))
-	if at := t.schema.FieldIndices(t.Order.Time); len(at) > 0 { // rows of one time stay in no order
+	if at := t.schema.FieldIndices(t.Order.Time); len(at) > 0 { // rows with equal times stay shuffled
 		times := feature.ColumnTimes(nil, whole.Column(at[0]))
 		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
 	}
-	t.mixed, err = rows.Take(whole, order, nil)
+	t.reordered, err = rows.Take(whole, order, nil)
 	t.Shuffled = err == nil && t.Order.Time == ""
 	return err
 }
 
-// Each calls f with the rows from the one of number from on, in order. Columns in types are read as these say. f keeps no
-// record without retaining it.
+// Each calls f with the rows in order, starting at row index from. types overrides the types of the columns that it
+// lists. f must retain any record that it keeps.
 func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.DataType, f func(rec arrow.RecordBatch) error) error {
 	at := int64(0)
 	give := func(rec arrow.RecordBatch) error {
@@ -335,11 +339,11 @@ func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.Dat
 		defer part.Release()
 		return f(part)
 	}
-	if t.mixed == nil {
+	if t.reordered == nil {
 		return t.read(ctx, types, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return give(rec) })
 	}
-	for i := int64(0); i < t.mixed.NumRows() && ctx.Err() == nil; i += chunkRows {
-		part := t.mixed.NewSlice(i, min(i+chunkRows, t.mixed.NumRows()))
+	for i := int64(0); i < t.reordered.NumRows() && ctx.Err() == nil; i += chunkRows {
+		part := t.reordered.NewSlice(i, min(i+chunkRows, t.reordered.NumRows()))
 		err := give(part)
 		part.Release()
 		if err != nil {
@@ -349,7 +353,7 @@ func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.Dat
 	return ctx.Err()
 }
 
-// Example returns a value of each column, as text; columns without one in the first rows are left out.
+// Example returns an example value of each column, as text. It leaves out columns that have no value in the first rows.
 func (t *Table) Example() map[string]string {
 	out := map[string]string{}
 	for _, rec := range t.sample {

@@ -38,7 +38,7 @@ func open(t *testing.T, label string, files ...string) *tableload.Table {
 	return table
 }
 
-// ints returns a column of whole numbers.
+// ints returns the values of an integer column.
 func ints(t *testing.T, table *tableload.Table, column string) []int64 {
 	t.Helper()
 	var out []int64
@@ -52,7 +52,8 @@ func ints(t *testing.T, table *tableload.Table, column string) []int64 {
 	return out
 }
 
-// A table that is sorted by its label is shuffled, each row kept once; one with times, or in a mixed order, is not.
+// A table that is sorted by its label is shuffled, and keeps each row once. A table with times, or in random order, is
+// not shuffled.
 func TestSorted(t *testing.T) {
 	var sorted, timed, mixed strings.Builder
 	sorted.WriteString("id,y\n")
@@ -82,7 +83,8 @@ func TestSorted(t *testing.T) {
 	}
 }
 
-// A topic gets each row once, also of a table that was put there before, or has grown since; other rows are told apart.
+// A topic gets each row once, even if the table was loaded before or has grown since. A table with different rows is
+// recognized as different.
 func TestPutOnce(t *testing.T) {
 	stream := mem.New(mem.Config{})
 	defer stream.Close()
@@ -110,7 +112,7 @@ func TestPutOnce(t *testing.T) {
 	put(first, 0)
 	put(first, 3)
 	put(first+"4,1\n5,1\n", 3)
-	// produce knows the rows again, and adds what is new, also of a table that was shuffled.
+	// Package produce recognizes the loaded rows and adds only new ones, even for a table that was shuffled.
 	var sorted strings.Builder
 	sorted.WriteString("id,y\n")
 	for i := range 400 {
@@ -136,7 +138,7 @@ func TestPutOnce(t *testing.T) {
 	}
 }
 
-// A table that stands in the order of something that tells its label is put into that of its own times, or shuffled. A series keeps its order.
+// A table whose order reveals its label is sorted by its time column or shuffled. A time series keeps its order.
 func TestOrder(t *testing.T) {
 	r := rand.New(rand.NewPCG(8, 9))
 	type row struct {
@@ -156,7 +158,7 @@ func TestOrder(t *testing.T) {
 		cells    func(v row) string
 		by       func(a, b row) int
 		shuffled bool
-		sorted   string // by which time
+		sorted   string // time column by which the rows must end up sorted; "" for none
 	}{
 		{"in no order", "income,y", func(v row) string { return fmt.Sprint(v.income, ",", v.y) }, nil, false, ""},
 		{"by income", "income,y", func(v row) string { return fmt.Sprint(v.income, ",", v.y) }, func(a, b row) int { return a.income - b.income }, true, ""},

@@ -19,8 +19,8 @@ import (
 
 var errDiffers = errors.New("a row differs")
 
-// Compare reports whether a topic holds this table's rows in their order, or the first of them, and how many; 0 and true
-// where there is no such topic, or none with rows.
+// Compare reports whether a topic holds this table's rows in order, or a prefix of them, and how many rows it holds. It
+// returns 0 and true if the topic does not exist or is empty.
 func (t *Table) Compare(ctx context.Context, stream source.Stream, name string) (have int64, same bool, err error) {
 	topic, err := stream.Open(ctx, name)
 	if errors.Is(err, tidemill.ErrNotFound) {
@@ -104,8 +104,8 @@ func (t *Table) SameTypes(schema *arrow.Schema) bool {
 	return true
 }
 
-// Put adds the rows from the one of number have on to a topic, which it makes if there is none. Interrupted, it goes on when
-// it is called again after Compare.
+// Put appends the rows from index have on to a topic, and creates the topic if necessary. After an interruption, call
+// Compare and then Put again to resume.
 func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have int64, progress func(produce.Progress)) error {
 	if have == t.rows {
 		return nil
@@ -116,7 +116,7 @@ func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have
 			progress(p)
 		}
 	}}
-	if t.mixed == nil { // as produce adds them, which then finds them there
+	if t.reordered == nil { // append the files exactly as `tidemill produce` would, so that it later recognizes them
 		cfg.Files, cfg.Read = t.cfg.Files, t.cfg.Read
 		cfg.Read.Types = map[string]arrow.DataType{}
 		for _, c := range t.schema.Fields() {

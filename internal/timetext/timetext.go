@@ -20,7 +20,7 @@ func Format(t time.Time) string {
 func Parse(text string) (time.Time, error) {
 	t, zoned, err := tidemill.ParseClock(strings.TrimSpace(text))
 	if err != nil {
-		return time.Time{}, tidemill.Invalid("%q is no time", "write it as 2026-12-24T06:00:00Z", text)
+		return time.Time{}, tidemill.Invalid("%q is not a valid time", "write it as 2026-12-24T06:00:00Z", text)
 	}
 	if !zoned {
 		local := time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), time.Local)

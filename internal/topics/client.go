@@ -18,11 +18,11 @@ import (
 	"github.com/tidemill/tidemill/internal/topics/topicspb"
 )
 
-// Client is a producer's view of a node's stream: it creates, describes, fills and deletes topics. Its topics cannot read rows or change
-// partitions and retention; those methods return tidemill.ErrDenied.
+// Client is a producer's view of a node's stream: it creates, describes, appends to and deletes topics. Its
+// source.Topic values cannot read rows or change partitions and retention; those methods return tidemill.ErrDenied.
 type Client struct{ node topicspb.TopicsClient }
 
-// NewClient returns a client on conn, which stays the caller's.
+// NewClient returns a client that uses conn. The caller keeps ownership of conn.
 func NewClient(conn grpc.ClientConnInterface) *Client { return &Client{topicspb.NewTopicsClient(conn)} }
 
 // Create implements source.Stream.

@@ -16,15 +16,16 @@ import (
 	"github.com/tidemill/tidemill/internal/topics/topicspb"
 )
 
-// maxBytes bounds the rows of one message, and what they unfold to.
+// maxBytes limits the size of the rows in one message, both as sent and after decoding.
 const maxBytes = 64 << 20
 
-// Register offers a stream over gRPC. r is a server of internal/rpc, which gives errors their codes and decides who may call.
+// Register serves a stream over gRPC. r must be a server from internal/rpc, which maps errors to status codes and
+// authorizes callers.
 func Register(r grpc.ServiceRegistrar, s source.Stream) {
 	topicspb.RegisterTopicsServer(r, &grpcService{stream: s})
 }
 
-// grpcService asks a stream what messages say.
+// grpcService implements the Topics service by calling a source.Stream.
 type grpcService struct {
 	topicspb.UnimplementedTopicsServer
 	stream source.Stream
@@ -108,11 +109,11 @@ func (s *grpcService) Produce(stream grpc.BidiStreamingServer[topicspb.Rows, top
 	}
 }
 
-// put adds the rows of one message.
+// put appends the rows of one message to the feed.
 func put(ctx context.Context, feed *produce.Feed, data []byte) error {
 	r, err := rows.NewStreamReader(bytes.NewReader(data), maxBytes, nil)
 	if err != nil {
-		return tidemill.Invalid("the rows are no Arrow IPC stream: %v", "write a schema and record batches", err)
+		return tidemill.Invalid("the rows are not an Arrow IPC stream: %v", "write a schema and record batches", err)
 	}
 	defer r.Close()
 	if err := feed.Begin(ctx, r.Schema()); err != nil {
@@ -124,7 +125,7 @@ func put(ctx context.Context, feed *produce.Feed, data []byte) error {
 			return nil
 		}
 		if err != nil {
-			return tidemill.Invalid("the rows are no Arrow IPC stream: %v", "write a schema and record batches", err)
+			return tidemill.Invalid("the rows are not an Arrow IPC stream: %v", "write a schema and record batches", err)
 		}
 		err = feed.Put(ctx, rec)
 		rec.Release()

@@ -65,8 +65,8 @@ func (s *grpcService) Append(ctx context.Context, m *topicspb.Batch) (*topicspb.
 	switch more, err := r.Read(); {
 	case err == nil:
 		more.Release()
-		return nil, tidemill.Invalid("an append of several record batches", "send one, or call Produce")
-	case err != io.EOF: // a wrapped EOF is a batch that is cut off
+		return nil, tidemill.Invalid("the append has several record batches", "send one, or call Produce")
+	case err != io.EOF: // compare directly, because a wrapped EOF means a truncated batch
 		return nil, noArrow(err)
 	}
 	t, err := s.open(ctx, m.GetTopic())

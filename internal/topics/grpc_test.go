@@ -82,7 +82,7 @@ func table(t *testing.T, from, to int64, names ...string) []byte {
 	return out.Bytes()
 }
 
-// send sends pieces of an input, and returns how far the last one was.
+// send sends the pieces of an input, and returns the response to the last one.
 func send(t *testing.T, c topicspb.TopicsClient, in *topicspb.Input, pieces ...[]byte) (*topicspb.Stored, error) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
@@ -92,7 +92,7 @@ func send(t *testing.T, c topicspb.TopicsClient, in *topicspb.Input, pieces ...[
 	must(t, stream.Send(&topicspb.Rows{Input: in}))
 	var last *topicspb.Stored
 	for _, p := range pieces {
-		_ = stream.Send(&topicspb.Rows{Rows: p}) // the answer says why it cannot
+		_ = stream.Send(&topicspb.Rows{Rows: p}) // if Send fails, Recv returns the reason
 		if last, err = stream.Recv(); err != nil {
 			return nil, err
 		}
@@ -100,7 +100,8 @@ func send(t *testing.T, c topicspb.TopicsClient, in *topicspb.Input, pieces ...[
 	return last, stream.CloseSend()
 }
 
-// An input is there once however often and in whatever pieces it comes; events count each.
+// An input with an id is stored once, however often and in whatever pieces it is sent. Rows without an id are appended
+// every time.
 func TestProduce(t *testing.T) {
 	c := client(t)
 	in := &topicspb.Input{Topic: "numbers", Partitions: 2, Id: "table:1"}
@@ -190,7 +191,7 @@ func TestAppendOfADamagedStream(t *testing.T) {
 	}
 }
 
-// A Write reaches the stream through a node.
+// A source.Write that is sent through a node reaches the stream.
 func TestClientSendsWrites(t *testing.T) {
 	ctx, s := t.Context(), mem.New(mem.Config{})
 	r, err := ipc.NewReader(bytes.NewReader(table(t, 0, 3, "a")))

@@ -23,18 +23,18 @@ import (
 
 // Limits of an append over HTTP.
 const (
-	maxDecodedBytes     = 4 * httpbody.DefaultMax // bounds the decoded rows of one request
-	maxIdempotencyKey   = 512                     // bytes
-	appendsPerProcessor = 64                      // requests that are handled at a time
-	streamTimeout       = 30 * time.Second        // for one call to the stream
+	maxDecodedBytes     = 4 * httpbody.DefaultMax // limit on the decoded rows of one request, in bytes
+	maxIdempotencyKey   = 512                     // limit on the length of an idempotency key, in bytes
+	appendsPerProcessor = 64                      // limit on concurrent requests per processor
+	streamTimeout       = 30 * time.Second        // timeout for one call to the stream
 )
 
 // Appender appends the rows of HTTP requests to topics. It is safe for concurrent use.
 type Appender struct {
 	stream   source.Stream
 	bodies   *rpc.Bodies
-	handling chan struct{} // has an element for each request that is being handled
-	decoding chan struct{} // has an element for each large body that is being decoded
+	handling chan struct{} // semaphore with one element per request being handled
+	decoding chan struct{} // semaphore with one element per large body being decoded
 }
 
 // NewAppender returns an Appender that counts the memory of its requests in bodies.
@@ -46,8 +46,8 @@ func NewAppender(stream source.Stream, bodies *rpc.Bodies) *Appender {
 // Appended is the response to an append.
 type Appended struct {
 	Topic   string   `json:"topic"`
-	Rows    int64    `json:"rows"`    // appended by this request
-	Skipped int64    `json:"skipped"` // stored by an earlier request with the same idempotency key
+	Rows    int64    `json:"rows"`    // number of rows appended by this request
+	Skipped int64    `json:"skipped"` // number of rows that an earlier request with the same idempotency key had stored
 	Notices []string `json:"notices,omitempty"`
 }
 
@@ -72,7 +72,7 @@ func (a *Appender) Append(w http.ResponseWriter, r *http.Request, topic string) 
 	if cfg.Read.Format == file.JSONL && isEmptyList(body) {
 		return out, nil
 	}
-	select { // after the body has arrived, so that slow clients do not take the places
+	select { // take a slot only after the body has arrived, so that slow clients cannot occupy all slots
 	case a.handling <- struct{}{}:
 		defer func() { <-a.handling }()
 	default:
@@ -110,7 +110,7 @@ func idempotencyKey(h http.Header) (string, error) {
 		return "", nil
 	}
 	key := values[0]
-	if len(key) >= 2 && key[0] == '"' && key[len(key)-1] == '"' { // a string of RFC 8941
+	if len(key) >= 2 && key[0] == '"' && key[len(key)-1] == '"' { // remove the quotes of an RFC 8941 string
 		key = key[1 : len(key)-1]
 	}
 	if len(values) > 1 || key == "" || len(key) > maxIdempotencyKey {
@@ -119,7 +119,8 @@ func idempotencyKey(h http.Header) (string, error) {
 	return key, nil
 }
 
-// readParameters sets the options that a URL's query names. They are called as the flags of tidemill produce.
+// readParameters sets the options given in a URL's query. The parameters have the same names as the flags of tidemill
+// produce.
 func readParameters(query string, cfg *produce.Config) error {
 	const remedy = "the parameters are key (a column), partitions, dates (dmy or mdy) and decimal (a point or a comma)"
 	all, err := url.ParseQuery(query)
@@ -166,7 +167,8 @@ func readContentType(h http.Header, body []byte, opts *file.Options) error {
 	if bytes.HasPrefix(body, []byte("\x1f\x8b")) || bytes.HasPrefix(body, []byte("\x28\xb5\x2f\xfd")) || bytes.HasPrefix(body, []byte("PK\x03\x04")) {
 		return tidemill.Invalid("the body is compressed, or a workbook", "send text, or gzip data with Content-Encoding: gzip")
 	}
-	// A byte order mark names the encoding. Otherwise it is not guessed, since a few rows tell too little.
+	// A body that starts with a byte order mark declares its own encoding. Any other defaults to UTF-8, because a few
+	// rows are too little to detect an encoding.
 	if opts.Encoding = params["charset"]; opts.Encoding == "" && body[0] < 0xFE {
 		opts.Encoding = "utf-8"
 	}
@@ -178,7 +180,8 @@ func readContentType(h http.Header, body []byte, opts *file.Options) error {
 	case "text/tab-separated-values":
 		opts.Format, opts.Header = file.TSV, true
 	case "", "text/plain", "application/x-www-form-urlencoded", "application/octet-stream":
-		// Clients such as curl send these by default. So can a page of any web site, without the browser's CORS check.
+		// Clients such as curl send these types by default. But any web page can also send them without a CORS check,
+		// so they are accepted only for JSON without an Origin header.
 		if text[0] != '{' && text[0] != '[' || h.Get("Origin") != "" {
 			return tidemill.Invalid("the content type %q does not name a format of rows", remedy, kind)
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// post sends a body to topic t. header is names and values in turn.
+// post sends a body to topic t. header holds alternating names and values.
 func post(a *Appender, query, body string, header ...string) (Appended, error) {
 	r := httptest.NewRequest(http.MethodPost, "/?"+query, strings.NewReader(body))
 	for i := 0; i < len(header); i += 2 {
@@ -100,7 +100,7 @@ func TestRefusedBodies(t *testing.T) {
 	if _, err := a.Append(httptest.NewRecorder(), r, "t"); !errors.Is(err, httpbody.ErrTooLarge) {
 		t.Errorf("a large body: %v", err)
 	}
-	// A short body may stand for many cells.
+	// A short body can decode to a large number of cells.
 	wide := `{"a":1,"b":1,"c":1,"d":1,"e":1,"f":1,"g":1,"h":1,"i":1,"j":1}` + strings.Repeat("\n{}", 20_000)
 	if _, err := post(a, "", wide); !errors.Is(err, tidemill.ErrUnavailable) {
 		t.Errorf("more rows than there is memory for: %v", err)

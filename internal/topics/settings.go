@@ -10,8 +10,8 @@ import (
 
 // Settings are changes to a topic.
 type Settings struct {
-	Partitions int          // the new number; 0: unchanged
-	Keep       *source.Keep // nil: unchanged
+	Partitions int          // new number of partitions; 0 leaves it unchanged
+	Keep       *source.Keep // new retention limits; nil leaves them unchanged
 }
 
 // Apply makes the changes to a topic of stream.
@@ -24,8 +24,8 @@ func (s Settings) Apply(ctx context.Context, stream source.Stream, topic string)
 	case s.Keep == nil:
 	case !ok:
 		return fmt.Errorf("the retention of topic %q cannot be set through this node: %w", topic, tidemill.ErrDenied)
-	case s.Keep.Age < 0 || s.Keep.Bytes < 0: // before the partitions change
-		return tidemill.Invalid("a negative amount to keep", "use 0 for no limit")
+	case s.Keep.Age < 0 || s.Keep.Bytes < 0: // validate this before the partitions are changed
+		return tidemill.Invalid("a retention limit is negative", "use 0 for no limit")
 	}
 	t, err := stream.Open(ctx, topic)
 	if err != nil {

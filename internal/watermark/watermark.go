@@ -1,20 +1,25 @@
-// Package watermark finds the newest event time of a stream, so that a single wrong timestamp does not move it for good.
+// Package watermark tracks the newest event time of a stream in such a way that a single wrong timestamp cannot move it
+// permanently.
 package watermark
 
 import "time"
 
-// tolerance is how far a time may be ahead of the following ones, beyond the job's max_out_of_order, and still count as right.
+// tolerance is how far a time may be ahead of the following ones, beyond the job's max_out_of_order, and still count as
+// correct.
 const tolerance = 10 * time.Minute
 
-// Trial is the state that is needed to take the newest time back. The zero value means that the newest time is confirmed.
+// A Trial holds the state needed to retract an unconfirmed newest time. The zero value means that the newest time is
+// confirmed.
 type Trial struct {
-	// Left is how many more times may confirm it. If none does, Fallback takes its place.
+	// Left is the number of further timestamps that may still confirm the newest time. If none does, Fallback replaces
+	// it.
 	Left     int   `json:"left,omitempty"`
 	Fallback int64 `json:"fallback,omitempty"`
 }
 
-// Add returns the newest time after one more time, t. Both are in Unix milliseconds; a time that is not positive is ignored. A new
-// maximum counts at once. It is taken back if the next two times are both far earlier.
+// Add takes the newest time so far and the next timestamp t, and returns the new newest time. All are in Unix
+// milliseconds; a t that is not positive is ignored. A new maximum takes effect at once, but is retracted if the next
+// two timestamps are both far earlier.
 func (r *Trial) Add(newest, t int64, outOfOrder time.Duration) int64 {
 	switch {
 	case t <= 0:
@@ -30,7 +35,7 @@ func (r *Trial) Add(newest, t int64, outOfOrder time.Duration) int64 {
 	return newest
 }
 
-// Newest returns the newest of some times by the rule of Add, or 0 if there is none.
+// Newest returns the newest of the given times by the rule of Add, or 0 if there is none.
 func Newest(times []int64, outOfOrder time.Duration) (newest int64) {
 	var r Trial
 	for _, t := range times {

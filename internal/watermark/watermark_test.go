@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// One wrong time, ahead or behind, changes nothing once two more batches have come.
+// One wrong time, too early or too late, has no effect once two more batches have arrived.
 func TestOneWrongTime(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		times := rapid.SliceOfN(rapid.Int64Range(1e12, 2e12), 30, 100).Draw(t, "times")

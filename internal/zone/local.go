@@ -2,19 +2,21 @@ package zone
 
 import "github.com/apache/arrow-go/v18/arrow"
 
-// key is that of a column's metadata which says how its times were written: with "none" of a zone, as texts of files are, whose values were
-// read as if in UTC; or as moments of "UTC" where the type alone does not say so.
+// key is the column metadata key that records how a column's times were written. The value "none" means local times
+// without a zone, as in text files, which were read as if in UTC. The value "UTC" means instants, for a column whose
+// type has no time zone.
 const key = "tidemill.zone"
 
 var without, moments = arrow.NewMetadata([]string{key}, []string{"none"}), arrow.NewMetadata([]string{key}, []string{"UTC"})
 
-// Without returns a column of times that were written without a zone.
+// Without marks a column as holding local times that were written without a zone.
 func Without(f arrow.Field) arrow.Field { f.Metadata = without; return f }
 
-// Moments returns a column of times that are moments, whatever its type says.
+// Moments marks a column as holding instants, even if its type has no time zone.
 func Moments(f arrow.Field) arrow.Field { f.Metadata = moments; return f }
 
-// Keep returns what a column's metadata says of that.
+// Keep returns only the zone marker in a column's metadata, as set by Without or Moments. The result is empty if there
+// is none.
 func Keep(f arrow.Field) (md arrow.Metadata) {
 	for _, md := range []arrow.Metadata{without, moments} {
 		if v, ok := f.Metadata.GetValue(key); ok && v == md.Values()[0] {
@@ -24,10 +26,10 @@ func Keep(f arrow.Field) (md arrow.Metadata) {
 	return md
 }
 
-// Local reports whether a column holds what clocks showed, somewhere: its times have no zone.
+// Local reports whether a column holds wall-clock times without a zone.
 func Local(f arrow.Field) bool {
 	t, ok := f.Type.(*arrow.TimestampType)
-	if v, says := f.Metadata.GetValue(key); ok && says {
+	if v, marked := f.Metadata.GetValue(key); ok && marked {
 		return v == "none"
 	}
 	return ok && t.TimeZone == ""

@@ -15,11 +15,11 @@ import (
 
 const second = 1_000_000
 
-// Clock shows the time of one zone. It belongs to one goroutine; a nil one is that of UTC.
+// A Clock converts times for one zone. It is not safe for concurrent use. A nil Clock stands for UTC.
 type Clock struct {
-	place    *time.Location
-	from, to int64 // seconds between which the offset holds
-	offset   int64 // in seconds
+	location *time.Location
+	from, to int64 // range of Unix seconds in which offset is valid
+	offset   int64 // cached offset from UTC, in seconds
 }
 
 // New returns the clock of a zone such as Europe/Berlin; "" is UTC.
@@ -31,23 +31,23 @@ func New(name string) (*Clock, error) {
 	if err != nil || name == "Local" || strings.HasPrefix(name, ".") {
 		return nil, tidemill.Invalid("there is no time zone %q", "write one such as Europe/Berlin, America/New_York or UTC", name)
 	}
-	return &Clock{place: place}, nil
+	return &Clock{location: place}, nil
 }
 
-// Again returns a clock of the same zone for another goroutine.
+// Again returns a new Clock for the same zone, for use by another goroutine.
 func (c *Clock) Again() *Clock {
 	if c == nil {
 		return nil
 	}
-	return &Clock{place: c.place}
+	return &Clock{location: c.location}
 }
 
-// at returns the offset from UTC at a moment in seconds.
+// at returns the offset from UTC, in seconds, at the given Unix time.
 func (c *Clock) at(seconds int64) int64 {
 	if seconds >= c.from && seconds < c.to {
 		return c.offset
 	}
-	t := time.Unix(seconds, 0).In(c.place)
+	t := time.Unix(seconds, 0).In(c.location)
 	_, offset := t.Zone()
 	from, to := t.ZoneBounds()
 	c.from, c.to, c.offset = -1<<60, 1<<60, int64(offset)
@@ -60,7 +60,7 @@ func (c *Clock) at(seconds int64) int64 {
 	return c.offset
 }
 
-// Shows returns what the clock shows at a moment.
+// Shows converts an instant to the zone's wall-clock time.
 func (c *Clock) Shows(micros int64) int64 {
 	if c == nil {
 		return micros
@@ -68,14 +68,16 @@ func (c *Clock) Shows(micros int64) int64 {
 	return micros + second*c.at(floor(micros))
 }
 
-// Moment returns when the clock shows something. In autumn an hour comes twice, of which the second counts; in spring one is missing, and its
-// minutes are those after it. So do DuckDB and ICU.
+// Moment converts a wall-clock time to an instant. A time that occurs twice in autumn resolves to its second
+// occurrence. A time in the hour skipped in spring resolves to the same minute of the following hour. DuckDB and ICU do
+// the same.
 func (c *Clock) Moment(shown int64) int64 {
 	if c == nil {
 		return shown
 	}
 	s := floor(shown)
-	if now := c.offset; c.to-c.from > 4*86_400 && s-now >= c.from+86_400 && s-now < c.to-86_400 { // far from a change
+	// fast path: the time is more than a day away from any change of offset
+	if now := c.offset; c.to-c.from > 4*86_400 && s-now >= c.from+86_400 && s-now < c.to-86_400 {
 		return shown - second*now
 	}
 	before, after := c.at(s-86_400), c.at(s+86_400)
@@ -93,13 +95,13 @@ func floor(micros int64) int64 {
 	return s
 }
 
-// known are zones of many people, those of larger ones first where clocks agree.
+// known lists populous time zones. Among zones with the same offset, the larger one comes first.
 var known = []string{
 	"Europe/London", "Europe/Berlin", "Europe/Helsinki", "Europe/Istanbul", "Asia/Dubai", "Asia/Kolkata", "Asia/Shanghai", "Asia/Tokyo", "Asia/Jakarta", "Australia/Sydney",
 	"America/New_York", "America/Chicago", "America/Denver", "America/Los_Angeles", "America/Sao_Paulo", "Pacific/Auckland",
 }
 
-// Near returns the name of a zone whose clocks are ahead of UTC by so much at a time.
+// Near returns the name of a zone that is ahead of UTC by the given offset at the time now.
 func Near(ahead time.Duration, now time.Time) string {
 	for _, name := range known {
 		if c, err := New(name); err == nil && c.at(now.Unix()) == int64(ahead/time.Second) {
@@ -107,7 +109,7 @@ func Near(ahead time.Duration, now time.Time) string {
 		}
 	}
 	if ahead%time.Hour == 0 {
-		return fmt.Sprintf("Etc/GMT%+d", -ahead/time.Hour) // where the sign is turned
+		return fmt.Sprintf("Etc/GMT%+d", -ahead/time.Hour) // the Etc/GMT zones have the opposite sign
 	}
 	return "Continent/City"
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// What a clock shows is what Go's own has, at random moments of a hundred years, and goes back to them but for the hour that comes twice.
+// Shows agrees with package time at random instants over a hundred years. Moment inverts it, except in the repeated
+// hour of autumn.
 func TestClock(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -37,7 +38,7 @@ func TestClock(t *testing.T) {
 	}
 }
 
-// The hours of a change, as DuckDB has them: SELECT TIMESTAMP '…' AT TIME ZONE 'Europe/Berlin'.
+// Times around daylight-saving changes convert as in DuckDB: SELECT TIMESTAMP '…' AT TIME ZONE 'Europe/Berlin'.
 func TestChanges(t *testing.T) {
 	c, _ := New("Europe/Berlin")
 	for shown, want := range map[string]string{

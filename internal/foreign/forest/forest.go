@@ -2,7 +2,7 @@ package forest
 
 import "math"
 
-// Forest is an ensemble laid out for walking. It is immutable and safe for concurrent use.
+// A Forest is a tree ensemble laid out for fast traversal. It is immutable and safe for concurrent use.
 type Forest struct {
 	width   int
 	base    []float64
@@ -10,23 +10,25 @@ type Forest struct {
 	trees   []tree
 	nodes   []node
 	weights []Weight
-	spans   [][2]int32 // by node: the weights of a leaf
-	words   []uint64   // of sets, each with a zero behind it
+	spans   [][2]int32 // range of each leaf's entries in weights, indexed by node
+	words   []uint64   // bitmaps of the category sets, each followed by a zero word
 }
 
 type tree struct {
 	root int32
-	// quick: so is each of its nodes, and several rows are walked at a time.
+	// quick is true if all nodes are of kind quick. Such a tree is traversed for several rows at a time.
 	quick bool
-	// single: each leaf has one weight, for this output, and split has it; -1: some have others.
+	// single is the output to which every leaf adds its only weight, which is then stored in the leaf's split. It is -1
+	// if the leaves have several weights or different outputs.
 	single int32
 }
 
-// node leads to next[0] where its test is true, next[1] where it is false, next[2] and next[3] where the value is missing. A leaf leads to
-// itself, whatever the value is.
+// A node leads to next[0] if its test is true, to next[1] if it is false, and to next[2] or next[3] if the value is
+// missing. A leaf always leads to itself.
 //
-// One that is quick tests without a branch, x ≤ split and, where among is 1, that the whole part of x is in a set, whose words are
-// Forest.words[set:set+words]: then split is infinite. What other tests there are is said by kind.
+// A node of kind quick is evaluated without branching. It tests x ≤ split. If among is 1, split is infinite and the
+// node tests whether the integer part of x is in the set Forest.words[set:set+words]. The field kind identifies the
+// other tests.
 type node struct {
 	split  float64
 	column int32
@@ -41,11 +43,11 @@ type kind uint8
 
 const (
 	quick          kind = iota
-	bySizeZeroMiss      // x ≤ split, and 0 is missing too
+	bySizeZeroMiss      // tests x ≤ split, and treats 0 as missing
 	equal
 )
 
-// New returns the trees of t, or an error that says what is wrong with them.
+// New validates t and builds a Forest from it.
 func New(t *Trees) (*Forest, error) {
 	width, err := t.check()
 	if err != nil {
@@ -73,7 +75,8 @@ func New(t *Trees) (*Forest, error) {
 	return f, nil
 }
 
-// laidOut turns the tests by size into one: x < s is x ≤ the number before s, and x > s is the contrary of x ≤ s.
+// laidOut converts a Node to a node, reducing all order comparisons to x ≤ s. The test x < s becomes x ≤ the float just
+// below s, and x > s becomes x ≤ s with the children swapped.
 func laidOut(n *Node, at int32) node {
 	left, right, missing := n.Left, n.Right, n.Right
 	if n.MissingLeft {
@@ -85,7 +88,7 @@ func laidOut(n *Node, at int32) node {
 		return node{next: [4]int32{at, at, at}}
 	case Less, AtLeast:
 		out.split = math.Nextafter(n.Split, math.Inf(-1))
-		if math.IsInf(n.Split, -1) { // nothing is less
+		if math.IsInf(n.Split, -1) { // no value is less than -Inf, and comparing with NaN is always false
 			out.split = math.NaN()
 		}
 	case Equal, Unequal:
@@ -100,7 +103,7 @@ func laidOut(n *Node, at int32) node {
 	return out
 }
 
-// treeAt looks at a tree's nodes for what makes it fast.
+// treeAt inspects the tree at root to find which fast paths apply to it.
 func (f *Forest) treeAt(root int32) tree {
 	t := tree{root: root, quick: true, single: -1}
 	seen, path, leaves := map[int32]bool{}, []int32{root}, []int32(nil)
@@ -133,16 +136,17 @@ func (f *Forest) treeAt(root int32) tree {
 	return t
 }
 
-// Width is how many columns the trees look at: the highest and one.
+// Width returns the number of columns that the trees need: the highest column index plus one.
 func (f *Forest) Width() int { return f.width }
 
-// Outputs is how many sums there are for a row.
+// Outputs returns the number of sums per row.
 func (f *Forest) Outputs() int { return len(f.base) }
 
-// Trees is how many there are.
+// Trees returns the number of trees.
 func (f *Forest) Trees() int { return len(f.trees) }
 
-// Sum writes the sums of n rows to dst [n × Outputs]. x is [n × width], with width at least Width; what is missing is NaN.
+// Sum writes the sums of n rows to dst [n × Outputs]. x is [n × width], and width must be at least Width. Missing
+// values are NaN.
 func (f *Forest) Sum(dst, x []float64, n, width int) {
 	outputs := len(f.base)
 	if len(dst) != n*outputs || len(x) != n*width || width < f.width {
@@ -151,7 +155,7 @@ func (f *Forest) Sum(dst, x []float64, n, width int) {
 	for i := range n {
 		copy(dst[i*outputs:], f.base)
 	}
-	const block = 64 // rows that stay in the cache while a tree is walked
+	const block = 64 // rows per block, few enough to stay in the CPU cache across trees
 	for from := 0; from < n; from += block {
 		to := min(n, from+block)
 		for _, t := range f.trees {
@@ -168,7 +172,7 @@ func (f *Forest) Sum(dst, x []float64, n, width int) {
 	}
 }
 
-// add adds a leaf's weights to a row's sums; single is that of its tree.
+// add adds the weights of the leaf at to a row's sums. single is the field of that name in the leaf's tree.
 func (f *Forest) add(single int32, sums []float64, at int32) {
 	if single >= 0 && !f.narrow {
 		sums[single] += f.nodes[at].split
@@ -183,7 +187,8 @@ func (f *Forest) add(single int32, sums []float64, at int32) {
 	}
 }
 
-// walk4 returns the leaves of four rows in a quick tree. Their steps do not wait for each other.
+// walk4 returns the leaves that four rows reach in a quick tree. The four traversals are independent, so the CPU can
+// overlap them.
 func (f *Forest) walk4(root int32, x []float64, width int) [4]int32 {
 	nodes, words := f.nodes, f.words
 	x0, x1, x2, x3 := x[:width], x[width:][:width], x[2*width:][:width], x[3*width:][:width]
@@ -197,7 +202,7 @@ func (f *Forest) walk4(root int32, x []float64, width int) [4]int32 {
 	}
 }
 
-// after is where a quick node leads.
+// after returns the node to which a quick node sends row x.
 func (n *node) after(x []float64, words []uint64) int32 {
 	v := x[n.column]
 	more, missing := uint8(0), uint8(0)
@@ -207,7 +212,7 @@ func (n *node) after(x []float64, words []uint64) int32 {
 	if v != v {
 		missing = 1
 	}
-	k := uint64(int64(v)) // of what is no number, anything
+	k := uint64(int64(v)) // k is arbitrary if v is NaN, which does not affect the result
 	word := words[uint64(n.set)+min(k/64, uint64(n.words))]
 	return n.next[(more+missing+n.among&^uint8(word>>(k&63)))&3]
 }
@@ -228,7 +233,7 @@ func (f *Forest) walk(at int32, x []float64) int32 {
 	}
 }
 
-// other returns the place in next of a node that is not quick.
+// other returns the index in n.next that value v selects, for a node that is not of kind quick.
 func (f *Forest) other(n *node, v float64) int {
 	yes := false
 	switch {

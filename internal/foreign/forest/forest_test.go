@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// plainly follows a node's own test, one row at a time.
+// plainly is the reference implementation: it traverses a tree for one row, applying each node's test directly.
 func plainly(t *Trees, at int32, x []float64) int32 {
 	for {
 		n := &t.Nodes[at]
@@ -43,7 +43,7 @@ func plainly(t *Trees, at int32, x []float64) int32 {
 	}
 }
 
-// grow adds a random tree whose tests are among some.
+// grow adds a random tree whose nodes use the given tests.
 func grow(r *rand.Rand, t *Trees, depth int, tests []Test) int32 {
 	at := int32(len(t.Nodes))
 	t.Nodes = append(t.Nodes, Node{})
@@ -115,10 +115,10 @@ func TestDamagedTrees(t *testing.T) {
 		trees Trees
 	}{
 		{"leads back", Trees{Nodes: []Node{{Test: AtMost, Left: 1, Right: 2}, {Test: Less, Left: 0, Right: 2}, leaf}}},
-		{"node 7 of 2", Trees{Nodes: []Node{{Test: AtMost, Left: 1, Right: 7}, leaf}}},
+		{"node 7, but there are 2 nodes", Trees{Nodes: []Node{{Test: AtMost, Left: 1, Right: 7}, leaf}}},
 		{"column -1", Trees{Nodes: []Node{{Test: AtMost, Column: -1, Left: 1, Right: 1}, leaf}}},
 		{"column 65536", Trees{Nodes: []Node{{Test: AtMost, Column: MaxColumns, Left: 1, Right: 1}, leaf}}},
-		{"set 3 of 0", Trees{Nodes: []Node{{Test: OneOf, Split: 3, Left: 1, Right: 1}, leaf}}},
+		{"set 3, but there are 0 sets", Trees{Nodes: []Node{{Test: OneOf, Split: 3, Left: 1, Right: 1}, leaf}}},
 		{"weights 0 to 4 of 0", Trees{Nodes: []Node{{Test: Leaf, Right: 4}}}},
 		{"output 1 of 1", Trees{Nodes: []Node{leaf}, Weights: []Weight{{Output: 1}}}},
 	} {

@@ -5,10 +5,10 @@ import (
 	"math"
 )
 
-// Test is how a node compares the value of its column. Where it is true the row goes left.
+// Test is the comparison that a node applies to the value of its column. If it is true, the row goes left.
 type Test uint8
 
-// Tests. A missing value, NaN, goes where Node.MissingLeft says, whatever the test.
+// Values of Test. For every test, Node.MissingLeft decides where a missing value (NaN) goes.
 const (
 	Leaf     Test = iota
 	AtMost        // x ≤ Split
@@ -17,47 +17,48 @@ const (
 	More          // x > Split
 	Equal         // x = Split
 	Unequal       // x ≠ Split
-	OneOf         // the whole part of x is in Sets[Split]
-	ZeroMiss      // x ≤ Split, and 0 is missing too
+	OneOf         // the integer part of x is in Sets[Split]
+	ZeroMiss      // x ≤ Split, and 0 counts as missing
 )
 
-// Node is one of a tree.
+// A Node is a split or a leaf of a tree.
 type Node struct {
 	Split       float64
 	Column      int32
-	Left, Right int32 // nodes of Trees.Nodes; of a leaf: its weights are Trees.Weights[Left:Right]
+	Left, Right int32 // indexes of the children in Trees.Nodes; a leaf's weights are Trees.Weights[Left:Right]
 	Test        Test
 	MissingLeft bool
 }
 
-// Weight is what a leaf adds to an output.
+// A Weight is a value that a leaf adds to an output.
 type Weight struct {
 	Output int32
 	Value  float64
 }
 
-// Trees is an ensemble as files describe it. Two nodes may lead to the same one: converters write a split by categories as a chain of
-// comparisons that share what comes after.
+// Trees is an ensemble as model files describe it. Two nodes may have the same child, because converters write a
+// categorical split as a chain of comparisons that share a subtree.
 type Trees struct {
 	Nodes   []Node
 	Roots   []int32
 	Weights []Weight
-	Sets    [][]uint64 // of whole numbers, a bit each
-	Base    []float64  // what the sum of each output begins with
-	Narrow  bool       // sums are rounded to float32 after each tree, as XGBoost's
+	Sets    [][]uint64 // category sets, as bitmaps with one bit per integer
+	Base    []float64  // initial value of each output's sum
+	Narrow  bool       // true if sums are rounded to float32 after each tree, as in XGBoost
 }
 
-// Limits on files of strangers.
+// Limits that protect against untrusted files.
 const (
 	MaxColumns = 1 << 16
 	MaxOutputs = 1 << 12
 )
 
-// check returns how many columns the trees look at, and an error for what would make a walk endless or read beyond a row.
+// check returns the number of columns that the trees read. It returns an error for cycles and for indexes that are out
+// of range.
 func (t *Trees) check() (width int, err error) {
-	width = 1 // a leaf looks at a column too, and does not mind what it says
+	width = 1 // traversal reads column 0 even at a leaf, and ignores the value
 	if len(t.Base) == 0 || len(t.Base) > MaxOutputs {
-		return 0, fmt.Errorf("%d outputs, at most %d", len(t.Base), MaxOutputs)
+		return 0, fmt.Errorf("the model has %d outputs, but must have 1 to %d", len(t.Base), MaxOutputs)
 	}
 	const open, done = 1, 2
 	state := make([]uint8, len(t.Nodes))
@@ -67,7 +68,7 @@ func (t *Trees) check() (width int, err error) {
 		for len(path) > 0 {
 			at := path[len(path)-1]
 			if at < 0 || int(at) >= len(t.Nodes) {
-				return 0, fmt.Errorf("a tree names node %d of %d", at, len(t.Nodes))
+				return 0, fmt.Errorf("a tree refers to node %d, but there are %d nodes", at, len(t.Nodes))
 			}
 			n := &t.Nodes[at]
 			if state[at] != 0 || n.Test == Leaf {
@@ -95,13 +96,13 @@ func (t *Trees) check() (width int, err error) {
 
 func (t *Trees) checkSplit(n *Node) error {
 	if n.Column < 0 || n.Column >= MaxColumns {
-		return fmt.Errorf("it looks at column %d, and there can be %d", n.Column, MaxColumns)
+		return fmt.Errorf("it reads column %d, and the limit is %d columns", n.Column, MaxColumns)
 	}
 	if n.Test > ZeroMiss {
 		return fmt.Errorf("test %d", n.Test)
 	}
 	if n.Test == OneOf && (n.Split != math.Floor(n.Split) || n.Split < 0 || n.Split >= float64(len(t.Sets))) {
-		return fmt.Errorf("it looks into set %v of %d", n.Split, len(t.Sets))
+		return fmt.Errorf("it refers to category set %v, but there are %d sets", n.Split, len(t.Sets))
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 
 const treeAttributes = "nodes_* base_values base_values_as_tensor post_transform "
 
-// attributes lists by op the attributes that are implemented, or that have no effect on the types and outputs that are computed here.
-// A * stands for any ending. Reduce stands for all reductions.
+// attributes lists, by op, the attributes that are implemented or that do not affect the types and outputs computed
+// here. A trailing * matches any suffix. The key Reduce stands for all reductions.
 var attributes = map[string]string{
 	"ArgMax": "axis keepdims select_last_index", "ArgMin": "axis keepdims select_last_index", "BatchNormalization": "epsilon momentum training_mode",
 	"Cast": "to saturate round_mode", "CastLike": "saturate round_mode", "Celu": "alpha", "Clip": "min max", "Concat": "axis", "Constant": "value value_*",

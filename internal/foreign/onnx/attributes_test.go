@@ -13,7 +13,7 @@ func TestAttributes(t *testing.T) {
 		op    string
 		attrs map[string]attr
 		in    []*tensor
-		want  []string // nil: refused
+		want  []string // expected output; nil if the op must be refused
 	}{
 		{"Shape", map[string]attr{"start": {i: -2}}, []*tensor{x}, []string{"1", "3"}},
 		{"Shape", map[string]attr{"start": {i: 2}, "end": {i: 1}}, []*tensor{x}, []string{}},
@@ -24,7 +24,7 @@ func TestAttributes(t *testing.T) {
 		{"Relu", map[string]attr{"slope": {f: 1}}, []*tensor{x}, nil},
 	} {
 		n, graph := &node{op: c.op, attrs: c.attrs, out: []string{"y"}}, &compiler{slot: map[string]int{}, m: newMachine()}
-		graph.m.begin(foldRoom)
+		graph.m.begin(foldBudget)
 		for i, in := range c.in {
 			n.in = append(n.in, "abc"[i:i+1])
 			graph.put(n.in[i], in)

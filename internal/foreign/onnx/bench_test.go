@@ -13,7 +13,8 @@ type numbers [][]float64
 func (c numbers) Numbers(i int) []float64 { return c[i] }
 func (numbers) Texts(int) []string        { return nil }
 
-// BenchmarkNetwork computes a network 6-64-32-1 with the operators that scikit-learn's converter writes.
+// BenchmarkNetwork runs a network with layers of 6, 64, 32 and 1 units, built from the ops that scikit-learn's
+// converter writes.
 func BenchmarkNetwork(b *testing.B) {
 	const rows = 4096
 	r, widths := rand.New(rand.NewPCG(1, 2)), []int64{6, 64, 32, 1}

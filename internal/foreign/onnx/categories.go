@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// markers is one row in which each input has a value of its own, so that it can be recognized inside the graph.
+// markers is a single row in which each input has a unique value, so that the input can be recognized inside the graph.
 type markers struct{}
 
 const firstMarker = 1 << 23 // float32 holds all markers exactly
@@ -29,11 +29,11 @@ func (g *Graph) findCategories() {
 			return
 		}
 		for _, text := range textsOf(in[0]) {
-			// An imputer of texts is an encoder of one value, so the longest list counts.
+			// A text imputer is exported as an encoder of one value, so only the longest list is kept.
 			if i, _ := strconv.Atoi(text); i >= firstMarker && i < firstMarker+len(g.Inputs) && len(known) > max(1, len(g.Inputs[i-firstMarker].Categories)) {
 				g.Inputs[i-firstMarker].Categories = known
 			}
 		}
 	}
-	_, _ = g.run(m, markers{}, 0, 1) // a later op may fail on these values
+	_, _ = g.run(m, markers{}, 0, 1) // errors are ignored, because a later op may fail on the marker values
 }

@@ -8,46 +8,46 @@ import (
 	"strings"
 )
 
-// program is a graph that was looked at as a whole: each op is known, and each tensor is made before it is used.
+// A program is a validated graph: each op is supported, and each tensor is produced before it is used.
 type program struct {
 	steps   []step
-	fixed   []*tensor // by slot: what does not depend on a row
-	inputs  []int     // slots
+	fixed   []*tensor // constant tensors, indexed by slot; nil for slots that depend on the rows
+	inputs  []int     // slots of the graph's inputs
 	out     int       // slot of the predictions
-	ignored error     // the first attribute or mode that is not implemented
+	ignored error     // error for the first attribute or mode that is not implemented
 }
 
 type step struct {
 	node    *node
 	do      op
-	in, out []int // slots; -1: left out
+	in, out []int // slots of the inputs and outputs; -1 for an omitted one
 }
 
-// Versions of the two sets of ops that are read.
+// Supported versions of the operator sets ai.onnx and ai.onnx.ml.
 const (
 	leastOps, mostOps = 9, 22
-	mostLearned       = 4 // of ai.onnx.ml
+	mostMLOps         = 4 // highest supported version of ai.onnx.ml
 )
 
 func checkVersions(m *model) error {
 	if v, ok := m.opsets[""]; ok && (v < leastOps || v > mostOps) {
-		return fmt.Errorf("it has ops of version %d, and %d to %d are read: export it with target_opset=%d", v, leastOps, mostOps, min(max(v, leastOps), mostOps))
+		return fmt.Errorf("it uses opset version %d, and %d to %d are supported: export it with target_opset=%d", v, leastOps, mostOps, min(max(v, leastOps), mostOps))
 	}
-	if v := m.opsets[learned]; v > mostLearned {
-		return fmt.Errorf("it has ops of %s version %d, and 1 to %d are read: export it with target_opset={'': 18, '%s': 1}", learned, v, mostLearned, learned)
+	if v := m.opsets[mlDomain]; v > mostMLOps {
+		return fmt.Errorf("it uses opset %s version %d, and 1 to %d are supported: export it with target_opset={'': 18, '%s': 1}", mlDomain, v, mostMLOps, mlDomain)
 	}
 	return nil
 }
 
-// learned is the domain of ops for models that are no networks.
-const learned = "ai.onnx.ml"
+// mlDomain is the ONNX domain of the ops for classical models, such as trees and linear models.
+const mlDomain = "ai.onnx.ml"
 
-// compiler gives each tensor of a graph a slot.
+// compiler builds a program from a graph, assigning a slot to each tensor.
 type compiler struct {
 	program
 	slot    map[string]int
 	m       *machine
-	lenient bool // go on after an attribute that is not implemented, so that stored models keep loading
+	lenient bool // if set, unimplemented attributes do not stop compilation, so that stored models keep loading
 }
 
 func compile(m *model) (*program, error) {
@@ -59,7 +59,7 @@ func compile(m *model) (*program, error) {
 		return nil, fmt.Errorf("it has ops that are not built in: %s. Use trees, a linear model or a dense network, or append the model's score to the rows as a column", strings.Join(unknown, ", "))
 	}
 	c := &compiler{slot: map[string]int{"": -1}, m: newMachine(), lenient: true}
-	c.m.begin(foldRoom)
+	c.m.begin(foldBudget)
 	for name, t := range m.fixed {
 		c.put(name, t)
 	}
@@ -77,7 +77,7 @@ func compile(m *model) (*program, error) {
 	return &c.program, c.choose(m)
 }
 
-// unknownOps names those that cannot be computed, each once.
+// unknownOps returns the sorted names of the unsupported ops in m, without duplicates.
 func unknownOps(m *model, known map[string]map[string]maker) []string {
 	var unknown []string
 	for i := range m.nodes {
@@ -93,7 +93,7 @@ func unknownOps(m *model, known map[string]map[string]maker) []string {
 }
 
 func (c *compiler) put(name string, t *tensor) int {
-	if name == "" { // an output that nobody takes
+	if name == "" { // an empty name marks an unused output
 		return -1
 	}
 	c.slot[name] = len(c.fixed)
@@ -107,7 +107,7 @@ func (c *compiler) add(n *node, mk maker, version int64) error {
 	for i, name := range n.in {
 		k, ok := c.slot[name]
 		if !ok {
-			return fmt.Errorf("it takes %.80q, which nothing before it makes", name)
+			return fmt.Errorf("its input %.80q is not produced by any earlier op", name)
 		}
 		if k < 0 && i < mk.least {
 			return fmt.Errorf("it lacks input %d", i)
@@ -120,7 +120,7 @@ func (c *compiler) add(n *node, mk maker, version int64) error {
 	}
 	for _, a := range n.attrs {
 		if a.graph {
-			return errors.New("it has a graph inside")
+			return errors.New("it has a subgraph, which is not supported")
 		}
 	}
 	if c.ignored = cmp.Or(c.ignored, c.unsupported(&s)); c.ignored != nil && !c.lenient {
@@ -137,7 +137,7 @@ func (c *compiler) add(n *node, mk maker, version int64) error {
 		c.steps = append(c.steps, s)
 		return nil
 	}
-	got, err := sound(s.do, c.m, c.values(c.fixed, s.in, nil)) // what does not depend on a row is computed once
+	got, err := callOp(s.do, c.m, c.values(c.fixed, s.in, nil)) // all inputs are constant, so compute the result once
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (c *compiler) add(n *node, mk maker, version int64) error {
 	return nil
 }
 
-// values appends the tensors of slots to dst.
+// values appends the tensors in the given slots to dst.
 func (p *program) values(all []*tensor, slots []int, dst []*tensor) []*tensor {
 	for _, k := range slots {
 		if k < 0 {
@@ -161,20 +161,21 @@ func (p *program) values(all []*tensor, slots []int, dst []*tensor) []*tensor {
 	return dst
 }
 
-// choose finds the output with the predictions, the last one that is not the label, and leaves out the steps that it does not need.
+// choose selects the output with the predictions, which is the last one that is not a label. It then removes the steps
+// that this output does not need.
 func (c *compiler) choose(m *model) error {
 	c.out = -1
 	for _, o := range m.outputs {
 		k, ok := c.slot[o.name]
 		if !ok || k < 0 {
-			return fmt.Errorf("output %.80q is made by no op", o.name)
+			return fmt.Errorf("no op produces output %.80q", o.name)
 		}
 		if o.kind != int64s && o.kind != int32s && o.kind != texts {
 			c.out = k
 		}
 	}
 	if c.out < 0 {
-		return errors.New("it says a class and no probability: export a model that has predict_proba")
+		return errors.New("it outputs a class but no probability: export a model that has predict_proba")
 	}
 	need := map[int]bool{c.out: true}
 	var kept []step
@@ -206,7 +207,7 @@ func (p *program) run(m *machine, inputs []*tensor) (*tensor, error) {
 		if m.trace != nil {
 			m.trace(s.node, in)
 		}
-		out, err := sound(s.do, m, in)
+		out, err := callOp(s.do, m, in)
 		if err != nil {
 			return nil, fmt.Errorf("op %s: %w", s.node.op, err)
 		}
@@ -217,7 +218,7 @@ func (p *program) run(m *machine, inputs []*tensor) (*tensor, error) {
 		}
 	}
 	if all[p.out] == nil {
-		return nil, errors.New("no op makes the predictions")
+		return nil, errors.New("no op produces the predictions")
 	}
 	return all[p.out], nil
 }

@@ -8,10 +8,11 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Ops that compute each element by itself, of one tensor or of several that are broadcast to the same shape.
+// This file has the element-wise ops. Tensors of different shapes are broadcast to a common shape.
 
-// together returns the shape of two that are broadcast: missing dimensions and those of length 1 repeat.
-func together(m *machine, a, b []int) ([]int, error) {
+// broadcastShape returns the common shape to which shapes a and b are broadcast. Missing dimensions and dimensions of
+// length 1 are repeated.
+func broadcastShape(m *machine, a, b []int) ([]int, error) {
 	out := make([]int, max(len(a), len(b)))
 	for i := range out {
 		x, y := 1, 1
@@ -27,15 +28,16 @@ func together(m *machine, a, b []int) ([]int, error) {
 		case x == 1:
 			out[i] = y
 		default:
-			return nil, fmt.Errorf("shapes %v and %v do not go together", a, b)
+			return nil, fmt.Errorf("shapes %v and %v are incompatible", a, b)
 		}
 	}
 	m.spendShape(out)
 	return out, nil
 }
 
-// places returns where each element of a tensor of shape to lies in one of a shape that is broadcast to it.
-func places(shape, to []int) []int {
+// broadcastIndexes returns, for each element of a tensor of shape to, its index in a source tensor of the given shape
+// that is broadcast to it.
+func broadcastIndexes(shape, to []int) []int {
 	out := make([]int, size(to))
 	stride, s := make([]int, len(to)), 1
 	for i := len(shape) - 1; i >= 0; i-- {
@@ -59,7 +61,7 @@ func places(shape, to []int) []int {
 	return out
 }
 
-// pairs applies f to the elements of two tensors, of shapes sa and sb that go together to the shape to.
+// pairs applies f element-wise to two tensors of shapes sa and sb, broadcast to the shape to.
 func pairs[T, R any](a, b []T, sa, sb, to []int, f func(x, y T) R) []R {
 	out := make([]R, size(to))
 	whole := slices.Equal(sa, to)
@@ -72,14 +74,14 @@ func pairs[T, R any](a, b []T, sa, sb, to []int, f func(x, y T) R) []R {
 		for i := range out {
 			out[i] = f(a[i], b[0])
 		}
-	case whole && len(b) > 0 && len(b) == to[len(to)-1] && sb[len(sb)-1] == len(b): // a row for all rows
+	case whole && len(b) > 0 && len(b) == to[len(to)-1] && sb[len(sb)-1] == len(b): // b is a single row that applies to every row of a
 		for i := 0; i < len(out); i += len(b) {
 			for k, y := range b {
 				out[i+k] = f(a[i+k], y)
 			}
 		}
 	default:
-		pa, pb := places(sa, to), places(sb, to)
+		pa, pb := broadcastIndexes(sa, to), broadcastIndexes(sb, to)
 		for i := range out {
 			out[i] = f(a[pa[i]], b[pb[i]])
 		}
@@ -114,20 +116,20 @@ func divInts(x, y int64) int64 {
 func arithmetic(f func(x, y float32) float32, d func(x, y float64) float64, i func(x, y int64) int64) maker {
 	return plain(2, func(m *machine, in []*tensor) (*tensor, error) {
 		a, b := in[0], in[1]
-		to, err := together(m, a.shape, b.shape)
+		to, err := broadcastShape(m, a.shape, b.shape)
 		if err != nil {
 			return nil, err
 		}
 		out := &tensor{kind: a.kind, shape: to}
 		switch {
 		case a.kind != b.kind || a.kind == texts || a.kind == bools:
-			return nil, misfit(a, b)
+			return nil, mismatch(a, b)
 		case a.kind == float:
 			out.f = pairs(a.f, b.f, a.shape, b.shape, to, f)
 		case a.kind == double:
 			out.d = pairs(a.d, b.d, a.shape, b.shape, to, d)
 		case i == nil:
-			return nil, misfit(a, b)
+			return nil, mismatch(a, b)
 		default:
 			out.i = pairs(a.i, b.i, a.shape, b.shape, to, i)
 		}
@@ -135,7 +137,7 @@ func arithmetic(f func(x, y float32) float32, d func(x, y float64) float64, i fu
 	})
 }
 
-// chain has an op for two tensors take any number.
+// chain extends a binary op to any number of inputs, applying it from left to right.
 func chain(two maker) func(n *node, version int64) (op, error) {
 	return func(n *node, version int64) (op, error) {
 		f, err := two.make(n, version)
@@ -162,14 +164,15 @@ func power(m *machine, in []*tensor) (*tensor, error) {
 	if err != nil {
 		return nil, err
 	}
-	to, err := together(m, x.shape, y.shape)
+	to, err := broadcastShape(m, x.shape, y.shape)
 	if err != nil {
 		return nil, err
 	}
 	return (&tensor{kind: double, shape: to, d: pairs(x.d, y.d, x.shape, y.shape, to, pow)}).as(in[0].kind)
 }
 
-// makeMod is of whole numbers: fmod, or a remainder with the sign of the divisor.
+// makeMod builds the Mod op. The remainder has the sign of the dividend if the attribute fmod is set, and otherwise the
+// sign of the divisor.
 func makeMod(n *node, _ int64) (op, error) {
 	c := n.whole("fmod", 0) != 0
 	mod := func(x, y float64) float64 {
@@ -191,7 +194,7 @@ func makeMod(n *node, _ int64) (op, error) {
 	}).make(n, 0)
 }
 
-// relation is a set of them.
+// A relation is a bit set of the comparison results less, equal and greater.
 type relation uint8
 
 const (
@@ -200,7 +203,7 @@ const (
 	greater
 )
 
-// relate says how two values lie; a NaN has none of the relations.
+// relate compares two values. It returns the empty set if either is NaN.
 func relate[T float32 | float64 | int64 | string](x, y T) relation {
 	switch {
 	case x < y:
@@ -217,9 +220,9 @@ func compare(want relation) maker {
 	return plain(2, func(m *machine, in []*tensor) (*tensor, error) {
 		a, b := in[0], in[1]
 		if a.kind != b.kind {
-			return nil, misfit(a, b)
+			return nil, mismatch(a, b)
 		}
-		to, err := together(m, a.shape, b.shape)
+		to, err := broadcastShape(m, a.shape, b.shape)
 		if err != nil {
 			return nil, err
 		}
@@ -242,9 +245,9 @@ func logic(f func(x, y int64) int64) maker {
 	return plain(2, func(m *machine, in []*tensor) (*tensor, error) {
 		a, b := in[0], in[1]
 		if a.kind != bools || b.kind != bools {
-			return nil, misfit(a, b)
+			return nil, mismatch(a, b)
 		}
-		to, err := together(m, a.shape, b.shape)
+		to, err := broadcastShape(m, a.shape, b.shape)
 		if err != nil {
 			return nil, err
 		}
@@ -259,11 +262,11 @@ func not(_ *machine, in []*tensor) (*tensor, error) {
 func where(m *machine, in []*tensor) (*tensor, error) {
 	c, a, b := in[0], in[1], in[2]
 	if a.kind != b.kind || c.kind != bools {
-		return nil, misfit(a, b)
+		return nil, mismatch(a, b)
 	}
-	to, err := together(m, a.shape, b.shape)
+	to, err := broadcastShape(m, a.shape, b.shape)
 	if err == nil {
-		to, err = together(m, to, c.shape)
+		to, err = broadcastShape(m, to, c.shape)
 	}
 	if err != nil {
 		return nil, err
@@ -272,7 +275,7 @@ func where(m *machine, in []*tensor) (*tensor, error) {
 	if err != nil {
 		return nil, err
 	}
-	pc, pa, pb := places(c.shape, to), places(a.shape, to), places(b.shape, to)
+	pc, pa, pb := broadcastIndexes(c.shape, to), broadcastIndexes(a.shape, to), broadcastIndexes(b.shape, to)
 	for i := range pc {
 		if c.i[pc[i]] == 0 {
 			pa[i] = a.len() + pb[i]
@@ -281,7 +284,7 @@ func where(m *machine, in []*tensor) (*tensor, error) {
 	return both.pick(to, pa), nil
 }
 
-// unary applies f to each number. Results of whole numbers are whole.
+// unary builds an op that applies f to each element. Integer tensors give integer results.
 func unary(f func(x float64) float64) maker {
 	return plain(1, func(m *machine, in []*tensor) (*tensor, error) { return elements(m, in[0], f) })
 }
@@ -302,8 +305,9 @@ func elements(m *machine, x *tensor, f func(x float64) float64) (*tensor, error)
 	return nil, fmt.Errorf("it takes numbers, not %v", x.kind)
 }
 
-// shaped is an activation that leaves positive numbers as they are, with an attribute alpha.
-func shaped(alpha, beta float64, f func(x, alpha, beta float64) float64) maker {
+// activation builds an op that leaves non-negative numbers unchanged and applies f to the others. alpha and beta are
+// the defaults of the attributes of the same names.
+func activation(alpha, beta float64, f func(x, alpha, beta float64) float64) maker {
 	return maker{1, func(n *node, _ int64) (op, error) {
 		a, b := n.number("alpha", alpha), n.number("beta", beta)
 		return unary(func(x float64) float64 {
@@ -367,7 +371,7 @@ func makeIsInf(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// makeClip reads bounds from attributes, before version 11, or from inputs.
+// makeClip builds the Clip op. Its bounds are attributes before opset 11, and inputs since then.
 func makeClip(n *node, _ int64) (op, error) {
 	least, most := n.number("min", math.Inf(-1)), n.number("max", math.Inf(1))
 	return one(func(m *machine, in []*tensor) (*tensor, error) {

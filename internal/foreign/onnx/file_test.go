@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// file writes an ONNX file: fields of messages one after the other.
+// file builds an ONNX file for tests by appending protobuf fields.
 type file []byte
 
 func (f file) text(number protowire.Number, s string) file { return f.sub(number, file(s)) }
@@ -24,7 +24,7 @@ func (f file) whole(number protowire.Number, v int64) file {
 	return protowire.AppendVarint(protowire.AppendTag(f, number, protowire.VarintType), uint64(v))
 }
 
-// node1 writes a node; attrs are written already.
+// node1 encodes a node. attrs are already encoded.
 func node1(domain, name, in, out string, attrs ...file) file {
 	var n file
 	for _, i := range strings.Fields(in) {
@@ -37,13 +37,13 @@ func node1(domain, name, in, out string, attrs ...file) file {
 	return n
 }
 
-// port1 is a float tensor of any number of rows, with a width.
+// port1 encodes a port for a float tensor with any number of rows and the given width.
 func port1(name string, width int64) file {
 	shape := file{}.sub(1, file{}.text(2, "n")).sub(1, file{}.whole(1, width))
 	return file{}.text(1, name).sub(2, file{}.sub(1, file{}.whole(1, int64(float)).sub(2, shape)))
 }
 
-// graph1 is a file with inputs x [n × 3] and an output y.
+// graph1 encodes a file with an input x [n × 3] and an output y.
 func graph1(version int64, nodes ...file) []byte {
 	var g file
 	for _, n := range nodes {
@@ -64,12 +64,12 @@ func TestFilesThatAreRefused(t *testing.T) {
 		{"ops that are not built in: Loop, TopK, com.microsoft:Tokenizer", graph1(18, node1("", "TopK", "x", "a"), node1("com.microsoft", "Tokenizer", "a", "b"), node1("", "Loop", "b", "c"), node1("", "TopK", "c", "y"))},
 		{"target_opset=22", graph1(23, node1("", "Relu", "x", "y"))},
 		{"target_opset=9", graph1(8, node1("", "Relu", "x", "y"))},
-		{"a row depends on the rows beside it", graph1(18, node1("", "ReduceMax", "x", "m", axes(0)), node1("", "Sub", "x m", "y"))},
+		{"a row depends on the other rows of the batch", graph1(18, node1("", "ReduceMax", "x", "m", axes(0)), node1("", "Sub", "x m", "y"))},
 		{"free first dimension", graph1(18, node1("", "ReduceMax", "x", "y", axes(0)))},
-		{"which nothing before it makes", graph1(18, node1("", "Relu", "z", "y"))},
+		{"is not produced by any earlier op", graph1(18, node1("", "Relu", "z", "y"))},
 		{"external_data=False", graph1(18, node1("", "Constant", "", "c", outside), node1("", "Add", "x c", "y"))},
-		{"made by no op", graph1(18, node1("", "Relu", "x", "z"))},
-		{"axis 9 of [3 3]", graph1(18, node1("", "Softmax", "x", "y", axis("axis", 9)))},
+		{"no op produces output", graph1(18, node1("", "Relu", "x", "z"))},
+		{"axis 9 of shape [3 3]", graph1(18, node1("", "Softmax", "x", "y", axis("axis", 9)))},
 		{"lacks input 1", graph1(18, node1("", "Relu", "x", "r"), file{}.text(1, "r").text(1, "").text(2, "y").text(4, "Add"))},
 		{"cut off", graph1(18, node1("", "Relu", "x", "y"))[:40]},
 	} {
@@ -82,7 +82,7 @@ func TestFilesThatAreRefused(t *testing.T) {
 	}
 }
 
-// Joins of a tensor with itself, again and again, end at the limit and not at the memory's.
+// A graph that repeatedly concatenates a tensor with itself exceeds its budget before it runs out of memory.
 func TestAGraphThatGrows(t *testing.T) {
 	nodes := []file{node1("", "Concat", "x x", "t0", file{}.text(1, "axis").whole(3, 1))}
 	for i := range 40 {
@@ -93,8 +93,8 @@ func TestAGraphThatGrows(t *testing.T) {
 		nodes = append(nodes, node1("", "Concat", from+" "+from, to, file{}.text(1, "axis").whole(3, 1)))
 	}
 	nodes = append(nodes, node1("", "Relu", "t"+string(rune('B'+39)), "y"))
-	if _, err := Read(graph1(18, nodes...)); err == nil || !strings.Contains(err.Error(), errRoom.Error()) {
-		t.Errorf("%v, want %q", err, errRoom)
+	if _, err := Read(graph1(18, nodes...)); err == nil || !strings.Contains(err.Error(), errBudget.Error()) {
+		t.Errorf("%v, want %q", err, errBudget)
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Functions that math computes with its own Exp, whose bits depend on the processor. Here they rest on the kernel's; what math does without
-// Exp, for small arguments, is taken as it is.
+// This file reimplements functions for which package math uses math.Exp, whose result depends on the processor. They
+// use kernel.Exp instead. For arguments where math does not call Exp, such as small ones, its result is used directly.
 
 func sigmoid(x float64) float64 {
 	e := kernel.Exp(-math.Abs(x))
@@ -33,7 +33,7 @@ func sign(x float64) float64 {
 	return math.Copysign(1, x)
 }
 
-// pow is xʸ. Whole exponents and roots are math's.
+// pow returns xʸ. It uses math.Pow for integer exponents and square roots.
 func pow(x, y float64) float64 {
 	if y == math.Trunc(y) || math.Abs(y) == 0.5 || !(x > 0) || math.IsInf(x, 0) {
 		if x < 0 && y != math.Trunc(y) {
@@ -63,9 +63,9 @@ func erf(x float64) float64 {
 	return math.Copysign(1-kernel.Exp(-a*a)*c/(a+3), x)
 }
 
-const erfLow, erfHigh = -3. / 7, 31. / 91 // (x-3)/(x+3) at 1.2 and 6.1
+const erfLow, erfHigh = -3. / 7, 31. / 91 // values of (x-3)/(x+3) at x = 1.2 and x = 6.1
 
-// erfSeries are the coefficients from the last to that of t.
+// erfSeries holds the Chebyshev coefficients, from the highest degree down to degree 1.
 var erfSeries = [...]float64{
 	-6.812606034856117e-14, 9.580183868429515e-13, 1.1712304737176993e-11, -2.1969199376359327e-10, -1.4875131959524168e-09, 6.035996542863575e-08, -2.3219780335981266e-07,
 	-1.3449231259246575e-05, 0.000341597077457928, -0.00479043240678078, 0.048156727836234044, -0.37473568737707746,

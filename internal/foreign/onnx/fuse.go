@@ -6,7 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// fuse makes one step of a product with weights, the addition of a bias and a ReLU: a layer, as kernels compute it.
+// fuse merges a multiplication by constant weights, a bias addition and a ReLU into one step, which the kernels compute
+// as a dense layer.
 func fuse(p *program) []step {
 	uses := map[int]int{p.out: 1}
 	for _, s := range p.steps {
@@ -15,7 +16,7 @@ func fuse(p *program) []step {
 		}
 	}
 	var out []step
-	layers := map[int]*layer{} // by the slot that they make
+	layers := map[int]*layer{} // fused layers, keyed by their output slot
 	for _, s := range p.steps {
 		if l := p.layerOf(&s); l != nil {
 			layers[s.out[0]] = l
@@ -35,7 +36,7 @@ func fuse(p *program) []step {
 	return out
 }
 
-// layer is rows · weights + bias, and with relu no less than 0.
+// A layer computes rows · weights + bias, followed by a ReLU if relu is set.
 type layer struct {
 	in, out int
 	weights kernel.Panels
@@ -43,33 +44,33 @@ type layer struct {
 	relu    bool
 }
 
-// layerOf returns the layer that a product with fixed weights is, else nil.
+// layerOf returns a layer for a step that multiplies by constant weights, and nil for any other step.
 func (p *program) layerOf(s *step) *layer {
 	if s.node.domain != "" || s.node.op != "MatMul" && s.node.op != "Gemm" {
 		return nil
 	}
-	w, turned, bias := p.fixedAt(s.in, 1), false, []float32(nil)
+	w, transposed, bias := p.fixedAt(s.in, 1), false, []float32(nil)
 	if w == nil || w.kind != float || len(w.shape) != 2 {
 		return nil
 	}
 	if s.node.op == "Gemm" {
 		g := gemmOf(s.node)
-		if g.alpha != 1 || g.beta != 1 || g.turnA {
+		if g.alpha != 1 || g.beta != 1 || g.transposeA {
 			return nil
 		}
-		turned = g.turnB
+		transposed = g.transposeB
 		if len(s.in) > 2 && s.in[2] >= 0 {
-			if bias = p.biasAt(s.in, 2, w.shape[1-int(bit(turned))]); bias == nil {
+			if bias = p.biasAt(s.in, 2, w.shape[1-int(bit(transposed))]); bias == nil {
 				return nil
 			}
 		}
 	}
 	l := &layer{in: w.shape[0], out: w.shape[1], bias: bias}
-	if turned {
+	if transposed {
 		l.in, l.out = l.out, l.in
 	}
 	l.weights.Reset(kernel.Best(), kernel.Float32, l.out, l.in)
-	if turned {
+	if transposed {
 		l.weights.PackT(w.f)
 	} else {
 		l.weights.Pack(w.f)
@@ -84,7 +85,7 @@ func (p *program) fixedAt(slots []int, i int) *tensor {
 	return p.fixed[slots[i]]
 }
 
-// biasAt returns a fixed input that has a number for each of n outputs, else nil.
+// biasAt returns input i if it is a constant with one number for each of n outputs, and otherwise nil.
 func (p *program) biasAt(slots []int, i, n int) []float32 {
 	t := p.fixedAt(slots, i)
 	if t == nil || t.kind != float || len(t.f) != n || len(t.shape) == 0 || t.shape[len(t.shape)-1] != n || len(t.shape) > 2 {
@@ -93,7 +94,8 @@ func (p *program) biasAt(slots []int, i, n int) []float32 {
 	return t.f
 }
 
-// extends has a layer do what a step does that alone takes it: add a bias, or rectify. at is the layer's slot; l is nil where there is none.
+// extends merges step s into the preceding layer if s adds a bias or applies a ReLU, and is the only user of the
+// layer's output. It returns the layer and its output slot. l is nil if s cannot be merged.
 func (p *program) extends(s *step, layers map[int]*layer, uses map[int]int) (at int, l *layer) {
 	if s.node.domain != "" {
 		return 0, nil
@@ -121,7 +123,7 @@ func (l *layer) run(m *machine, in []*tensor) ([]*tensor, error) {
 	x := in[0]
 	width, rows := x.last()
 	if x.kind != float || width != l.in || len(x.shape) < 2 {
-		return nil, misfit(x, wholes(int64s, []int{l.in, l.out}, nil))
+		return nil, mismatch(x, wholes(int64s, []int{l.in, l.out}, nil))
 	}
 	m.spend(rows * l.out / 100 * l.in)
 	out := m.floats(rows * l.out)

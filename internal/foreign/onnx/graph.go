@@ -11,23 +11,24 @@ import (
 	"sync"
 )
 
-// Input is a column that a graph reads. One that takes a matrix reads as many columns as that is wide.
+// An Input is a column that a graph reads. A matrix input of the graph counts as one Input per matrix column.
 type Input struct {
-	Name string // "" of a matrix' column without a name
+	Name string // name of the column; "" for an unnamed column of a matrix input
 	Text bool
-	// Categories are the values that an encoder in the graph knows for this input.
+	// Categories are the values that an encoder in the graph accepts for this input.
 	Categories []string
 }
 
-// Graph is a file that was checked. It is immutable and safe for concurrent use.
+// A Graph is a validated ONNX model. It is immutable and safe for concurrent use.
 type Graph struct {
-	Producer string // such as skl2onnx 1.20
+	Producer string // name and version of the exporter, such as skl2onnx 1.20
 	Inputs   []Input
 	Outputs  int
-	// Probabilities: the outputs are those of classes. Classes names them, where the file does.
+	// Probabilities is true if the outputs are class probabilities. Classes holds the class names if the file has them.
 	Probabilities bool
 	Classes       []string
-	// Unbounded is true if the outputs for some trial row are no probability distribution, whatever Probabilities says.
+	// Unbounded is true if the outputs for some trial row are not a probability distribution, regardless of
+	// Probabilities.
 	Unbounded bool
 	// Network is true if the graph is neither from scikit-learn nor ends in an op of ai.onnx.ml.
 	Network bool
@@ -36,29 +37,30 @@ type Graph struct {
 	Metadata    map[string]string
 
 	program  *program
-	ports    []port // of the inputs, with their widths
-	block    int    // rows that are computed at a time
+	ports    []port // the graph's input tensors, with their widths
+	block    int    // number of rows that are computed at a time
 	machines sync.Pool
 }
 
-// maxInputs bounds the columns of a graph.
+// maxInputs limits the number of input columns of a graph.
 const maxInputs = 1 << 16
 
-// Read checks a file.
+// Read parses and validates an ONNX file.
 func Read(data []byte) (*Graph, error) {
 	m, err := readModel(data)
 	if err != nil {
 		return nil, err
 	}
 	g := &Graph{Producer: fmt.Sprintf("%.40s", m.producer)}
-	if m.version != "" && m.version[0] >= '0' && m.version[0] <= '9' { // CatBoost writes a page about its repository
+	// skip versions that are not numbers: CatBoost writes a long description of its repository here
+	if m.version != "" && m.version[0] >= '0' && m.version[0] <= '9' {
 		g.Producer += fmt.Sprintf(" %.40s", m.version)
 	}
 	if g.program, err = compile(m); err != nil {
 		return nil, err
 	}
 	var names []string
-	_ = json.Unmarshal([]byte(m.meta["feature_names"]), &names) // where somebody wrote them there
+	_ = json.Unmarshal([]byte(m.meta["feature_names"]), &names) // column names are optional metadata, so errors are ignored
 	for _, p := range m.inputs {
 		if m.fixed[p.name] != nil {
 			continue
@@ -73,7 +75,7 @@ func Read(data []byte) (*Graph, error) {
 	if err := g.try(); err != nil {
 		return nil, err
 	}
-	g.meaning(m)
+	g.findClasses(m)
 	g.findCategories()
 	g.Unsupported, g.Metadata = g.program.ignored, m.meta
 	g.Network = m.producer != "skl2onnx" && !slices.ContainsFunc(m.nodes, func(n node) bool {
@@ -117,7 +119,8 @@ func (g *Graph) addInput(p port, names []string) error {
 	return nil
 }
 
-// Columns are those of rows: each has numbers, NaN where one is missing, or texts.
+// Columns provides the input columns of some rows. A column holds either texts or numbers, with NaN for a missing
+// number.
 type Columns interface {
 	Numbers(i int) []float64
 	Texts(i int) []string
@@ -137,7 +140,7 @@ func (g *Graph) Run(dst []float64, in Columns, n int) error {
 			return err
 		}
 		if out.len() != rows*g.Outputs {
-			return fmt.Errorf("%d numbers for %d rows", out.len(), rows)
+			return fmt.Errorf("the graph output %d numbers for %d rows", out.len(), rows)
 		}
 		to := dst[from*g.Outputs:]
 		if out.kind == float {
@@ -153,9 +156,9 @@ func (g *Graph) Run(dst []float64, in Columns, n int) error {
 	return nil
 }
 
-// run computes rows from … from+rows-1. The result is valid until m runs again.
+// run computes the rows in [from, from+rows). The result is valid until m runs again.
 func (g *Graph) run(m *machine, in Columns, from, rows int) (*tensor, error) {
-	m.begin(rows * rowRoom)
+	m.begin(rows * rowBudget)
 	tensors, at := make([]*tensor, len(g.ports)), 0
 	for i, p := range g.ports {
 		width := 1
@@ -171,11 +174,11 @@ func (g *Graph) run(m *machine, in Columns, from, rows int) (*tensor, error) {
 		at += width
 	}
 	out, err := g.program.run(m, tensors)
-	m.keep()
+	m.growArena()
 	return out, err
 }
 
-// fill gives t memory for n elements.
+// fill allocates n elements for t.
 func (t *tensor) fill(m *machine, n int) {
 	switch t.kind {
 	case float:
@@ -189,7 +192,7 @@ func (t *tensor) fill(m *machine, n int) {
 	}
 }
 
-// column copies column i of rows into column c of t, which has so many.
+// column copies input column i, starting at row from, into column c of t. t has width columns.
 func (t *tensor) column(in Columns, i, from, c, width int) {
 	n := t.len() / width
 	if t.kind == texts {
@@ -219,10 +222,10 @@ func (t *tensor) column(in Columns, i, from, c, width int) {
 	}
 }
 
-// trial is some rows that no topic has: numbers of different sizes, a gap, texts.
+// trial provides synthetic rows for testing a graph: numbers of different sizes, a missing value, and texts.
 type trial struct {
 	inputs, rows int
-	only         int // a row alone; -1: all
+	only         int // index of the only row to provide, or -1 for all rows
 }
 
 func (t trial) cells(i int, f func(r int)) {
@@ -243,7 +246,8 @@ func (t trial) Texts(i int) (out []string) {
 	return out
 }
 
-// try computes a few rows together and alone. It finds the number of outputs, and how many rows fit into a run.
+// try runs a few trial rows as a batch and one by one, and checks that the results agree. It also determines the number
+// of outputs and the number of rows per run.
 func (g *Graph) try() error {
 	const rows = 3
 	m := newMachine()
@@ -252,17 +256,17 @@ func (g *Graph) try() error {
 		return err
 	}
 	if all.kind == texts || all.len()%rows != 0 || all.len() == 0 || len(all.shape) > 0 && all.shape[0] != rows {
-		return fmt.Errorf("for %d rows it says %v of shape %v: export it with a free first dimension, as dynamic_axes={'x': {0: 'n'}}", rows, all.kind, all.shape)
+		return fmt.Errorf("for %d rows it outputs %v of shape %v: export it with a free first dimension, as dynamic_axes={'x': {0: 'n'}}", rows, all.kind, all.shape)
 	}
 	g.Outputs = all.len() / rows
-	g.block = max(1, min(512, (1<<20)/(1+(rows*rowRoom-m.left)/rows)))
+	g.block = max(1, min(512, (1<<20)/(1+(rows*rowBudget-m.left)/rows)))
 	for r := range rows {
 		one, err := g.run(newMachine(), trial{len(g.Inputs), rows, r}, 0, 1)
 		if err != nil {
 			return fmt.Errorf("for one row: %w", err)
 		}
 		if one.len() != g.Outputs {
-			return fmt.Errorf("it says %d numbers of a row alone and %d of one among others", one.len(), g.Outputs)
+			return fmt.Errorf("it outputs %d numbers for a single row, but %d per row in a batch", one.len(), g.Outputs)
 		}
 		a, b := all.number(), one.number()
 		sum := 0.0
@@ -270,15 +274,15 @@ func (g *Graph) try() error {
 			sum += b(k)
 			g.Unbounded = g.Unbounded || b(k) < -1e-3 || b(k) > 1+1e-3 || k > 0 && k == g.Outputs-1 && math.Abs(sum-1) > 1e-3
 			if x, y := a(r*g.Outputs+k), b(k); x != y && (x == x || y == y) {
-				return errors.New("what it says of a row depends on the rows beside it")
+				return errors.New("its output for a row depends on the other rows of the batch")
 			}
 		}
 	}
 	return nil
 }
 
-// meaning finds whether the outputs are probabilities, and of which classes.
-func (g *Graph) meaning(m *model) {
+// findClasses determines whether the outputs are class probabilities, and the names of the classes.
+func (g *Graph) findClasses(m *model) {
 	makers := map[string]*node{}
 	for i := range m.nodes {
 		for _, o := range m.nodes[i].out {
@@ -288,7 +292,7 @@ func (g *Graph) meaning(m *model) {
 	labelled := false
 	for _, o := range m.outputs {
 		switch o.kind {
-		case int64s, int32s, texts: // the label
+		case int64s, int32s, texts: // an integer or text output is the predicted label
 			labelled = true
 			if len(g.Classes) != g.Outputs {
 				g.Classes = classesOf(makers, m.fixed, o.name, g.Outputs)
@@ -298,7 +302,7 @@ func (g *Graph) meaning(m *model) {
 			if maker == nil {
 				continue
 			}
-			labelled = labelled || maker.op == "ZipMap" // its output is a map by class
+			labelled = labelled || maker.op == "ZipMap" // ZipMap outputs a map from class to probability
 			if maker.op == "ZipMap" {
 				if names := textsOf(labelsOf(maker, "classlabels_int64s")); len(names) == g.Outputs {
 					g.Classes = names
@@ -307,7 +311,7 @@ func (g *Graph) meaning(m *model) {
 			}
 			g.Probabilities = maker != nil && (maker.op == "Sigmoid" || maker.op == "Softmax")
 			if maker != nil && maker.op == "LinearClassifier" && maker.attrs["post_transform"].s == "NONE" {
-				labelled = false // scores of any size
+				labelled = false // without a transform the outputs are unbounded scores
 			}
 		}
 	}
@@ -317,7 +321,7 @@ func (g *Graph) meaning(m *model) {
 	}
 }
 
-// origin returns the node that makes a tensor's values, behind those that only put them into another shape.
+// origin returns the node that computes a tensor's values, skipping nodes that only reshape, cast or copy them.
 func origin(makers map[string]*node, name string) *node {
 	for range 100 {
 		n := makers[name]
@@ -329,7 +333,8 @@ func origin(makers map[string]*node, name string) *node {
 	return nil
 }
 
-// classesOf returns the names that a label is chosen from: those of a classifier, or a fixed list of which one is taken.
+// classesOf returns the class names from which the label output is chosen. They come from a classifier's attributes or
+// from a constant list that the graph indexes.
 func classesOf(makers map[string]*node, fixed map[string]*tensor, label string, count int) []string {
 	n := origin(makers, label)
 	if n == nil {
@@ -358,7 +363,7 @@ func classesOf(makers map[string]*node, fixed map[string]*tensor, label string, 
 	return nil
 }
 
-// textsOf writes the elements of t as text.
+// textsOf formats the elements of t as text.
 func textsOf(t *tensor) []string {
 	if t.kind == texts {
 		return t.s

@@ -7,11 +7,11 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// linear is a node LinearClassifier or LinearRegressor: a layer whose sums may be scores of classes.
+// linear implements the ops LinearClassifier and LinearRegressor: a dense layer whose outputs may be class scores.
 type linear struct {
 	layer
 	labels *tensor
-	both   bool // one score says both of two classes
+	both   bool // true if a single score determines both classes of a binary classifier
 	post   func([]float64)
 }
 
@@ -31,7 +31,7 @@ func makeLinear(n *node, _ int64) (op, error) {
 		}
 	}
 	if len(weights) == 0 || len(weights)%outputs != 0 || len(bias) != 0 && len(bias) != outputs {
-		return nil, errors.New("its coefficients and intercepts do not fit its outputs")
+		return nil, errors.New("its coefficients and intercepts do not match its number of outputs")
 	}
 	l.in, l.out = len(weights)/outputs, outputs
 	if len(bias) > 0 {
@@ -65,5 +65,5 @@ func (l *linear) run(m *machine, in []*tensor) ([]*tensor, error) {
 	if l.both {
 		s, outputs = bothClasses(s, false), 2
 	}
-	return said(m, s, rows, outputs, l.post, l.labels), nil
+	return modelOutputs(m, s, rows, outputs, l.post, l.labels), nil
 }

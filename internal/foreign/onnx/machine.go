@@ -7,39 +7,42 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// machine is what ops compute with, for one goroutine.
+// A machine holds the scratch memory and the budget for running ops. It is used by one goroutine at a time.
 type machine struct {
 	gemm *kernel.Gemm
-	// left is how many more elements, or products of a hundred, the run may make: graphs have no loops, so that bounds its time as well.
+	// left is the run's remaining budget. One unit pays for one tensor element or for a hundred multiplications. Graphs
+	// have no loops, so the budget also limits the running time.
 	left int
-	// space is where the float tensors of a run lie, each taking the next part; nil: each has memory of its own, to be kept.
+	// space is an arena from which the float tensors of a run are allocated in sequence. If it is nil, each tensor is
+	// allocated separately and may outlive the run.
 	space []float32
 	used  int
-	trace func(n *node, in []*tensor) // is called before each step; may be nil
+	trace func(n *node, in []*tensor) // optional hook that is called before each step
 }
 
 func newMachine() *machine { return &machine{gemm: kernel.NewGemm(kernel.Best())} }
 
-// Limits on a run.
+// Budgets for a run, in tensor elements.
 const (
-	foldRoom = 1 << 27 // elements that are computed once
-	rowRoom  = 1 << 20 // elements for a row
+	foldBudget = 1 << 27 // budget for folding constants when the graph is compiled
+	rowBudget  = 1 << 20 // budget for each row
 )
 
-var errRoom = errors.New("it makes more numbers than a model for single rows may: at most a million a row")
+var errBudget = errors.New("it computes too many values: the limit is a million a row")
 
-// begin makes m ready for another run. What the one before returned is overwritten.
-func (m *machine) begin(room int) { m.left, m.used = room, 0 }
+// begin prepares m for a new run with the given budget. The new run overwrites the results of the previous one.
+func (m *machine) begin(budget int) { m.left, m.used = budget, 0 }
 
-// spend takes elements from the run's room. Ops call it before they make anything whose size the file decides; sound turns the panic into an error.
+// spend deducts elements from the run's budget, and panics if that exceeds it. Ops call it before any allocation whose
+// size depends on the file. callOp turns the panic into an error.
 func (m *machine) spend(elements int) {
 	if elements < 0 || elements > m.left {
-		panic(errRoom)
+		panic(errBudget)
 	}
 	m.left -= elements
 }
 
-// floats returns a slice to write to; what is in it is left over from another run.
+// floats returns a slice of n elements, which may contain stale values from an earlier run.
 func (m *machine) floats(n int) []float32 {
 	m.spend(n)
 	if m.space == nil {
@@ -51,17 +54,17 @@ func (m *machine) floats(n int) []float32 {
 	return m.space[m.used-n : m.used : m.used]
 }
 
-// keep has the next runs find the space that the last one needed.
-func (m *machine) keep() {
+// growArena enlarges m.space to the size that the last run needed.
+func (m *machine) growArena() {
 	if m.used > len(m.space) || m.space == nil {
 		m.space = make([]float32, max(1, m.used))
 	}
 }
 
-// op computes a node's outputs. Attributes were read once, by its maker.
+// An op computes a node's outputs. Its maker has already read the node's attributes.
 type op func(m *machine, in []*tensor) ([]*tensor, error)
 
-// one makes an op of a function with one output.
+// one adapts a function with a single output to an op.
 func one(f func(m *machine, in []*tensor) (*tensor, error)) op {
 	return func(m *machine, in []*tensor) ([]*tensor, error) {
 		t, err := f(m, in)
@@ -69,17 +72,17 @@ func one(f func(m *machine, in []*tensor) (*tensor, error)) op {
 	}
 }
 
-// sound turns what an op did not expect, such as a shape that a damaged file made up, into an error.
-func sound(f op, m *machine, in []*tensor) (out []*tensor, err error) {
+// callOp calls f and turns a panic into an error. A damaged file can cause one, for example with an impossible shape.
+func callOp(f op, m *machine, in []*tensor) (out []*tensor, err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
 		case error:
-			if err = r; !errors.Is(r, errRoom) {
-				err = fmt.Errorf("its inputs do not fit: %w", r)
+			if err = r; !errors.Is(r, errBudget) {
+				err = fmt.Errorf("its inputs are invalid: %w", r)
 			}
 		default:
-			err = fmt.Errorf("its inputs do not fit: %v", r)
+			err = fmt.Errorf("its inputs are invalid: %v", r)
 		}
 	}()
 	return f(m, in)

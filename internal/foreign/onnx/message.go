@@ -11,15 +11,15 @@ import (
 	"github.com/tidemill/tidemill/internal/protofields"
 )
 
-// The messages of onnx.proto, as far as inference needs them. Numbers of fields are those of that file.
+// This file decodes the messages of onnx.proto that inference needs. Field numbers are the ones in onnx.proto.
 
 type model struct {
-	opsets   map[string]int64 // by domain; "" is ai.onnx
+	opsets   map[string]int64 // opset version by domain; the domain "" is ai.onnx
 	producer string
 	version  string
 	meta     map[string]string
 	nodes    []node
-	fixed    map[string]*tensor // initializers
+	fixed    map[string]*tensor // the graph's initializers (constant tensors), by name
 	inputs   []port
 	outputs  []port
 }
@@ -27,7 +27,7 @@ type model struct {
 // port is an input or an output of the graph.
 type port struct {
 	name  string
-	kind  kind // 0: no tensor
+	kind  kind // element type; 0 if the port is not a tensor
 	shape []int64
 }
 
@@ -48,10 +48,10 @@ type attr struct {
 	graph   bool
 }
 
-// field is one field of a message.
+// field is one field of a protobuf message.
 type field struct{ protofields.Field }
 
-// each calls f for the fields of a message.
+// each calls f for each field of a protobuf message.
 func each(b []byte, f func(field) error) error {
 	err := protofields.Each(b, func(v protofields.Field) error { return f(field{v}) })
 	if errors.Is(err, protofields.ErrCut) {
@@ -60,7 +60,7 @@ func each(b []byte, f func(field) error) error {
 	return err
 }
 
-var errCut = errors.New("this is no ONNX model, or it is cut off")
+var errCut = errors.New("this is not an ONNX model, or it is cut off")
 
 func readModel(b []byte) (*model, error) {
 	m := &model{opsets: map[string]int64{}, meta: map[string]string{}, fixed: map[string]*tensor{}}
@@ -97,7 +97,7 @@ func readModel(b []byte) (*model, error) {
 			m.meta[pair[1]] = pair[2]
 			return err
 		case 25:
-			return errors.New("it has functions of its own: export it with onnxscript's or torch's optimizer, which puts them into the graph")
+			return errors.New("it defines its own functions: export it with onnxscript's or torch's optimizer, which inlines them")
 		}
 		return nil
 	})
@@ -126,7 +126,7 @@ func (m *model) readGraph(b []byte) error {
 			m.fixed[name] = t
 			return err
 		case 15:
-			return errors.New("it has sparse initializers, which are not read")
+			return errors.New("it has sparse initializers, which are not supported")
 		case 11:
 			p, err := readPort(f.Bytes)
 			m.inputs = append(m.inputs, p)
@@ -190,7 +190,7 @@ func (n *node) readAttr(b []byte) error {
 	return err
 }
 
-// floats appends one number, or a packed list.
+// floats appends the field's value, which is a single float or a packed list of floats.
 func (f *field) floats(to []float32) []float32 {
 	if f.Kind == protowire.Fixed32Type {
 		return append(to, math.Float32frombits(uint32(f.Bits)))
@@ -259,9 +259,9 @@ func readTensor(b []byte) (name string, t *tensor, err error) {
 	case err != nil:
 		return name, nil, err
 	case external:
-		return name, nil, fmt.Errorf("the weights %.80q lie in a second file: write torch.onnx.export(model, x, 'model.onnx', external_data=False)", name)
+		return name, nil, fmt.Errorf("the weights %.80q are stored in a second file: write torch.onnx.export(model, x, 'model.onnx', external_data=False)", name)
 	}
-	const most = 1 << 29 // what a file can hold
+	const most = 1 << 29 // no file within the size limit can hold more elements
 	count := int64(1)
 	for _, d := range dims {
 		if d < 0 || d > most || count*d > most {
@@ -282,7 +282,7 @@ func readTensor(b []byte) (name string, t *tensor, err error) {
 	return name, t, nil
 }
 
-// unpack reads the bytes of all values, the lowest first.
+// unpack decodes count little-endian values from raw.
 func (t *tensor) unpack(raw []byte, count int) error {
 	width := map[kind]int{float: 4, double: 8, int32s: 4, int64s: 8, bools: 1}[t.kind]
 	if width == 0 || len(raw) != width*count {
@@ -319,8 +319,8 @@ func readPort(b []byte) (port, error) {
 		if f.Number != 2 {
 			return nil
 		}
-		return each(f.Bytes, func(f field) error { // TypeProto
-			if f.Number != 1 { // a sequence or a map, as ZipMap makes
+		return each(f.Bytes, func(f field) error { // field 2 is a TypeProto message
+			if f.Number != 1 { // not a tensor but a sequence or a map, such as the output of ZipMap
 				return nil
 			}
 			return each(f.Bytes, p.readType)
@@ -329,7 +329,7 @@ func readPort(b []byte) (port, error) {
 	return p, err
 }
 
-// readType reads a field of a tensor's type: the type of its elements, or its shape, in which -1 is any size.
+// readType reads one field of a tensor type: the element type or the shape. A dimension of -1 means any size.
 func (p *port) readType(f field) error {
 	if f.Number == 1 {
 		p.kind = kind(f.Bits)

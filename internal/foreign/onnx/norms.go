@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// makeBatchNorm scales columns by statistics of the training: (x-mean)/√(variance+ε)·scale + bias.
+// makeBatchNorm builds the BatchNormalization op, which scales columns by statistics from training:
+// (x-mean)/√(variance+ε)·scale + bias.
 func makeBatchNorm(n *node, _ int64) (op, error) {
 	epsilon := n.number("epsilon", 1e-5)
 	return one(func(m *machine, in []*tensor) (*tensor, error) {
@@ -15,10 +16,10 @@ func makeBatchNorm(n *node, _ int64) (op, error) {
 			return nil, fmt.Errorf("it takes rows of float, not %v %v", x.kind, x.shape)
 		}
 		width, rows := x.last()
-		var by [4][]float32 // scale, bias, mean, variance
+		var by [4][]float32 // the op's constant inputs: scale, bias, mean and variance
 		for i := range by {
 			if by[i] = in[i+1].f; len(by[i]) != width {
-				return nil, misfit(x, in[i+1])
+				return nil, mismatch(x, in[i+1])
 			}
 		}
 		factor := make([]float64, width)
@@ -35,19 +36,19 @@ func makeBatchNorm(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// makeLayerNorm scales each row by its own mean and variance.
+// makeLayerNorm builds the LayerNormalization op, which scales each row by its own mean and variance.
 func makeLayerNorm(n *node, _ int64) (op, error) {
 	epsilon, axis := n.number("epsilon", 1e-5), n.whole("axis", -1)
 	return one(func(m *machine, in []*tensor) (*tensor, error) {
 		x, scale := in[0], in[1]
 		width, _ := x.last()
 		if k, err := axisOf(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || x.kind != float || len(scale.f) != width || width == 0 {
-			return nil, misfit(x, scale)
+			return nil, mismatch(x, scale)
 		}
 		bias := make([]float32, width)
 		if len(in) > 2 && in[2] != nil {
 			if bias = in[2].f; len(bias) != width {
-				return nil, misfit(x, in[2])
+				return nil, mismatch(x, in[2])
 			}
 		}
 		out := m.floats(len(x.f))
@@ -71,15 +72,15 @@ func makeLayerNorm(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// makeLpNorm divides each row by its length.
+// makeLpNorm builds the LpNormalization op, which divides each row by its L1 or L2 norm.
 func makeLpNorm(n *node, _ int64) (op, error) {
 	p, axis := n.whole("p", 2), n.whole("axis", -1)
 	if p != 1 && p != 2 {
-		return nil, fmt.Errorf("a norm of %d", p)
+		return nil, fmt.Errorf("p=%d is not supported", p)
 	}
 	return one(func(m *machine, in []*tensor) (*tensor, error) {
 		if k, err := axisOf(axis, len(in[0].shape)); err != nil || k != len(in[0].shape)-1 {
-			return nil, fmt.Errorf("axis %d of %v", axis, in[0].shape)
+			return nil, fmt.Errorf("axis %d of shape %v is not supported: only the last axis is", axis, in[0].shape)
 		}
 		return normalized(m, in[0], map[int64]string{1: "L1", 2: "L2"}[p])
 	}), nil

@@ -8,20 +8,20 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// maker reads a node's attributes and returns what computes it. version is that of the ops' domain.
+// A maker builds the op for a node from the node's attributes. version is the opset version of the node's domain.
 type maker struct {
-	least int // inputs
+	least int // minimum number of inputs
 	make  func(n *node, version int64) (op, error)
 }
 
-// plain is an op without attributes.
+// plain returns the maker of an op that has no attributes.
 func plain(least int, f func(m *machine, in []*tensor) (*tensor, error)) maker {
 	return maker{least, func(*node, int64) (op, error) { return one(f), nil }}
 }
 
 func same(_ *machine, in []*tensor) (*tensor, error) { return in[0], nil }
 
-// opsOf is the list of ops that are built in, by domain and name.
+// opsOf returns the supported ops, by domain and name.
 func opsOf() map[string]map[string]maker {
 	return map[string]map[string]maker{
 		"": {
@@ -43,8 +43,8 @@ func opsOf() map[string]map[string]maker {
 			"Reciprocal": unary(func(x float64) float64 { return 1 / x }), "Round": unary(math.RoundToEven), "Sigmoid": unary(sigmoid), "Sign": unary(sign), "Softplus": unary(softplus),
 			"Softsign": unary(func(x float64) float64 { return x / (1 + math.Abs(x)) }), "Sqrt": unary(math.Sqrt), "Tanh": unary(tanh),
 			"HardSwish": unary(func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }), "Mish": unary(func(x float64) float64 { return x * tanh(softplus(x)) }),
-			"Relu": plain(1, relu), "Gelu": {1, makeGelu}, "Elu": shaped(1, 0, func(x, a, _ float64) float64 { return a * (kernel.Exp(x) - 1) }),
-			"Celu": shaped(1, 0, func(x, a, _ float64) float64 { return a * (kernel.Exp(x/a) - 1) }), "LeakyRelu": shaped(0.01, 0, func(x, a, _ float64) float64 { return a * x }),
+			"Relu": plain(1, relu), "Gelu": {1, makeGelu}, "Elu": activation(1, 0, func(x, a, _ float64) float64 { return a * (kernel.Exp(x) - 1) }),
+			"Celu": activation(1, 0, func(x, a, _ float64) float64 { return a * (kernel.Exp(x/a) - 1) }), "LeakyRelu": activation(0.01, 0, func(x, a, _ float64) float64 { return a * x }),
 			"Selu": {1, makeSelu}, "HardSigmoid": {1, makeHardSigmoid},
 
 			"MatMul": plain(2, matMul), "Gemm": {2, makeGemm}, "Softmax": {1, makeSoftmax(false)}, "LogSoftmax": {1, makeSoftmax(true)}, "ArgMax": {1, makeArgMax(1)}, "ArgMin": {1, makeArgMax(-1)},
@@ -52,7 +52,7 @@ func opsOf() map[string]map[string]maker {
 			"ReduceL2": reduce(lengths), "ReduceSumSquare": reduce(squares), "ReduceLogSumExp": reduce(logSums), "ReduceLogSum": reduce(sumLogs),
 			"BatchNormalization": {5, makeBatchNorm}, "LayerNormalization": {2, makeLayerNorm}, "LpNormalization": {1, makeLpNorm},
 		},
-		learned: {
+		mlDomain: {
 			"TreeEnsembleClassifier": {1, makeTrees}, "TreeEnsembleRegressor": {1, makeTrees}, "LinearClassifier": {1, makeLinear}, "LinearRegressor": {1, makeLinear},
 			"Scaler": {1, makeScaler}, "Normalizer": {1, makeNormalizer}, "Imputer": {1, makeImputer}, "Binarizer": {1, makeBinarizer}, "OneHotEncoder": {1, makeOneHot},
 			"LabelEncoder": {1, makeLabelEncoder}, "ArrayFeatureExtractor": plain(2, extract), "FeatureVectorizer": plain(1, vectorize), "ZipMap": plain(1, same),
@@ -92,7 +92,7 @@ func makeFilled(n *node, _ int64) (op, error) {
 		v = floats([]int{1}, []float32{0})
 	}
 	if v.len() != 1 {
-		return nil, fmt.Errorf("a value of shape %v", v.shape)
+		return nil, fmt.Errorf("its value has shape %v, but must be a single element", v.shape)
 	}
 	return one(func(m *machine, in []*tensor) (*tensor, error) {
 		to := ints(in[0])
@@ -101,12 +101,12 @@ func makeFilled(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// spendShape is spend for a tensor of a shape that a file made up.
+// spendShape calls spend for a tensor whose shape comes from the file, guarding against overflow.
 func (m *machine) spendShape(shape []int) {
 	n := 1
 	for _, d := range shape {
 		if d < 0 || d > 0 && n > m.left/d {
-			panic(errRoom)
+			panic(errBudget)
 		}
 		n *= d
 	}
@@ -122,12 +122,12 @@ func makeCast(n *node, _ int64) (op, error) {
 	return nil, fmt.Errorf("to %v", to)
 }
 
-// misfit is the error for tensors that an op cannot take together.
-func misfit(a, b *tensor) error {
-	return fmt.Errorf("%v %v and %v %v do not go together", a.kind, a.shape, b.kind, b.shape)
+// mismatch returns the error for two tensors whose types or shapes are incompatible.
+func mismatch(a, b *tensor) error {
+	return fmt.Errorf("%v %v and %v %v are incompatible", a.kind, a.shape, b.kind, b.shape)
 }
 
-// number returns an attribute, or what it is where the node has none.
+// number returns a float attribute, or the given default if the node lacks it.
 func (n *node) number(name string, otherwise float64) float64 {
 	if a, ok := n.attrs[name]; ok {
 		return float64(a.f)

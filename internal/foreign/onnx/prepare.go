@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// Ops that prepare columns for a model: scales, gaps, categories.
+// This file has the preprocessing ops: scaling, imputation and category encoding.
 
 func makeScaler(n *node, _ int64) (op, error) {
 	offset, scale := n.attrs["offset"].floats, n.attrs["scale"].floats
@@ -21,7 +21,7 @@ func makeScaler(n *node, _ int64) (op, error) {
 		}
 		width, rows := x.last()
 		if width != len(offset) && len(offset) != 1 {
-			return nil, fmt.Errorf("rows of %d columns, and it scales %d", width, len(offset))
+			return nil, fmt.Errorf("the input has %d columns, but it scales %d", width, len(offset))
 		}
 		out := m.floats(len(x.f))
 		for r := range rows {
@@ -39,7 +39,7 @@ func makeNormalizer(n *node, _ int64) (op, error) {
 	return one(func(m *machine, in []*tensor) (*tensor, error) { return normalized(m, in[0], norm) }), nil
 }
 
-// makeImputer fills gaps, which are NaN or a number that stands for them.
+// makeImputer builds the Imputer op, which replaces missing values. They are marked by NaN or by a given number.
 func makeImputer(n *node, _ int64) (op, error) {
 	by, gap := n.attrs["imputed_value_floats"].floats, n.attrs["replaced_value_float"].f
 	if len(by) == 0 {
@@ -47,7 +47,7 @@ func makeImputer(n *node, _ int64) (op, error) {
 		gap = float32(n.attrs["replaced_value_int64"].i)
 	}
 	if len(by) == 0 {
-		return nil, errors.New("it has no values to fill gaps with")
+		return nil, errors.New("it has no imputed values")
 	}
 	return one(func(m *machine, in []*tensor) (*tensor, error) {
 		x, err := in[0].as(float)
@@ -55,7 +55,7 @@ func makeImputer(n *node, _ int64) (op, error) {
 			return nil, err
 		}
 		if width, _ := x.last(); len(by) != 1 && width != len(by) {
-			return nil, fmt.Errorf("rows of %d columns, and it fills %d", width, len(by))
+			return nil, fmt.Errorf("the input has %d columns, but it imputes %d", width, len(by))
 		}
 		out := m.floats(len(x.f))
 		for i, v := range x.f {
@@ -74,7 +74,8 @@ func makeBinarizer(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// makeOneHot has a column for each category. A new one is in none of them, or missing in all where the export refuses new ones.
+// makeOneHot builds the OneHotEncoder op, which outputs one column per category. An unknown category gives all zeros,
+// or all NaN if the file forbids unknown categories.
 func makeOneHot(n *node, _ int64) (op, error) {
 	names, codes := map[string]int{}, map[int64]int{}
 	for i, s := range n.attrs["cats_strings"].strings {
@@ -106,10 +107,10 @@ func makeOneHot(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// makeLabelEncoder looks values up in a list of keys.
+// makeLabelEncoder builds the LabelEncoder op, which maps keys to values.
 func makeLabelEncoder(n *node, _ int64) (op, error) {
 	keys, values := n.pairsOf("key"), n.pairsOf("value")
-	if classes := n.attrs["classes_strings"].strings; len(classes) > 0 { // version 1: texts and their places
+	if classes := n.attrs["classes_strings"].strings; len(classes) > 0 { // version 1 of the op maps texts to their indexes
 		keys, values = &tensor{kind: texts, shape: []int{len(classes)}, s: classes}, wholes(int64s, []int{len(classes)}, nil)
 		for i := range classes {
 			values.i = append(values.i, int64(i))
@@ -118,7 +119,7 @@ func makeLabelEncoder(n *node, _ int64) (op, error) {
 	if keys.len() == 0 || keys.len() != values.len() {
 		return nil, fmt.Errorf("%d keys and %d values", keys.len(), values.len())
 	}
-	all, err := join([]*tensor{values, n.otherwise(values.kind)}, 0)
+	all, err := join([]*tensor{values, n.defaultValue(values.kind)}, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +138,7 @@ func makeLabelEncoder(n *node, _ int64) (op, error) {
 	return one(func(_ *machine, in []*tensor) (*tensor, error) {
 		x := in[0]
 		if (x.kind == texts) != (keys.kind == texts) {
-			return nil, misfit(x, keys)
+			return nil, mismatch(x, keys)
 		}
 		places, at := make([]int, x.len()), x.number()
 		for i := range places {
@@ -157,7 +158,7 @@ func makeLabelEncoder(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// pairsOf returns the keys or values of a LabelEncoder, which has them as one of several attributes.
+// pairsOf returns the keys or the values of a LabelEncoder, from whichever typed attribute holds them.
 func (n *node) pairsOf(name string) *tensor {
 	if t := n.attrs[name+"s_tensor"].t; t != nil {
 		return t.reshaped([]int{t.len()})
@@ -172,8 +173,8 @@ func (n *node) pairsOf(name string) *tensor {
 	return wholes(int64s, []int{len(i)}, i)
 }
 
-// otherwise returns what a LabelEncoder says of a key that it does not have.
-func (n *node) otherwise(k kind) *tensor {
+// defaultValue returns the value that a LabelEncoder outputs for an unknown key.
+func (n *node) defaultValue(k kind) *tensor {
 	if t := n.attrs["default_tensor"].t; t != nil {
 		return t.reshaped([]int{t.len()})
 	}

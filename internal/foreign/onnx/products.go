@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// matMul is a·b, where b is a matrix or a column. Products with weights are layers (fuse.go).
+// matMul computes a·b, where b is a matrix or a vector. Products with constant weights are computed as layers instead
+// (fuse.go).
 func matMul(m *machine, in []*tensor) (*tensor, error) {
 	a, b := in[0], in[1]
 	if len(b.shape) == 1 {
@@ -17,7 +18,7 @@ func matMul(m *machine, in []*tensor) (*tensor, error) {
 	}
 	width, rows := a.last()
 	if a.kind != b.kind || a.kind != float && a.kind != double || len(a.shape) < 2 || len(b.shape) != 2 || width != b.shape[0] {
-		return nil, misfit(a, b)
+		return nil, mismatch(a, b)
 	}
 	columns := b.shape[1]
 	m.spend(rows * columns / 100 * width)
@@ -41,10 +42,10 @@ func matMul(m *machine, in []*tensor) (*tensor, error) {
 	return &tensor{kind: double, shape: shape, d: out}, nil
 }
 
-// gemm is alpha·a·b + beta·c, with a or b turned.
+// gemm holds the attributes of the Gemm op, alpha·a·b + beta·c, where a and b may be transposed.
 type gemm struct {
-	alpha, beta  float64
-	turnA, turnB bool
+	alpha, beta            float64
+	transposeA, transposeB bool
 }
 
 func gemmOf(n *node) gemm {
@@ -57,14 +58,14 @@ func makeGemm(n *node, _ int64) (op, error) {
 	return one(func(m *machine, in []*tensor) (_ *tensor, err error) {
 		a, b := in[0], in[1]
 		if len(a.shape) != 2 || len(b.shape) != 2 {
-			return nil, misfit(a, b)
+			return nil, mismatch(a, b)
 		}
-		if g.turnA {
+		if g.transposeA {
 			if a, err = transpose(m, a, nil); err != nil {
 				return nil, err
 			}
 		}
-		if g.turnB {
+		if g.transposeB {
 			if b, err = transpose(m, b, nil); err != nil {
 				return nil, err
 			}
@@ -92,7 +93,7 @@ func makeGemm(n *node, _ int64) (op, error) {
 			return nil, err
 		}
 		if !slices.Equal(out[0].shape, x.shape) {
-			return nil, fmt.Errorf("%v is added to %v", c.shape, x.shape)
+			return nil, fmt.Errorf("shape %v cannot be added to shape %v", c.shape, x.shape)
 		}
 		return out[0], nil
 	}), nil

@@ -8,11 +8,11 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// reduction joins the numbers along some dimensions to one, from start on, in their order.
+// A reduction folds the elements along some dimensions into one value, in order, beginning with start.
 type reduction struct {
 	start float64
 	add   func(sum, x float64) float64
-	end   func(sum, count float64) float64 // nil: the sum itself
+	end   func(sum, count float64) float64 // optional final step; if nil, the accumulated value is the result
 }
 
 var (
@@ -27,7 +27,7 @@ var (
 	squares   = reduction{0, func(s, x float64) float64 { return s + float64(x*x) }, nil}
 	lengths   = reduction{0, squares.add, func(s, _ float64) float64 { return math.Sqrt(s) }}
 	sumLogs   = reduction{0, plus, func(s, _ float64) float64 { return kernel.Log(s) }}
-	// logSums adds to ln Σ eˣ, which stays finite where a sum of eˣ would not.
+	// logSums accumulates ln Σ eˣ directly, which stays finite where the sum of eˣ would overflow.
 	logSums = reduction{math.Inf(-1), func(s, x float64) float64 {
 		most := math.Max(s, x)
 		if math.IsInf(most, 0) || math.IsNaN(most) {
@@ -54,7 +54,7 @@ func (r reduction) of(m *machine, x *tensor, axes []int64, keep bool) (*tensor, 
 	if x.kind == texts || x.kind == bools {
 		return nil, fmt.Errorf("it takes numbers, not %v", x.kind)
 	}
-	single := slices.Clone(x.shape) // with 1 where a dimension goes
+	single := slices.Clone(x.shape) // the input shape with 1 in each reduced dimension
 	gone := make([]bool, len(x.shape))
 	for i := range gone {
 		gone[i] = len(axes) == 0
@@ -81,7 +81,7 @@ func (r reduction) of(m *machine, x *tensor, axes []int64, keep bool) (*tensor, 
 		out[i] = r.start
 	}
 	at := x.number()
-	for i, to := range places(single, x.shape) {
+	for i, to := range broadcastIndexes(single, x.shape) {
 		out[to] = r.add(out[to], at(i))
 	}
 	if r.end != nil {
@@ -93,7 +93,8 @@ func (r reduction) of(m *machine, x *tensor, axes []int64, keep bool) (*tensor, 
 	return (&tensor{kind: double, shape: shape, d: out}).as(x.kind)
 }
 
-// makeArgMax returns the place of the largest number of each row, of the first of them; with a sign of -1, the smallest.
+// makeArgMax builds the ArgMax op, which returns the index of each row's largest element, by default the first of equal
+// ones. With a sign of -1 it builds ArgMin.
 func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 	return func(n *node, _ int64) (op, error) {
 		axis, keep, last := n.whole("axis", 0), n.whole("keepdims", 1) != 0, n.whole("select_last_index", 0) != 0
@@ -101,7 +102,7 @@ func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 			x := in[0]
 			width, rows := x.last()
 			if k, err := axisOf(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
-				return nil, fmt.Errorf("axis %d of %v", axis, x.shape)
+				return nil, fmt.Errorf("axis %d of shape %v is not supported: only a non-empty last axis is", axis, x.shape)
 			}
 			m.spend(rows)
 			at, out := x.number(), make([]int64, rows)
@@ -123,7 +124,8 @@ func makeArgMax(sign float64) func(n *node, _ int64) (op, error) {
 	}
 }
 
-// makeSoftmax is over the last dimension. Before version 13 it was over all from the axis on, which is the same of rows.
+// makeSoftmax builds the Softmax or LogSoftmax op over the last dimension. Before opset 13 the op covered all
+// dimensions from the axis on, which is the same for a matrix of rows.
 func makeSoftmax(log bool) func(n *node, version int64) (op, error) {
 	return func(n *node, version int64) (op, error) {
 		otherwise := int64(-1)
@@ -135,7 +137,7 @@ func makeSoftmax(log bool) func(n *node, version int64) (op, error) {
 			x := in[0]
 			width, _ := x.last()
 			if k, err := axisOf(axis, len(x.shape)); err != nil || k != len(x.shape)-1 || width == 0 {
-				return nil, fmt.Errorf("axis %d of %v", axis, x.shape)
+				return nil, fmt.Errorf("axis %d of shape %v is not supported: only a non-empty last axis is", axis, x.shape)
 			}
 			f, err := x.as(double)
 			if err != nil {

@@ -6,9 +6,11 @@ import (
 	"slices"
 )
 
-// Ops that put elements into another order or shape. Those whose lists moved from attributes to inputs take them from either.
+// This file has the ops that reorder or reshape elements. Later opsets moved some arguments from attributes to inputs,
+// and these ops accept both forms.
 
-// listOf returns an input of whole numbers, or else the attribute that older versions have.
+// listOf returns the integers of input i. If that input is absent, it returns older, the attribute that earlier opsets
+// use instead.
 func listOf(in []*tensor, i int, older []int64) []int64 {
 	if i < len(in) && in[i] != nil {
 		return in[i].i
@@ -43,7 +45,7 @@ func makeConcat(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// join puts tensors one after the other along an axis.
+// join concatenates tensors along an axis.
 func join(in []*tensor, axis int64) (*tensor, error) {
 	if len(in) == 1 {
 		return in[0], nil
@@ -56,7 +58,7 @@ func join(in []*tensor, axis int64) (*tensor, error) {
 	shape[k] = 0
 	for _, t := range in {
 		if len(t.shape) != len(shape) || t.kind != in[0].kind || !slices.Equal(t.shape[:k], shape[:k]) || !slices.Equal(t.shape[k+1:], shape[k+1:]) {
-			return nil, misfit(in[0], t)
+			return nil, mismatch(in[0], t)
 		}
 		shape[k] += t.shape[k]
 	}
@@ -84,7 +86,7 @@ func joined[T any](in []*tensor, outer, total int, of func(*tensor) []T) []T {
 	for _, t := range in {
 		v := of(t)
 		w := len(v) / outer
-		if w == 1 { // a column
+		if w == 1 { // fast path for a single column
 			for r, x := range v {
 				out[r*row+at] = x
 			}
@@ -98,7 +100,8 @@ func joined[T any](in []*tensor, outer, total int, of func(*tensor) []T) []T {
 	return out
 }
 
-// reshape: 0 keeps a dimension, -1 takes what is left.
+// reshape implements the Reshape op. In the new shape, 0 keeps a dimension, and -1 is inferred from the number of
+// elements.
 func reshape(_ *machine, in []*tensor) (*tensor, error) {
 	to := ints(in[1])
 	n, free := 1, -1
@@ -110,7 +113,7 @@ func reshape(_ *machine, in []*tensor) (*tensor, error) {
 		case d == -1 && free < 0:
 			free = i
 		case d < 0 || d > math.MaxInt32:
-			return nil, fmt.Errorf("a shape of %v", to)
+			return nil, fmt.Errorf("invalid shape %v", to)
 		default:
 			n *= d
 		}
@@ -134,28 +137,29 @@ func makeFlatten(n *node, _ int64) (op, error) {
 			k += len(in[0].shape)
 		}
 		if k < 0 || k > len(in[0].shape) {
-			return nil, fmt.Errorf("there is no axis %d of %d", axis, len(in[0].shape))
+			return nil, fmt.Errorf("axis %d is out of range for %d dimensions", axis, len(in[0].shape))
 		}
 		return in[0].reshaped([]int{size(in[0].shape[:k]), size(in[0].shape[k:])}), nil
 	}), nil
 }
 
 func expand(m *machine, in []*tensor) (*tensor, error) {
-	to, err := together(m, in[0].shape, ints(in[1]))
+	to, err := broadcastShape(m, in[0].shape, ints(in[1]))
 	if err != nil {
 		return nil, err
 	}
-	return in[0].pick(to, places(in[0].shape, to)), nil
+	return in[0].pick(to, broadcastIndexes(in[0].shape, to)), nil
 }
 
-// makeGather looks parts up by their numbers. One that is not there is missing, as the embedding of a new category.
+// makeGather builds the Gather op, which selects slices by index. An index out of range gives missing values, as for
+// the embedding of an unknown category.
 func makeGather(n *node, _ int64) (op, error) {
 	axis := n.whole("axis", 0)
 	return one(func(m *machine, in []*tensor) (*tensor, error) {
 		x, index := in[0], in[1]
 		k, err := axisOf(axis, len(x.shape))
 		if err != nil || index.i == nil && index.len() > 0 {
-			return nil, misfit(x, index)
+			return nil, mismatch(x, index)
 		}
 		outer, d, inner := size(x.shape[:k]), x.shape[k], size(x.shape[k+1:])
 		shape := slices.Concat(x.shape[:k], index.shape, x.shape[k+1:])
@@ -194,7 +198,7 @@ func makeSqueeze(n *node, _ int64) (op, error) {
 			}
 		}
 		if size(shape) != in[0].len() {
-			return nil, fmt.Errorf("%v has longer dimensions than 1 at %v", in[0].shape, axes)
+			return nil, fmt.Errorf("shape %v cannot be squeezed at axes %v", in[0].shape, axes)
 		}
 		return in[0].reshaped(shape), nil
 	}), nil
@@ -208,7 +212,7 @@ func makeUnsqueeze(n *node, _ int64) (op, error) {
 		for _, a := range axes {
 			k, err := axisOf(a, len(fresh))
 			if err != nil || fresh[k] {
-				return nil, fmt.Errorf("new axes %v of %v", axes, in[0].shape)
+				return nil, fmt.Errorf("axes %v cannot be inserted into shape %v", axes, in[0].shape)
 			}
 			fresh[k] = true
 		}
@@ -227,7 +231,7 @@ func makeTranspose(n *node, _ int64) (op, error) {
 	return one(func(m *machine, in []*tensor) (*tensor, error) { return transpose(m, in[0], order) }), nil
 }
 
-// transpose puts dimensions into an order; none is the contrary one.
+// transpose permutes the dimensions of x. An empty order reverses them.
 func transpose(m *machine, x *tensor, order []int64) (*tensor, error) {
 	by := mapped(order, func(x int64) int { return int(x) })
 	if len(by) == 0 {
@@ -236,7 +240,7 @@ func transpose(m *machine, x *tensor, order []int64) (*tensor, error) {
 		}
 	}
 	if sorted := slices.Sorted(slices.Values(by)); len(by) != len(x.shape) || len(by) > 0 && (sorted[0] != 0 || sorted[len(by)-1] != len(by)-1 || len(slices.Compact(sorted)) != len(by)) {
-		return nil, fmt.Errorf("%v in the order %v", x.shape, by)
+		return nil, fmt.Errorf("shape %v cannot be transposed to the order %v", x.shape, by)
 	}
 	m.spend(x.len())
 	stride, s := make([]int, len(x.shape)), 1
@@ -262,14 +266,14 @@ func transpose(m *machine, x *tensor, order []int64) (*tensor, error) {
 	return x.pick(shape, at), nil
 }
 
-// makeSlice takes parts of dimensions: starts, ends, axes and steps.
+// makeSlice builds the Slice op, whose arguments are starts, ends, axes and steps.
 func makeSlice(n *node, _ int64) (op, error) {
 	from, to, along := n.attrs["starts"].ints, n.attrs["ends"].ints, n.attrs["axes"].ints
 	return one(func(m *machine, in []*tensor) (*tensor, error) {
 		x := in[0]
 		starts, ends, axes, steps := listOf(in, 1, from), listOf(in, 2, to), listOf(in, 3, along), listOf(in, 4, nil)
 		if len(ends) != len(starts) || axes != nil && len(axes) != len(starts) || steps != nil && len(steps) != len(starts) {
-			return nil, fmt.Errorf("parts from %v to %v of axes %v by %v", starts, ends, axes, steps)
+			return nil, fmt.Errorf("starts %v, ends %v, axes %v and steps %v have different lengths", starts, ends, axes, steps)
 		}
 		for j := range starts {
 			axis, step := int64(j), int64(1)
@@ -291,11 +295,11 @@ func makeSlice(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// part takes places from, from+step … before to of dimension k.
+// part slices dimension k of x at the indexes from, from+step, … below to.
 func part(m *machine, x *tensor, k int, from, to, step int64) (*tensor, error) {
 	d := int64(x.shape[k])
 	if step < 1 || step > math.MaxInt32 {
-		return nil, fmt.Errorf("steps of %d", step)
+		return nil, fmt.Errorf("a step of %d is not supported", step)
 	}
 	inside := func(i int64) int64 {
 		if i < 0 {
@@ -339,7 +343,7 @@ func makeSplit(n *node, _ int64) (op, error) {
 		from := int64(0)
 		for _, l := range lengths {
 			if l < 0 || l > d-from {
-				return nil, fmt.Errorf("%v in parts of %v", x.shape, lengths)
+				return nil, fmt.Errorf("shape %v cannot be split into lengths %v", x.shape, lengths)
 			}
 			t, err := part(m, x, k, from, from+l, 1)
 			if err != nil {
@@ -351,7 +355,7 @@ func makeSplit(n *node, _ int64) (op, error) {
 	}, nil
 }
 
-// extract takes columns of each row.
+// extract implements ArrayFeatureExtractor, which selects columns from each row.
 func extract(m *machine, in []*tensor) (*tensor, error) {
 	x, index := in[0], in[1].i
 	width, rows := x.last()
@@ -360,7 +364,7 @@ func extract(m *machine, in []*tensor) (*tensor, error) {
 	for r := range rows {
 		for _, i := range index {
 			if i < 0 || int(i) >= width {
-				return nil, fmt.Errorf("there is no column %d of %d", i, width)
+				return nil, fmt.Errorf("column %d is out of range for %d columns", i, width)
 			}
 			at = append(at, r*width+int(i))
 		}
@@ -372,7 +376,7 @@ func extract(m *machine, in []*tensor) (*tensor, error) {
 	return x.pick(shape, at), nil
 }
 
-// vectorize puts the columns of several tensors beside each other, as float.
+// vectorize implements FeatureVectorizer, which converts tensors to float and concatenates their columns.
 func vectorize(m *machine, in []*tensor) (*tensor, error) {
 	all := make([]*tensor, len(in))
 	for i, t := range in {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// kind is the type of a tensor's elements, by the numbers of onnx.proto.
+// kind is the type of a tensor's elements, numbered as in onnx.proto.
 type kind int
 
 const (
@@ -26,8 +26,8 @@ func (k kind) String() string {
 	return fmt.Sprintf("type %d", int(k))
 }
 
-// tensor has one of its slices, by kind: whole numbers and truth values are in i. Nobody changes a tensor once an op has returned it, so that
-// several may share a slice.
+// A tensor stores its elements in the slice that matches its kind; integers and booleans are in i. A tensor is
+// immutable once an op has returned it, so several tensors may share a slice.
 type tensor struct {
 	kind  kind
 	shape []int
@@ -61,7 +61,7 @@ func size(shape []int) int {
 	return n
 }
 
-// last is the length of the last dimension, and rows how many of those there are.
+// last returns the length of the last dimension, and the product of the other dimensions as rows.
 func (t *tensor) last() (width, rows int) {
 	if len(t.shape) == 0 {
 		return 1, 1
@@ -76,7 +76,8 @@ func (t *tensor) reshaped(shape []int) *tensor {
 	return &c
 }
 
-// as converts values to another kind. Text that is no number is NaN, and NaN as a whole number is the smallest one.
+// as converts t to another element type. Text that is not a number becomes NaN, and NaN becomes math.MinInt64 as an
+// integer.
 func (t *tensor) as(k kind) (*tensor, error) {
 	if t.kind == k {
 		return t, nil
@@ -121,12 +122,12 @@ func (t *tensor) as(k kind) (*tensor, error) {
 			}
 		}
 	default:
-		return nil, fmt.Errorf("%v cannot be made %v", t.kind, k)
+		return nil, fmt.Errorf("%v cannot be converted to %v", t.kind, k)
 	}
 	return out, nil
 }
 
-// number returns what reads element i as a number.
+// number returns a function that reads element i as a float64.
 func (t *tensor) number() func(i int) float64 {
 	switch t.kind {
 	case float:
@@ -145,7 +146,7 @@ func (t *tensor) number() func(i int) float64 {
 	return func(i int) float64 { return float64(t.i[i]) }
 }
 
-// wholeOf cuts off what follows the point, on each processor alike.
+// wholeOf truncates v to an integer. NaN and values out of range become math.MinInt64 on every processor.
 func wholeOf(v float64) int64 {
 	if !(v > math.MinInt64 && v < math.MaxInt64) {
 		return math.MinInt64
@@ -160,8 +161,8 @@ func bit(b bool) int64 {
 	return 0
 }
 
-// none makes element i a missing value.
-func (t *tensor) none(i int) {
+// setMissing makes element i a missing value.
+func (t *tensor) setMissing(i int) {
 	switch t.kind {
 	case float:
 		t.f[i] = float32(math.NaN())
@@ -174,7 +175,7 @@ func (t *tensor) none(i int) {
 	}
 }
 
-// pick returns the elements at positions; one at -1 is missing.
+// pick returns a tensor of the elements at the given indexes. The index -1 gives a missing value.
 func (t *tensor) pick(shape []int, at []int) *tensor {
 	out := &tensor{kind: t.kind, shape: shape}
 	switch t.kind {
@@ -189,7 +190,7 @@ func (t *tensor) pick(shape []int, at []int) *tensor {
 	}
 	for i, k := range at {
 		if k < 0 {
-			out.none(i)
+			out.setMissing(i)
 		}
 	}
 	return out
@@ -215,13 +216,13 @@ func mapped[T, R any](in []T, f func(T) R) []R {
 
 func ints(t *tensor) []int { return mapped(t.i, func(x int64) int { return int(x) }) }
 
-// axisOf returns a dimension of n, counted from the end where it is negative.
+// axisOf resolves axis a of a tensor with n dimensions. A negative axis counts from the end.
 func axisOf(a int64, n int) (int, error) {
 	if a < 0 {
 		a += int64(n)
 	}
 	if a < 0 || a >= int64(n) {
-		return 0, fmt.Errorf("there is no axis %d of %d", a, n)
+		return 0, fmt.Errorf("axis %d is out of range for %d dimensions", a, n)
 	}
 	return int(a), nil
 }

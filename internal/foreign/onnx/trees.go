@@ -12,7 +12,7 @@ var tests = map[string]forest.Test{
 	"LEAF": forest.Leaf, "BRANCH_LEQ": forest.AtMost, "BRANCH_LT": forest.Less, "BRANCH_GTE": forest.AtLeast, "BRANCH_GT": forest.More, "BRANCH_EQ": forest.Equal, "BRANCH_NEQ": forest.Unequal,
 }
 
-// numbers returns an attribute of floats, or what newer versions have in its place, with doubles.
+// numbers returns a float list attribute, or its double-precision replacement NAME_as_tensor from newer opsets.
 func (n *node) numbers(name string) []float64 {
 	if t := n.attrs[name+"_as_tensor"].t; t != nil {
 		if d, err := t.as(double); err == nil {
@@ -22,14 +22,15 @@ func (n *node) numbers(name string) []float64 {
 	return mapped(n.attrs[name].floats, func(v float32) float64 { return float64(v) })
 }
 
-// ensemble is a node TreeEnsembleClassifier or TreeEnsembleRegressor.
+// ensemble implements the ops TreeEnsembleClassifier and TreeEnsembleRegressor.
 type ensemble struct {
 	forest *forest.Forest
-	labels *tensor // nil: a regressor
-	// binary: all leaves are of one of two classes. positive: none takes away from it, so that their sum is a probability.
+	labels *tensor // class labels; nil for a regressor
+	// binary is true if there are two classes and all leaves add to the same one. positive is true if no leaf weight is
+	// negative, so that the sum is a probability.
 	binary, positive bool
 	average          float64
-	post             func([]float64) // nil: sums are what is said
+	post             func([]float64) // post-transform of the sums; nil if the sums are the outputs
 }
 
 func makeTrees(n *node, _ int64) (op, error) {
@@ -46,7 +47,7 @@ func makeTrees(n *node, _ int64) (op, error) {
 		outputs = e.labels.len()
 	}
 	if outputs < 1 || outputs > forest.MaxOutputs {
-		return nil, fmt.Errorf("it has %d outputs, and there can be %d", outputs, forest.MaxOutputs)
+		return nil, fmt.Errorf("it has %d outputs, but must have 1 to %d", outputs, forest.MaxOutputs)
 	}
 	only, err := e.leaves(n, prefix, t, place)
 	if err != nil {
@@ -84,7 +85,7 @@ func makeTrees(n *node, _ int64) (op, error) {
 
 type nodeKey struct{ tree, node int64 }
 
-// treeNodes fills the nodes of t, and returns their places.
+// treeNodes fills t.Nodes and t.Roots, and returns the index of each node by its tree id and node id.
 func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	list := func(name string) []int64 { return n.attrs["nodes_"+name].ints }
 	trees, ids, columns, kinds, splits := list("treeids"), list("nodeids"), list("featureids"), n.attrs["nodes_modes"].strings, n.numbers("nodes_values")
@@ -97,7 +98,7 @@ func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	for i := range ids {
 		k := nodeKey{trees[i], ids[i]}
 		if _, ok := place[k]; ok {
-			return nil, fmt.Errorf("node %d of tree %d is there twice", k.node, k.tree)
+			return nil, fmt.Errorf("node %d of tree %d is defined twice", k.node, k.tree)
 		}
 		place[k] = int32(i)
 	}
@@ -106,7 +107,7 @@ func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	for i := range ids {
 		test, known := tests[kinds[i]]
 		if !known || columns[i] < 0 || columns[i] >= forest.MaxColumns {
-			return nil, fmt.Errorf("node %d of tree %d: %.40q of column %d", ids[i], trees[i], kinds[i], columns[i])
+			return nil, fmt.Errorf("node %d of tree %d has an invalid mode %.40q or column %d", ids[i], trees[i], kinds[i], columns[i])
 		}
 		d := forest.Node{Split: splits[i], Column: int32(columns[i]), Test: test, MissingLeft: len(missing) > 0 && missing[i] != 0}
 		if test != forest.Leaf {
@@ -114,7 +115,7 @@ func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 			d.Left, a = place[nodeKey{trees[i], yes[i]}]
 			d.Right, b = place[nodeKey{trees[i], no[i]}]
 			if !a || !b {
-				return nil, fmt.Errorf("node %d of tree %d leads to one that is not there", ids[i], trees[i])
+				return nil, fmt.Errorf("node %d of tree %d refers to a child that does not exist", ids[i], trees[i])
 			}
 			child[d.Left], child[d.Right] = true, true
 		}
@@ -128,7 +129,7 @@ func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	return place, nil
 }
 
-// leaves fills the weights of t. only reports that all are of one output.
+// leaves fills t.Weights. only reports whether all weights belong to the same output.
 func (e *ensemble) leaves(n *node, prefix string, t *forest.Trees, place map[nodeKey]int32) (only bool, err error) {
 	trees, nodes, outputs, values := n.attrs[prefix+"_treeids"].ints, n.attrs[prefix+"_nodeids"].ints, n.attrs[prefix+"_ids"].ints, n.numbers(prefix+"_weights")
 	if len(nodes) != len(trees) || len(outputs) != len(trees) || len(values) != len(trees) {
@@ -139,13 +140,13 @@ func (e *ensemble) leaves(n *node, prefix string, t *forest.Trees, place map[nod
 	for i := range trees {
 		k, ok := place[nodeKey{trees[i], nodes[i]}]
 		if !ok || t.Nodes[k].Test != forest.Leaf || outputs[i] < 0 || outputs[i] >= forest.MaxOutputs {
-			return false, fmt.Errorf("a weight of output %d belongs to node %d of tree %d, which is no leaf", outputs[i], nodes[i], trees[i])
+			return false, fmt.Errorf("a weight of output %d belongs to node %d of tree %d, which is not a leaf", outputs[i], nodes[i], trees[i])
 		}
 		at[i], order[i] = k, i
 		only = only && outputs[i] == outputs[0]
 		e.positive = e.positive && values[i] >= 0
 	}
-	slices.SortStableFunc(order, func(a, b int) int { return int(at[a]) - int(at[b]) }) // those of a leaf lie together
+	slices.SortStableFunc(order, func(a, b int) int { return int(at[a]) - int(at[b]) }) // make the weights of each leaf contiguous
 	for k, i := range order {
 		leaf := &t.Nodes[at[i]]
 		if k == 0 || at[order[k-1]] != at[i] {
@@ -164,7 +165,7 @@ func (e *ensemble) run(m *machine, in []*tensor) ([]*tensor, error) {
 	}
 	width, rows := x.last()
 	if len(x.shape) != 2 || width < e.forest.Width() {
-		return nil, fmt.Errorf("rows of %v, and its trees look at %d columns", x.shape, e.forest.Width())
+		return nil, fmt.Errorf("the input has shape %v, but its trees read %d columns", x.shape, e.forest.Width())
 	}
 	outputs := e.forest.Outputs()
 	m.spend(x.len() + 2*rows*outputs)
@@ -179,10 +180,11 @@ func (e *ensemble) run(m *machine, in []*tensor) ([]*tensor, error) {
 		outputs = 2
 		sums = bothClasses(sums, e.positive && e.post == nil)
 	}
-	return said(m, sums, rows, outputs, e.post, e.labels), nil
+	return modelOutputs(m, sums, rows, outputs, e.post, e.labels), nil
 }
 
-// bothClasses makes the numbers of two classes of that of the second: its probability, or a score that is contrary for the first.
+// bothClasses expands each value v for the second class into values for both classes: 1-v and v for a probability, or
+// -v and v for a score.
 func bothClasses(s []float64, probability bool) []float64 {
 	out := make([]float64, 2*len(s))
 	for i, v := range s {
@@ -193,8 +195,9 @@ func bothClasses(s []float64, probability bool) []float64 {
 	return out
 }
 
-// said makes the outputs of a classifier, its labels and then its scores; a regressor has no labels, and scores alone.
-func said(m *machine, s []float64, rows, outputs int, post func([]float64), labels *tensor) []*tensor {
+// modelOutputs applies the post-transform and builds the op's outputs: labels and scores for a classifier, or only
+// scores for a regressor.
+func modelOutputs(m *machine, s []float64, rows, outputs int, post func([]float64), labels *tensor) []*tensor {
 	if post != nil {
 		for i := 0; i < len(s); i += outputs {
 			post(s[i : i+outputs])
@@ -219,7 +222,8 @@ func said(m *machine, s []float64, rows, outputs int, post func([]float64), labe
 	return []*tensor{labels.pick([]int{rows}, at), out}
 }
 
-// labelsOf returns the names of a classifier's classes, texts or the attribute of whole numbers.
+// labelsOf returns a classifier's class labels, from classlabels_strings or else from the integer attribute named by
+// numbers.
 func labelsOf(n *node, numbers string) *tensor {
 	if s := n.attrs["classlabels_strings"].strings; len(s) > 0 {
 		return &tensor{kind: texts, shape: []int{len(s)}, s: s}
@@ -228,7 +232,8 @@ func labelsOf(n *node, numbers string) *tensor {
 	return wholes(int64s, []int{len(i)}, i)
 }
 
-// transformOf returns what makes probabilities of a row's scores; nil leaves them.
+// transformOf returns the node's post_transform, which converts a row's scores to probabilities. It returns nil if
+// there is none.
 func transformOf(n *node) (func([]float64), error) {
 	switch how := n.attrs["post_transform"].s; how {
 	case "", "NONE":

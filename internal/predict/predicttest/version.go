@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Schema is that of the stream: price and count are numbers, city text, flag a bool, y the
+// Schema returns the schema of the test topic: price and count are numbers, city is text, flag is a bool, and y is the
 // label.
 func Schema() *arrow.Schema {
 	return arrow.NewSchema([]arrow.Field{
@@ -30,7 +30,7 @@ func Schema() *arrow.Schema {
 	}, nil)
 }
 
-// Spec is the job's.
+// Spec returns the spec of the test job with the given name.
 func Spec(name string) tidemill.Spec {
 	return tidemill.Spec{
 		Model: name, Stream: tidemill.StreamSpec{Topic: name},
@@ -65,14 +65,14 @@ func Rows(n int, seed uint64) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// Files returns version number of a model, its weights drawn from the number, with probes.
+// Files returns the files of a model version, including probe rows. The version number seeds its random weights.
 func Files(tb testing.TB, name string, number int64) *snapshot.VersionFiles {
 	tb.Helper()
 	spec := Spec(name)
 	return Make(tb, spec, number)
 }
 
-// Make returns a version of any binary spec over Schema.
+// Make returns a version with random weights for any binary spec whose rows have Schema.
 func Make(tb testing.TB, spec tidemill.Spec, number int64) *snapshot.VersionFiles {
 	tb.Helper()
 	rows, probes := Rows(200, 3), Rows(16, 5)
@@ -81,7 +81,8 @@ func Make(tb testing.TB, spec tidemill.Spec, number int64) *snapshot.VersionFile
 	return MakeOf(tb, spec, number, rows, probes)
 }
 
-// MakeOf returns a version of any spec over rows of any schema. It has weights for most values of rows.
+// MakeOf returns a version with random weights for any spec and schema. Its tables have entries for most of the values
+// in rows.
 func MakeOf(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.RecordBatch) *snapshot.VersionFiles {
 	tb.Helper()
 	m, err := model.Compile(&spec, rows.Schema())
@@ -119,7 +120,7 @@ func MakeOf(tb testing.TB, spec tidemill.Spec, number int64, rows, probes arrow.
 	for t, look := range engine.Lookups(nil, &engine.Scratch{}, &in, m.Engine) {
 		table := snapshot.Frozen{TableSpec: m.Layout.Tables[t].TableSpec}
 		for _, id := range look.Unique {
-			if id%4 != 0 { // some ids stay unknown
+			if id%4 != 0 { // leave out a quarter of the ids, to test unknown ones
 				table.IDs = append(table.IDs, id)
 			}
 		}

@@ -8,13 +8,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Files that people save in the way that their library shows first are known, and the error has the line to write.
+// Files in a library's default format are recognized, and the error gives the line of Python that exports a supported
+// format.
 func TestMistakenFiles(t *testing.T) {
 	torch := "\x80\x02\x8a\nl\xfc\x9cF\xf9 j\xa8P\x19.\x80\x02M\xe9\x03.\x80\x02ctorch._utils\n_rebuild"
 	for _, c := range []struct{ what, data, says, write string }{
 		{"nothing", "", "empty", "export it again"},
-		{"a pickle", "\x80\x04\x95\x10\x00sklearn.linear_model", "a program and no model", "skl2onnx.to_onnx"},
-		{"a pickle of another protocol", "\x80\x05\x95lightgbm.sklearn", "a program and no model", "save_model('model.txt')"},
+		{"a pickle", "\x80\x04\x95\x10\x00sklearn.linear_model", "can run code and is not supported", "skl2onnx.to_onnx"},
+		{"a pickle of another protocol", "\x80\x05\x95lightgbm.sklearn", "can run code and is not supported", "save_model('model.txt')"},
 		{"torch.save", "PK\x03\x04\x00\x00archive/data.pkl", "torch.save", "torch.onnx.export"},
 		{"torch.save, before 1.6", torch, "torch.save", "external_data=False"},
 		{"CatBoost", "CBM1\x10\x00\x00", "CatBoost", "format='onnx'"},
@@ -24,8 +25,8 @@ func TestMistakenFiles(t *testing.T) {
 		{"joblib with compression", "\x78\x9c\x00", "compressed", "skl2onnx"},
 		{"an old XGBoost", "binf\x00\x00\x00?", "before 1.0", "save_model('model.json')"},
 		{"PMML", `<?xml version="1.0"?><PMML>`, "PMML", "skl2onnx"},
-		{"some JSON", `{"a": 1}`, "no model of XGBoost", "booster.save_model"},
-		{"a table", "a,b\n1,2\n", "no ONNX model", ""},
+		{"some JSON", `{"a": 1}`, "not an XGBoost model", "booster.save_model"},
+		{"a table", "a,b\n1,2\n", "not an ONNX model", ""},
 		{"LightGBM without trees", "tree\nversion=v4\n", "no trees", ""},
 	} {
 		_, err := Read([]byte(c.data))

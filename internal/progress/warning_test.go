@@ -8,7 +8,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A job says that its model does not learn, and which setting to change; what few rows say, or rows that are bad themselves, is no reason.
+// Ailing warns if a model does not learn, and names the setting to change. Too few rows, or rows with bad data, cause
+// no warning.
 func TestAiling(t *testing.T) {
 	s := &tidemill.Spec{Features: []tidemill.FeatureSpec{{Column: "size", Raw: true}}}
 	s.Optimizer.Dense = tidemill.OptimizerChoice{Kind: tidemill.SGD, LR: 5}
@@ -20,7 +21,7 @@ func TestAiling(t *testing.T) {
 		spec   *tidemill.Spec
 		recent Report
 		bad    map[string]int64
-		want   []string // none: all is well
+		want   []string // expected parts of the warning; empty if no warning is expected
 	}{
 		"learns":         {s, report(5000, 0.9), nil, nil},
 		"noise":          {s, report(5000, 1.01), nil, nil},
@@ -31,7 +32,7 @@ func TestAiling(t *testing.T) {
 		"runs away":      {s, report(5000, 1e9), nil, []string{"the model diverges", `"size" be standardized`}},
 		"no number":      {s, report(5000, math.NaN()), nil, []string{"the model diverges"}},
 		"has diverged":   {s, report(5, 1), map[string]int64{tidemill.BadGradient: 1234, tidemill.Unlabelled: 9999}, []string{"has diverged: on 1,234 rows", "sgd.lr"}},
-		"worse, of auto": {auto, report(5000, 1.1), nil, []string{"give rows with other columns"}},
+		"worse, of auto": {auto, report(5000, 1.1), nil, []string{"add other columns to the rows"}},
 	} {
 		what := Ailing(c.spec, c.recent, c.bad)
 		if (what != "") != (len(c.want) > 0) {
