@@ -10,7 +10,7 @@ import (
 // predict answers the rows from first up to next as the gate's champion does, and appends the answers to p.out.
 func (p *player) predict(first, next int64) error {
 	q, j := &p.q, &p.judge
-	// ungated holds the outputs of the job's newest state, and line those of the newest state that the gate has
+	// ungated holds the outputs of the job's newest state. line holds the outputs of the newest state that the gate has
 	// accepted. Each is nil until such a state exists.
 	var ungated, line, served *outputs
 	score := func(out *outputs, by evaluator) (*outputs, error) { return out, q.evaluate(out, by, first, next) }
