@@ -6,23 +6,26 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Ability is what an engine can do, whether it is here or not. Who checks, places and completes jobs asks it, and knows no
-// engine by name.
+// Ability describes the capabilities of an engine, whether or not this program includes it. Code that validates, places
+// or completes jobs consults it instead of testing for engine names.
 type Ability struct {
-	Name string // as a spec names it; the first one is that of specs that name none
-	// Kinds are the architectures that it has; of one that no other has it is the default.
+	Name string // engine name as written in a spec; the first entry of abilities is the default engine
+	// Kinds lists the architectures that the engine supports. It is the default engine for any architecture that no
+	// other engine supports.
 	Kinds []string
-	// Precisions are those of its products.
+	// Precisions lists the precisions that the engine supports for matrix products.
 	Precisions []string
-	// Everywhere: every program has it, also one that says nothing of what it offers.
+	// Everywhere is true if every program includes the engine, even a node that does not announce its engines.
 	Everywhere bool
-	// Isolated: it runs code that may end its process. What must not end with it computes in a process of its own.
+	// Isolated is true if the engine runs code that may crash its process. A role that must survive such a crash runs
+	// the engine in a separate process.
 	Isolated bool
-	// Accelerated lists the architectures whose gradients GPUs can compute in its place (tidemill.Spec.Device).
+	// Accelerated lists the architectures whose gradients a GPU can compute instead of this engine
+	// (tidemill.Spec.Device).
 	Accelerated []string
-	// Deltas: a batch may have a HuberDelta of its own.
+	// Deltas is true if the engine supports a per-batch Huber delta (Inputs.HuberDelta).
 	Deltas bool
-	// Attention is true if it computes attended fields (Shape.Attended).
+	// Attention is true if the engine supports attended fields (Shape.Attended).
 	Attention bool
 }
 
@@ -37,7 +40,7 @@ var abilities = []Ability{
 	},
 }
 
-// planned are the architectures that NewPlan lays out.
+// planned lists the architectures that NewPlan supports.
 var planned = []string{tidemill.Linear, tidemill.Logistic, tidemill.Softmax, tidemill.FM, tidemill.MLP,
 	tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN}
 
@@ -50,7 +53,8 @@ func Names() []string {
 	return names
 }
 
-// AbilityOf returns what an engine can do, that of specs that name none for "", and whether there is one of that name.
+// AbilityOf returns the capabilities of the named engine, and reports whether that engine exists. An empty name selects
+// the default engine.
 func AbilityOf(name string) (Ability, bool) {
 	for _, a := range abilities {
 		if a.Name == name || name == "" {
@@ -60,7 +64,8 @@ func AbilityOf(name string) (Ability, bool) {
 	return Ability{}, false
 }
 
-// For returns the name of the engine that computes an architecture where a spec names none: "" unless only others have it.
+// For returns the engine to use for an architecture if the spec names no engine. It returns "" if the default engine
+// supports the architecture, or if no engine does.
 func For(kind string) string {
 	if slices.Contains(abilities[0].Kinds, kind) {
 		return ""

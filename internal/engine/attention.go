@@ -6,10 +6,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Attended is a field whose ids are weighted by their relevance to the id of another field. All indexes are of fields.
+// Attended describes a field whose ids are weighted by their relevance to the id of another field. Field, Target and
+// Strength are field indexes.
 type Attended struct {
-	Field    int // the history: up to Max ids, repeats included
-	Target   int // the candidate: one id
+	Field    int // history field, which has up to Max ids, including repeats
+	Target   int // candidate field, which has exactly one id
 	Strength int // a field with one constant id, whose row is multiplied by the strength of the match
 	Max      int
 }
@@ -26,10 +27,10 @@ type Attended struct {
 // The softmax hides whether any id matches well; the strength tells the model. Without ids both rows are 0.
 // Inputs.Values has no effect on these two fields, nor on q.
 type Attention struct {
-	Table     int // holds the embeddings
+	Table     int // index of the table that holds the embeddings
 	Skip, Dim int // position and length of the embedding in a row
 	Weights   int // tensor [len(Shape.Attended) × 2]: γ and β of each field
-	Positions int // tensor [Σ Max]: p of each field, one after the other
+	Positions int // tensor [Σ Max]: the position biases p of all attended fields, concatenated
 }
 
 // initialRelevance is the initial value of γ and β. An id that equals the target then has 55 times the weight of another.

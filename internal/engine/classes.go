@@ -1,11 +1,12 @@
 package engine
 
-// ClassAdder is a Learner that can continue from a model which differs only in lacking its last classes. was is the number of classes of
-// that model.
+// ClassAdder is a Learner that can warm-start from an older model that is identical except that it lacks the last
+// classes. The parameter was is the older model's number of classes.
 type ClassAdder interface {
 	Learner
-	// Places returns, for each value in a row of that model's table, its position in a row of this one's.
+	// Places maps each position in a table row of the older model to its position in a row of this model.
 	Places(table, was int) []int
-	// AddClasses converts what that model's Learned wrote with AppendBinary and, unless recent is empty, with AppendRecent.
+	// AddClasses converts the older model's learned state. state is the output of AppendBinary; recent is the output of
+	// AppendRecent, or empty.
 	AddClasses(state, recent []byte, was int) (RecentKeeper, error)
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// ClipNorm scales all gradients of r down so that their Euclidean norm together is at most
-// limit (Pascanu, Mikolov, Bengio, ICML 2013); a limit of 0 does nothing. The result does not
-// depend on the order of a table's rows, which is that of the shards.
+// ClipNorm scales down all gradients of r so that their combined Euclidean norm is at most limit (Pascanu, Mikolov,
+// Bengio, ICML 2013). A limit of 0 disables clipping. The result does not depend on the order of a table's rows, which
+// varies with the sharding.
 func ClipNorm(r *Result, limit float64) {
 	if limit <= 0 {
 		return
 	}
-	rough := 0.0 // enough for most batches, which are well below the limit
+	rough := 0.0 // a fast, approximate sum of squares suffices for most batches, whose norm is well below the limit
 	r.gradients(func(g []float32) {
 		sum := 0.0
 		for _, v := range g {
@@ -22,7 +22,7 @@ func ClipNorm(r *Result, limit float64) {
 		}
 		rough += sum
 	})
-	if math.Sqrt(rough) < limit*(1-roughly) {
+	if math.Sqrt(rough) < limit*(1-normTolerance) {
 		return
 	}
 	norm := math.Sqrt(r.squares())
@@ -32,14 +32,14 @@ func ClipNorm(r *Result, limit float64) {
 	Scale(r, float32(limit/norm))
 }
 
-// roughly is more than rounding changes a norm of up to 2³² values by, relatively.
-const roughly = 1e-6
+// normTolerance exceeds the relative rounding error of a norm of up to 2³² values.
+const normTolerance = 1e-6
 
-// squares returns the sum of the squares of all gradients, the same in any order: each square, exact in float64, is
-// cut into multiples of two units that are large enough for no sum of such multiples to be rounded
-// (Demmel and Nguyen, Fast Reproducible Floating-Point Summation, ARITH 2013).
+// squares returns the sum of the squares of all gradients. The result does not depend on their order. Each square is
+// exact in float64, and is split into multiples of two units that are so large that sums of these multiples are never
+// rounded (Demmel and Nguyen, Fast Reproducible Floating-Point Summation, ARITH 2013).
 func (r *Result) squares() float64 {
-	n, most := 0, uint32(0) // the magnitude of a float by its bits
+	n, most := 0, uint32(0) // most is the bit pattern of the largest magnitude
 	r.gradients(func(g []float32) {
 		n += len(g)
 		for _, v := range g {
@@ -47,16 +47,17 @@ func (r *Result) squares() float64 {
 		}
 	})
 	largest := float64(math.Float32frombits(most))
-	if largest == 0 || largest-largest != 0 { // Inf or NaN
+	if largest == 0 || largest-largest != 0 { // the subtraction detects Inf and NaN
 		return largest
 	}
-	_, top := math.Frexp(largest * largest) // squares are below 2^top
-	width := max(2, bits.Len(uint(n)))      // and n below 2^width
-	// Adding one of these to a number rounds it to the unit, 2^(top+width-53) and 2^(top+2·width-107).
+	_, top := math.Frexp(largest * largest) // all squares are below 2^top
+	width := max(2, bits.Len(uint(n)))      // n is below 2^width
+	// Adding coarse to a number rounds it to a multiple of 2^(top+width-53). Adding fine rounds it to a multiple of
+	// 2^(top+2·width-107).
 	coarse, fine := math.Ldexp(1, top+width-1), math.Ldexp(1.5, top+2*width-55)
 	var high, low float64
 	r.gradients(func(g []float32) {
-		h, l := high, low // in registers
+		h, l := high, low // local copies stay in registers
 		for _, v := range g {
 			square := float64(v) * float64(v)
 			part := square + coarse - coarse
@@ -68,14 +69,14 @@ func (r *Result) squares() float64 {
 	return high + low
 }
 
-// Scale multiplies all gradients of r by f. A gradient of a batch's mean loss times the number of
-// its examples is that of the sum.
+// Scale multiplies all gradients of r by f. With f equal to the batch size, it turns gradients of the mean loss into
+// gradients of the summed loss.
 func Scale(r *Result, f float32) {
 	level := kernel.Best()
 	r.gradients(func(g []float32) { level.Scale(g, f) })
 }
 
-// gradients calls f for every gradient of r, tables first, each in order.
+// gradients calls f for every gradient slice of r in order, tables first. It skips moving statistics.
 func (r *Result) gradients(f func(g []float32)) {
 	for _, g := range r.RowGrads {
 		f(g)

@@ -8,8 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What is clipped keeps its direction and has at most the norm asked for; what is shorter
-// keeps its bits.
+// A clipped gradient keeps its direction, and its norm is at most the limit. A gradient below the limit is unchanged.
 func TestClipNorm(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		values := rapid.SliceOf(rapid.Custom(func(t *rapid.T) float32 {
@@ -45,7 +44,7 @@ func TestClipNorm(t *testing.T) {
 	})
 }
 
-// The norm is that of the exact sum, to the last bit but one, and has the same bits in any order.
+// The norm matches the exact sum except for its last bits, and does not depend on the order of the values.
 func TestClipNormInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		values := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) float32 {
@@ -74,7 +73,7 @@ func TestClipNormInAnyOrder(t *testing.T) {
 	}
 }
 
-// BenchmarkClipNorm is of as many gradients as a batch of 512 clicks gives a DeepFM.
+// BenchmarkClipNorm clips as many gradients as a DeepFM produces for a batch of 512 click rows.
 func BenchmarkClipNorm(b *testing.B) {
 	r := &Result{RowGrads: [][]float32{make([]float32, 6000*17)}, DenseGrads: [][]float32{make([]float32, 142_000)}}
 	for i := range r.DenseGrads[0] {

@@ -5,19 +5,18 @@ import (
 	"sync/atomic"
 )
 
-// Cores are the processors that the steppers of a process share, so that all of them together
-// never compute with more goroutines than there are. A stepper counts its own while it computes
-// and takes others that are idle; results do not depend on how many it gets. A nil *Cores has
-// none to take.
+// Cores is a budget of processor cores shared by the steppers of a process, so that together they do not use more
+// goroutines than there are cores. A stepper counts its own core while it computes, and borrows idle ones. Results do
+// not depend on how many cores it gets. A nil *Cores has no cores to lend.
 type Cores struct {
 	n    int32
 	busy atomic.Int32
 }
 
-// NewCores returns n processors, at least 1.
+// NewCores returns a budget of n cores, or of 1 if n is smaller.
 func NewCores(n int) *Cores { return &Cores{n: int32(max(1, n))} }
 
-// N is their number, 1 of a nil *Cores.
+// N returns the number of cores. It returns 1 if c is nil.
 func (c *Cores) N() int {
 	if c == nil {
 		return 1
@@ -25,14 +24,14 @@ func (c *Cores) N() int {
 	return int(c.n)
 }
 
-// Enter counts the caller's own processor, idle or not; Leave gives it back.
+// Enter marks the caller's own core as busy, even if no core is idle. Leave releases it.
 func (c *Cores) Enter() {
 	if c != nil {
 		c.busy.Add(1)
 	}
 }
 
-// Take counts another processor, unless none is idle. Leave gives it back.
+// Take borrows an idle core and reports whether there was one. Leave releases it.
 func (c *Cores) Take() bool {
 	if c == nil {
 		return false
@@ -48,15 +47,15 @@ func (c *Cores) Take() bool {
 	}
 }
 
-// Leave gives back one processor.
+// Leave releases one core.
 func (c *Cores) Leave() {
 	if c != nil {
 		c.busy.Add(-1)
 	}
 }
 
-// Spread calls work(0), and beside it work(1) up to work(most-1) for as many processors as are idle. It returns the number of calls
-// once all have returned; work finds out itself what is left to do.
+// Spread calls work(0) on the caller's goroutine, and work(1) to at most work(most-1) concurrently, one call per idle
+// core. It waits for all calls and returns their number. The calls must divide the work among themselves.
 func (c *Cores) Spread(most int, work func(hand int)) (hands int) {
 	c.Enter()
 	var others sync.WaitGroup

@@ -12,17 +12,18 @@ import "github.com/tidemill/tidemill/ps/optim"
 type Dated struct{ optim.Tally }
 
 const (
-	// stamps is the number of different stamps. A float32 holds each of them exactly. A row that is not updated for a multiple of so
-	// many epochs is read without its last epoch once more, for a short time.
+	// stamps is the number of distinct epoch stamps. A float32 represents each of them exactly. When stamps wrap
+	// around, a row that has not been updated since is briefly read without its last epoch again.
 	stamps = 1 << 23
-	// mostStale is the number of epochs by which a row can be ahead of a batch, at a staleness other than 0.
+	// mostStale is the maximum number of epochs by which a row can be ahead of a batch in asynchronous training.
 	mostStale = 1 << 10
 )
 
 // Stamp returns the value that stands for an epoch in rows and gradients. It is never 0.
 func Stamp(epoch int64) float32 { return float32(1 + epoch&(stamps-1)) }
 
-// reached reports whether a row was last updated in the epoch with a stamp, or in a later one.
+// reached reports whether a row, given by its stamp, was last updated in the epoch identified by stamp or in a later
+// epoch.
 func reached(row, stamp float32) bool {
 	return row != 0 && (int32(row)-int32(stamp))&(stamps-1) < mostStale
 }
@@ -40,7 +41,8 @@ func (r Dated) Apply(w, state, g []float32, scale float32) {
 	r.Tally.Apply(w[:dim], state, g[:dim], scale)
 }
 
-// Settled returns the sums of a dated row without those of the epoch with a stamp. The result is a part of row.
+// Settled returns the sums of a dated row, excluding the updates of the epoch identified by stamp. The result aliases
+// row.
 func Settled(row []float32, stamp float32) []float32 {
 	dim := len(row) / 2
 	if reached(row[2*dim], stamp) {

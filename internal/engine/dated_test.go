@@ -7,7 +7,8 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// A reader sees the sums of all earlier epochs and nothing of its own, also where the stamps wrap around and beyond what a float32 counts.
+// A reader sees the sums of all earlier epochs and none from its own epoch. This also holds when stamps wrap around,
+// and for epoch numbers too large for a float32.
 func TestDated(t *testing.T) {
 	rule := Dated{optim.Tally{Size: 2, Memory: 1000}}
 	for _, first := range []int64{0, stamps - 3, stamps - mostStale/2, 1<<24 - 2, 1<<40 - 1} {
@@ -27,11 +28,11 @@ func TestDated(t *testing.T) {
 		sees(1, 2)
 		push(4)
 		sees(4, 3)
-		push(3) // of a stale batch
+		push(3) // update from a stale batch
 		sees(3, 3)
 		sees(4, 3)
 		sees(5, 5)
-		sees(stamps/2+9, 5) // long unused
+		sees(stamps/2+9, 5) // the row has not been updated for many epochs
 		push(stamps/2 + 9)
 		sees(stamps/2+9, 5)
 	}

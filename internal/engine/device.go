@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Devices are the values of a spec's key device; cuda:N too.
+// Devices lists the values of the spec key device. The form cuda:N is also valid.
 var Devices = []string{tidemill.DeviceAuto, tidemill.DeviceCPU, tidemill.DeviceCUDA}
 
 // UnsupportedOnGPU returns why the CUDA engine cannot compute the gradients of s, or "" if it can. Whatever that engine lacks is listed
@@ -35,16 +35,19 @@ func GPUs(s *tidemill.Spec) (may, must bool) {
 	return must || s.Device == tidemill.DeviceAuto && s.CPUReason == "", must
 }
 
-// The smallest work for which a GPU is estimated to be at least twice as fast as one core. docs/design/engines.md derives both numbers.
+// These thresholds define the smallest batch for which a GPU is estimated to be at least twice as fast as one core.
+// docs/design/engines.md derives both numbers.
 const (
-	// gpuLeastProducts is in dense weights times rows of a batch. It outweighs a batch's launches and waits.
+	// gpuLeastProducts is the minimum of dense weights times batch rows. That much work outweighs the cost of a batch's
+	// kernel launches and synchronization.
 	gpuLeastProducts = 16_000_000
-	// gpuLeastRows outweighs copying each weight to the GPU, and its gradient back, once for each batch.
+	// gpuLeastRows is the minimum batch size that outweighs the per-batch cost of copying the weights to the GPU and
+	// the gradients back.
 	gpuLeastRows = 128
 )
 
-// TooSmallForGPU returns why a model is expected to train faster on a CPU, or "" if it is not. It looks only at sizes, so the answer is
-// the same on every machine.
+// TooSmallForGPU returns the reason why a model is expected to train faster on a CPU, or "" if there is none. It
+// considers only sizes, so the result is the same on every machine.
 func TooSmallForGPU(p *Plan, t *tidemill.TrainSpec) string {
 	if p.Deep == nil {
 		return "architecture " + p.Kind + " has no hidden layers, so a GPU would be slower"

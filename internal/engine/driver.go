@@ -6,65 +6,65 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// ErrDevice is the kind of a Stepper's error when what failed is the device that it computes on: another one, or the
-// processor, can compute the batch.
+// ErrDevice marks a Stepper error caused by a failure of its device. Another device, or the CPU, can still compute the
+// batch.
 var ErrDevice = errors.New("the device failed")
 
-// ErrRoom is the kind of an ErrDevice that comes again with every batch of that size: the device's memory is full.
+// ErrRoom marks an ErrDevice caused by insufficient device memory. It recurs for every batch of the same size.
 var ErrRoom = errors.New("the model and its batch need more memory than the device has")
 
-// DeviceEnvironment names the variable that says what a process and those that it starts compute on, where that is not left
-// to them: cpu keeps them from GPUs, and cuda has engines with a library of their own use one.
+// DeviceEnvironment is the environment variable that overrides the choice of device for a process and its children. The
+// value cpu disables GPUs. The value cuda makes engines that have their own library use a GPU.
 const DeviceEnvironment = "TIDEMILL_DEVICE"
 
-// Driver is an engine as a program has it.
+// Driver describes an engine and its availability in this program.
 type Driver struct {
-	Name    string // as a spec names it; a numeric profile begins with it
-	Version string // of the library behind it, if there is one
-	// Err is why the engine cannot be used here, with the way to get it; nil where it can.
+	Name    string // engine name as written in a spec; also the prefix of its numeric profiles
+	Version string // version of the underlying library, if there is one
+	// Err explains why the engine is unavailable here and how to install it. It is nil if the engine is available.
 	Err error
-	// Profiles are the numeric profiles it offers here, the fastest first.
+	// Profiles lists the numeric profiles that the engine offers on this machine, fastest first.
 	Profiles []string
-	// Devices describes what it computes on, where that is not the processor.
+	// Devices describes the devices that the engine uses, other than the CPU.
 	Devices []string
 	// Probe, if not nil, runs a small computation on each device. It returns a *tidemill.InputError for each fault that it finds.
 	Probe func() []error
-	// Compile makes a model of a spec for features of a shape; it may be nil where Err is not. What the engine
-	// does not have is refused with tidemill.ErrInvalid.
+	// Compile builds a model from a spec and a feature shape. It rejects unsupported settings with tidemill.ErrInvalid.
+	// Compile may be nil if Err is set.
 	Compile func(s *tidemill.Spec, shape Shape, o Options) (Model, error)
 }
 
-// Options of a model.
+// Options control how a model is compiled.
 type Options struct {
-	// Profile is the numeric profile to compute with; "" is the driver's fastest.
+	// Profile is the numeric profile to compute with; "" selects the driver's fastest profile.
 	Profile string
-	// Threads is how many threads one Stepper may use, for engines that have their own; 0 is one.
+	// Threads is the number of threads that one Stepper may use, for engines that manage their own threads. 0 means 1.
 	Threads int
-	// Cores are processors that a Stepper of the native engine may compute on while they are idle;
-	// nil is none but its caller's.
+	// Cores is the budget from which a Stepper of the native engine borrows idle cores. If it is nil, the Stepper uses
+	// only the calling goroutine.
 	Cores *Cores
-	// Graph is the file of a spec whose architecture is a graph.
+	// Graph holds the contents of the graph file, if the spec's architecture is a graph.
 	Graph []byte
-	// Gradients: the model is for learning, which GPUs may do where the spec says so; others predict, judge or keep
-	// parameters, and do so on the processor.
+	// Gradients is true if the model is used for training, which may run on GPUs if the spec allows it. Models that
+	// only predict, evaluate or hold parameters run on the CPU.
 	Gradients bool
-	// Isolator, if there is one, makes the models of engines that may end their process, for predicting and
-	// evaluating alone.
+	// Isolator, if set, compiles the models of engines that may crash their process. Such models can only predict and
+	// evaluate.
 	Isolator Isolator
 }
 
-// Isolator makes models that compute in another process. Such a model implements io.Closer, and
-// the dense parameters that it is given must not change. Its Stepper's Step always fails.
+// Isolator compiles models that compute in a separate process. Such a model implements io.Closer, and the dense
+// parameters passed to it must not change. Its Stepper's Step always fails.
 type Isolator interface {
 	Compile(s *tidemill.Spec, shape Shape, o Options) (Model, error)
 }
 
-// Exported is what a Model whose graph came in a file says beside what every Model does.
+// Exported holds the additional methods of a Model that was loaded from a graph file.
 type Exported interface {
-	// Begin returns the values that tensors have before anything is trained, by tensor.
+	// Begin returns the initial values of the tensors, indexed by tensor.
 	Begin() [][]float32
-	// Momentum returns that of a tensor that is a moving statistic, and whether it is one: a batch
-	// turns its value v into momentum·v + what Result.DenseGrads has for it.
+	// Momentum returns the momentum of a tensor and reports whether the tensor is a moving statistic. A batch updates
+	// such a tensor from v to momentum·v + its entry in Result.DenseGrads.
 	Momentum(tensor int) (float32, bool)
 	// Keyed reports whether a Step needs Inputs.Keys.
 	Keyed() bool

@@ -1,9 +1,9 @@
-// Package engine says what a model computes: predictions, losses and gradients of a batch,
-// from inputs that internal/feature made and parameters that ps served. Drivers live below
-// it (native, tensorflow) and all pass enginetest.
+// Package engine defines the interface through which a model computes the predictions, losses and gradients of a batch.
+// The inputs come from internal/feature and the parameters from the parameter servers. The drivers are in subpackages
+// (native, tensorflow, cuda), and all of them pass enginetest.
 //
-// A driver compiles a spec to a Model once; each goroutine that computes has a Stepper of
-// its own, whose buffers it reuses, so that the steady state allocates nothing.
+// A driver compiles a spec to a Model once. Each computing goroutine has its own Stepper, which reuses its buffers, so
+// the steady state allocates nothing.
 package engine
 
 import (
@@ -14,26 +14,26 @@ import (
 
 // Inputs is a batch of N examples after the feature transforms.
 //
-// Fields of an example are either dense numbers or sparse ids. IDs are stored example by
-// example, field by field, in compressed form: field f of example i is
-// IDs[Offsets[i*Fields+f]:Offsets[i*Fields+f+1]], each with the value at the same position of
-// Values (1 for a plain category). The owner is whoever filled it; drivers only read.
+// An example consists of dense numbers and fields of sparse ids. The ids are stored in compressed form, by example and
+// then by field: field f of example i is IDs[Offsets[i*Fields+f]:Offsets[i*Fields+f+1]]. Each id has a value at the
+// same position in Values, which is 1 for a plain category. The code that fills an Inputs owns it; drivers only read
+// it.
 type Inputs struct {
 	N       int
 	Fields  int       // number of sparse fields
 	Width   int       // number of dense numbers per example
 	Dense   []float32 // [N × Width], row-major
 	IDs     []uint64
-	Values  []float32 // len(IDs); empty means all 1
-	Offsets []int32   // len N*Fields+1
+	Values  []float32 // one value per id; empty means that all values are 1
+	Offsets []int32   // start of each field in IDs; has length N*Fields+1
 	Labels  []float32 // [N]: 0/1, a number, or a class index; empty when predicting
 	Weights []float32 // [N]: example weights; empty means all 1
-	// Start is where scores start; only models made by Starting look at it.
+	// Start holds the label statistics from which scores start. Only Starting models read it.
 	Start Start
-	// HuberDelta is that of this batch's losses; 0: the model's.
+	// HuberDelta overrides the model's Huber delta for this batch. 0 keeps the model's value.
 	HuberDelta float32
-	// Keys [N] are what the random numbers of each example are functions of: its place in the
-	// stream (Key). Only a Step of a model with dropout looks at them.
+	// Keys [N] seed each example's random numbers. A key is derived from the example's position in the stream (see
+	// Key). Only Step of a model with dropout reads them.
 	Keys []uint64
 	// Times [N] are the examples' event times in Unix milliseconds, or NoTime. They are filled in with the labels, and only for a
 	// Learner whose label delay is a duration.
@@ -45,7 +45,7 @@ type Inputs struct {
 // NoTime is the event time of an example that has none.
 const NoTime = math.MinInt64
 
-// Key is the key of the example at an offset of a partition.
+// Key returns the random seed of the example at the given partition and offset.
 func Key(seed uint64, partition int, offset int64) uint64 {
 	return tidemill.Mix(tidemill.Mix(seed+uint64(partition)) + uint64(offset))
 }
@@ -58,35 +58,34 @@ func (in *Inputs) Reset(fields, width int) {
 	in.Labels, in.Weights, in.Keys, in.Times = in.Labels[:0], in.Weights[:0], in.Keys[:0], in.Times[:0]
 }
 
-// Lookup is one table's view of a batch: the distinct ids it needs and where each occurrence
-// finds its row.
+// Lookup lists the distinct ids that a batch needs from one table, and maps each occurrence of an id to its row.
 type Lookup struct {
-	Unique []uint64 // distinct ids, in order of first occurrence, or of their shards (Scratch.Sort)
-	Index  []int32  // len(Inputs.IDs): row in Unique, or -1 where the field does not use the table
+	Unique []uint64 // distinct ids, in order of first occurrence, or in shard order after Scratch.Sort
+	Index  []int32  // position in Unique of each of Inputs.IDs; -1 if the id's field does not use the table
 }
 
-// Params is what a batch needs of the model. Rows[t] is [len(Lookup[t].Unique) × dim] of
-// table t, Dense[k] the values of tensor k. Drivers only read.
+// Params holds the model parameters that a batch needs. Rows[t] holds the rows of table t, [len(Lookup[t].Unique) ×
+// dim]. Dense[k] holds the values of tensor k. Drivers only read them.
 type Params struct {
 	Rows  [][]float32
 	Dense [][]float32
 }
 
-// Result receives a step. All slices are owned by the Stepper and valid until its next call.
+// Result holds the output of a step. All slices are owned by the Stepper and valid until its next call.
 type Result struct {
 	// Predictions is [N × Outputs]: probabilities for logistic and softmax, values otherwise.
 	Predictions []float32
-	// Losses is [N], unweighted.
+	// Losses [N] holds the unweighted loss of each example.
 	Losses []float32
-	// RowGrads[t] is laid out as Params.Rows[t]; DenseGrads[k] as Params.Dense[k]. Both are of
-	// Σ weightᵢ·lossᵢ / N, summed in an order that follows from that of the examples, so they do not
-	// depend on anything but the batch. With dropout, that loss is of the units kept; Predictions and Losses are of all.
+	// RowGrads[t] has the layout of Params.Rows[t], and DenseGrads[k] that of Params.Dense[k]. Both are gradients of Σ
+	// weightᵢ·lossᵢ / N. The order of summation is determined by the order of the examples, so the gradients depend
+	// only on the batch. Dropout applies only to the gradients; Predictions and Losses are computed with all units.
 	RowGrads   [][]float32
 	DenseGrads [][]float32
-	// Moving says which of DenseGrads are no gradients but what the batch adds to a moving
-	// statistic (Exported.Momentum); nil: none.
+	// Moving marks the entries of DenseGrads that are not gradients but the batch's contribution to a moving statistic
+	// (Exported.Momentum). It is nil if there are none.
 	Moving []bool
-	// Delta is what the batch adds to a Learner's state; nil for other models.
+	// Delta is the batch's encoded update to a Learner's state. It is nil for other models.
 	Delta []byte
 }
 
@@ -100,8 +99,8 @@ type Model interface {
 	UsesField(t, f int) bool
 	// Outputs is the number of predictions per example: 1, or the number of classes.
 	Outputs() int
-	// Profile names what the bits of a result depend on: engine, GOARCH, Go version and
-	// instruction level.
+	// Profile returns the numeric profile, which names everything that affects the bits of a result: engine, GOARCH, Go
+	// version and instruction level.
 	Profile() string
 	// NewStepper returns a Stepper with buffers of its own.
 	NewStepper() Stepper
@@ -111,26 +110,25 @@ type Model interface {
 type Stepper interface {
 	// Predict writes [in.N × Outputs] predictions to dst.
 	Predict(dst []float32, in *Inputs, look []Lookup, p *Params)
-	// Evaluate computes predictions and losses as Step does, though that may sum in another order, and
-	// leaves the gradients of the result as they were. Labels must be set.
+	// Evaluate computes predictions and losses like Step, although Step may sum in a different order. It leaves the
+	// gradients in the result unchanged. Labels must be set.
 	Evaluate(in *Inputs, look []Lookup, p *Params) *Result
 	// Step computes predictions, losses and gradients. Labels must be set. The result is
 	// valid until the next call.
 	Step(in *Inputs, look []Lookup, p *Params) *Result
-	// Err is why the last call computed nothing, and whatever it returned is unspecified; nil after
-	// one that did. Engines that cannot fail always return nil.
+	// Err returns the error of the last call, or nil if that call succeeded. After an error, the call's results are
+	// unspecified. Engines that cannot fail always return nil.
 	Err() error
 }
 
-// Shape is what a driver needs to know of the features: their number and how the spec names
-// them.
+// Shape describes the features to a driver: how many there are, and their names in the spec.
 type Shape struct {
-	Fields     int      // sparse fields
-	Width      int      // dense numbers
-	FieldNames []string // len Fields
-	DenseNames []string // len Width
-	IsCross    []bool   // len Fields: a cross goes to the wide part of wide_deep only
-	IsMulti    []bool   // len Fields: an example may have several ids, as texts have words; nil: none may
-	Outputs    int      // classes of a multiclass label, else 1
+	Fields     int      // number of sparse fields
+	Width      int      // number of dense numbers
+	FieldNames []string // name of each sparse field
+	DenseNames []string // name of each dense number
+	IsCross    []bool   // true for each field that is a feature cross; wide_deep uses crosses only in its wide part
+	IsMulti    []bool   // true for each field that can have several ids per example, such as a text; nil if no field can
+	Outputs    int      // number of classes for a multiclass label, otherwise 1
 	Attended   []Attended
 }

@@ -2,61 +2,68 @@ package engine
 
 import "github.com/tidemill/tidemill/ps/optim"
 
-// Learner is a Model that learns more than parameters: what is solved from sums over rows, and what decides
-// which ids a row has. That state has one owner, the job's home shard, which merges what every batch adds to it in
-// partition order, and is part of snapshots and versions.
+// Learner is a Model that has learned state besides its parameters, such as weights solved from sums over rows, and
+// statistics that determine a row's ids. The job's home shard owns that state and merges each batch's update into it in
+// partition order. The state is stored in snapshots and versions.
 type Learner interface {
 	Model
-	// NewLearned returns the state before any row.
+	// NewLearned returns the initial state.
 	NewLearned() Learned
-	// LoadLearned reads what Learned.AppendBinary wrote, or returns an error that wraps tidemill.ErrCorrupt.
+	// LoadLearned decodes the output of Learned.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
 	LoadLearned(data []byte) (Learned, error)
-	// TableRule and TensorRule say how the owner of parameters applies what a Step computed for them.
+	// TableRule and TensorRule return the rules with which a parameter server applies the updates that Step computes.
 	TableRule(table int) optim.Rule
 	TensorRule(tensor int) optim.Rule
-	// ConvertRow fills in dst, a row of one of the model's tables, from src. That is the same row of a model which differs only in
-	// having a label delay where this one has none, or none where this one has.
+	// ConvertRow converts src to dst, a row of one of the model's tables. src is the same row in a model that differs
+	// from this model only in whether it has a label delay.
 	ConvertRow(table int, dst, src []float32)
 }
 
-// Learned is state that a home shard keeps beside parameters. It has one writer at a time.
+// Learned is the state that a home shard keeps in addition to parameters. It has one writer at a time.
 type Learned interface {
-	// Merge adds what one batch has learned. The same deltas in the same order give the same bits. A delta that does
-	// not fit is refused with tidemill.ErrCorrupt, and changes nothing.
+	// Merge applies one batch's update. The same deltas in the same order give the same bits. Merge rejects a malformed
+	// delta with tidemill.ErrCorrupt and leaves the state unchanged.
 	Merge(delta []byte) error
-	// AppendBinary appends all of it, AppendPublic what computing needs.
+	// AppendBinary appends the whole state to dst. AppendPublic appends only the part that steppers need.
 	AppendBinary(dst []byte) ([]byte, error)
 	AppendPublic(dst []byte) ([]byte, error)
 }
 
-// Freezer is a Learned of which some parts stand still once they are learned, such as vocabularies.
+// Freezer is a Learned with parts that stop changing once they are learned, such as vocabularies.
 type Freezer interface {
 	Learned
-	// Frozen names those parts: 0 where there are none yet, and the same number wherever they are the same.
+	// Frozen returns a fingerprint of the frozen parts, or 0 if there are none yet. Equal parts have equal
+	// fingerprints.
 	Frozen() uint64
-	// AppendPublicSince is AppendPublic for a reader that has what known names, and leaves that out.
+	// AppendPublicSince is like AppendPublic, but omits the frozen parts if the reader already has them. known is the
+	// reader's fingerprint.
 	AppendPublicSince(dst []byte, known uint64) ([]byte, error)
 }
 
-// RecentKeeper is a Learned that keeps what only its own next steps need, such as recent rows: that is part of snapshots, and not of versions.
+// RecentKeeper is a Learned that also keeps data needed only for further training, such as recent rows. Snapshots
+// include that data; versions do not.
 type RecentKeeper interface {
 	Learned
-	// AppendRecent appends it; nothing where there is none.
+	// AppendRecent appends the training-only data to dst. It appends nothing if there is none.
 	AppendRecent(dst []byte) ([]byte, error)
-	// LoadRecent reads what AppendRecent wrote of the same state, or returns an error that wraps tidemill.ErrCorrupt.
+	// LoadRecent decodes the output of AppendRecent for the same state, or returns an error that wraps
+	// tidemill.ErrCorrupt.
 	LoadRecent(data []byte) error
 }
 
 // Deriver is the Stepper of a Learner.
 type Deriver interface {
 	Stepper
-	// Use takes over a state, of which data is the public form or all, for the calls that follow. It keeps nothing of data.
+	// Use loads the learned state for subsequent calls. data is the encoding of the whole state or of its public part.
+	// Use does not retain data.
 	Use(data []byte) error
-	// Frozen is that of the Freezer whose state is in use: what it names may be left out of data for the next Use.
+	// Frozen returns the fingerprint of the frozen parts in use (see Freezer). The data for the next Use may omit those
+	// parts.
 	Frozen() uint64
-	// Derive returns the inputs with the ids that they have under the state in use: what Lookups and the other methods
-	// are then called with. Their slices are in's or the Stepper's, and valid until its next Derive.
+	// Derive returns the inputs with the ids that the current state assigns to them. Callers pass the result to Lookups
+	// and to the other methods. Its slices belong to in or to the Stepper, and are valid until the next Derive.
 	Derive(in *Inputs) *Inputs
-	// Final says whether the batch of the Steps that follow is the last of its partition, in a job that ends (TrainSpec.End).
+	// Final sets whether subsequent Steps process the last batch of a partition, in a job that has an end
+	// (TrainSpec.End).
 	Final(last bool)
 }

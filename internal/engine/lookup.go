@@ -7,25 +7,26 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Scratch is the memory that BuildLookup works in. The zero value is ready; one goroutine at
-// a time may use it, for any number of tables and batches.
+// Scratch is the working memory of BuildLookup. The zero value is ready to use. One goroutine at a time may use it, for
+// any number of tables and batches.
 type Scratch struct {
-	runs []int // fields at which uses changes, from 0 to their number
-	// slots is open addressing by linear probing: 0, or the complement of an index into Unique. It is kept as small
-	// as the distinct ids allow, so that it stays in the processor's caches: size is what they need next,
-	// if they are as many as in the call before.
+	runs []int // boundaries of the runs of fields with equal uses; starts with 0 and ends with the number of fields
+	// slots is a hash table with linear probing. A slot holds 0 or the complement of an index into Unique. The table is
+	// kept as small as possible, so that it stays in the CPU caches. size is the number of slots for the next call,
+	// assuming as many distinct ids as in the previous call.
 	slots []uint32
 	size  int
 	uses  []bool
-	// Of Sort: the shard of each id, then where it goes; where a shard's begin; the ids.
+	// Buffers of Sort. place holds each id's shard and later its sorted position, starts holds each shard's first
+	// position, and ids receives the sorted ids.
 	place  []int32
 	starts []int32
 	ids    []uint64
 }
 
-// BuildLookup finds the distinct ids that a table needs of in and writes them, and where each
-// occurrence finds its row, to look, whose slices it reuses. uses says whether a field looks
-// up in the table; it is asked once for each field. In the steady state nothing is allocated.
+// BuildLookup fills look with the distinct ids of in that a table needs, and with the row of each occurrence. It reuses
+// the slices of look and allocates nothing in the steady state. uses reports whether a field uses the table; it is
+// called once per field.
 func BuildLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field int) bool) {
 	look.Unique = look.Unique[:0]
 	look.Index = Sized(look.Index, len(in.IDs))
@@ -77,13 +78,12 @@ func Lookups(look []Lookup, scratch *Scratch, in *Inputs, m Model) []Lookup {
 	return look
 }
 
-// Sort brings the distinct ids of look, all of which have been built, into the order of their shards
-// of v, those of one shard in order of first occurrence. A parameter server finds rows of one shard
-// close to each other, and can serve shards at the same time.
+// Sort orders the distinct ids of a completed lookup by shard, for v shards. Within a shard they stay in order of first
+// occurrence. A parameter server then finds each shard's rows together, and can serve shards in parallel.
 func (s *Scratch) Sort(look *Lookup, v int) {
 	n := len(look.Unique)
 	s.place, s.starts, s.ids = Sized(s.place, n), Sized(s.starts, v+1), Sized(s.ids, n)
-	unique, index, to, starts, sorted := look.Unique, look.Index, s.place[:n], s.starts, s.ids // in registers
+	unique, index, to, starts, sorted := look.Unique, look.Index, s.place[:n], s.starts, s.ids // local copies stay in registers
 	clear(starts)
 	for k, id := range unique {
 		shard := tidemill.ShardOf(id, v)
@@ -106,10 +106,10 @@ func (s *Scratch) Sort(look *Lookup, v int) {
 	}
 }
 
-// fewestSlots is how many slots there are at least.
+// fewestSlots is the minimum size of the hash table.
 const fewestSlots = 16
 
-// begin starts a call with at most n distinct ids.
+// begin sizes and clears the hash table for a call with at most n distinct ids.
 func (s *Scratch) begin(n int) {
 	size := fewestSlots
 	for size < 2*n && size < s.size {
@@ -119,7 +119,7 @@ func (s *Scratch) begin(n int) {
 	clear(s.slots)
 }
 
-// end notes how many slots a call like this one needs.
+// end records the hash table size that this call needed, as the estimate for the next call.
 func (s *Scratch) end(look *Lookup) {
 	s.size = fewestSlots
 	for s.size < 2*(len(look.Unique)+addAtOnce) {
@@ -127,7 +127,7 @@ func (s *Scratch) end(look *Lookup) {
 	}
 }
 
-// addAtOnce is for how many ids add makes room at a time.
+// addAtOnce is the number of ids for which add reserves capacity at a time.
 const addAtOnce = 128
 
 // add writes the positions of ids in look.Unique to index, appending those that are new. At most half
@@ -144,10 +144,11 @@ func (s *Scratch) add(look *Lookup, ids []uint64, index []int32) {
 	}
 }
 
-// place is add where there is room: unique has n ids, and the result is how many it has afterwards.
+// place is the inner loop of add, and requires enough capacity. unique holds n ids on entry; place returns the new
+// count.
 //
-// Whether an id is new cannot be predicted, so no branch depends on it. Each id is first written behind the
-// others, and an empty slot counts as pointing there: the search then ends at an equal id either way.
+// The CPU cannot predict whether an id is new, so no branch depends on that. Each id is first appended to unique, and
+// an empty slot is treated as pointing to that entry. The search thus always ends at an equal id.
 func place(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int32) uint32 {
 	mask := uint64(len(slots) - 1)
 	shift := uint(bits.LeadingZeros64(mask))
@@ -161,20 +162,21 @@ func place(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int3
 			at = position(slots[h], n)
 		}
 		slots[h], index[j] = ^at, int32(at)
-		n += 1 - (at-n)>>31 // one more if at is n
+		n += 1 - (at-n)>>31 // increments n if the id is new (at == n)
 	}
 	return n
 }
 
-// home returns the slot at which the search for an id begins, of 2⁶⁴ >> shift slots.
+// home returns the slot at which the search for an id begins, in a table of 2⁶⁴ >> shift slots.
 func home(id uint64, shift uint) uint64 { return (id ^ id>>32) * 0x9e3779b97f4a7c15 >> (shift & 63) }
 
-// position returns the index that a slot holds, or n if it is empty. It is min(^slot, n), of which the compiler would make a branch.
+// position returns the index stored in a slot, or n if the slot is empty. It equals min(^slot, n), which the compiler
+// would translate to a branch.
 func position(slot, n uint32) uint32 {
 	return ^slot & (n | uint32(-int64(slot)>>63))
 }
 
-// double makes twice as many slots for the distinct ids so far.
+// double doubles the size of the hash table and reinserts the distinct ids.
 func (s *Scratch) double(unique []uint64) {
 	s.slots = Sized(s.slots, 2*len(s.slots))
 	clear(s.slots)
@@ -189,8 +191,7 @@ func (s *Scratch) double(unique []uint64) {
 	}
 }
 
-// Sized returns a slice of length n, s itself where it is large enough. Its contents are
-// unspecified.
+// Sized returns a slice of length n, reusing s if its capacity suffices. The contents are unspecified.
 func Sized[T any](s []T, n int) []T {
 	if cap(s) < n {
 		return make([]T, n, n+n/4)

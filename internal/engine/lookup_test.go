@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// drawInputs makes a batch of ids only.
+// drawInputs returns a random batch that has only ids.
 func drawInputs(t *rapid.T) *Inputs {
 	in := new(Inputs)
 	in.Reset(rapid.IntRange(0, 4).Draw(t, "fields"), 0)
@@ -23,7 +23,7 @@ func drawInputs(t *rapid.T) *Inputs {
 	return in
 }
 
-// naiveLookup is BuildLookup with a map.
+// naiveLookup is a map-based reference implementation of BuildLookup.
 func naiveLookup(in *Inputs, uses []bool) Lookup {
 	var look Lookup
 	at := make(map[uint64]int32)
@@ -45,7 +45,7 @@ func naiveLookup(in *Inputs, uses []bool) Lookup {
 	return look
 }
 
-// One scratch and one lookup serve any batches and tables, one after the other.
+// One Scratch and one Lookup can be reused for any sequence of batches and tables.
 func TestBuildLookup(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var look Lookup
@@ -120,11 +120,11 @@ func BenchmarkBuildLookup(b *testing.B) {
 	}
 }
 
-// BenchmarkLookupOfClicks has batches like those of a click log: about four in ten ids are new to their batch.
+// BenchmarkLookupOfClicks uses batches that resemble a click log: about 40 % of the ids are new to their batch.
 func BenchmarkLookupOfClicks(b *testing.B) {
 	const rows, fields = 1024, 26
 	zipf := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.2, 1, 1e7)
-	batches := make([]Inputs, 64) // more than a branch predictor learns
+	batches := make([]Inputs, 64) // too many batches for the branch predictor to memorize
 	for i := range batches {
 		batches[i] = Inputs{N: rows, Fields: fields}
 		for j := range uint64(rows * fields) {
@@ -140,7 +140,7 @@ func BenchmarkLookupOfClicks(b *testing.B) {
 	b.ReportMetric(float64(len(look.Unique))/(rows*fields), "distinct/id")
 }
 
-// Sorting changes the order of the distinct ids, and neither which there are nor who uses them.
+// Sorting only reorders the distinct ids. The set of ids stays the same, and each occurrence still maps to its id.
 func TestSortLookup(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var look Lookup

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Losses of an architecture.
+// Names of the loss functions.
 const (
 	LossLogistic = "logistic" // ln(1+eᶻ) - y·z of the logit z; predictions are probabilities
 	LossSquared  = "squared"  // ½(p-y)²
@@ -18,32 +18,31 @@ const (
 	LossSoftmax  = "softmax"  // cross-entropy of the class y; predictions are probabilities
 )
 
-// Plan is what the architecture of a spec means: which parameters there are, how they are
-// laid out and which parts of a model use them. It is the same for every driver, so the
-// parameters that one driver trained another can serve.
+// Plan describes the architecture of a spec: its parameters, their layout, and the parts of the model that use them.
+// All drivers use the same plan, so one driver can serve parameters that another trained.
 //
-// An example's scores z [Outputs] are the sum of a bias and of the parts that are not nil.
-// With xⱼ the value of the j-th id of the example, r its row, and d the dense numbers:
+// An example's scores z [Outputs] are the sum of a bias and of the parts that are not nil. Let xⱼ be the value of the
+// example's j-th id, r that id's row, and d the dense numbers:
 //
 //	Wide  z += Σⱼ xⱼ·r[:K]  +  Σ_w d[w]·dense[w,:]
 //	FM    the same, and for each output c, over the k factors f of all ids and dense numbers,
 //	      z[c] += ½ Σ_f ((Σⱼ xⱼ·v[c,f])² - Σⱼ (xⱼ·v[c,f])²), which is Σ_{i<j} <vᵢ,vⱼ>·xᵢ·xⱼ
 //	      (Rendle, ICDM 2010); an id that occurs twice counts as two features
 //	Deep  h₀ = for each field the sum of xⱼ·embedding, then d;  hₗ₊₁ = relu(hₗ·Wₗ + bₗ);
-//	      z += h_last·head. With layer norm, relu is taken of gain·n(hₗ·Wₗ + bₗ) + shift, n
-//	      bringing each example's layer to mean 0 and variance 1 (Ba et al., 2016). In training
-//	      with dropout, a share of each hₗ₊₁ is 0 and the rest divided by what is left (Srivastava
-//	      et al., JMLR 2014); see Keep.
+//	      z += h_last·head. With layer norm, relu is applied to gain·n(hₗ·Wₗ + bₗ) + shift, where n
+//	      normalizes each example's layer to mean 0 and variance 1 (Ba et al., 2016). In training,
+//	      dropout zeroes a fraction of each hₗ₊₁ and divides the rest by the fraction kept
+//	      (Srivastava et al., JMLR 2014); see Keep.
 //
-// The deep part's input h₀ is another one in
+// DLRM gives the deep part a different input h₀:
 //
 //	DLRM  with v₀ = bottom layers of d, and vᵢ each field's Σⱼ xⱼ·embedding: h₀ = v₀, then
 //	      <vᵢ,vⱼ> for i < j in order of j, then i (Naumov et al., 2019)
 //
-// and beside the deep part, on the same input, there is in
+// DCN adds cross layers in parallel to the deep part, on the same input:
 //
-//	DCN   x₀ = h₀;  xₗ₊₁ = x₀ ⊙ (xₗ·Wₗ + bₗ) + xₗ;  z += x_last·cross_head, Wₗ being full or
-//	      Uₗ·Vₗ of a low rank (Wang et al., WWW 2021)
+//	DCN   x₀ = h₀;  xₗ₊₁ = x₀ ⊙ (xₗ·Wₗ + bₗ) + xₗ;  z += x_last·cross_head, where Wₗ is a full matrix
+//	      or a low-rank product Uₗ·Vₗ (Wang et al., WWW 2021)
 //
 // A Plan is immutable.
 type Plan struct {
@@ -51,89 +50,89 @@ type Plan struct {
 	Kind       string
 	Loss       string
 	HuberDelta float32
-	Precision  kernel.Precision // of the factors in the products of hidden and cross layers
-	Outputs    int              // K: classes of softmax loss, else 1
+	Precision  kernel.Precision // precision of the operands in the matrix products of hidden and cross layers
+	Outputs    int              // K: the number of classes with softmax loss, otherwise 1
 
 	Tables  []tidemill.TableSpec
 	Tensors []tidemill.TensorSpec
-	Uses    [][]bool // [table][field]
+	Uses    [][]bool // Uses[table][field] is true if the field looks up rows in the table
 
-	Bias int   // tensor [K]
-	Wide *Wide // nil: no linear part, or it is FM's
+	Bias int   // index of the bias tensor [K]
+	Wide *Wide // linear part; nil if there is none, or if FM includes it
 	FM   *FM
 	Deep *Deep
 
-	Interaction *Interaction // DLRM: makes Deep's input
-	Cross       *Cross       // DCN
-	Attention   *Attention   // nil: no field is attended
+	Interaction *Interaction // DLRM's interaction layer, which produces the input of Deep
+	Cross       *Cross       // DCN's cross layers
+	Attention   *Attention   // attention parameters; nil if no field is attended
 }
 
-// Wide is the linear part. Table and tensor are indexes into the plan, -1 where the features
-// have no sparse fields or no dense numbers.
+// Wide is the linear part of a model. Table and Dense index the plan's tables and tensors. Table is -1 if there are no
+// sparse fields, and Dense is -1 if there are no dense numbers.
 type Wide struct {
-	Table int // dim K
-	Dense int // [Width × K]
+	Table int // table with K weights per row
+	Dense int // tensor of the dense numbers' weights, [Width × K]
 }
 
-// FM is a factorisation machine. A row of its table is the K linear weights, then K×Dim
-// factors. Indexes are -1 as in Wide.
+// FM is a factorisation machine. A row of its table holds K linear weights, then K×Dim factors. Unused indexes are -1,
+// as in Wide.
 type FM struct {
-	Dim          int // factors of each output
-	Table        int // dim K·(1+Dim)
-	Dense        int // [Width × K]
-	DenseFactors int // [Width × K·Dim]
+	Dim          int // number of factors per output
+	Table        int // table with K·(1+Dim) values per row
+	Dense        int // tensor of the dense numbers' linear weights, [Width × K]
+	DenseFactors int // tensor of the dense numbers' factors, [Width × K·Dim]
 }
 
 // Deep is a multi-layer perceptron over embeddings and dense numbers.
 type Deep struct {
-	Table  int   // -1 without fields
-	Fields []int // the fields that are embedded, ascending
+	Table  int   // embedding table; -1 if no field is embedded
+	Fields []int // indexes of the embedded fields, in ascending order
 	Skip   int   // position of the embedding in a row
 	Dim    int   // length of the embedding
-	In     int   // len(Fields)·Dim + Width, or Interaction.Out
+	In     int   // input width: len(Fields)·Dim + Width, or Interaction.Out for DLRM
 	Layers []Layer
-	Head   int // tensor [Layers[last].Out × K]
-	// Dropout is the share of each layer's outputs that is 0 in training.
+	Head   int // output weight tensor, [Layers[last].Out × K]
+	// Dropout is the fraction of each layer's outputs that is set to 0 in training.
 	Dropout float32
 }
 
 // Layer is one hidden layer.
 type Layer struct {
 	In, Out      int
-	Weight, Bias int // tensors [In × Out] and [Out]
-	Gain, Shift  int // tensors [Out] of layer norm, -1 without
+	Weight, Bias int // indexes of the weight tensor [In × Out] and the bias tensor [Out]
+	Gain, Shift  int // layer norm tensors [Out]; -1 without layer norm
 }
 
 // NormEpsilon is added to the variance that layer norm divides by.
 const NormEpsilon = 1e-5
 
-// Interaction is DLRM's. Deep then has neither table nor fields.
+// Interaction is DLRM's layer of pairwise dot products. If a plan has one, its Deep has no table and no fields.
 type Interaction struct {
-	Table  int   // -1 without fields
-	Fields []int // all
+	Table  int   // embedding table; -1 if there are no fields
+	Fields []int // indexes of all sparse fields
 	Dim    int
-	Bottom []Layer // over the dense numbers, the last one Dim wide; empty without numbers
-	// Vectors is their number: one for each field, and one for the bottom layers.
+	Bottom []Layer // layers over the dense numbers, ending with width Dim; empty if there are no dense numbers
+	// Vectors is the number of interacting vectors: one per field, plus one if there are bottom layers.
 	Vectors int
-	Out     int // Dim with bottom layers, and Vectors·(Vectors-1)/2
+	Out     int // output width: Vectors·(Vectors-1)/2, plus Dim if there are bottom layers
 }
 
-// Cross is DCN's, on Deep's input.
+// Cross is DCN's stack of cross layers. It has the same input as Deep.
 type Cross struct {
 	Layers []CrossLayer
-	Head   int // tensor [In × K]
+	Head   int // output weight tensor, [In × K]
 }
 
-// CrossLayer is one cross layer, with one weight or, of a low rank, two.
+// CrossLayer is one cross layer. It has one full weight matrix, or two low-rank factors.
 type CrossLayer struct {
-	Rank        int // 0: full
-	Weight      int // tensor [In × In], -1 of a low rank
-	Left, Right int // tensors [In × Rank] and [Rank × In], -1 of full rank
-	Bias        int // tensor [In]
+	Rank        int // rank of the factors; 0 for a full weight matrix
+	Weight      int // full weight tensor [In × In]; -1 for a low-rank layer
+	Left, Right int // factor tensors [In × Rank] and [Rank × In]; -1 for a full-rank layer
+	Bias        int // bias tensor [In]
 }
 
-// Keep says whether dropout keeps a unit of a layer for the example with a key: a function of
-// its arguments alone, so that the same example has the same units wherever it is trained.
+// Keep reports whether dropout keeps a unit of a layer for the example with the given key. It is a pure function, so an
+// example keeps the same units on whichever worker trains it.
 func Keep(key uint64, layer, unit int, rate float32) bool {
 	u := tidemill.Mix(key ^ tidemill.Mix(uint64(layer+1)<<32|uint64(unit)))
 	return float32(u>>40)/(1<<24) >= rate
@@ -148,34 +147,32 @@ const (
 	maxDim             = 1 << 12
 	maxHidden          = 1 << 16
 	maxLayers          = 32
-	maxTensor          = 1 << 28 // values; 1 GiB
+	maxTensor          = 1 << 28 // maximum number of values in a tensor (1 GiB)
 )
 
-// NewPlan lays the parameters of s out for features of the given shape. A spec that makes no
-// sense is refused with tidemill.ErrInvalid.
+// NewPlan lays out the parameters of s for features of the given shape. It rejects an invalid spec with
+// tidemill.ErrInvalid.
 //
-// Tables and tensors by kind (K outputs, Width dense numbers, k = Architecture.Dim); those
-// that nothing would use, because there are no fields or no dense numbers, are left out:
+// The list below shows the tables and tensors of each kind, with K outputs, Width dense numbers and k =
+// Architecture.Dim. A table is omitted if no field uses it, and a tensor if it would be empty.
 //
 //	linear, logistic, softmax  weights K; dense [Width,K]
 //	fm                         factors K(1+k); dense [Width,K], dense_factors [Width,K·k]
 //	mlp                        embeddings k; hidden1 [In,h₁], hidden1_bias [h₁], …, head [h,K]
-//	wide_deep                  wide K over all fields, embeddings k over those that are no
-//	                           cross; dense, and mlp's tensors
-//	deepfm                     fm's, the factors being mlp's embeddings; mlp's tensors
+//	wide_deep                  wide K over all fields, embeddings k over the fields that are not
+//	                           crosses; dense, and mlp's tensors
+//	deepfm                     fm's parameters, whose factors serve as embeddings; mlp's tensors
 //	dlrm                       embeddings k; bottom1 [Width,b₁], bottom1_bias, …, and mlp's tensors
-//	dcn                        mlp's; cross1 [In,In] or cross1_left [In,r] and cross1_right
+//	dcn                        mlp's parameters; cross1 [In,In] or cross1_left [In,r] and cross1_right
 //	                           [r,In], cross1_bias [In], …, cross_head [In,K]
 //
-// With layer norm, each hidden layer also has hidden1_gain and hidden1_shift [h₁]. With attended
-// fields there are attention and attention_positions; see Attention.
-//
-// and "bias" [K] for all of them.
+// Every kind also has the tensor bias [K]. With layer norm, each hidden layer also has hidden1_gain and hidden1_shift
+// [h₁]. Attended fields add the tensors attention and attention_positions; see Attention.
 func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 	a := s.Architecture
 	p := &Plan{Shape: shape, Kind: a.Kind, HuberDelta: float32(a.HuberDelta)}
 	if shape.Fields < 0 || shape.Width < 0 || len(shape.IsCross) != shape.Fields {
-		return nil, tidemill.Invalid("engine: shape of %d fields and %d dense numbers has %d cross marks",
+		return nil, tidemill.Invalid("engine: shape of %d fields and %d dense numbers has %d IsCross entries",
 			"", shape.Fields, shape.Width, len(shape.IsCross))
 	}
 	if !slices.Contains(planned, a.Kind) {
@@ -194,7 +191,7 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 		return nil, tidemill.Invalid("architecture.init_scale is %v", "give a positive number, such as 0.01", a.InitScale)
 	}
 	if !(a.Dropout >= 0 && a.Dropout < 1) {
-		return nil, tidemill.Invalid("architecture.dropout is %v", "give a share below 1, such as 0.1", a.Dropout)
+		return nil, tidemill.Invalid("architecture.dropout is %v", "give a fraction below 1, such as 0.1", a.Dropout)
 	}
 	if p.Precision, err = precision(a.Precision); err != nil {
 		return nil, err
@@ -207,7 +204,7 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 	default:
 		return nil, unknown("distribution", a.Init, []string{tidemill.Normal, tidemill.Uniform})
 	}
-	b := builder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), still: s.Rules >= tidemill.RulesStart}
+	b := builder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), zeroOutput: s.Rules >= tidemill.RulesStart}
 	switch a.Kind {
 	case tidemill.Linear, tidemill.Logistic, tidemill.Softmax:
 		b.wide("weights")
@@ -271,16 +268,16 @@ func (p *Plan) setLoss(s *tidemill.Spec) error {
 		return tidemill.Invalid("loss logistic needs labels of 0 and 1, and the label type is %s",
 			"use loss squared or huber, or a binary label", label)
 	case p.Kind == tidemill.Logistic && p.Loss != LossLogistic:
-		return tidemill.Invalid("architecture kind logistic has no loss %s", "use kind linear, or a binary label", p.Loss)
+		return tidemill.Invalid("architecture kind logistic does not support loss %s", "use kind linear, or a binary label", p.Loss)
 	case p.Kind == tidemill.Softmax && p.Loss != LossSoftmax:
-		return tidemill.Invalid("architecture kind softmax has no loss %s",
+		return tidemill.Invalid("architecture kind softmax does not support loss %s",
 			"use kind linear or logistic, or label type multiclass", p.Loss)
 	}
 	p.Outputs = 1
 	if p.Loss == LossSoftmax {
 		p.Outputs = p.Shape.Outputs
 		if p.Outputs < 2 || p.Outputs > maxDim {
-			return tidemill.Invalid("a multiclass label with %d classes", fmt.Sprintf("list 2 to %d classes", maxDim), p.Outputs)
+			return tidemill.Invalid("the multiclass label has %d classes", fmt.Sprintf("list 2 to %d classes", maxDim), p.Outputs)
 		}
 	}
 	if s.Architecture.HuberDelta == 0 {
@@ -292,7 +289,7 @@ func (p *Plan) setLoss(s *tidemill.Spec) error {
 	return nil
 }
 
-// precision returns the kernels' of a name.
+// precision returns the kernel precision for a precision name in a spec.
 func precision(name string) (kernel.Precision, error) {
 	switch name {
 	case "", tidemill.Float32, tidemill.TF32:
@@ -317,7 +314,7 @@ func sizes(a tidemill.Architecture) (dim int, hidden []int, err error) {
 	return dim, hidden, widths("hidden", hidden)
 }
 
-// widths checks a list of layers.
+// widths validates a list of layer widths. key names the list in error messages.
 func widths(key string, layers []int) error {
 	if len(layers) > maxLayers {
 		return tidemill.Invalid("architecture.%s has %d layers", fmt.Sprintf("give at most %d", maxLayers), key, len(layers))
@@ -341,11 +338,11 @@ func unknown(what, name string, known []string) error {
 // builder adds parts to a plan.
 type builder struct {
 	*Plan
-	maxRows int64
-	initial tidemill.Init // of factors and embeddings
-	norm    bool          // layer norm in hidden layers
-	still   bool          // what a model adds to where its scores start is 0 at first (tidemill.RulesStart)
-	dropout float32
+	maxRows    int64
+	initial    tidemill.Init // initializer of factors and embeddings
+	norm       bool          // true if hidden layers use layer norm
+	zeroOutput bool          // output weights start at 0, so a new model predicts the baseline (tidemill.RulesStart)
+	dropout    float32
 }
 
 // table adds a table over the chosen fields, or returns -1 when there are none.
@@ -405,8 +402,8 @@ func (b *builder) embeddings(dim int, uses func(f int) bool) *Deep {
 	return d
 }
 
-// deep adds the layers over d's embeddings: normal initial weights with variance 2/In for
-// the rectified layers (He et al., ICCV 2015) and 1/In for the head, biases of zero.
+// deep adds the hidden layers and the head on top of d's embeddings. ReLU layers start with normal weights of variance
+// 2/In (He et al., ICCV 2015) and zero biases. outputInit initializes the head.
 func (b *builder) deep(d *Deep, hidden []int) error {
 	if b.Interaction == nil {
 		d.In = len(d.Fields)*d.Dim + b.Shape.Width
@@ -417,20 +414,21 @@ func (b *builder) deep(d *Deep, hidden []int) error {
 	}
 	d.Layers, d.Dropout = b.layers("hidden", d.In, hidden, b.norm), b.dropout
 	in := hidden[len(hidden)-1]
-	d.Head = b.tensor("head", b.last(in), in, b.Outputs)
+	d.Head = b.tensor("head", b.outputInit(in), in, b.Outputs)
 	b.Deep = d
 	return nil
 }
 
-// last returns how weights begin that nothing but a sum comes after: normal with variance 1/in, or at 0.
-func (b *builder) last(in int) tidemill.Init {
-	if b.still {
+// outputInit returns the initializer for weights that feed the scores without a further activation: zero if
+// b.zeroOutput is set, otherwise normal with variance 1/in.
+func (b *builder) outputInit(in int) tidemill.Init {
+	if b.zeroOutput {
 		return tidemill.Init{}
 	}
 	return tidemill.Init{Kind: tidemill.InitNormal, Scale: float32(math.Sqrt(1 / float64(in)))}
 }
 
-// layers adds a stack of rectified layers.
+// layers adds a stack of ReLU layers.
 func (b *builder) layers(name string, in int, widths []int, norm bool) []Layer {
 	var layers []Layer
 	for i, out := range widths {
@@ -473,7 +471,7 @@ func (b *builder) dlrm(dim int, bottom, hidden []int) error {
 	}
 	x.Out += x.Vectors * (x.Vectors - 1) / 2
 	if x.Out == 0 {
-		return tidemill.Invalid("architecture kind dlrm has nothing to cross", "add a second feature")
+		return tidemill.Invalid("architecture kind dlrm has too few features to compute interactions", "add a second feature")
 	}
 	b.Interaction = x
 	return b.deep(&Deep{Table: -1, In: x.Out}, hidden)
@@ -495,20 +493,20 @@ func (b *builder) cross(layers, rank int) error {
 		name := fmt.Sprintf("cross%d", i+1)
 		l := CrossLayer{Rank: rank, Weight: -1, Left: -1, Right: -1}
 		if rank == 0 {
-			l.Weight = b.tensor(name, b.last(in), in, in)
+			l.Weight = b.tensor(name, b.outputInit(in), in, in)
 		} else {
-			l.Left = b.tensor(name+"_left", b.last(in), in, rank)
+			l.Left = b.tensor(name+"_left", b.outputInit(in), in, rank)
 			l.Right = b.tensor(name+"_right", begin, rank, in)
 		}
 		l.Bias = b.tensor(name+"_bias", tidemill.Init{}, in)
 		b.Cross.Layers = append(b.Cross.Layers, l)
 	}
-	b.Cross.Head = b.tensor("cross_head", b.last(in), in, b.Outputs)
+	b.Cross.Head = b.tensor("cross_head", b.outputInit(in), in, b.Outputs)
 	return nil
 }
 
-// MustFit panics unless a stepper's arguments have the shapes of the plan and of each other. It costs a
-// few comparisons per batch; in itself is trusted to satisfy Inputs.Check. The message begins with engine.
+// MustFit panics unless the shapes of a stepper's arguments match the plan and each other. It costs a few comparisons
+// per batch, and assumes that in satisfies Inputs.Check. The panic message begins with the engine name.
 func (p *Plan) MustFit(engine string, in *Inputs, look []Lookup, params *Params) {
 	if in.Fields != p.Shape.Fields || in.Width != p.Shape.Width {
 		panic(engine + ": inputs do not have the shape that the model was compiled for")
@@ -523,7 +521,7 @@ func (p *Plan) MustFit(engine string, in *Inputs, look []Lookup, params *Params)
 	}
 	for k := range p.Tensors {
 		if len(params.Dense[k]) != p.Tensors[k].Len() {
-			panic(engine + ": tensor " + p.Tensors[k].Name + " does not have its length")
+			panic(engine + ": tensor " + p.Tensors[k].Name + " has the wrong length")
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// TestPlanLayout pins names, shapes and uses: they are what a stored model is read by.
+// TestPlanLayout pins the names, shapes and field uses of parameters, because reading a stored model depends on them.
 func TestPlanLayout(t *testing.T) {
 	mixed := Shape{Fields: 3, Width: 2, IsCross: []bool{false, true, false}, Outputs: 1}
 	sparse := Shape{Fields: 3, IsCross: []bool{false, true, false}, Outputs: 1}
@@ -97,7 +97,7 @@ func TestPlanDefaultsAndInit(t *testing.T) {
 	}
 }
 
-// A refusal names what is wrong and what to do, once.
+// An error for an invalid spec states the problem and the remedy, each once.
 func TestPlanRefusalText(t *testing.T) {
 	for want, spec := range map[string]*tidemill.Spec{
 		"did you mean logistic?": {Architecture: tidemill.Architecture{Kind: "logistc"}},

@@ -9,20 +9,21 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Start is what the labels so far say. A model made by Starting begins there: its parameters learn what the features
-// add to the base rate, the shares of the classes or the mean, and a number in units of its own deviation.
+// Start holds the statistics of the labels seen so far. A Starting model takes its baseline from them: the base rate,
+// the class frequencies or the mean. Its parameters learn only the difference from that baseline. Regression labels are
+// learned in units of their standard deviation.
 type Start struct {
-	Rows   float64 // with a label so far
-	Weight float64 // of all of them
-	Mean   float64 // of a number, or the share of ones
-	M2     float64 // weighted sum of squared deviations from it
-	// Classes is what the rows of each class weigh.
+	Rows   float64 // number of labeled rows seen so far
+	Weight float64 // total weight of the labeled rows
+	Mean   float64 // mean label; for a binary label, the fraction of positives
+	M2     float64 // weighted sum of squared deviations from Mean
+	// Classes holds the total row weight of each class.
 	Classes []float64
-	// Added: the parameters have the base in them (Starting.Add).
+	// Added is true if the parameters already include the baseline (see Starting.Add).
 	Added bool
 }
 
-// deviation returns the standard deviation of the labels, 0 where they are all equal.
+// deviation returns the standard deviation of the labels, or 0 if they are all equal.
 func (s *Start) deviation() float64 {
 	if s.Weight <= 0 || s.M2 <= 0 {
 		return 0
@@ -30,14 +31,16 @@ func (s *Start) deviation() float64 {
 	return math.Sqrt(s.M2 / s.Weight)
 }
 
-// Starting is a model that begins where the labels say, and in their unit, around one that knows nothing of either.
-// Predictions, losses and labels are in the label's own unit; gradients are of what the inner model learns.
+// Starting wraps a model so that its scores start at the constant baseline, and its regression labels are standardized.
+// The inner model is unaware of both. Predictions, losses and labels are in the label's own unit; gradients are those
+// of the inner model.
 type Starting struct {
 	Model
-	bias  int // tensor
+	bias  int // index of the bias tensor
 	loss  string
-	delta float64 // of huber loss
-	// centred: the unit of numbers stays the label's own, since the inner model cannot be told another HuberDelta.
+	delta float64 // delta of the Huber loss
+	// centred is true if regression labels are only centred and not scaled, because the inner model does not support a
+	// per-batch HuberDelta.
 	centred bool
 }
 
@@ -55,7 +58,7 @@ func NewStarting(m Model, s *tidemill.Spec) *Starting {
 // BiasTensor names the tensor that is added to the scores of every example.
 const BiasTensor = "bias"
 
-// Loss returns the loss of a spec: the one it names, or that of its label's type.
+// Loss returns the loss that a spec names, or else the default loss for its label type.
 func Loss(s *tidemill.Spec) string {
 	switch {
 	case s.Architecture.Loss != "":
@@ -68,7 +71,7 @@ func Loss(s *tidemill.Spec) string {
 	return LossLogistic
 }
 
-// Close gives back what the inner model holds.
+// Close releases the resources of the inner model.
 func (m *Starting) Close() error {
 	if c, ok := m.Model.(io.Closer); ok {
 		return c.Close()
@@ -79,10 +82,11 @@ func (m *Starting) Close() error {
 // NewStepper implements Model.
 func (m *Starting) NewStepper() Stepper { return &startingStepper{Stepper: m.Model.NewStepper(), m: m} }
 
-// numeric reports whether the model predicts numbers, which are learned in a unit of their own.
+// numeric reports whether the model has a regression loss, in which case its labels are standardized.
 func (m *Starting) numeric() bool { return m.loss == LossSquared || m.loss == LossHuber }
 
-// Add returns dense with the base added, which is the same for all that a version answers.
+// Add returns dense with the baseline added to the bias. A version can do this once, because its baseline is the same
+// for all requests.
 func (m *Starting) Add(dense [][]float32, st *Start) [][]float32 {
 	if m.numeric() || st.Rows == 0 {
 		return dense
@@ -92,8 +96,8 @@ func (m *Starting) Add(dense [][]float32, st *Start) [][]float32 {
 	return out
 }
 
-// base writes to dst the bias with the logarithms of what the labels say added. Half a row of each class is taken to
-// have been seen before any was.
+// base writes to dst the bias plus the baseline's log odds, or its log class frequencies. The counts are smoothed with
+// half a row per class.
 func (m *Starting) base(dst, bias []float32, st *Start) []float32 {
 	dst = append(dst[:0], bias...)
 	if m.loss == LossLogistic {
@@ -113,7 +117,7 @@ type startingStepper struct {
 	Stepper
 	m *Starting
 
-	in      Inputs // of the inner model
+	in      Inputs // inputs passed to the inner model
 	labels  []float32
 	weights []float32
 	params  Params
@@ -122,7 +126,7 @@ type startingStepper struct {
 
 // Predict implements Stepper.
 func (s *startingStepper) Predict(dst []float32, in *Inputs, look []Lookup, p *Params) {
-	s.Stepper.Predict(dst, in, look, s.based(in, p))
+	s.Stepper.Predict(dst, in, look, s.withBaseline(in, p))
 	if s.m.numeric() {
 		unit := s.unit(&in.Start)
 		for i, z := range dst {
@@ -141,7 +145,7 @@ func (s *startingStepper) Step(in *Inputs, look []Lookup, p *Params) *Result {
 	return s.compute(in, look, p, s.Stepper.Step, true)
 }
 
-// unit returns the one that numbers are learned in.
+// unit returns the scale by which regression labels are divided for the inner model.
 func (s *startingStepper) unit(st *Start) float64 {
 	if d := st.deviation(); d > 0 && !s.m.centred {
 		return d
@@ -149,8 +153,8 @@ func (s *startingStepper) unit(st *Start) float64 {
 	return 1
 }
 
-// based returns the parameters with the base in them.
-func (s *startingStepper) based(in *Inputs, p *Params) *Params {
+// withBaseline returns the parameters with the baseline added to the bias.
+func (s *startingStepper) withBaseline(in *Inputs, p *Params) *Params {
 	if s.m.numeric() || in.Start.Added || in.Start.Rows == 0 {
 		return p
 	}
@@ -168,16 +172,16 @@ func (s *startingStepper) compute(in *Inputs, look []Lookup, p *Params, inner fu
 			in = &s.in
 			s.weigh(in, 1)
 		}
-		return inner(in, look, s.based(in, p))
+		return inner(in, look, s.withBaseline(in, p))
 	}
 	mean, unit, share := st.Mean, s.unit(st), 1.0
 	if learn {
 		if st.Rows == 0 && in.N > 0 {
-			// Nothing is known before the first label: it only says where to start.
+			// There are no statistics yet, so the first label serves as the mean.
 			mean = float64(in.Labels[0])
 		}
-		// Gradients are by the deviation that the batch's labels leave, so that the first labels, and rare large ones, are no
-		// further away than labels can be.
+		// Scale the gradients by the standard deviation that includes this batch's labels. That bounds the steps caused
+		// by the first labels and by rare large ones.
 		if now := s.deviationWith(in, mean); now > 0 && !s.m.centred {
 			if st.deviation() == 0 {
 				unit = now
@@ -221,8 +225,8 @@ func huber(r, delta float64) float64 {
 	return r * r / 2
 }
 
-// weigh gives in the weights that gradients are multiplied with: by the mean weight so far, so that the unit of weights
-// does not matter, times share.
+// weigh sets the example weights of in, which multiply the gradients. It divides them by the mean weight so far, so
+// that their unit does not matter, and multiplies them by share.
 func (s *startingStepper) weigh(in *Inputs, share float64) {
 	if len(in.Weights) == 0 && share == 1 {
 		return
@@ -241,7 +245,8 @@ func (s *startingStepper) weigh(in *Inputs, share float64) {
 	in.Weights = s.weights
 }
 
-// deviationWith returns the standard deviation of the labels so far and those of in together. mean is that of the former.
+// deviationWith returns the standard deviation of the earlier labels and the labels of in combined. mean is the mean of
+// the earlier labels.
 func (s *startingStepper) deviationWith(in *Inputs, mean float64) float64 {
 	var weight, sum, squares float64
 	for i, y := range in.Labels {

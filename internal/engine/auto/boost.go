@@ -5,28 +5,29 @@ import (
 	"runtime"
 )
 
-// How trees are grown.
+// Limits for growing trees.
 const (
-	mostEdges = 254 // of a column's bins
-	noValue   = 255 // the bin of a missing value
-	leastRows = 5.0 // of a node, in a regression
-	leastInfo = 0.3 // information of a node, for a class
+	mostEdges = 254 // maximum number of bin edges per column
+	noValue   = 255 // bin index of a missing value
+	leastRows = 5.0 // minimum number of rows in a node, for regression
+	leastInfo = 0.3 // minimum Hessian sum of a node, for classification
 )
 
-// boosting is the rows that trees of one class are grown of, a byte for each column.
+// boosting holds the training rows for the trees of one class. Each value is stored as a one-byte bin index.
 type boosting struct {
 	n, columns int
-	bins       []uint8     // [n × columns]
-	edges      [][]float32 // of the bins, by column
-	targets    []float32   // labels, a regression's in deviations
+	bins       []uint8     // bin index of each value, [n × columns]
+	edges      [][]float32 // bin edges, indexed by column
+	targets    []float32   // labels; regression labels are divided by their standard deviation
 	weights    []float32
-	scores     []float32 // of the trees so far
+	scores     []float32 // each row's score under the trees grown so far
 	regression bool
-	rate       float64 // the share of a leaf's Newton step that is taken
+	rate       float64 // learning rate: the fraction of a leaf's Newton step that is applied
 	effort
 }
 
-// fill writes a column's bins: how many edges lie below each value, or noValue.
+// fill computes the bins of column j. A value's bin is the number of edges below it, or noValue if the value is
+// missing.
 func (b *boosting) fill(j int, column, edges []float32) {
 	runtime.Gosched()
 	b.edges[j] = edges
@@ -42,7 +43,7 @@ func (b *boosting) fill(j int, column, edges []float32) {
 	}
 	for i, x := range column {
 		value, low := orderOf(x), 0
-		for half := first; half > 0; half >>= 1 { // the edges before low lie below x
+		for half := first; half > 0; half >>= 1 { // binary search: all edges before index low are less than x
 			low += half & -greater(value, all[uint8(low+half-1)])
 		}
 		if x == missing {
@@ -52,7 +53,7 @@ func (b *boosting) fill(j int, column, edges []float32) {
 	}
 }
 
-// ridge is the information that draws a leaf to 0.
+// ridge returns the L2 regularization that shrinks leaf values towards 0.
 func (b *boosting) ridge() float64 {
 	if b.regression {
 		return 1
@@ -60,8 +61,8 @@ func (b *boosting) ridge() float64 {
 	return 0.5
 }
 
-// miss returns the gradient and the information of a row.
-func (b *boosting) miss(i int) (g, h float32) {
+// gradient returns the weighted residual g and the Hessian h of row i.
+func (b *boosting) gradient(i int) (g, h float32) {
 	w := b.weights[i]
 	if b.regression {
 		return w * (b.targets[i] - b.scores[i]), w
@@ -70,7 +71,8 @@ func (b *boosting) miss(i int) (g, h float32) {
 	return w * (b.targets[i] - q), w * max(q*(1-q), 1e-4)
 }
 
-// logistic returns 1/(1+e⁻ˣ) within 10⁻⁶. The conversions keep its bits the same on every processor.
+// logistic returns 1/(1+e⁻ˣ) with an error below 10⁻⁶. The explicit float32 conversions keep the result identical on
+// every processor.
 func logistic(x float32) float32 {
 	x = min(max(x, -30), 30) * -math.Log2E
 	whole := float32(math.Floor(float64(x)))
@@ -79,11 +81,12 @@ func logistic(x float32) float32 {
 	return 1 / (1 + float32(e*math.Float32frombits(uint32(int32(whole)+127)<<23)))
 }
 
-// settle computes the leaves of a tree from all rows, and adds them to their scores.
-func (b *boosting) settle(leaf []float32, fallen []uint8) {
+// refitLeaves recomputes a tree's leaf values from all rows, and adds them to the rows' scores. fallen holds the leaf
+// index of each row.
+func (b *boosting) refitLeaves(leaf []float32, fallen []uint8) {
 	var sums, infos [leaves]float64
 	for i, at := range fallen {
-		g, h := b.miss(i)
+		g, h := b.gradient(i)
 		sums[at%leaves] += float64(g)
 		infos[at%leaves] += float64(h)
 	}
@@ -95,21 +98,22 @@ func (b *boosting) settle(leaf []float32, fallen []uint8) {
 	}
 }
 
-// pair is a sum of gradients and one of information.
-type pair [2]float32
+// gradPair holds a sum of gradients and a sum of Hessians.
+type gradPair [2]float32
 
-// tried is a column as one tree sees it: neighbouring bins are joined to cells, so that a node has few to compare. Each tree joins
-// them from another bin on, and puts missing values at either end, so all trees together can split anywhere.
-type tried struct {
+// treeColumn is a column as used by one tree. Neighbouring bins are merged into cells, so that a node has few splits to
+// compare. Each tree shifts the cell boundaries randomly and puts missing values at a random end, so the trees together
+// can split at any bin.
+type treeColumn struct {
 	column       int
-	first, cells int // among the cells of all of the tree's columns
-	join, shift  int // bin b is in cell (b + shift) / join, counted from the first of values
-	low          int // 1 where missing values have the first cell, 0 where they have the last
+	first, cells int // range of this column's cells among the cells of all the tree's columns
+	join, shift  int // bin b belongs to cell (b + shift) / join, not counting the cell for missing values
+	low          int // 1 if missing values go to the first cell, 0 if they go to the last
 	cell         [noValue + 1]uint16
 }
 
-// lay joins the bins between so many edges to about most cells.
-func (c *tried) lay(edges, most int, random uint64) {
+// assignCells merges the bins of a column with the given number of edges into about most cells.
+func (c *treeColumn) assignCells(edges, most int, random uint64) {
 	c.join = edges/most + 1
 	c.shift, c.low = int(random>>33)%c.join, int(random>>32&1)
 	c.cells = (edges+c.shift)/c.join + 2
@@ -123,41 +127,43 @@ func (c *tried) lay(edges, most int, random uint64) {
 	c.cell[noValue] = uint16(c.first + (1-c.low)*(c.cells-1))
 }
 
-// cut is a split by bins: a row goes right if its bin plus low, in which noValue wraps to 0, is greater than last.
+// cut is a split in terms of bins. A row goes right if bin + low is greater than last. If low is 1, noValue wraps to 0,
+// so missing values go left.
 type cut struct {
 	column    uint16
 	low, last uint8
 }
 
-// sapling is the memory in which one tree after the other grows.
-type sapling struct {
+// treeBuilder holds the buffers for growing trees one after another.
+type treeBuilder struct {
 	*boosting
-	random  uint64
-	places  []uint16 // all columns, the tree's first
-	tried   []tried
-	width   int      // cells of all tried columns
-	cells   []uint16 // [rows of the tree × tried]
-	misses  []pair   // by row of the tree
-	rows    []int32  // of the tree, those of a node together
-	aside   []int32
-	drawn   []int32   // of all rows, those of the tree, then the others
-	tallies [2][]pair // of this level and the one before, [nodes × width]
-	cuts    [splits]cut
+	random     uint64
+	places     []uint16 // permutation of all columns; the current tree's columns come first
+	tried      []treeColumn
+	width      int        // total number of cells in the current tree's columns
+	cells      []uint16   // cell of each sampled value, [sampled rows × tried]
+	grads      []gradPair // gradient and Hessian of each sampled row
+	rows       []int32    // indexes of the sampled rows, grouped by node
+	aside      []int32
+	drawn      []int32       // indexes of all rows: first the sampled rows, then the others
+	histograms [2][]gradPair // histograms of the current and the previous level, [nodes × width]
+	cuts       [splits]cut
 }
 
-func (s *sapling) draw() uint64 {
+func (s *treeBuilder) draw() uint64 {
 	s.random ^= s.random >> 12
 	s.random ^= s.random << 25
 	s.random ^= s.random >> 27
 	return s.random * 0x2545f4914f6cdd1d
 }
 
-// grow grows the trees of f one after the other, each on some of the rows and of the columns. seed says which.
+// grow grows the trees of f one after another, each on a random sample of rows and columns. seed determines the
+// samples.
 func (b *boosting) grow(f *forest, seed uint64) {
 	k := b.effort.tried
-	s := &sapling{
-		boosting: b, random: seed*2 + 88172645463325252, places: make([]uint16, b.columns), tried: make([]tried, k),
-		cells: make([]uint16, b.n*k), misses: make([]pair, b.n), rows: make([]int32, b.n), aside: make([]int32, b.n), drawn: make([]int32, b.n),
+	s := &treeBuilder{
+		boosting: b, random: seed*2 + 88172645463325252, places: make([]uint16, b.columns), tried: make([]treeColumn, k),
+		cells: make([]uint16, b.n*k), grads: make([]gradPair, b.n), rows: make([]int32, b.n), aside: make([]int32, b.n), drawn: make([]int32, b.n),
 	}
 	for j := range s.places {
 		s.places[j] = uint16(j)
@@ -165,13 +171,13 @@ func (b *boosting) grow(f *forest, seed uint64) {
 	for t := range len(f.leaves) / leaves {
 		s.chooseColumns()
 		m := s.chooseRows()
-		ends := s.branch(f.splits[t*splits:(t+1)*splits], m)
+		ends := s.findSplits(f.splits[t*splits:(t+1)*splits], m)
 		leaf := f.leaves[t*leaves : (t+1)*leaves]
 		for o := range leaf {
 			var g, h float64
 			for _, m := range s.rows[ends[o]:ends[o+1]] {
-				g += float64(s.misses[m][0])
-				h += float64(s.misses[m][1])
+				g += float64(s.grads[m][0])
+				h += float64(s.grads[m][1])
 			}
 			leaf[o] = float32(b.rate * g / (h + b.ridge()))
 			for _, m := range s.rows[ends[o]:ends[o+1]] {
@@ -189,24 +195,24 @@ func (b *boosting) grow(f *forest, seed uint64) {
 	}
 }
 
-// chooseColumns draws the columns of the next tree.
-func (s *sapling) chooseColumns() {
+// chooseColumns samples the columns for the next tree.
+func (s *treeBuilder) chooseColumns() {
 	s.width = 0
 	for a := range s.tried {
 		at := a + int(s.draw()>>33%uint64(s.columns-a))
 		s.places[a], s.places[at] = s.places[at], s.places[a]
 		c := &s.tried[a]
 		c.column, c.first = int(s.places[a]), s.width
-		c.lay(len(s.edges[c.column]), s.mostCells, s.draw())
+		c.assignCells(len(s.edges[c.column]), s.mostCells, s.draw())
 		s.width += c.cells
 	}
-	for i := range s.tallies {
-		s.tallies[i] = grow(s.tallies[i], leaves/2*s.width)
+	for i := range s.histograms {
+		s.histograms[i] = grow(s.histograms[i], leaves/2*s.width)
 	}
 }
 
-// chooseRows draws the rows of the next tree and returns how many they are.
-func (s *sapling) chooseRows() int {
+// chooseRows samples the rows for the next tree and returns their number.
+func (s *treeBuilder) chooseRows() int {
 	m, others, k := 0, s.n, len(s.tried)
 	for i := range s.n {
 		out := greater(order(s.draw()>>56), order(s.share-1))
@@ -214,8 +220,8 @@ func (s *sapling) chooseRows() int {
 		m, others = m+1-out, others-out
 	}
 	for r, i := range s.drawn[:m] {
-		g, h := s.miss(int(i))
-		s.misses[r], s.rows[r] = pair{g, h}, int32(r)
+		g, h := s.gradient(int(i))
+		s.grads[r], s.rows[r] = gradPair{g, h}, int32(r)
 		to, from := s.cells[r*k:][:k], s.bins[int(i)*s.columns:][:s.columns]
 		for a := range to {
 			c := &s.tried[a]
@@ -225,48 +231,49 @@ func (s *sapling) chooseRows() int {
 	return m
 }
 
-// branch finds the splits of a tree of m rows, level by level. Leaf o then has rows[ends[o]:ends[o+1]].
-func (s *sapling) branch(tree []split, m int) (ends [leaves + 1]int) {
+// findSplits finds the splits of a tree over m sampled rows, level by level. Afterwards, leaf o holds
+// rows[ends[o]:ends[o+1]].
+func (s *treeBuilder) findSplits(tree []split, m int) (ends [leaves + 1]int) {
 	ends[1] = m
 	least, w := float32(leastInfo), s.width
 	if s.regression {
 		least = leastRows
 	}
 	for level := range depth {
-		runtime.Gosched() // answers do not wait for trees
+		runtime.Gosched() // yield, so that growing trees does not delay requests
 		nodes := 1 << level
-		now, before := s.tallies[level&1], s.tallies[1-level&1]
+		now, before := s.histograms[level&1], s.histograms[1-level&1]
 		var after [leaves + 1]int
 		for o := range nodes {
 			node, lot, own := nodes-1+o, s.rows[ends[o]:ends[o+1]], now[o*w:][:w]
-			tree[node], s.cuts[node] = split{at: math.MaxInt32}, cut{last: noValue} // all go left
+			tree[node], s.cuts[node] = split{at: math.MaxInt32}, cut{last: noValue} // by default, all rows go left
 			after[2*o+1], after[2*o+2] = ends[o+1], ends[o+1]
 			switch {
 			case level == 0:
-				count(own, lot, s.cells, len(s.tried), s.misses)
+				fillHistogram(own, lot, s.cells, len(s.tried), s.grads)
 			case s.cuts[(node-1)/2].last == noValue:
 				continue
-			case o&1 == 0: // of two children only the one with fewer rows is counted: the other has the rest of their parent's
+			case o&1 == 0: // Compute the histogram only for the smaller sibling. The other sibling's is the parent's minus that histogram.
 				less := o + greater(order(len(lot)), order(ends[o+2]-ends[o+1]))
-				count(now[less*w:][:w], s.rows[ends[less]:ends[less+1]], s.cells, len(s.tried), s.misses)
+				fillHistogram(now[less*w:][:w], s.rows[ends[less]:ends[less+1]], s.cells, len(s.tried), s.grads)
 				subtract(now[(less^1)*w:][:w], before[o/2*w:][:w], now[less*w:][:w])
 			}
-			a, last := best(own, s.tried, least, float32(s.ridge()))
+			a, last := bestSplit(own, s.tried, least, float32(s.ridge()))
 			if a < 0 {
 				continue
 			}
 			tree[node], s.cuts[node] = s.splitAt(&s.tried[a], last)
-			after[2*o+1] = ends[o] + part(lot, s.aside, s.cells[a:], len(s.tried), uint16(s.tried[a].first+last))
+			after[2*o+1] = ends[o] + partitionRows(lot, s.aside, s.cells[a:], len(s.tried), uint16(s.tried[a].first+last))
 		}
 		ends = after
 	}
 	return ends
 }
 
-// splitAt returns the split behind a column's cell, by values and by bins.
-func (s *sapling) splitAt(c *tried, last int) (split, cut) {
+// splitAt returns the split after cell last of a column, both in terms of values and in terms of bins.
+func (s *treeBuilder) splitAt(c *treeColumn, last int) (split, cut) {
 	edges := s.edges[c.column]
-	bin := max(-1, min((last-c.low+1)*c.join-c.shift-1, len(edges))) // the last one that goes left
+	bin := max(-1, min((last-c.low+1)*c.join-c.shift-1, len(edges))) // last bin that goes left
 	at := orderOf(math.MaxFloat32)
 	switch {
 	case bin < 0:
@@ -277,8 +284,8 @@ func (s *sapling) splitAt(c *tried, last int) (split, cut) {
 	return split{at, uint16(c.column + c.low*s.columns)}, cut{uint16(c.column), uint8(c.low), uint8(bin + c.low)}
 }
 
-// count writes the tallies of rows, each of which has k cells.
-func count(own []pair, rows []int32, cells []uint16, k int, misses []pair) {
+// fillHistogram writes the histogram of rows to own. Each row has k cells.
+func fillHistogram(own []gradPair, rows []int32, cells []uint16, k int, misses []gradPair) {
 	clear(own)
 	for _, m := range rows {
 		g, h := misses[m][0], misses[m][1]
@@ -290,17 +297,17 @@ func count(own []pair, rows []int32, cells []uint16, k int, misses []pair) {
 	}
 }
 
-// subtract writes to own what one child has left of its parent.
-func subtract(own, parent, other []pair) {
+// subtract computes a child's histogram, own, as the parent's histogram minus the sibling's.
+func subtract(own, parent, other []gradPair) {
 	parent, other = parent[:len(own)], other[:len(own)]
 	for i := range own {
 		own[i][0], own[i][1] = parent[i][0]-other[i][0], parent[i][1]-other[i][1]
 	}
 }
 
-// best returns the place of the column, and its last cell that goes left, that explain a node's rows best; -1 where none does. Each side
-// needs least information.
-func best(own []pair, columns []tried, least, ridge float32) (column, last int) {
+// bestSplit returns the split of a node that has the largest gain: an index into columns, and the last cell that goes
+// left. The index is -1 if no split helps. The Hessian sum on each side must reach least.
+func bestSplit(own []gradPair, columns []treeColumn, least, ridge float32) (column, last int) {
 	var sum, info float32
 	for _, at := range own[:columns[0].cells] {
 		sum += at[0]
@@ -322,7 +329,8 @@ func best(own []pair, columns []tried, least, ridge float32) (column, last int) 
 			if info-h < least {
 				break
 			}
-			// The gain is g²/left + (sum-g)²/right. It is divided only where it is the greatest.
+			// The gain is g²/left + (sum-g)²/right. The comparison is cross-multiplied, so only a new maximum costs a
+			// division.
 			left, right := h+ridge, info-h+ridge
 			if gain := g*g*right + (sum-g)*(sum-g)*left; gain > most*left*right {
 				most, column, last = gain/(left*right), a, cell
@@ -332,26 +340,26 @@ func best(own []pair, columns []tried, least, ridge float32) (column, last int) 
 	if column < 0 {
 		return -1, 0
 	}
-	// Where empty cells follow, the split lies in their middle.
+	// If the split borders on empty cells, place it in the middle of them.
 	cells, from := own[columns[column].first:][:columns[column].cells-1], last
-	for from > 0 && cells[from][1] < nothing {
+	for from > 0 && cells[from][1] < emptyHessian {
 		from--
 	}
-	for last+1 < len(cells) && cells[last+1][1] < nothing {
+	for last+1 < len(cells) && cells[last+1][1] < emptyHessian {
 		last++
 	}
 	return column, (from + last) / 2
 }
 
-// nothing is less information than a row has.
-const nothing = 5e-5
+// emptyHessian is the Hessian sum below which a cell counts as empty. It is less than the Hessian of one row.
+const emptyHessian = 5e-5
 
-// above is 1 where a > b, else 0.
+// above returns 1 if a > b, and 0 otherwise.
 func above(a, b uint16) int { return int(uint(int(b)-int(a)) >> 63) }
 
-// part puts the rows that go left in front and returns how many they are. Both sides keep their order. cells begins with the column's cell of
-// the first row, and has one every k.
-func part(rows, aside []int32, cells []uint16, k int, last uint16) int {
+// partitionRows moves the rows that go left to the front and returns their number. Both sides keep their order. Row m's
+// cell in the split column is cells[m*k].
+func partitionRows(rows, aside []int32, cells []uint16, k int, last uint16) int {
 	stay, gone := 0, 0
 	for _, m := range rows {
 		rows[stay], aside[gone] = m, m

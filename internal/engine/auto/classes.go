@@ -2,10 +2,10 @@ package auto
 
 import "github.com/tidemill/tidemill/internal/engine"
 
-// This file adds classes to a trained model. Each class has a learner of its own, so the others stay as they are.
+// This file adds classes to a trained model. Each class has its own learner, so the existing classes are unchanged.
 
-// absentRows is the number of rows without it that a new class begins with. Its probability then starts low instead of at one half, and
-// soon follows the rows that come.
+// absentRows is the number of negative rows that a new class is assumed to have seen. Its probability thus starts low
+// instead of at one half, but adapts quickly to new rows.
 const absentRows = 32
 
 // withClasses returns the plan of the same job with another number of classes.
@@ -25,7 +25,7 @@ func (m *Model) Places(table, was int) []int {
 	if !m.plan.embargo() {
 		return places
 	}
-	for i := range old { // the second part of an engine.Dated row, and then its stamp
+	for i := range old { // the second part of an engine.Dated row; its stamp follows below
 		places = append(places, now+i)
 	}
 	return append(places, 2*now)
@@ -48,31 +48,31 @@ func (m *Model) AddClasses(state, recent []byte, was int) (engine.RecentKeeper, 
 		l.publish(k)
 		l.classes[k].slow.w[0] = l.heads[k].odds
 	}
-	each := l.each
-	l.ask(20 * int64(p.inputs)) // as at the start of a job
-	l.each = max(l.each, each)
+	each := l.perRowUntil
+	l.requestPerRowUpdates(20 * int64(p.inputs)) // update the solvers row by row, as at the start of a job
+	l.perRowUntil = max(l.perRowUntil, each)
 	if l.grown.forests != nil {
 		l.grown.set(p, append(l.grown.forests, make([]forest, p.classes-was)...))
 	}
-	s := &l.seasons
-	s.echoes, s.lastRows = append(s.echoes, fresh.seasons.echoes[was:]...), s.lastRows.copyFor(p)
-	if s.seen-s.begun > int64(s.lag()) { // fewer rows are kept now, so the trees that were being grown are due again
+	s := &l.schedule
+	s.correlations, s.lastRows = append(s.correlations, fresh.schedule.correlations[was:]...), s.lastRows.copyFor(p)
+	if s.seen-s.begun > int64(s.lag()) { // fewer rows are kept now, so restart the growth of the pending trees
 		s.begun = 0
 	}
 	return l, nil
 }
 
-// copyFor returns the newest rows in the layout of a plan with more classes. The label averages of these classes are 0, as for a value
-// that was never seen.
+// copyFor returns the newest rows in the layout of a plan with more classes. The label averages of the new classes are
+// 0, like those of an unseen value.
 func (r *lastRows) copyFor(p *plan) lastRows {
-	out, told := newLastRows(p), len(p.told)
+	out, groups := newLastRows(p), len(p.treeGroups)
 	out.seen = r.seen
 	out.reserve(r.seen)
-	was, now := r.plan.classes*told, p.classes*told
-	for i := max(0, r.seen-int64(out.room)); i < r.seen; i++ {
-		from, to := int(i%int64(r.room)), int(i%int64(out.room))
+	was, now := r.plan.classes*groups, p.classes*groups
+	for i := max(0, r.seen-int64(out.capacity)); i < r.seen; i++ {
+		from, to := int(i%int64(r.capacity)), int(i%int64(out.capacity))
 		copy(out.numbers[to*p.numbers:], r.numbers[from*p.numbers:(from+1)*p.numbers])
-		copy(out.codes[to*told:], r.codes[from*told:(from+1)*told])
+		copy(out.codes[to*groups:], r.codes[from*groups:(from+1)*groups])
 		copy(out.averages[to*now:], r.averages[from*was:(from+1)*was])
 		out.labels[to], out.weights[to] = r.labels[from], r.weights[from]
 	}

@@ -8,24 +8,24 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// codec reads or writes values one after the other, little-endian: what is written and how it is read are the same lines of code.
-// Writing must not assign to the values, because trees are grown from them at the same time.
+// codec reads or writes a sequence of little-endian values, so that the same code both encodes and decodes a structure.
+// Writing must not assign to the values, because another goroutine may be growing trees from them.
 type codec struct {
 	data    []byte
 	writing bool
-	aged    bool // the format has the fields of renewal
+	aged    bool // true if the format includes the renewal fields
 	err     error
 }
 
 func corrupt(what string) error { return fmt.Errorf("auto: %s: %w", what, tidemill.ErrCorrupt) }
 
-// next returns the next n bytes to read, or nil, once there are too few.
+// next returns the next n bytes to read. If too few remain, it records an error and returns nil.
 func (c *codec) next(n int) []byte {
 	if c.err != nil {
 		return nil
 	}
 	if len(c.data) < n {
-		c.err = corrupt("the state ends too early")
+		c.err = corrupt("the state is truncated")
 		return nil
 	}
 	b := c.data[:n]
@@ -33,10 +33,10 @@ func (c *codec) next(n int) []byte {
 	return b
 }
 
-// end reports what went wrong, also that something is left.
+// end returns the first decoding error, or an error if unread bytes remain.
 func (c *codec) end() error {
 	if c.err == nil && len(c.data) > 0 {
-		c.err = corrupt("the state goes on after its end")
+		c.err = corrupt("the state has trailing bytes")
 	}
 	return c.err
 }
@@ -49,7 +49,7 @@ func (c *codec) word(v *uint64) {
 	}
 }
 
-// count is a number of things, from 0 to most.
+// count reads or writes a count between 0 and most.
 func (c *codec) count(n *int, most int) {
 	v := uint64(*n)
 	c.word(&v)
@@ -62,7 +62,7 @@ func (c *codec) count(n *int, most int) {
 	}
 }
 
-func (c *codec) whole(v *int64) {
+func (c *codec) int64(v *int64) {
 	w := uint64(*v)
 	if c.word(&w); !c.writing {
 		*v = int64(w)
@@ -109,7 +109,7 @@ func (c *codec) float32(v *float32) {
 	}
 }
 
-// floats is as many as v has.
+// floats reads or writes len(v) values.
 func (c *codec) floats(v []float64) {
 	if c.writing {
 		for _, x := range v {
@@ -138,12 +138,12 @@ func (c *codec) floats32(v []float32) {
 	}
 }
 
-// sized is floats of a slice whose length is only known now.
+// sized is like floats, but first resizes the slice to n when reading.
 func (c *codec) sized(v *[]float64, n int) {
 	if !c.writing {
 		if c.err != nil || len(c.data) < 8*n {
 			n = 0
-			c.err = corrupt("the state ends too early")
+			c.err = corrupt("the state is truncated")
 		}
 		*v = grow(*v, n)
 	}
@@ -154,19 +154,19 @@ func (c *codec) sized32(v *[]float32, n int) {
 	if !c.writing {
 		if c.err != nil || len(c.data) < 4*n {
 			n = 0
-			c.err = corrupt("the state ends too early")
+			c.err = corrupt("the state is truncated")
 		}
 		*v = grow(*v, n)
 	}
 	c.floats32(*v)
 }
 
-// sizedWords is for words what sized32 is for floats.
+// sizedWords is like sized, for uint32 values.
 func (c *codec) sizedWords(v *[]uint32, n int) {
 	if !c.writing {
 		if c.err != nil || len(c.data) < 4*n {
 			n = 0
-			c.err = corrupt("the state ends too early")
+			c.err = corrupt("the state is truncated")
 		}
 		*v = grow(*v, n)
 	}
@@ -175,7 +175,7 @@ func (c *codec) sizedWords(v *[]uint32, n int) {
 	}
 }
 
-// grow returns a slice of length n, s itself where it is large enough. Its contents are unspecified.
+// grow returns a slice of length n, reusing s if its capacity suffices. The contents are unspecified.
 func grow[T any](s []T, n int) []T {
 	if cap(s) < n {
 		return make([]T, n, n+n/4)

@@ -1,38 +1,40 @@
 package auto
 
-// delta is what one batch says to the home shard.
+// delta is the update that one batch sends to the home shard.
 type delta struct {
 	rows    int
-	unset   bool // made before a regression had a label: of its rows only what they are counts
-	final   bool // the last batch of a partition, in a job with trees that ends
+	unset   bool // true if a regression had seen no label yet; the delta then carries only the rows' data, and no scores
+	final   bool // true for a partition's last batch, in a job that has trees and an end
 	choice  int64
-	total   float64   // of the rows' own weights
-	numbers []float32 // [rows × numbers]
-	labels  []float32 // [rows]
-	weights []float64 // [rows], as the learner took them
-	gains   []float64 // [columns]: how much loss each saves by itself; none once pairs are settled
-	codes   []uint32  // [rows × told], the categories of groups that trees see
-	heads   []said    // by class; none of an unset one
+	total   float64      // sum of the rows' original weights
+	numbers []float32    // dense numbers, [rows × numbers]
+	labels  []float32    // label of each row
+	weights []float64    // weight of each row, relative to the average row
+	gains   []float64    // loss saved by each column alone; empty once the choice of pairs is final
+	codes   []uint32     // category codes of the fields that the trees use, [rows × treeGroups]
+	heads   []classDelta // updates indexed by class; not encoded if unset is true
 
-	// Under an embargo: the median event time of the rows or engine.NoTime, and engine.Inputs.Partition.
+	// time is the median event time of the rows, or engine.NoTime. partition is engine.Inputs.Partition. Both are used
+	// only with a label delay.
 	time      int64
 	partition int
 }
 
-// said is a delta's part for one class.
-type said struct {
-	info, sd, prior float64   // that the batch had
-	scores          []float32 // [rows × parts]
-	averages        []float32 // [rows × told]: label averages
+// classDelta is the part of a delta that belongs to one class.
+type classDelta struct {
+	info, sd, prior float64   // label statistics with which the batch was computed (see head)
+	scores          []float32 // scores of the base learners, [rows × parts]
+	averages        []float32 // label averages of the fields that the trees use, [rows × treeGroups]
 	slow            sums
 	pairs           sums
 }
 
-// sums are what a solver takes: every row, or of all of them the sum of weight·miss·x, then one row that stands for all,
-// with their information together, then the sum of weight·x².
+// sums is a batch's input to a solver. If every is true, x holds the inputs of every row. Otherwise x holds three
+// vectors: the sum of weight·residual·x, one representative row, and the sum of weight·x². In that case info is the
+// representative row's Hessian times the batch's total weight.
 type sums struct {
 	every bool
-	x     []float64 // [rows × n] or [3 × n]
+	x     []float64 // [rows × n] if every is true, otherwise [3 × n]
 	info  float64
 }
 
@@ -46,13 +48,13 @@ func (s *sums) walk(c *codec, rows, n int) {
 	}
 }
 
-// mostRows bounds a delta's.
+// mostRows is the maximum number of rows in a delta.
 const mostRows = 1 << 20
 
 func (d *delta) walk(p *plan, c *codec) {
 	c.count(&d.rows, mostRows)
 	c.flag(&d.unset)
-	c.whole(&d.choice)
+	c.int64(&d.choice)
 	c.float(&d.total)
 	c.sized32(&d.numbers, d.rows*p.numbers)
 	c.sized32(&d.labels, d.rows)
@@ -60,22 +62,22 @@ func (d *delta) walk(p *plan, c *codec) {
 	n := len(d.gains)
 	c.count(&n, p.columns)
 	if n != 0 && n != p.columns && c.err == nil {
-		c.err = corrupt("gains of other columns")
+		c.err = corrupt("the number of gains does not match the number of columns")
 	}
 	c.sized(&d.gains, n)
-	c.sizedWords(&d.codes, d.rows*len(p.told))
+	c.sizedWords(&d.codes, d.rows*len(p.treeGroups))
 	if p.parts > boosted {
 		c.flag(&d.final)
 	}
 	if p.embargo() {
-		c.whole(&d.time)
+		c.int64(&d.time)
 		c.count(&d.partition, mostClocks)
 	}
 	if d.unset || d.rows == 0 || c.err != nil {
 		return
 	}
 	for len(d.heads) < p.classes {
-		d.heads = append(d.heads, said{})
+		d.heads = append(d.heads, classDelta{})
 	}
 	for k := range d.heads {
 		h := &d.heads[k]
@@ -83,13 +85,13 @@ func (d *delta) walk(p *plan, c *codec) {
 		c.float(&h.sd)
 		c.float(&h.prior)
 		c.sized32(&h.scores, d.rows*p.parts)
-		c.sized32(&h.averages, d.rows*len(p.told))
+		c.sized32(&h.averages, d.rows*len(p.treeGroups))
 		h.slow.walk(c, d.rows, p.inputs)
 		h.pairs.walk(c, d.rows, headSize)
 	}
 }
 
-// Parts, as a delta has their scores.
+// Indexes of the base learners, in the order in which a delta stores their scores.
 const (
 	slow = iota
 	paired

@@ -8,26 +8,28 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// A window over the label is a number like any other to the parts. They standardize it, clip it and put it into buckets, which loses too
-// much where the last label is nearly the answer. So the mixes also take such a number directly.
+// The base learners treat a windowed aggregate of the label like any other number. They standardize, clip and bucket
+// it, which loses too much if the last label nearly predicts the next. So the ensembles also take such a number as a
+// direct input.
 
-// mostEarlier bounds the earlier labels in a mix, and mostMixed all of its inputs.
+// mostEarlier is the maximum number of earlier labels in an ensemble, and mostMixed the maximum number of all its
+// inputs.
 const (
 	mostEarlier = 4
 	mostMixed   = 1 + mostParts + mostEarlier
 )
 
-// earlierScale multiplies an earlier label's input. The input is a residual, so it is much smaller than the other inputs, and a mix would
-// otherwise need many thousands of rows to learn its weight.
+// earlierScale multiplies the input for an earlier label. The input is a residual, so it is much smaller than the other
+// inputs. Without scaling, an ensemble would need many thousands of rows to learn its weight.
 const earlierScale = 8
 
-// earlier is a number that holds an earlier label, or a mean of such labels.
+// earlier identifies a dense number that holds an earlier label, or a mean of earlier labels.
 type earlier struct {
 	number int
 	shift  float64 // added to the number to get the label as the engine receives it
 }
 
-// earlierLabels finds the first features that are untransformed windows over the label.
+// earlierLabels returns the first features, up to mostEarlier, that are untransformed windowed aggregates of the label.
 func earlierLabels(s *tidemill.Spec, shape engine.Shape) []earlier {
 	if s.Label.Type == tidemill.Multiclass || s.Label.Delay.Forever {
 		return nil
@@ -49,8 +51,8 @@ func earlierLabels(s *tidemill.Spec, shape engine.Shape) []earlier {
 	return all
 }
 
-// mixEarlier writes the inputs that the earlier labels of a row give to a mix: how far each lies from the prediction of the part paired,
-// whose score is given. A missing label gives 0.
+// mixEarlier writes the ensemble inputs for a row's earlier labels to dst. Each input is the scaled difference between
+// the label and the prediction of the pairs learner, whose score is given. A missing label gives 0.
 func (p *plan) mixEarlier(dst []float64, numbers []float32, row int, off, score float64) {
 	if len(p.earlier) == 0 {
 		return

@@ -2,13 +2,16 @@ package auto
 
 import "github.com/tidemill/tidemill/internal/engine"
 
-// A client of a job with a label delay never has the labels of the last rows. If training read them from the tables, every part would learn
-// to rely on an input that is missing in service: in a burst of fraud, the card's label average gives the next label away. So such a job
-// has an embargo. Its table rows are engine.Dated, and batches and versions alike read them as they were when the current epoch began
-// (epochs.go). It has no fast weights, and its progressive predictions are those of the served mix.
+// In a job with a label delay, the labels of the most recent rows are never available at prediction time. If training
+// read them from the tables, every base learner would come to rely on an input that is missing in serving. For example,
+// during a burst of fraud, the card's label average reveals the next label.
+//
+// Such a job therefore has an embargo. Its table rows are engine.Dated, and both training and serving read them as they
+// were when the current epoch began (epochs.go). The job has no fast weights, and the served ensemble makes its
+// progressive predictions.
 
-// settle returns params with plain table rows, which leave out the labels of the current epoch. The result is valid until the next call.
-// Without an embargo it is params.
+// settle returns params with plain table rows, which exclude the labels of the current epoch. The result is valid until
+// the next call. If the job has no embargo, settle returns params itself.
 func (s *stepper) settle(params *engine.Params) *engine.Params {
 	if !s.plan.embargo() {
 		return params
@@ -25,21 +28,22 @@ func (s *stepper) settle(params *engine.Params) *engine.Params {
 	return &s.settled
 }
 
-// withEmbargo is inOrder and read for a job with an embargo. dated are the parameters as pulled, and settled the result of settle.
+// withEmbargo replaces stepInOrder and scoreWords in a job with an embargo. dated holds the parameters as pulled, and
+// settled is the result of settle.
 func (s *stepper) withEmbargo(k int, in *engine.Inputs, look []engine.Lookup, dated, settled *engine.Params) {
 	p, h := s.plan, &s.view.heads[k]
 	if len(p.texts) > 0 {
-		// Steps on the settled weights of words would add up over an epoch and overshoot. So the current weights take the steps, and
-		// only the score for the mix comes from the settled ones.
-		s.read(k, in, look, dated.Rows[words], engine.DatedDim(p.dim(words)), true)
-		s.read(k, in, look, settled.Rows[words], p.dim(words), false)
+		// Gradient steps computed from the settled word weights would add up over an epoch and overshoot. So the steps
+		// use the current weights, and only the ensemble's score uses the settled ones.
+		s.scoreWords(k, in, look, dated.Rows[words], engine.DatedDim(p.dim(words)), true)
+		s.scoreWords(k, in, look, settled.Rows[words], p.dim(words), false)
 	}
 	s.mixServed(k, in)
-	said := s.tellHead(k, in.N)
+	update := s.startClassDelta(k, in.N)
 	dim, grads, index := p.dim(values), s.res.RowGrads[values], look[values].Index
 	for i := range in.N {
 		for part, a := range s.scores[i][:p.parts] {
-			said.scores[i*p.parts+part] = float32(a)
+			update.scores[i*p.parts+part] = float32(a)
 		}
 		if s.delta.unset {
 			continue
@@ -53,8 +57,8 @@ func (s *stepper) withEmbargo(k int, in *engine.Inputs, look []engine.Lookup, da
 	}
 }
 
-// date turns the gradients of plain rows into those of dated rows.
-func (s *stepper) date() {
+// dateGradients converts the gradients of plain rows to the layout of engine.Dated rows.
+func (s *stepper) dateGradients() {
 	stamp := engine.Stamp(s.view.epoch)
 	for t, grads := range s.res.RowGrads {
 		dim := s.plan.dim(t)
@@ -70,22 +74,22 @@ func (s *stepper) date() {
 	}
 }
 
-// switchEmbargo turns the state into that of plan p, which has an embargo where the state's has none, or none where it has.
+// switchEmbargo converts the state to plan p, which differs from the current plan in whether it has an embargo.
 func (l *learned) switchEmbargo(p *plan) {
 	l.plan, l.epoch, l.epochs = p, 0, epochs{began: l.rows}
-	l.seasons = newSeasons(p)
-	l.wait()
+	l.schedule = newTreeSchedule(p)
+	l.postponeTrees()
 	if !p.embargo() {
 		return
 	}
-	// The solvers have learned to rely on labels that they no longer get. With the variances of a young job they unlearn that in a few
-	// thousand rows.
+	// The solvers have learned to rely on labels that they no longer get. Raising their variances to those of a young
+	// job lets them unlearn that within a few thousand rows.
 	by := float64(l.rows) / youngRows
 	for k := range l.classes {
 		c := &l.classes[k]
-		c.slow.doubt(by, 2/float64(p.inputs))
-		c.pairs.doubt(by, 0.1)
-		c.served.doubt(max(by, 100), mixVariance)
+		c.slow.inflateVariance(by, 2/float64(p.inputs))
+		c.pairs.inflateVariance(by, 0.1)
+		c.served.inflateVariance(max(by, 100), mixVariance)
 	}
 }
 

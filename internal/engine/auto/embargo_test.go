@@ -12,8 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// bursts returns n payments, one a second. A stolen card pays ten times, once every 40 rows. The number tells of that with noise, as a
-// windowed count would. The card's id has no lasting worth, and neither has the word that stands for it in a text.
+// bursts returns n payments, one per second. A stolen card pays ten times, once every 40 rows. The dense number is a
+// noisy signal of that, like a windowed count. The card's id has no lasting predictive value, and neither does the word
+// that stands for it in a text.
 func bursts(seed uint64, n int, label string, text bool) *rows {
 	random, r := rand.New(rand.NewPCG(seed, 3)), &rows{width: 1, fields: 2}
 	var stolen uint64
@@ -57,7 +58,8 @@ func (g *rig) clientLoss(t testing.TB, r *rows) (loss float64) {
 	return loss
 }
 
-// With the delay stated, a model does much better on later bursts, and its progressive loss is near what it does there.
+// With the label delay declared, a model does much better on later bursts, and its progressive loss is close to its
+// loss on them.
 func TestEmbargoOnBursts(t *testing.T) {
 	const n = 12_000
 	for _, c := range []struct {
@@ -95,7 +97,7 @@ func TestEmbargoOnBursts(t *testing.T) {
 	}
 }
 
-// A batch is predicted exactly as the version before it would answer.
+// Training predicts a batch exactly as a version made just before that batch would.
 func TestTrainingReadsAsVersionsDo(t *testing.T) {
 	r := bursts(1, 3000, tidemill.Multiclass, true)
 	g := delayedRig(t, tidemill.Delay{Rows: 200}, tidemill.Multiclass, r)
@@ -109,7 +111,7 @@ func TestTrainingReadsAsVersionsDo(t *testing.T) {
 	}
 }
 
-// Words of lasting worth are learned as well as without a delay.
+// Words with lasting predictive value are learned as well with a label delay as without.
 func TestEmbargoKeepsLastingWords(t *testing.T) {
 	reviews := func(seed uint64) *rows {
 		random, r := rand.New(rand.NewPCG(seed, 4)), &rows{width: 1}
@@ -275,7 +277,8 @@ func (g *rig) withDelay(t *testing.T, delay tidemill.Delay, label string, r *row
 	return to
 }
 
-// A job that gains or loses a delay at a warm start first answers as its origin would with all labels.
+// After a warm start that adds or removes a label delay, a job initially predicts like the original job with all labels
+// visible.
 func TestWarmStartKeepsAnswers(t *testing.T) {
 	const label = tidemill.Multiclass
 	r := bursts(1, 4000, label, true)
@@ -288,7 +291,7 @@ func TestWarmStartKeepsAnswers(t *testing.T) {
 	}
 }
 
-// A job that gains a delay soon stops relying on the newest labels.
+// A job that is warm-started with a label delay soon stops relying on the newest labels.
 func TestWarmStartUnlearnsTheLeak(t *testing.T) {
 	const label = tidemill.Binary
 	r, more, later, delay := bursts(1, 24_000, label, false), bursts(3, 2000, label, false), bursts(2, 12_000, label, false), tidemill.Delay{Rows: 3000}

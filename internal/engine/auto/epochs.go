@@ -8,32 +8,34 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// The home shard of a job with a label delay cuts the stream into epochs. An epoch ends when it is as long as the delay, or when the job's
-// age has grown by an eighth, whichever comes first. The second rule lets a job learn from a backlog that is shorter than its delay.
+// The home shard of a job with a label delay divides the stream into epochs. An epoch ends when it is as long as the
+// delay, or when the job's age has grown by an eighth, whichever comes first. The second rule lets a job learn from a
+// backlog that is shorter than its delay.
 const (
 	epochGrowth = 8
-	// foreverRows is the longest epoch at a delay of forever, so that an endless job with that delay still uses new labels.
+	// foreverRows is the maximum length of an epoch, in rows, if the label delay is forever. It ensures that an endless
+	// job with that delay still uses new labels.
 	foreverRows = 1 << 20
-	// mostClocks bounds the partitions that are followed in one epoch, and their numbers.
+	// mostClocks bounds both the number of partitions tracked in one epoch and the partition numbers.
 	mostClocks = 1 << 20
 )
 
 // epochs is the progress of the current epoch.
 type epochs struct {
 	began  int64   // number of rows that the job had learned when the epoch began
-	clocks []clock // by ascending partition; only for a delay in event time
+	clocks []clock // progress of each partition, in ascending order; used only if the delay is a duration
 }
 
 // clock is the progress of one partition in the current epoch. A job that reads its topic as one log has a single partition.
 type clock struct {
 	partition int
-	from      int64 // event time of its first batch in the epoch, in Unix milliseconds
-	rows      int64 // in its batches of the epoch that had a time
-	passed    bool  // its last batch was a delay or more away from the first
+	from      int64 // event time of the partition's first batch in the epoch, in Unix milliseconds
+	rows      int64 // number of the partition's rows in the epoch, counting only batches with an event time
+	passed    bool  // true if the partition's last batch was at least one delay away from its first
 }
 
 func (e *epochs) walk(c *codec) {
-	c.whole(&e.began)
+	c.int64(&e.began)
 	n := len(e.clocks)
 	c.count(&n, mostClocks)
 	for i := 0; i < n && c.err == nil; i++ {
@@ -42,8 +44,8 @@ func (e *epochs) walk(c *codec) {
 		}
 		k := &e.clocks[i]
 		c.count(&k.partition, mostClocks)
-		c.whole(&k.from)
-		c.whole(&k.rows)
+		c.int64(&k.from)
+		c.int64(&k.rows)
 		c.flag(&k.passed)
 	}
 }
@@ -99,7 +101,8 @@ func (l *learned) nextEpoch() {
 	l.epochs = epochs{began: l.rows, clocks: l.epochs.clocks[:0]}
 }
 
-// medianTime returns the median of the batch's event times, which a few wrong ones do not move, or engine.NoTime if it has none.
+// medianTime returns the median of the batch's event times, or engine.NoTime if it has none. The median is robust
+// against a few wrong times.
 func (s *stepper) medianTime(times []int64) int64 {
 	s.times = slices.DeleteFunc(append(s.times[:0], times...), func(t int64) bool { return t == engine.NoTime })
 	if len(s.times) == 0 {

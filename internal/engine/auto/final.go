@@ -1,90 +1,93 @@
 package auto
 
-// end counts the last batch of a partition. After those of all partitions comes the job's last version, which no newer one will replace.
-// So the trees are grown once more, of all rows that are kept, and the served mix leans to them until another row is learned.
-func (l *learned) end() {
-	s := &l.seasons
+// endPartition records that a partition's last batch was merged. Once all partitions have ended, the job makes its
+// final version. For that version the trees are regrown from all retained rows, and the served ensemble shifts weight
+// to them until another row is learned.
+func (l *learned) endPartition() {
+	s := &l.schedule
 	if s.ended++; s.ended < int64(l.plan.ends) {
 		return
 	}
 	if l.plan.embargo() { // the last version uses all labels
 		l.nextEpoch()
 	}
-	if s.ended = 0; s.steps == 0 && s.seen < s.due { // too few rows for any trees
+	if s.ended = 0; s.steps == 0 && s.seen < s.due { // too few rows to grow any trees
 		return
 	}
 	if s.growth != nil {
-		<-s.growth.done // it reads rows that a job which goes on from here overwrites
+		<-s.growth.done // wait for the pending growth, because it reads rows that a resumed job would overwrite
 	}
-	by := l.plan.final
-	if s.seen > 4*int64(s.room) { // the other parts know far more rows than the trees, so more work on these gains little
-		by = l.plan.usual
+	by := l.plan.finalEffort
+	if s.seen > 4*int64(s.capacity) { // the other base learners have seen far more rows than the trees, so extra work on the trees gains little
+		by = l.plan.periodicEffort
 	}
-	g := l.newGrowth(s.seen, s.room, by)
+	g := l.newGrowth(s.seen, s.capacity, by)
 	if l.plan.renews {
-		g.effort.reach = min(g.effort.reach, s.reachInRuns())
+		g.effort.totalRate = min(g.effort.totalRate, s.finalRateLimit())
 	}
 	g.run()
 	l.adopt(g.forests, false)
 	s.growth, s.begun, s.made = nil, 0, s.seen
-	s.steps += 2 - s.steps%2 // the next trees are grown anew
-	s.schedule()
+	s.steps += 2 - s.steps%2 // the next build grows new trees instead of refitting leaves
+	s.setNextDue()
 	for k := range l.classes {
 		if l.grown.of(k) != nil {
-			l.classes[k].lean = s.echoes[k].lean()
+			l.classes[k].lean = s.correlations[k].lean()
 			l.publish(k)
 		}
 	}
 }
 
-// reachInRuns bounds the reach of a job's last trees. Where residuals come in runs, each run is closer to one observation than to many.
-// Early stopping then goes too far, since its rows follow the trained ones at once, and the trees learn single runs by heart.
-func (s *seasons) reachInRuns() float64 {
+// finalRateLimit returns the maximum total learning rate of a job's final trees. If residuals are autocorrelated, a run
+// of similar rows is worth little more than one observation. Early stopping then stops too late, because its validation
+// rows directly follow the training rows, and the trees memorize single runs.
+func (s *treeSchedule) finalRateLimit() float64 {
 	lean := 0.0
-	for k := range s.echoes {
-		lean += s.echoes[k].lean() / float64(len(s.echoes))
+	for k := range s.correlations {
+		lean += s.correlations[k].lean() / float64(len(s.correlations))
 	}
-	return finalReach * (1 - lean) / (1 - leastLean)
+	return finalTotalRate * (1 - lean) / (1 - leastLean)
 }
 
-// The bounds of echo.lean.
+// Bounds on the result of autocorrelation.lean.
 const leastLean, mostLean = 0.1, 0.8
 
-// echo is the autocorrelation of the trees' residuals. It is 0 where rows are independent. Where they come in runs, the parts that learn
-// from every row follow each run. That helps them with the next row, by which the mix weighs them, and not with rows that come long after.
-type echo struct {
-	last           float64 // mean of the last misses
-	cross, squares float64 // sums of miss · last and of miss², in which old rows fade
+// autocorrelation estimates the autocorrelation of the trees' residuals. It is 0 if rows are independent. If similar
+// rows come in runs, the online base learners track each run. That improves their prediction of the next row, by which
+// the ensemble weights them, but not their predictions of much later rows.
+type autocorrelation struct {
+	last           float64 // moving average of the recent residuals
+	cross, squares float64 // exponentially decayed sums of residual · last and of residual²
 }
 
 const (
-	echoRows = 32      // that last is the mean of
-	echoFade = 1 << 15 // rows that the sums remember
+	recentResidualRows = 32      // time constant of the moving average, in rows
+	correlationRows    = 1 << 15 // time constant of the decayed sums, in rows
 )
 
-func (e *echo) add(miss float64) {
-	e.cross += miss*e.last - e.cross/echoFade
-	e.squares += miss*miss - e.squares/echoFade
-	e.last += (miss - e.last) / echoRows
+func (e *autocorrelation) add(miss float64) {
+	e.cross += miss*e.last - e.cross/correlationRows
+	e.squares += miss*miss - e.squares/correlationRows
+	e.last += (miss - e.last) / recentResidualRows
 }
 
-// lean returns the share of the last version's mix that goes over to the trees. Some always does: the mix has only seen trees that
-// lacked the newest rows.
-func (e *echo) lean() float64 {
+// lean returns the fraction of the final version's ensemble weight that moves to the trees. It is never 0, because the
+// ensemble was fitted only to trees that lacked the newest rows.
+func (e *autocorrelation) lean() float64 {
 	if !(e.squares > 0 && e.cross > 0) {
 		return leastLean
 	}
 	return min(leastLean+3*e.cross/e.squares, mostLean)
 }
 
-func (e *echo) walk(c *codec) {
+func (e *autocorrelation) walk(c *codec) {
 	c.float(&e.last)
 	c.float(&e.cross)
 	c.float(&e.squares)
 }
 
-// leaning returns the weights of the served mix with a share of them moved to the trees.
-func leaning(w []float64, share float64) []float64 {
+// shiftToTrees returns the served ensemble's weights w with the fraction share moved to the trees.
+func shiftToTrees(w []float64, share float64) []float64 {
 	out := make([]float64, len(w))
 	add(out, 1-share, w)
 	out[boosted] += share

@@ -17,7 +17,8 @@ func span(from, to int) (at []int) {
 	return at
 }
 
-// train learns the rows from first to next with one worker. With final, the last batch is marked as that of a partition.
+// train learns rows [first, next) with one worker. If final is true, the last batch is marked as the end of its
+// partition.
 func (g *rig) train(t testing.TB, r *rows, first, next int, final bool) {
 	t.Helper()
 	for b := first; b < next; {
@@ -39,7 +40,7 @@ func (g *rig) served(t testing.TB, r *rows, first int) float64 {
 	return sum / float64(r.len()-first)
 }
 
-// numeric are n rows of three numbers from 0 to 1, with the label that f gives them.
+// numeric returns n rows of three numbers between 0 and 1, labeled by f.
 func numeric(n int, f func(i int, x []float32) float64) *rows {
 	r := &rows{width: 3}
 	for i := range n {
@@ -75,18 +76,19 @@ func TestLastTreesWaitForAllPartitions(t *testing.T) {
 	g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
 	g.m.plan.ends = 2
 	g.train(t, r, 0, 690, true)
-	if s := &g.learned.(*learned).seasons; s.made == s.seen {
+	if s := &g.learned.(*learned).schedule; s.made == s.seen {
 		t.Error("the last trees were grown after one of two partitions")
 	}
 	state, recent := store(t, g.learned)
 	g.learned = restore(t, g.m, state, recent)
 	g.train(t, r, 690, 700, true)
-	if s := &g.learned.(*learned).seasons; s.made != s.seen {
+	if s := &g.learned.(*learned).schedule; s.made != s.seen {
 		t.Errorf("the last trees are of %d rows of %d", s.made, s.seen)
 	}
 }
 
-// The state at a job's end survives a restart, and a job that goes on from it has the mix as it was learned.
+// The state at a job's end survives a restart. A job that continues from it uses the learned ensemble weights, without
+// the final shift to the trees.
 func TestGoingOnAfterTheEnd(t *testing.T) {
 	r := numeric(1200, waves)
 	g := newRigBy(t, tidemill.RulesTrees, tidemill.Regression, r, 1, 1)
@@ -100,8 +102,8 @@ func TestGoingOnAfterTheEnd(t *testing.T) {
 		t.Error("other bits after a restart")
 	}
 	g.train(t, r, 800, 1200, false)
-	if l := g.learned.(*learned); !slices.Equal(l.heads[0].served, l.classes[0].served.w) || l.seasons.made <= 800 {
-		t.Errorf("weights %v, learned %v; trees of %d rows", l.heads[0].served, l.classes[0].served.w, l.seasons.made)
+	if l := g.learned.(*learned); !slices.Equal(l.heads[0].served, l.classes[0].served.w) || l.schedule.made <= 800 {
+		t.Errorf("weights %v, learned %v; trees of %d rows", l.heads[0].served, l.classes[0].served.w, l.schedule.made)
 	}
 }
 
@@ -131,7 +133,8 @@ func TestNoiseGetsFewerTrees(t *testing.T) {
 	}
 }
 
-// Trees are grown by bins and predict by values. Both ways give every row the same score, also with missing and infinite values.
+// Trees are grown on bins but predict from values. Both give every row the same score, even with missing and infinite
+// values.
 func TestTreesScoreAsTheyWereGrown(t *testing.T) {
 	const n = 1500
 	r := numeric(n, waves)
@@ -149,18 +152,18 @@ func TestTreesScoreAsTheyWereGrown(t *testing.T) {
 	}
 	p := &plan{numbers: 3, columns: 3, classes: 1, parts: boosted + 1, regression: true}
 	kept := newLastRows(p)
-	kept.add(&delta{rows: n, numbers: r.numbers, labels: r.labels, weights: slices.Repeat([]float64{1}, n), heads: []said{{}}})
-	for _, e := range []effort{p.usual(n), p.final(n)} {
+	kept.add(&delta{rows: n, numbers: r.numbers, labels: r.labels, weights: slices.Repeat([]float64{1}, n), heads: []classDelta{{}}})
+	for _, e := range []effort{p.periodicEffort(n), p.finalEffort(n)} {
 		g := growth{lastRows: *kept, next: n, effort: e}
 		for i := range int32(n) {
 			g.places = append(g.places, i)
 		}
 		b := boosting{n: n, targets: r.labels, weights: kept.weights, scores: make([]float32, n), regression: true, effort: e}
 		f := g.grow(0, &b, 0, 3)
-		v, fallen := make([]order, p.sees()), make([]uint8, f.trees())
+		v, fallen := make([]order, p.treeInputs()), make([]uint8, f.trees())
 		for i := range n {
-			f.see(v, g.row(i, 0))
-			f.fall(fallen, v)
+			f.fillInputs(v, g.row(i, 0))
+			f.findLeaves(fallen, v)
 			if got := f.score(fallen); math.Abs(got-float64(b.scores[i])) > 1e-4 {
 				t.Fatalf("row %d %v: score %g, and %g while the trees were grown", i, r.numbers[3*i:3*i+3], got, b.scores[i])
 			}

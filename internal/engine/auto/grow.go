@@ -8,27 +8,27 @@ import (
 )
 
 const (
-	ranked     = 5.0  // rows of the mean label that a category's mean begins with
-	rarest     = 25   // rows that have a class, or have it not, before trees are grown for it
-	quantileOf = 4096 // rows, at least, that a column's bins are made of
+	priorRows    = 5.0  // weight of the overall mean label in a category's smoothed mean, in rows
+	minClassRows = 25   // minimum number of both positive and negative rows before trees are grown for a class
+	quantileOf   = 4096 // minimum sample size for computing a column's bin edges
 )
 
-// growth makes the trees of each class from the rows from first to next. It reads no state that later rows change.
+// growth builds the trees of each class from rows [first, next). It reads no state that later rows change.
 type growth struct {
-	lastRows              // as it was at next
-	first, next int64     // rows, as recent counts them
-	offs        []float64 // what is subtracted from labels, by class
+	lastRows              // the row buffer as it was at row next
+	first, next int64     // range of training rows, numbered like lastRows.seen
+	offs        []float64 // offset subtracted from the labels, indexed by class
 	old         []forest
-	anew        bool // else only the leaves are
-	unseen      int  // rows at the end that came after the old trees were made
+	anew        bool // true to grow new trees, false to refit only the leaves
+	unseen      int  // number of rows at the end that arrived after the old trees were built
 	effort      effort
-	places      []int32 // of the rows
+	places      []int32 // position of each training row in the ring buffer
 
 	forests []forest
 	done    chan struct{}
 }
 
-// run makes the forests. A class that too few rows have, or have not, keeps its old one.
+// run builds the forests. A class with too few positive or negative rows keeps its old forest.
 func (g *growth) run() {
 	n := int(g.next - g.first)
 	rows := boosting{
@@ -36,7 +36,7 @@ func (g *growth) run() {
 	}
 	g.places = make([]int32, n)
 	for i := range g.places {
-		g.places[i] = int32((g.first + int64(i)) % int64(g.room))
+		g.places[i] = int32((g.first + int64(i)) % int64(g.capacity))
 	}
 	g.forests = slices.Clone(g.old)
 	for k := range g.forests {
@@ -58,7 +58,7 @@ func (g *growth) run() {
 				rows.targets[i] /= float32(sd)
 			}
 		}
-		if !(total > 0 && sd > 0) || !g.plan.regression && (min(with, n-with) < rarest || mean <= 0 || mean >= 1) {
+		if !(total > 0 && sd > 0) || !g.plan.regression && (min(with, n-with) < minClassRows || mean <= 0 || mean >= 1) {
 			continue
 		}
 		base := mean
@@ -70,9 +70,9 @@ func (g *growth) run() {
 		}
 		f := &g.forests[k]
 		if g.anew || len(f.leaves) == 0 {
-			*f = g.grow(k, &rows, mean, g.reach(k, f))
+			*f = g.grow(k, &rows, mean, g.totalRate(k, f))
 		} else {
-			*f = g.again(k, &rows, f)
+			*f = g.refit(k, &rows, f)
 		}
 		f.base = base * sd
 		for i := range f.leaves {
@@ -81,58 +81,62 @@ func (g *growth) run() {
 	}
 }
 
-// Of the rows that trees were not made of, at least fewJudged and at most mostJudged say how many trees help.
-const fewJudged, mostJudged = 20, 4096
+// Early stopping needs at least minValidationRows rows that the trees were not trained on, and samples at most
+// maxValidationRows of them.
+const minValidationRows, maxValidationRows = 20, 4096
 
-// leastHelp is the share of the squared error that trees have to save for each unit of their rates.
-const leastHelp = 0.001
+// minGain is the fraction of the squared error that trees must save per unit of learning rate.
+const minGain = 0.001
 
-// reach returns how far the next trees of class k should go, as the sum of their rates. It is early stopping: the old trees predict the
-// rows that came after them, and the new ones, which have more rows, go somewhat further than the old ones helped.
-func (g *growth) reach(k int, old *forest) float64 {
+// totalRate returns the total learning rate for the next trees of class k. It implements early stopping: the old trees
+// are validated on the rows that arrived after them. The new trees have more rows, so they get a somewhat larger total
+// rate than was best for the old ones.
+func (g *growth) totalRate(k int, old *forest) float64 {
 	trees := old.trees()
 	switch {
 	case trees == 0:
-		return firstReach
-	case g.unseen < max(fewJudged, len(g.places)/16):
+		return firstTotalRate
+	case g.unseen < max(minValidationRows, len(g.places)/16):
 		return old.rate * float64(trees)
 	}
-	p, v, fallen := g.plan, make([]order, g.plan.sees()), make([]uint8, trees)
-	gains, squares := make([]float64, trees), 0.0 // of each tree, after those before it; of the misses of all
-	for i := len(g.places) - g.unseen; i < len(g.places); i += 1 + g.unseen/mostJudged {
+	p, v, fallen := g.plan, make([]order, g.plan.treeInputs()), make([]uint8, trees)
+	// loss saved by each tree, given the earlier trees; sum of the whole forest's squared residuals
+	gains, squares := make([]float64, trees), 0.0
+	for i := len(g.places) - g.unseen; i < len(g.places); i += 1 + g.unseen/maxValidationRows {
 		at := int(g.places[i])
-		old.see(v, g.row(at, k))
-		old.fall(fallen, v)
+		old.fillInputs(v, g.row(at, k))
+		old.findLeaves(fallen, v)
 		y, w, score := p.target(g.labels[at], k)-g.offs[k], float64(g.weights[at]), old.base
 		for t, leaf := range fallen {
 			step := float64(old.leaves[t*leaves+int(leaf)])
-			predicted := score + step/2 // the slope halfway, times the step, is what the loss falls by
+			predicted := score + step/2 // the decrease of the loss is about the gradient at the midpoint times the step
 			if !p.regression {
 				predicted = float64(logistic(float32(predicted)))
 			}
 			gains[t] += w * (y - predicted) * step
 			score += step
 		}
-		miss, _ := p.miss(score, y)
+		miss, _ := p.residual(score, y)
 		squares += w * miss * miss
 	}
 	helped, sum, most := 0, 0.0, 0.0
 	for t, gain := range gains {
-		if sum += gain - leastHelp*old.rate*squares; sum > most {
+		if sum += gain - minGain*old.rate*squares; sum > most {
 			helped, most = t+1, sum
 		}
 	}
 	return 1.5*old.rate*float64(helped) + 1
 }
 
-// again returns f with leaves made of the window's rows, in the same order as when its trees were grown.
-func (g *growth) again(k int, rows *boosting, f *forest) forest {
+// refit returns f with its leaf values recomputed from the current rows. It refits the trees in the order in which they
+// were grown.
+func (g *growth) refit(k int, rows *boosting, f *forest) forest {
 	out := forest{rate: f.rate, splits: f.splits, ranks: f.ranks, leaves: make([]float32, len(f.leaves))}
 	fallen, one := make([]uint8, f.trees()*rows.n), make([]uint8, f.trees())
-	v := make([]order, g.plan.sees())
+	v := make([]order, g.plan.treeInputs())
 	for i := range rows.n {
-		f.see(v, g.row(int(g.places[i]), k))
-		f.fall(one, v)
+		f.fillInputs(v, g.row(int(g.places[i]), k))
+		f.findLeaves(one, v)
 		for t, leaf := range one {
 			fallen[t*rows.n+i] = leaf
 		}
@@ -140,27 +144,27 @@ func (g *growth) again(k int, rows *boosting, f *forest) forest {
 	rows.rate = f.rate
 	for t := range one {
 		runtime.Gosched()
-		rows.settle(out.leaves[t*leaves:(t+1)*leaves], fallen[t*rows.n:(t+1)*rows.n])
+		rows.refitLeaves(out.leaves[t*leaves:(t+1)*leaves], fallen[t*rows.n:(t+1)*rows.n])
 	}
 	return out
 }
 
-// row is what trees of class k can see of the row at a place.
-func (r *lastRows) row(at, k int) seen {
-	told := len(r.plan.told)
-	from := (at*r.plan.classes + k) * told
-	return seen{r.numbers[at*r.plan.numbers : (at+1)*r.plan.numbers], r.codes[at*told : (at+1)*told], r.averages[from : from+told]}
+// row returns the inputs for the trees of class k from position at of the ring buffer.
+func (r *lastRows) row(at, k int) treeInput {
+	groups := len(r.plan.treeGroups)
+	from := (at*r.plan.classes + k) * groups
+	return treeInput{r.numbers[at*r.plan.numbers : (at+1)*r.plan.numbers], r.codes[at*groups : (at+1)*groups], r.averages[from : from+groups]}
 }
 
-// grow returns trees of class k, and how they see categories.
+// grow returns a new forest for class k, including the category ranks that its trees use.
 func (g *growth) grow(k int, rows *boosting, mean, reach float64) forest {
 	p := g.plan
 	trees, rate := g.effort.spread(reach)
 	rows.rate = rate
-	f := forest{rate: rate, splits: make([]split, trees*splits), leaves: make([]float32, trees*leaves), ranks: make([]ranks, len(p.told))}
+	f := forest{rate: rate, splits: make([]split, trees*splits), leaves: make([]float32, trees*leaves), ranks: make([]ranks, len(p.treeGroups))}
 	column := make([]float32, rows.n)
-	if rows.columns == 0 { // numbers are the same for every class
-		rows.columns = p.numbers + len(p.told)
+	if rows.columns == 0 { // the numbers' bins are the same for every class, so compute them once
+		rows.columns = p.numbers + len(p.treeGroups)
 		rows.bins, rows.edges = make([]uint8, rows.n*rows.columns), make([][]float32, rows.columns)
 		for j := range p.numbers {
 			for i, at := range g.places {
@@ -171,19 +175,19 @@ func (g *growth) grow(k int, rows *boosting, mean, reach float64) forest {
 			rows.fill(j, column, quantiles(column))
 		}
 	}
-	for c := range p.told {
+	for c := range p.treeGroups {
 		var edges []float32
 		if codes := g.rank(c, rows, mean); codes != nil {
 			f.ranks[c] = newRanks(codes)
 			for i, at := range g.places {
-				column[i] = f.ranks[c].of(g.codes[int(at)*len(p.told)+c])
+				column[i] = f.ranks[c].of(g.codes[int(at)*len(p.treeGroups)+c])
 			}
 			for rank := range len(codes) - 1 {
 				edges = append(edges, float32(rank))
 			}
 		} else {
 			for i, at := range g.places {
-				column[i] = g.averages[(int(at)*p.classes+k)*len(p.told)+c]
+				column[i] = g.averages[(int(at)*p.classes+k)*len(p.treeGroups)+c]
 			}
 			edges = quantiles(column)
 		}
@@ -193,7 +197,8 @@ func (g *growth) grow(k int, rows *boosting, mean, reach float64) forest {
 	return f
 }
 
-// rank returns the categories of a group in the order of their mean label, or nil where there are more than few.
+// rank returns the categories of a sparse field, ordered by their mean label. It returns nil if there are more than
+// maxCategories.
 func (g *growth) rank(c int, rows *boosting, mean float64) []uint32 {
 	type category struct {
 		code      uint32
@@ -202,16 +207,16 @@ func (g *growth) rank(c int, rows *boosting, mean float64) []uint32 {
 	var all []category
 	var known ranks
 	for i := range rows.n {
-		code := g.codes[int(g.places[i])*len(g.plan.told)+c]
+		code := g.codes[int(g.places[i])*len(g.plan.treeGroups)+c]
 		at := home(code)
 		for known.slots[at] != 0 && all[known.slots[at]-1].code != code {
 			at = (at + 1) % uint32(len(known.slots))
 		}
 		if known.slots[at] == 0 {
-			if len(all) == few {
+			if len(all) == maxCategories {
 				return nil
 			}
-			all = append(all, category{code, ranked * mean, ranked})
+			all = append(all, category{code, priorRows * mean, priorRows})
 			known.slots[at] = uint8(len(all))
 		}
 		one := &all[known.slots[at]-1]
@@ -226,7 +231,8 @@ func (g *growth) rank(c int, rows *boosting, mean float64) []uint32 {
 	return codes
 }
 
-// quantiles returns up to mostEdges values, ascending, that part a column into bins. Each lies halfway between two of the column's values.
+// quantiles returns up to mostEdges ascending bin edges for a column. Each edge lies halfway between two of the
+// column's values.
 func quantiles(column []float32) []float32 {
 	every := max(1, len(column)/quantileOf)
 	var some []float32
@@ -236,7 +242,7 @@ func quantiles(column []float32) []float32 {
 		}
 	}
 	slices.Sort(some)
-	var steps []int // where a greater value begins
+	var steps []int // indexes at which the sorted values increase
 	for i := 1; i < len(some); i++ {
 		if some[i] > some[i-1] {
 			steps = append(steps, i)

@@ -2,14 +2,15 @@ package auto
 
 import "github.com/tidemill/tidemill"
 
-// grown are the trees in force. They change rarely, so they have a number, and whoever has them is not sent them again.
+// grown holds the active trees. They change rarely, so they have a fingerprint, and are not sent again to a reader that
+// already has them.
 type grown struct {
-	number  uint64   // the same wherever they are the same; 0 before there are any
-	forests []forest // by class
-	data    []byte   // their encoded form
+	number  uint64   // fingerprint of the encoded trees; 0 if there are no trees yet
+	forests []forest // one forest per class
+	data    []byte   // encoding of forests
 }
 
-// set puts forests in force.
+// set makes forests the active trees.
 func (g *grown) set(p *plan, forests []forest) {
 	c := codec{writing: true}
 	for k := range forests {
@@ -26,10 +27,11 @@ func (g *grown) of(k int) *forest {
 	return &g.forests[k]
 }
 
-// mostForests bounds the encoded form.
+// mostForests is the maximum size of the encoded trees, in bytes.
 const mostForests = 1 << 30
 
-// walk writes the number and the trees, or leaves those out that the reader knows. It reads over those in force.
+// walk reads or writes the fingerprint and the trees. Writing omits the trees if their fingerprint equals known.
+// Reading skips trees that are already active.
 func (g *grown) walk(p *plan, c *codec, known uint64) {
 	number, size := g.number, len(g.data)
 	if number == known {
@@ -47,7 +49,7 @@ func (g *grown) walk(p *plan, c *codec, known uint64) {
 	case number == 0:
 		*g = grown{}
 	case number != tidemill.Hash(string(data)):
-		c.err = corrupt("the trees are others than their number says")
+		c.err = corrupt("the trees do not match their fingerprint")
 	default:
 		forests := make([]forest, p.classes)
 		from := codec{data: data}

@@ -11,7 +11,7 @@ import (
 // logit returns ln(p/(1-p)).
 func logit(p float64) float64 { return kernel.Log(p / (1 - p)) }
 
-// logSteps has 1/c and ln c for the middles c of 256 even steps from 1 to 2.
+// logSteps holds 1/c and ln c for the midpoints c of 256 equal intervals between 1 and 2.
 var logSteps = func() (steps [256][2]float64) {
 	for i := range steps {
 		c := 1 + (float64(i)+0.5)/256
@@ -20,7 +20,7 @@ var logSteps = func() (steps [256][2]float64) {
 	return steps
 }()
 
-// quickLog returns ln x within 10⁻¹¹, of a positive normal number.
+// quickLog returns ln x with an error below 10⁻¹¹. x must be a positive normal number.
 func quickLog(x float64) float64 {
 	bits := math.Float64bits(x)
 	step := &logSteps[uint8(bits>>44)]
@@ -28,8 +28,8 @@ func quickLog(x float64) float64 {
 	return float64(int(bits>>52)-1023)*math.Ln2 + step[1] + r*(1+r*(r*(1./3)-0.5))
 }
 
-// Derive implements engine.Deriver. The fields of what it returns are the columns, numbers first, then as many pairs as
-// there can be.
+// Derive implements engine.Deriver. The result has one field per column, numbers first, then mostPairs fields for
+// pairs, then one field per text.
 func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	p, v, out := s.plan, s.view, &s.derived
 	fields := p.columns + mostPairs + len(p.texts)
@@ -40,7 +40,7 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	}
 	s.places = grow(s.places, in.N*p.numbers)
 	s.codes = grow(s.codes, p.columns)
-	s.told, s.mixes, s.paired = s.told[:0], grow(s.mixes, p.columns), s.paired[:0]
+	s.treeCodes, s.mixes, s.paired = s.treeCodes[:0], grow(s.mixes, p.columns), s.paired[:0]
 	for _, pair := range v.pairs[:v.chosen] {
 		s.paired = append(s.paired, pair[:]...)
 	}
@@ -67,9 +67,9 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 			out.IDs = append(out.IDs, ids...)
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
 		}
-		for _, g := range p.told {
+		for _, g := range p.treeGroups {
 			code := s.codes[p.numbers+g]
-			s.told = append(s.told, uint32(code>>32^code))
+			s.treeCodes = append(s.treeCodes, uint32(code>>32^code))
 		}
 		for _, c := range s.paired {
 			s.mixes[c] = p.pairHalf(c, s.codes[c])
@@ -91,8 +91,8 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 	return out
 }
 
-// average is the label average of a table row with weight n and label sum sum, as an input: shrunk to the prior by one row's
-// information, relative to it, and 0 for a value never seen.
+// average returns the model input for a table row with total weight n and label sum sum. The input is the label
+// average, smoothed towards the prior and expressed relative to it. It is 0 for an unseen value.
 func (h *head) average(p *plan, n, sum float64) float64 {
 	if n == 0 {
 		return 0
@@ -101,7 +101,7 @@ func (h *head) average(p *plan, n, sum float64) float64 {
 		return (sum - n*h.prior) / ((n + 1) * h.sd)
 	}
 	shrink := 1 / h.info
-	if p.parts > boosted { // the same within 10⁻¹⁰, in a third of the time
+	if p.parts > boosted { // equals the formula below within 10⁻¹⁰, and takes a third of the time
 		yes := sum + shrink*h.prior
 		return quickLog(min(max(yes/max(n+shrink-yes, 1e-9), 1e-9), 1e9)) - h.odds
 	}
@@ -109,7 +109,7 @@ func (h *head) average(p *plan, n, sum float64) float64 {
 	return logit(min(max(q, 1e-9), 1-1e-9)) - h.odds
 }
 
-// inputs fills in x [N × inputs] of a class, and in alone [N × columns] the label average of each column.
+// inputs fills s.x [N × inputs] for class k, and s.alone [N × columns] with the label average of each column.
 func (s *stepper) inputs(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	p, h := s.plan, &s.view.heads[k]
 	dim := p.valueDim()
@@ -134,7 +134,7 @@ func (s *stepper) inputs(k int, in *engine.Inputs, look []engine.Lookup, params 
 		x[0] = 1
 		n := 1
 		for j, place := range s.places[i*p.numbers : (i+1)*p.numbers] {
-			if p.per == 1 { // the average is of no input, and of no use to pairs
+			if p.per == 1 { // the label average is not an input here, so it must not influence the choice of pairs
 				x[n], alone[j] = place.z, 0
 				n++
 				continue
@@ -150,7 +150,8 @@ func (s *stepper) inputs(k int, in *engine.Inputs, look []engine.Lookup, params 
 	}
 }
 
-// residuals fills in z [N × headSize] of a class: 1, the slow part's score, and what it has left unexplained with each pair.
+// residuals fills s.z [N × headSize] for class k. A row holds 1, the slow learner's score, and that learner's mean
+// residual for each pair.
 func (s *stepper) residuals(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	h := &s.view.heads[k]
 	s.z = grow(s.z, in.N*headSize)

@@ -2,20 +2,20 @@ package auto
 
 import "slices"
 
-// lastRows are the last rows, of which trees are grown, in the order in which they were merged.
+// lastRows is a ring buffer of the most recent rows, in merge order. Trees are grown from these rows.
 type lastRows struct {
-	plan *plan
-	room int   // rows that there is memory for
-	seen int64 // rows that ever came
+	plan     *plan
+	capacity int   // maximum number of rows in the buffer
+	seen     int64 // total number of rows ever added
 
-	numbers  []float32 // [room × numbers]
-	codes    []uint32  // [room × told]
-	averages []float32 // [room × classes × told]: label averages as they were when the row came
-	labels   []float32 // [room]
-	weights  []float32 // [room], relative to an average row
+	numbers  []float32 // dense numbers, [capacity × numbers]
+	codes    []uint32  // category codes, [capacity × treeGroups]
+	averages []float32 // label averages at the time each row arrived, [capacity × classes × treeGroups]
+	labels   []float32 // label of each row
+	weights  []float32 // weight of each row, relative to the average row
 }
 
-// Rows that are kept: as many as fit keptBytes, at most mostKept, at least leastKept.
+// The ring buffer holds as many rows as fit in keptBytes, but at least leastKept and at most mostKept.
 const (
 	mostKept  = 9 << 12
 	leastKept = 9 << 6
@@ -24,74 +24,77 @@ const (
 
 func newLastRows(p *plan) *lastRows {
 	r := &lastRows{plan: p}
-	r.room = min(max(keptBytes/r.bytes(), leastKept), mostKept)
+	r.capacity = min(max(keptBytes/r.bytes(), leastKept), mostKept)
 	return r
 }
 
-// bytes is what a row takes.
-func (r *lastRows) bytes() int { return 4 * (r.plan.numbers + (1+r.plan.classes)*len(r.plan.told) + 2) }
+// bytes returns the size of one row.
+func (r *lastRows) bytes() int {
+	return 4 * (r.plan.numbers + (1+r.plan.classes)*len(r.plan.treeGroups) + 2)
+}
 
-// window is of how many rows trees are grown. The rest is room for those that come meanwhile.
-func (r *lastRows) window() int { return r.room / 9 * 8 }
+// window returns the number of rows from which trees are grown. The rest of the buffer takes the rows that arrive
+// during growth.
+func (r *lastRows) window() int { return r.capacity / 9 * 8 }
 
-// reserve makes room for n rows in all, up to all there can be.
+// reserve grows the buffer to hold n rows in total, up to its capacity.
 func (r *lastRows) reserve(n int64) {
 	have, p := len(r.labels), r.plan
-	if n <= int64(have) || have == r.room {
+	if n <= int64(have) || have == r.capacity {
 		return
 	}
-	to := min(r.room, max(2*have, int(min(n, int64(r.room)))))
+	to := min(r.capacity, max(2*have, int(min(n, int64(r.capacity)))))
 	r.numbers = append(make([]float32, 0, to*p.numbers), r.numbers...)[:to*p.numbers]
-	r.codes = append(make([]uint32, 0, to*len(p.told)), r.codes...)[:to*len(p.told)]
-	r.averages = append(make([]float32, 0, to*p.classes*len(p.told)), r.averages...)[:to*p.classes*len(p.told)]
+	r.codes = append(make([]uint32, 0, to*len(p.treeGroups)), r.codes...)[:to*len(p.treeGroups)]
+	r.averages = append(make([]float32, 0, to*p.classes*len(p.treeGroups)), r.averages...)[:to*p.classes*len(p.treeGroups)]
 	r.labels = append(make([]float32, 0, to), r.labels...)[:to]
 	r.weights = append(make([]float32, 0, to), r.weights...)[:to]
 }
 
-// add takes the rows of a batch.
+// add appends the rows of a batch.
 func (r *lastRows) add(d *delta) {
-	p, told := r.plan, len(r.plan.told)
+	p, groups := r.plan, len(r.plan.treeGroups)
 	r.reserve(r.seen + int64(d.rows))
 	for i := range d.rows {
-		at := int(r.seen % int64(r.room))
+		at := int(r.seen % int64(r.capacity))
 		copy(r.numbers[at*p.numbers:], d.numbers[i*p.numbers:(i+1)*p.numbers])
-		copy(r.codes[at*told:], d.codes[i*told:(i+1)*told])
+		copy(r.codes[at*groups:], d.codes[i*groups:(i+1)*groups])
 		for k := range p.classes {
-			copy(r.averages[(at*p.classes+k)*told:], d.heads[k].averages[i*told:(i+1)*told])
+			copy(r.averages[(at*p.classes+k)*groups:], d.heads[k].averages[i*groups:(i+1)*groups])
 		}
 		r.labels[at], r.weights[at] = d.labels[i], float32(d.weights[i])
 		r.seen++
 	}
 }
 
-// walk reads or writes the rows from the oldest on that trees may yet be grown of.
+// walk reads or writes the retained rows, oldest first.
 func (r *lastRows) walk(c *codec) {
-	c.whole(&r.seen)
-	n := int(min(r.seen, int64(r.room)))
-	if c.count(&n, r.room); c.err != nil {
+	c.int64(&r.seen)
+	n := int(min(r.seen, int64(r.capacity)))
+	if c.count(&n, r.capacity); c.err != nil {
 		return
 	}
 	if !c.writing {
 		if r.seen < int64(n) || len(c.data) < 8*n {
-			c.err = corrupt("there are fewer rows than it says")
+			c.err = corrupt("the row count exceeds the stored rows")
 			return
 		}
 		r.reserve(int64(n))
 		if r.seen > int64(n) {
-			r.reserve(int64(r.room))
+			r.reserve(int64(r.capacity))
 		}
 	}
-	p, told := r.plan, len(r.plan.told)
+	p, groups := r.plan, len(r.plan.treeGroups)
 	if c.writing {
 		c.data = slices.Grow(c.data, n*r.bytes())
 	}
 	for i := r.seen - int64(n); i < r.seen; i++ {
-		at := int(i % int64(r.room))
+		at := int(i % int64(r.capacity))
 		c.floats32(r.numbers[at*p.numbers : (at+1)*p.numbers])
-		for g := range told {
-			c.word32(&r.codes[at*told+g])
+		for g := range groups {
+			c.word32(&r.codes[at*groups+g])
 		}
-		c.floats32(r.averages[at*p.classes*told : (at+1)*p.classes*told])
+		c.floats32(r.averages[at*p.classes*groups : (at+1)*p.classes*groups])
 		c.float32(&r.labels[at])
 		c.float32(&r.weights[at])
 	}

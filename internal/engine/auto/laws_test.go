@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// each runs a test by all rules that there are.
-func each(t *testing.T, f func(t *testing.T, rules int)) {
+// forEachEdition runs f as a subtest for each edition of the rules.
+func forEachEdition(t *testing.T, f func(t *testing.T, rules int)) {
 	for rules := tidemill.RulesStart; rules <= tidemill.RulesNow; rules++ {
 		t.Run(fmt.Sprintf("rules %d", rules), func(t *testing.T) {
 			t.Parallel()
@@ -20,7 +20,7 @@ func each(t *testing.T, f func(t *testing.T, rules int)) {
 	}
 }
 
-// loss is the mean progressive loss of rows from a given one on.
+// loss returns the mean progressive loss of the rows from index from on.
 func loss(t *testing.T, rules int, label string, r *rows, classes, workers, from int) float64 {
 	t.Helper()
 	sum, n := 0.0, 0
@@ -43,8 +43,8 @@ func near(t *testing.T, what string, got, want, share float64) {
 	}
 }
 
-// What labels are counted in, what weights are counted in, and how many see a row at the same time, is not what is learned.
-func TestWhatDoesNotMatter(t *testing.T) { each(t, whatDoesNotMatter) }
+// The loss barely depends on the unit of labels, the unit of weights, or the number of concurrent workers.
+func TestWhatDoesNotMatter(t *testing.T) { forEachEdition(t, whatDoesNotMatter) }
 
 func whatDoesNotMatter(t *testing.T, rules int) {
 	const n = 4000
@@ -61,15 +61,15 @@ func whatDoesNotMatter(t *testing.T, rules int) {
 	far := *amounts
 	far.labels = nil
 	for _, y := range amounts.labels {
-		far.labels = append(far.labels, y+1<<20) // a power of two: a float32 keeps what it had of it to 1/8
+		far.labels = append(far.labels, y+1<<20) // at an offset of 2²⁰, a float32 keeps the label to within 1/8
 	}
 	near(t, "labels a million away", loss(t, rules, tidemill.Regression, &far, 1, 1, 1), of, 0.02)
 	near(t, "four at a time", loss(t, rules, tidemill.Binary, binary, 1, 4, 0), plain, 0.05)
 	near(t, "eight at a time", loss(t, rules, tidemill.Regression, amounts, 1, 8, 8), loss(t, rules, tidemill.Regression, amounts, 1, 1, 8), 0.2)
 }
 
-// A column whose unit changes half-way is as useful soon after as before.
-func TestUnitChanges(t *testing.T) { each(t, unitChanges) }
+// If a column's unit changes halfway through the stream, the column soon becomes as useful as before.
+func TestUnitChanges(t *testing.T) { forEachEdition(t, unitChanges) }
 
 func unitChanges(t *testing.T, rules int) {
 	const n = 8000
@@ -81,8 +81,8 @@ func unitChanges(t *testing.T, rules int) {
 	near(t, "another unit", loss(t, rules, tidemill.Binary, r, 1, 1, 6000), plain, 0.08)
 }
 
-// Classes learned one by one are better than their shares alone, and their probabilities are 1 together.
-func TestClasses(t *testing.T) { each(t, classes) }
+// The one-vs-rest learners beat the class frequencies, and their probabilities sum to 1.
+func TestClasses(t *testing.T) { forEachEdition(t, classes) }
 
 func classes(t *testing.T, rules int) {
 	r := planted(3000, 6)
@@ -109,7 +109,8 @@ func classes(t *testing.T, rules int) {
 	}
 }
 
-// A state read again goes on with the same bits, and what is cut off or of another job is refused without a change.
+// A reloaded state continues with the same bits. Truncated data, or data from another job, is rejected and changes
+// nothing.
 func TestState(t *testing.T) {
 	r := planted(700, 7)
 	g := newRig(t, tidemill.Binary, r, 1, 1)
@@ -151,9 +152,10 @@ func TestState(t *testing.T) {
 	}
 }
 
-// Weights stay within reason where rows are odd: labels that hardly differ at first, one that is many times the others, a column
-// that begins to vary late, one that had no gaps. Each is learned about as well as without.
-func TestOddRows(t *testing.T) { each(t, oddRows) }
+// Unusual rows do not destabilize the weights: labels that barely differ at first, an outlier label, a column that
+// begins to vary late, and a column that begins to have missing values. Each case is learned about as well as the
+// ordinary data.
+func TestOddRows(t *testing.T) { forEachEdition(t, oddRows) }
 
 func oddRows(t *testing.T, rules int) {
 	const n = 2000
@@ -189,15 +191,15 @@ func oddRows(t *testing.T, rules int) {
 	}
 }
 
-// Where the columns say nothing, all rows together cost hardly more than knowing their mean label does.
-func TestNothingToLearn(t *testing.T) { each(t, nothingToLearn) }
+// If the columns carry no signal, the total loss is barely above that of the constant baseline.
+func TestNothingToLearn(t *testing.T) { forEachEdition(t, nothingToLearn) }
 
 func nothingToLearn(t *testing.T, rules int) {
 	const n = 600
 	for seed := range uint64(6) {
 		r, other := planted(n, seed+40), planted(n, seed+60)
 		for i := range r.labels {
-			if r.labels[i] = 0; other.labels[i] > 0 && (seed%2 == 0 || i%10 == 0) { // every second time they are rare
+			if r.labels[i] = 0; other.labels[i] > 0 && (seed%2 == 0 || i%10 == 0) { // positives are rare for every second seed
 				r.labels[i] = 1
 			}
 		}
@@ -209,7 +211,7 @@ func nothingToLearn(t *testing.T, rules int) {
 		}
 		got := n * loss(t, rules, tidemill.Binary, r, 1, 1, 0)
 		t.Logf("seed %d: %.1f, of the mean %.1f", seed, got, mean)
-		if !(got < mean+6) { // 2.1, and what rows of a batch do not know of one another
+		if !(got < mean+6) { // the margin is 2.1 for the prior odds, plus the cost of predicting a batch's rows without each other's labels
 			t.Errorf("seed %d: all rows cost %.1f, with the mean label %.1f", seed, got, mean)
 		}
 	}

@@ -10,39 +10,39 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// learned is the whole state. It implements engine.Learned.
+// learned is the complete learned state. It implements engine.Learned.
 type learned struct {
 	*view
-	total   float64  // of all weights
-	columns []column // by number
-	classes []class
-	gains   []float64 // by column, since pairs were last chosen
-	next    int64     // row from which they are chosen again; 0: never
-	skipped int64     // batches that had other pairs than those in force
-	seasons seasons   // of jobs that have trees
-	epochs  epochs    // under an embargo
-	born    int64     // row from which the job's age counts
+	total    float64  // total weight of all rows
+	columns  []column // statistics of each dense number
+	classes  []class
+	gains    []float64    // loss saved by each column since pairs were last chosen
+	next     int64        // row count at which pairs are chosen next; 0 means never
+	skipped  int64        // number of batches that were computed with outdated pairs
+	schedule treeSchedule // schedule and rows for growing trees; used only if the job has trees
+	epochs   epochs       // progress of the current epoch; used only with an embargo
+	born     int64        // row count from which the job's age is measured
 
 	delta   delta
 	scratch []float64
 	sorted  []float32
 }
 
-// column is what is known of a number's values.
+// column holds the statistics of one dense number.
 type column struct {
 	count int64
 	m2    float64 // sum of squared deviations from the mean
-	next  int64   // count at which the edges are looked at again
+	next  int64   // count at which the bucket edges are checked next
 	ring  []float32
 }
 
-// class is what is known of a class beside its head.
+// class holds the state of one class that is not in its public head.
 type class struct {
-	weight, sum float64 // of labels
-	m2          float64 // regression: of deviations from the mean label
+	weight, sum float64 // total row weight, and weighted label sum (the mean label for regression)
+	m2          float64 // sum of squared deviations from the mean label; regression only
 	slow, pairs solver
 	served      solver
-	lean        float64 // share of served that goes to the trees: 0 but at the end of a job
+	lean        float64 // fraction of the served ensemble's weight that moves to the trees; 0 except at the end of a job
 }
 
 func newLearned(p *plan) *learned {
@@ -61,13 +61,13 @@ func newLearned(p *plan) *learned {
 		c.served = newMix(p.servedSize)
 		l.publish(k)
 	}
-	l.ask(20 * int64(p.inputs))
+	l.requestPerRowUpdates(20 * int64(p.inputs))
 	l.scratch = make([]float64, max(p.inputs, headSize))
-	l.seasons = newSeasons(p)
+	l.schedule = newTreeSchedule(p)
 	return l
 }
 
-// Pairs are chosen at this row, and again at ten times as many, up to the last one.
+// Pairs are first chosen at row firstChoice, and again each time the row count has grown tenfold, up to lastChoice.
 const (
 	firstChoice = 200
 	lastChoice  = 20_000
@@ -78,9 +78,9 @@ func (l *learned) walk(c *codec) {
 	c.float(&l.total)
 	for j := range l.columns {
 		col := &l.columns[j]
-		c.whole(&col.count)
+		c.int64(&col.count)
 		c.float(&col.m2)
-		c.whole(&col.next)
+		c.int64(&col.next)
 		c.floats32(col.ring)
 	}
 	for k := range l.classes {
@@ -96,18 +96,18 @@ func (l *learned) walk(c *codec) {
 		}
 	}
 	c.floats(l.gains)
-	c.whole(&l.next)
-	c.whole(&l.skipped)
+	c.int64(&l.next)
+	c.int64(&l.skipped)
 	if l.plan.embargo() {
 		l.epochs.walk(c)
 	}
 	if c.aged {
-		c.whole(&l.born)
+		c.int64(&l.born)
 	}
 }
 
-// format begins the whole state and its public part; a delta has its own, and so have both of a job with trees, and of one
-// with an embargo. A job that renews writes the aged formats, and reads the others too.
+// Every encoded state and delta begins with one of these format numbers. Jobs with trees use the Grown formats, and
+// jobs with an embargo the Dated formats. A job that renews writes the Aged formats, and also reads the others.
 const (
 	formatState       = 1
 	formatDelta       = 2
@@ -122,7 +122,7 @@ const (
 	formatAgedRecent     = 10
 )
 
-// aged returns the format that adds the fields of renewal to another, or the same one if it has no such fields.
+// aged returns the variant of format that includes the renewal fields, or format itself if there is no such variant.
 func aged(format uint64) uint64 {
 	switch format {
 	case formatGrownState:
@@ -150,7 +150,7 @@ func (p *plan) begin(c *codec, format uint64) {
 	is := newest
 	c.word(&is)
 	if c.aged = is != format; c.err == nil && is != format && is != newest {
-		c.err = corrupt("the state is of another kind")
+		c.err = corrupt("the state has an unexpected format")
 	}
 }
 
@@ -165,7 +165,7 @@ func (l *learned) AppendBinary(dst []byte) ([]byte, error) {
 // AppendPublic implements engine.Learned.
 func (l *learned) AppendPublic(dst []byte) ([]byte, error) { return l.AppendPublicSince(dst, 0) }
 
-// Frozen implements engine.Freezer. It names the trees.
+// Frozen implements engine.Freezer. It returns the fingerprint of the trees.
 func (l *learned) Frozen() uint64 { return l.grown.number }
 
 // AppendPublicSince implements engine.Freezer.
@@ -183,7 +183,7 @@ func (l *learned) AppendRecent(dst []byte) ([]byte, error) {
 	}
 	c := codec{data: dst, writing: true}
 	l.plan.begin(&c, formatGrownRecent)
-	l.seasons.walk(&c)
+	l.schedule.walk(&c)
 	return c.data, c.err
 }
 
@@ -192,18 +192,19 @@ func (l *learned) LoadRecent(data []byte) error {
 	if l.plan.parts == boosted && len(data) == 0 {
 		return nil
 	}
-	s := newSeasons(l.plan)
+	s := newTreeSchedule(l.plan)
 	c := codec{data: data}
 	l.plan.begin(&c, formatGrownRecent)
 	s.walk(&c)
 	if err := c.end(); err != nil {
 		return err
 	}
-	l.seasons = s
+	l.schedule = s
 	return nil
 }
 
-// loadLearned also converts the state of a job without trees, and that of a job which differs in having an embargo.
+// loadLearned decodes a state for plan p. It also converts the state of a job without trees, and that of a job that
+// differs in whether it has an embargo.
 func loadLearned(p *plan, data []byte) (*learned, error) {
 	var format uint64
 	if len(data) >= 8 {
@@ -222,7 +223,7 @@ func loadLearned(p *plan, data []byte) (*learned, error) {
 	if was := p.withoutTrees(); was != nil && format == formatState {
 		l, err := loadLearned(was, data)
 		if err == nil {
-			l.plant(p)
+			l.enableTrees(p)
 		}
 		return l, err
 	}
@@ -233,21 +234,21 @@ func loadLearned(p *plan, data []byte) (*learned, error) {
 	if err := c.end(); err != nil {
 		return nil, err
 	}
-	for k := range l.classes { // what a head shares with its solver
+	for k := range l.classes { // make each head share its weights with the solvers again
 		l.publish(k)
 	}
-	l.wait()
+	l.postponeTrees()
 	return l, nil
 }
 
-// wait puts trees off until there are as many rows as was learned of, or as can be kept: those of fewer would be worse than what is there. It
-// is forgotten once the last rows are loaded.
-func (l *learned) wait() {
-	l.seasons.due = max(firstTrees, min(l.rows, int64(l.seasons.window())))
+// postponeTrees delays the next trees until the row buffer is full, or holds as many rows as the model has learned.
+// Trees grown from fewer rows would be worse than the current model. LoadRecent overrides the delay.
+func (l *learned) postponeTrees() {
+	l.schedule.due = max(firstTrees, min(l.rows, int64(l.schedule.window())))
 }
 
-// plant turns the state of a job without trees into that of one with them.
-func (l *learned) plant(p *plan) {
+// enableTrees converts the state of a job without trees to plan p, which has trees.
+func (l *learned) enableTrees(p *plan) {
 	l.plan = p
 	for k := range l.classes {
 		for range p.servedSize - boosted {
@@ -256,11 +257,11 @@ func (l *learned) plant(p *plan) {
 		}
 		l.publish(k)
 	}
-	l.seasons = newSeasons(p)
-	l.wait()
+	l.schedule = newTreeSchedule(p)
+	l.postponeTrees()
 }
 
-// widen adds an input to a mix.
+// widen adds an input to an ensemble's solver.
 func (s *solver) widen() {
 	n := len(s.w)
 	wide := newSolver(n+1, mixVariance, mixVariance)
@@ -284,13 +285,13 @@ func (l *learned) Merge(data []byte) error {
 		return err
 	}
 	if d.rows == 0 {
-		if d.final && l.plan.embargo() { // else the last version would lack the labels of a whole epoch
-			l.end()
+		if d.final && l.plan.embargo() { // otherwise the final version would lack the labels of a whole epoch
+			l.endPartition()
 		}
 		return nil
 	}
 	if l.plan.parts > boosted {
-		l.before(d.rows)
+		l.adoptDueTrees(d.rows)
 	}
 	for i := range d.rows {
 		for j, x := range d.numbers[i*l.plan.numbers : (i+1)*l.plan.numbers] {
@@ -302,7 +303,7 @@ func (l *learned) Merge(data []byte) error {
 	}
 	for k := range l.classes {
 		l.classes[k].lean = 0
-		l.count(k, d)
+		l.countLabels(k, d)
 		l.publish(k)
 		if !d.unset {
 			l.solve(k, d)
@@ -315,7 +316,7 @@ func (l *learned) Merge(data []byte) error {
 	l.total += d.total
 	l.weight = l.total / float64(l.rows)
 	if l.next > 0 && l.rows >= l.next {
-		l.choose()
+		l.choosePairs()
 	}
 	if l.plan.embargo() {
 		l.advance(d)
@@ -324,21 +325,21 @@ func (l *learned) Merge(data []byte) error {
 		l.prune()
 	}
 	if l.plan.parts > boosted && !d.unset {
-		l.seasons.add(d)
-		if l.plan.renews && l.seasons.rise.count(d.rows) {
+		l.schedule.add(d)
+		if l.plan.renews && l.schedule.rise.count(d.rows) {
 			l.renew()
 		}
 	}
 	if d.final {
-		l.end()
+		l.endPartition()
 	}
 	if l.plan.parts > boosted {
-		l.begin()
+		l.startDueTrees()
 	}
 	return nil
 }
 
-// observe takes one value of a number.
+// observe adds the value x to the statistics of dense number j.
 func (l *learned) observe(j int, x float32) {
 	if x-x != 0 {
 		return
@@ -348,7 +349,7 @@ func (l *learned) observe(j int, x float32) {
 	c.count++
 	n := float64(c.count)
 	d := float64(x) - l.mean[j]
-	if c.count > 20 { // one outlier moves the moments by ten deviations at most
+	if c.count > 20 { // clip outliers to ten standard deviations before updating the moments
 		if sd := math.Sqrt(c.m2 / n); sd > 0 {
 			d = clip(d, 10*sd)
 		}
@@ -363,13 +364,14 @@ func (l *learned) observe(j int, x float32) {
 		l.low[j] = 1
 	}
 	if c.count >= c.next {
-		l.cut(j)
+		l.updateEdges(j)
 	}
 }
 
-// cut makes the edges of a number of its recent values. Once there are as many as are kept, edges stand still, for weights belong to
-// them, until most values lie outside: then the column's unit has changed.
-func (l *learned) cut(j int) {
+// updateEdges computes the bucket edges of dense number j from its recent values. Once the ring of recent values is
+// full, the edges stay fixed, because learned weights depend on them. They are recomputed only if most values lie
+// outside them, which suggests that the column's unit has changed.
+func (l *learned) updateEdges(j int) {
 	c := &l.columns[j]
 	n := min(c.count, recent)
 	c.next = c.count + n
@@ -393,8 +395,8 @@ func (l *learned) cut(j int) {
 	}
 }
 
-// count adds the labels of a batch to those of a class.
-func (l *learned) count(k int, d *delta) {
+// countLabels adds a batch's labels to the label statistics of class k.
+func (l *learned) countLabels(k int, d *delta) {
 	c, h := &l.classes[k], &l.heads[k]
 	if l.plan.regression && l.rows == 0 {
 		h.off = float64(d.labels[0])
@@ -409,19 +411,19 @@ func (l *learned) count(k int, d *delta) {
 		}
 		h.least, h.greatest = min(h.least, y), max(h.greatest, y)
 		if c.weight > 0 {
-			from := y - h.off - c.sum // the mean so far
+			from := y - h.off - c.sum // for regression, c.sum holds the running mean
 			c.sum += w * from / c.weight
 			c.m2 += w * from * (y - h.off - c.sum)
 		}
 	}
 }
 
-// publish fills in a class's head.
+// publish updates the public head of class k from the class's solvers and label statistics.
 func (l *learned) publish(k int) {
 	c, h := &l.classes[k], &l.heads[k]
 	h.slow, h.pairs, h.served = c.slow.w, c.pairs.w, c.served.w
 	if c.lean > 0 {
-		h.served = leaning(c.served.w, c.lean)
+		h.served = shiftToTrees(c.served.w, c.lean)
 	}
 	if !l.plan.regression {
 		h.prior = (c.sum + 0.5) / (c.weight + 1)
@@ -431,96 +433,97 @@ func (l *learned) publish(k int) {
 	h.prior, h.odds, h.info, h.sd = c.sum, 0, 1, 1
 	if c.weight > 0 {
 		variance := c.m2 / c.weight
-		if !(variance > 1e-12*c.sum*c.sum) { // labels are all alike, whatever their unit
+		if !(variance > 1e-12*c.sum*c.sum) { // the labels are practically constant, relative to their magnitude
 			variance = max(variance, 1e-12)
 		}
 		h.sd = math.Sqrt(variance)
 	}
 }
 
-// How much a solver forgets: the slow part and the pairs, and the mixes.
+// Forgetting rates of the solvers: forget for the slow and pairs learners, and the others for the ensembles.
 const (
 	forget       = 1e-4
 	forgetMix    = 1e-3
-	forgetServed = 2e-4 // the served mix, in jobs with trees
+	forgetServed = 2e-4 // rate for the served ensemble in jobs with trees
 )
 
-// solve takes what a batch says of a class.
+// solve updates the solvers of class k from a batch's delta.
 func (l *learned) solve(k int, d *delta) {
-	c, h, said, p := &l.classes[k], &l.heads[k], &d.heads[k], l.plan
-	reach := p.reach()
-	at := func(i, part int) float64 { return float64(said.scores[i*p.parts+part]) }
+	c, h, update, p := &l.classes[k], &l.heads[k], &d.heads[k], l.plan
+	reach := p.maxScore()
+	at := func(i, part int) float64 { return float64(update.scores[i*p.parts+part]) }
 	y := func(i int) float64 { return p.target(d.labels[i], k) - h.off }
-	l.take(&c.slow, &said.slow, d, said.info, func(i int, x []float64) (g, info float64) {
-		g, info = p.miss(clip(dot(c.slow.w, x), reach), y(i))
-		return p.bound(g, h.sd, l.rows, 10*len(x)), info
+	l.updateSolver(&c.slow, &update.slow, d, update.info, func(i int, x []float64) (g, info float64) {
+		g, info = p.residual(clip(dot(c.slow.w, x), reach), y(i))
+		return p.clipResidual(g, h.sd, l.rows, 10*len(x)), info
 	})
 	if d.choice == l.choice {
-		l.take(&c.pairs, &said.pairs, d, said.info, func(i int, x []float64) (g, info float64) {
-			g, info = p.miss(clip(at(i, slow)+dot(c.pairs.w, x), reach), y(i))
-			return p.bound(g, h.sd, l.rows, 10*len(x)), info
+		l.updateSolver(&c.pairs, &update.pairs, d, update.info, func(i int, x []float64) (g, info float64) {
+			g, info = p.residual(clip(at(i, slow)+dot(c.pairs.w, x), reach), y(i))
+			return p.clipResidual(g, h.sd, l.rows, 10*len(x)), info
 		})
 	}
 	var now, served [mostMixed]float64
-	unit, forgets := 1/(said.sd*said.sd), forgetMix
+	unit, forgets := 1/(update.sd*update.sd), forgetMix
 	if p.parts > boosted {
 		forgets = forgetServed
 	}
 	for i := range d.rows {
-		now = [mostMixed]float64{said.sd, at(i, slow), at(i, paired), at(i, fast), at(i, network)}
-		served = [mostMixed]float64{said.sd, at(i, slow), at(i, paired), at(i, network)}
+		now = [mostMixed]float64{update.sd, at(i, slow), at(i, paired), at(i, fast), at(i, network)}
+		served = [mostMixed]float64{update.sd, at(i, slow), at(i, paired), at(i, network)}
 		for part := boosted; part < p.parts; part++ {
 			now[part+1], served[part] = at(i, part), at(i, part)
 		}
 		p.mixEarlier(served[p.parts:], d.numbers, i, h.off, at(i, paired))
 		copy(now[1+p.parts:], served[p.parts:p.servedSize])
 		if l.grown.of(k) != nil {
-			g, _ := p.miss(at(i, boosted), y(i))
-			l.seasons.echoes[k].add(clip(g/said.sd, 3))
+			g, _ := p.residual(at(i, boosted), y(i))
+			l.schedule.correlations[k].add(clip(g/update.sd, 3))
 		}
 		w := d.weights[i] * unit
 		if !p.embargo() {
 			score := dot(h.now.w, now[:p.nowSize])
-			h.trusts[0] = h.trusts[0].learn(p, l.rows, said.prior, said.sd, score, y(i), d.weights[i])
-			g, info := p.miss(score, y(i))
-			g = p.bound(g, said.sd, l.rows, mixReach)
-			h.now.step(now[:p.nowSize], w*g, w*info, forgetMix, said.info*unit, l.scratch[:p.nowSize])
+			h.trusts[0] = h.trusts[0].learn(p, l.rows, update.prior, update.sd, score, y(i), d.weights[i])
+			g, info := p.residual(score, y(i))
+			g = p.clipResidual(g, update.sd, l.rows, mixClipRows)
+			h.now.step(now[:p.nowSize], w*g, w*info, forgetMix, update.info*unit, l.scratch[:p.nowSize])
 		}
 		score := dot(c.served.w, served[:p.servedSize])
-		h.trusts[1] = h.trusts[1].learn(p, l.rows, said.prior, said.sd, score, y(i), d.weights[i])
-		g, info := p.miss(score, y(i))
-		g = p.bound(g, said.sd, l.rows, mixReach)
+		h.trusts[1] = h.trusts[1].learn(p, l.rows, update.prior, update.sd, score, y(i), d.weights[i])
+		g, info := p.residual(score, y(i))
+		g = p.clipResidual(g, update.sd, l.rows, mixClipRows)
 		if p.renews {
-			l.seasons.rise.sum += w * g * g
+			l.schedule.rise.sum += w * g * g
 		}
-		c.served.step(served[:p.servedSize], w*g, w*info, forgets, said.info*unit, l.scratch[:p.servedSize])
+		c.served.step(served[:p.servedSize], w*g, w*info, forgets, update.info*unit, l.scratch[:p.servedSize])
 	}
 }
 
-// ask has workers tell of every row for so many rows, or for as many as can be afforded: each costs inputs².
-func (l *learned) ask(rows int64) {
+// requestPerRowUpdates makes workers send every row, instead of sums, for the given number of rows. The number is
+// capped, because each such row costs inputs² operations.
+func (l *learned) requestPerRowUpdates(rows int64) {
 	if l.plan.plain {
 		return
 	}
-	l.each = l.rows + min(rows, 1<<30/int64(l.plan.inputs*l.plan.inputs))
+	l.perRowUntil = l.rows + min(rows, 1<<30/int64(l.plan.inputs*l.plan.inputs))
 }
 
-// take gives a batch's sums to a solver. miss says how far off it is at one row.
-func (l *learned) take(s *solver, from *sums, d *delta, unit float64, miss func(i int, x []float64) (g, info float64)) {
+// updateSolver applies a batch's sums to a solver. miss returns the solver's residual and Hessian for one row.
+func (l *learned) updateSolver(s *solver, from *sums, d *delta, unit float64, miss func(i int, x []float64) (g, info float64)) {
 	n := len(s.w)
 	if !from.every {
-		// Rows that say more than all before them, as when a column begins to vary, would together turn the weights too
-		// far, for none of them sees the others. They are passed over, and those that follow taken one by one.
+		// If a batch carries more information than all earlier rows, as when a column begins to vary, one summed step
+		// would overshoot. Skip such a batch, and process the following rows one by one.
 		unknown := 0.0
 		for j, sq := range from.x[2*n:] {
 			unknown += s.p[j*n+j] * sq
 		}
 		if !(unknown*from.info <= float64(d.rows)) && !l.plan.plain {
-			l.ask(20 * inBatch)
+			l.requestPerRowUpdates(20 * inBatch)
 			return
 		}
 		s.step(from.x[n:2*n], 0, from.info, forget, unit, l.scratch[:n])
-		s.turn(from.x[:n])
+		s.applyGradient(from.x[:n])
 		return
 	}
 	for i := range d.rows {
@@ -530,8 +533,9 @@ func (l *learned) take(s *solver, from *sums, d *delta, unit float64, miss func(
 	}
 }
 
-// choose takes the pairs of the most useful columns. Pairs that stay keep their place, and what is known of them.
-func (l *learned) choose() {
+// choosePairs selects the pairs of the most useful columns. A pair that stays selected keeps its position and its
+// learned weights.
+func (l *learned) choosePairs() {
 	switch {
 	case l.next < l.gather:
 		l.next = l.gather
@@ -545,7 +549,7 @@ func (l *learned) choose() {
 		order[j] = int32(j)
 	}
 	slices.SortStableFunc(order, func(a, b int32) int { return cmp.Compare(l.gains[b], l.gains[a]) })
-	order = order[:min(len(order), useful)]
+	order = order[:min(len(order), pairColumns)]
 	clear(l.gains)
 	var want [][2]int32
 	for i, a := range order {
@@ -572,15 +576,15 @@ func (l *learned) choose() {
 		}
 		l.pairs[at], kept[at] = w, true
 		for k := range l.classes {
-			l.classes[k].pairs.renew(2+at, 0.1)
+			l.classes[k].pairs.resetInput(2+at, 0.1)
 		}
 	}
 	l.chosen = len(want)
 	l.choice++
 }
 
-// renew forgets what is known of one input.
-func (s *solver) renew(i int, variance float64) {
+// resetInput sets the weight of input i to 0, with the given variance and no correlation with other inputs.
+func (s *solver) resetInput(i int, variance float64) {
 	n := len(s.w)
 	s.w[i] = 0
 	for j := range n {

@@ -16,8 +16,8 @@ type Model struct {
 	profile string
 }
 
-// Compile plans what is learned of features of the given shape, to be computed at an instruction level, of which profile is the
-// name. It refuses features that are too many, with tidemill.ErrInvalid.
+// Compile builds the model for features of the given shape. level is the instruction level to compute with, and profile
+// the name of its numeric profile. Compile returns tidemill.ErrInvalid if there are too many features.
 func Compile(s *tidemill.Spec, shape engine.Shape, level kernel.Level, profile string) (*Model, error) {
 	p, err := newPlan(s, shape)
 	if err != nil {
@@ -32,7 +32,7 @@ func (m *Model) Tables() []tidemill.TableSpec { return m.plan.tables() }
 // Tensors implements engine.Model.
 func (m *Model) Tensors() []tidemill.TensorSpec { return m.plan.tensors() }
 
-// UsesField implements engine.Model, of fields that Derive made.
+// UsesField implements engine.Model. f is a field of the inputs that Derive returns.
 func (m *Model) UsesField(t, f int) bool { return m.plan.tableOf(f) == t }
 
 // Outputs implements engine.Model.
@@ -47,7 +47,8 @@ func (m *Model) NewLearned() engine.Learned { return newLearned(m.plan) }
 // LoadLearned implements engine.Learner.
 func (m *Model) LoadLearned(data []byte) (engine.Learned, error) { return loadLearned(m.plan, data) }
 
-// memory is how much a row of a table remembers, in rows' worth of information.
+// memory is the amount of past data that counts in a table row (optim.Tally.Memory), measured in rows' worth of
+// information.
 const memory = 500
 
 // TableRule implements engine.Learner.

@@ -6,13 +6,14 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// solver is a recursive Newton method for weights w [n] of inputs x: of logistic or least squares regression, one row
-// after the other. p [n × n] is the inverse of the information seen, symmetric to the bit.
+// solver fits the weights w [n] of a logistic or least-squares regression by recursive Newton steps, one row at a time.
+// p [n × n] is the inverse of the accumulated Hessian, that is, the covariance of the weights. p is exactly symmetric.
 type solver struct {
 	w, p []float64
 }
 
-// newSolver returns one whose weights have a variance before anything is seen, the first one another.
+// newSolver returns a solver for n inputs. The first weight has the prior variance first, and the remaining weights
+// have the variance others.
 func newSolver(n int, first, others float64) solver {
 	s := solver{make([]float64, n), make([]float64, n*n)}
 	for i := range n {
@@ -25,7 +26,7 @@ func newSolver(n int, first, others float64) solver {
 func (s *solver) walk(c *codec) {
 	c.floats(s.w)
 	n := len(s.w)
-	for i := range n { // p is symmetric: its upper half says all
+	for i := range n { // p is symmetric, so only its upper triangle is stored
 		c.floats(s.p[i*n+i : (i+1)*n])
 	}
 	if !c.writing {
@@ -37,8 +38,9 @@ func (s *solver) walk(c *codec) {
 	}
 }
 
-// doubt multiplies the variance of each weight by a factor, but raises none above most and lowers none. Correlations stay as they are.
-func (s *solver) doubt(by, most float64) {
+// inflateVariance multiplies the variance of each weight by a factor, but raises none above most and lowers none.
+// Correlations are unchanged.
+func (s *solver) inflateVariance(by, most float64) {
 	n := len(s.w)
 	roots := make([]float64, n)
 	for i := range roots {
@@ -51,10 +53,11 @@ func (s *solver) doubt(by, most float64) {
 	}
 }
 
-// step takes a row with gradient g and information h, both times its weight. px [n] is scratch memory. forget bounds how sure
-// it gets: a row always corrects about that share of its own residual, where unit is the information of an ordinary row. 0 never forgets.
+// step updates the solver with one row x that has the gradient g and the Hessian h, both multiplied by the row's
+// weight. px [n] is scratch memory. forget keeps the variance from vanishing: a row always corrects at least about that
+// fraction of its own residual. unit is the Hessian of a typical row. A forget of 0 disables forgetting.
 //
-//	u = P·x;  s = x·u;  k = 1/(1+h·s);  w += u·g·k;  P -= h·k·u·uᵀ, less where forgetting needs it
+//	u = P·x;  s = x·u;  k = 1/(1+h·s);  w += u·g·k;  P -= h·k·u·uᵀ, or less if forgetting requires it
 func (s *solver) step(x []float64, g, h, forget, unit float64, px []float64) {
 	n := len(x)
 	var sure float64
@@ -72,7 +75,7 @@ func (s *solver) step(x []float64, g, h, forget, unit float64, px []float64) {
 		c -= min(forget/unit-left, forget*sure) / (sure * sure)
 	}
 	add(s.w, g*k, px)
-	// With the root on both sides each product has the same bits above and below the diagonal.
+	// Scaling both factors by the square root keeps p exactly symmetric.
 	root := math.Sqrt(math.Abs(c))
 	for i := range n {
 		px[i] *= root
@@ -86,15 +89,15 @@ func (s *solver) step(x []float64, g, h, forget, unit float64, px []float64) {
 	}
 }
 
-// turn moves the weights by the sum of a batch's gradients, w += P·g.
-func (s *solver) turn(g []float64) {
+// applyGradient moves the weights by the sum of a batch's gradients: w += P·g.
+func (s *solver) applyGradient(g []float64) {
 	n := len(g)
 	for i := range n {
 		s.w[i] += dot(s.p[i*n:(i+1)*n], g)
 	}
 }
 
-// dot and add are in four sums and four at a time, always the same.
+// dot returns the dot product of a and b. It uses four partial sums, in a fixed order.
 func dot(a, b []float64) float64 {
 	var s0, s1, s2, s3 float64
 	b = b[:len(a)]
@@ -134,8 +137,8 @@ func addSquares(dst []float64, f float64, x []float64) {
 	}
 }
 
-// sigmoid returns 1/(1+e⁻ᵃ) of a within ±30.
+// sigmoid returns 1/(1+e⁻ᵃ), with a clipped to ±30.
 func sigmoid(a float64) float64 { return 1 / (1 + kernel.Exp(-clip(a, 30))) }
 
-// clip returns a within ±most.
+// clip limits a to the range ±most.
 func clip(a, most float64) float64 { return min(max(a, -most), most) }

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// planted are rows with what tables have: numbers on several scales, one with gaps, one constant, ids few and many, and an effect that
-// takes two columns to see.
+// planted returns rows typical of real tables: numbers on several scales, one with missing values, one constant, ids of
+// low and high cardinality, and an interaction of two columns.
 func planted(n int, seed uint64) *rows {
 	r := &rows{width: 5, fields: 3}
 	at := seed
@@ -57,8 +57,8 @@ func (r *rows) amounts(seed uint64) *rows {
 	return r
 }
 
-// What each part says of some of 2,000 rows, as another program computes it from the same formulas, in other code. TIDEMILL_ORACLE
-// names a folder to write its input to.
+// The scores of the base learners on a sample of 2,000 rows match those of an independent implementation of the same
+// formulas. If TIDEMILL_ORACLE names a directory, the test writes that implementation's input there.
 func TestOracle(t *testing.T) {
 	for _, label := range []string{tidemill.Binary, tidemill.Regression} {
 		t.Run(label, func(t *testing.T) {
@@ -69,7 +69,7 @@ func TestOracle(t *testing.T) {
 			g := newRig(t, label, r, 1, 1)
 			g.m.plan.plain = true
 			g.learned = g.m.NewLearned()
-			g.m.plan.fold = 1 << 40 // pairs that share a row would not be the same ones
+			g.m.plan.fold = 1 << 40 // avoid hash collisions between pairs, which would differ in the oracle
 			if dir := os.Getenv("TIDEMILL_ORACLE"); dir != "" {
 				export(t, dir+"/"+label, r, g)
 				t.Skip("wrote the oracle's input")
@@ -111,7 +111,7 @@ func TestOracle(t *testing.T) {
 	}
 }
 
-// figures reads a file of rows: index, then one value a part.
+// figures reads a file in which each line has a row index and then the expected scores.
 func figures(t *testing.T, name string) map[int][5]float64 {
 	t.Helper()
 	f, err := os.Open(name)
@@ -140,7 +140,7 @@ func figures(t *testing.T, name string) map[int][5]float64 {
 	return out
 }
 
-// export writes rows and the network's first weights as text.
+// export writes the rows and the network's initial weights as text.
 func export(t *testing.T, name string, r *rows, g *rig) {
 	t.Helper()
 	f, err := os.Create(name + ".rows")

@@ -9,49 +9,49 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// What the learner is made of. None of these is worth a setting: at a quarter to ten times its value, a constant moves the loss by
-// a few percent at most.
+// Fixed hyperparameters of the learner. None needs a setting: scaling one by a factor between 1/4 and 10 changes the
+// loss by a few percent at most.
 const (
-	buckets   = 16   // of a number, by quantiles
-	codes     = 18   // of a number: the buckets, one for a missing value, one while nothing is known
-	furthest  = 5    // deviations that a standardized number may lie from 0
-	recent    = 1024 // values of a number that its edges are made of
-	mostPairs = 28   // of the 8 most useful columns
-	useful    = 8
-	units     = 32 // of the network
-	inBatch   = 32 // rows of a whole batch
+	buckets       = 16   // number of quantile buckets per dense number
+	codes         = 18   // codes per dense number: the buckets, one for a missing value, and one used until edges exist
+	maxDeviations = 5    // limit on a standardized number, in standard deviations
+	recent        = 1024 // number of recent values from which a dense number's bucket edges are computed
+	mostPairs     = 28   // number of pairs among the 8 most useful columns
+	pairColumns   = 8
+	units         = 32 // number of hidden units in the network
+	inBatch       = 32 // number of rows in a full batch
 
-	// headSize is of the pair head's inputs: 1, slow and the pairs.
+	// headSize is the number of inputs of the pairs learner: a bias, the slow learner's score and the pairs.
 	headSize = mostPairs + 2
 
-	// mostInputs bounds what is solved for, whose cost grows with the square, and fewInputs is up to where numbers have all
-	// their inputs.
+	// mostInputs bounds the slow learner's inputs, because its cost is quadratic in their number. Above fewInputs, each
+	// dense number contributes fewer inputs.
 	mostInputs = 2048
 	fewInputs  = 256
 	// mostSolved bounds classes · inputs².
 	mostSolved = 1 << 24
 )
 
-// plan is how the parameters of a job are laid out. It is immutable.
+// plan describes the layout of a job's parameters. It is immutable.
 type plan struct {
-	numbers, groups int // dense numbers and sparse fields
-	columns         int // both
-	per             int // inputs of a number: value, rank, missing, label average; or value and average; or the value
-	inputs          int // of the slow part
-	wide            int // of the network: those and the pairs
-	classes         int // learners, one a class; 1 but for a multiclass label
+	numbers, groups int // counts of dense numbers and of sparse fields
+	columns         int // total number of columns: numbers + groups
+	per             int // inputs per dense number: 4 (value, rank, missing flag, label average), 2 (value, label average) or 1 (value)
+	inputs          int // number of inputs of the slow learner
+	wide            int // number of inputs of the network: inputs + mostPairs
+	classes         int // number of one-vs-rest learners: the number of classes for a multiclass label, otherwise 1
 	regression      bool
-	// parts are how many scores there are: boosted is one in jobs with tidemill.RulesTrees, worded where these have texts too. A mix has a
-	// constant and the parts, that which versions serve all but fast.
+	// parts is the number of base learners: four, one more with trees (tidemill.RulesTrees), and another if such a job
+	// has text columns. nowSize is the number of inputs of the online ensemble: a bias, all base learners and the
+	// earlier labels. servedSize is that of the served ensemble, which omits the fast learner.
 	parts, nowSize, servedSize int
-	ends                       int      // partitions with rows to learn, of a job that ends; else 0
-	told                       []int    // groups that trees are told of
-	texts                      []int    // groups whose rows have several ids
-	fold                       uint64   // how many ids pairs have, a power of two
-	seeds                      []uint64 // by column, of its name
-	bucketIDs                  []uint64 // [numbers × codes]
-	// plain leaves out what keeps few or odd rows from turning the weights too far, which the program that tests compare with
-	// does not have.
+	ends                       int      // number of partitions with rows to train on, if the job has an end; otherwise 0
+	treeGroups                 []int    // sparse fields that the trees use
+	texts                      []int    // sparse fields that can have several ids per row
+	fold                       uint64   // size of the id space for pairs, a power of two
+	seeds                      []uint64 // hash seed of each column, derived from its name
+	bucketIDs                  []uint64 // table id of each bucket, [numbers × codes]
+	// plain disables the safeguards against few or unusual rows, which the reference implementation in the tests lacks.
 	plain bool
 	delay tidemill.Delay // the job's label.delay
 	// renews is true from edition 3 on. A rise of the loss then renews the job (renew.go), and its last trees are limited (final.go).
@@ -62,7 +62,7 @@ type plan struct {
 // embargo reports whether table rows hold back their newest labels (embargo.go).
 func (p *plan) embargo() bool { return !p.delay.IsZero() }
 
-// firstEdges is how many values a number's first edges are made of.
+// firstEdges returns the number of values from which a dense number's first bucket edges are computed.
 func (p *plan) firstEdges() int64 {
 	if p.plain {
 		return buckets
@@ -84,13 +84,13 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 	p.inputs = 1 + p.per*p.numbers + p.groups
 	p.wide = p.inputs + mostPairs
 	if p.columns == 0 {
-		return nil, tidemill.Invalid("architecture auto has no column to learn from", "list a feature that is no cross")
+		return nil, tidemill.Invalid("architecture auto has no column to learn from", "list a feature that is not a cross")
 	}
 	if p.inputs > mostInputs {
-		return nil, tidemill.Invalid("architecture auto makes %d inputs of these features, and takes %d", "leave features out, or use architecture: {kind: logistic}", p.inputs, mostInputs)
+		return nil, tidemill.Invalid("these features make %d inputs, but architecture auto supports at most %d", "remove features, or use architecture: {kind: logistic}", p.inputs, mostInputs)
 	}
 	if most := mostSolved / (p.inputs * p.inputs); p.classes > max(2, most) {
-		return nil, tidemill.Invalid("architecture auto learns each of the %d classes by itself, and with %d inputs takes up to %d", "use architecture: {kind: softmax}", p.classes, p.inputs, max(2, most))
+		return nil, tidemill.Invalid("the label has %d classes, but with %d inputs architecture auto supports at most %d", "use architecture: {kind: softmax}", p.classes, p.inputs, max(2, most))
 	}
 	p.parts = boosted
 	if s.Rules >= tidemill.RulesTrees {
@@ -104,9 +104,9 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 			p.ends = min(p.ends, 1)
 		}
 		for g, name := range shape.FieldNames {
-			// Trees see a number's order, which says all that it does as a category too.
+			// Skip the categorical copy of a number: trees get the same information from the number's order.
 			if !slices.Contains(shape.DenseNames, strings.TrimSuffix(name, "=")) {
-				p.told = append(p.told, g)
+				p.treeGroups = append(p.treeGroups, g)
 			}
 			if shape.IsMulti != nil && shape.IsMulti[g] {
 				p.texts = append(p.texts, g)
@@ -131,45 +131,45 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 	return p, nil
 }
 
-// withoutTrees returns the plan that a job would have had before there were trees; nil: p is one.
+// withoutTrees returns the plan that the job would have in an edition without trees. It returns nil if p has no trees.
 func (p *plan) withoutTrees() *plan {
 	if p.parts == boosted {
 		return nil
 	}
 	was := *p
-	was.parts, was.nowSize, was.servedSize, was.told, was.texts = boosted, boosted+1, boosted, nil, nil
+	was.parts, was.nowSize, was.servedSize, was.treeGroups, was.texts = boosted, boosted+1, boosted, nil, nil
 	was.renews, was.earlier = false, nil
 	return &was
 }
 
-// golden is 2⁶⁴ divided by the golden ratio: multiples of it spread small integers.
+// golden is 2⁶⁴ divided by the golden ratio. Multiplying by it spreads small integers over the 64-bit range.
 const golden = 0x9e3779b97f4a7c15
 
-// pairIDs is how many ids pairs have: those of two columns of ids would grow without end.
+// pairIDs is the size of the id space for pairs. Without a bound, the pairs of two id columns would grow indefinitely.
 const pairIDs = 1 << 21
 
-// pairHalf is what a column's code adds to the ids of its pairs.
+// pairHalf returns the hash that a column's code contributes to the ids of its pairs.
 func (p *plan) pairHalf(column int32, code uint64) uint64 {
 	return tidemill.Mix(p.seeds[column] + code*golden)
 }
 
-// pairID is the id of two columns' halves together.
+// pairID combines the hashes of two columns into the id of their pair.
 func (p *plan) pairID(a, b uint64) uint64 { return tidemill.Mix(a*golden+b) & (p.fold - 1) }
 
-// Tables and tensors, by their place in the model.
+// Indexes of the model's tables.
 const (
-	values = iota // [weight, label sum, fast weight] of each class; no fast weight under an embargo
-	pairs         // [information, sum of the slow part's residuals] of each class
-	words         // [rows, weight of each class]; where there are texts
+	values = iota // [weight, label sum, fast weight] per class; no fast weight with an embargo
+	pairs         // [Hessian sum, sum of the slow learner's residuals] per class
+	words         // [row count, one weight per class]; exists only if the job has text columns
 )
 
 const (
 	valueDim = 3
-	countDim = 2 // of a value without its fast weight
+	countDim = 2 // length per class of a row of table values without the fast weight
 	pairDim  = 2
 )
 
-// valueDim is the length of one class's part in a row of table values.
+// valueDim returns the length per class of a row of table values.
 func (p *plan) valueDim() int {
 	if p.embargo() {
 		return countDim
@@ -177,14 +177,15 @@ func (p *plan) valueDim() int {
 	return valueDim
 }
 
-// dim is the length of a table's plain rows, which the parts compute with. Under an embargo the stored rows are longer.
+// dim returns the length of a table's plain rows, which the base learners use. With an embargo, the stored rows are
+// longer.
 func (p *plan) dim(table int) int {
 	return [...]int{values: p.valueDim() * p.classes, pairs: pairDim * p.classes, words: 1 + p.classes}[table]
 }
 
 const (
-	hidden = iota // [classes × wide × units]
-	output        // [classes × (units + 1)], the last one a constant
+	hidden = iota // tensor of the hidden layer's weights, [classes × wide × units]
+	output        // tensor of the output weights, [classes × (units + 1)]; the last of each class is the bias
 )
 
 func (p *plan) tables() []tidemill.TableSpec {
@@ -200,7 +201,8 @@ func (p *plan) tables() []tidemill.TableSpec {
 	return all
 }
 
-// tableOf returns the table that a derived field looks its ids up in: columns come first, then pairs, then texts once more.
+// tableOf returns the table that a derived field uses. The derived fields are the columns, then the pairs, then the
+// texts again.
 func (p *plan) tableOf(field int) int {
 	switch {
 	case field < p.columns:

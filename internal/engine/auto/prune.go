@@ -2,24 +2,24 @@ package auto
 
 import "math"
 
-// A job with trees drops unhelpful pairs when its age reaches pruneAt rows. A pair costs a table row for every example, and those of columns
-// with many values are most of the time that a long stream takes.
+// pruneAt is the age, in rows, at which a job with trees drops unhelpful pairs. Each pair costs one table row access
+// per example, and pairs of high-cardinality columns dominate the training time of a long stream.
 const pruneAt = 1 << 17
 
-// pruneLoss is the share of the loss that dropped pairs may have saved together.
+// pruneLoss is the largest fraction of the loss that the dropped pairs together may have saved.
 const pruneLoss = 0.005
 
-// dropped reports whether a pair's place is empty: then it names one column twice.
+// dropped reports whether a pair was dropped. A dropped pair names the same column twice.
 func dropped(pair [2]int32) bool { return pair[0] == pair[1] }
 
-// prune is backward elimination. Without its input i the pair head would have lost w²/2P more, over all rows, once the other weights
-// have made up for it.
+// prune drops pairs by backward elimination. Removing an input with weight w and variance P from the pairs learner
+// would have raised its total loss by w²/2P, after refitting the other weights.
 func (l *learned) prune() {
 	allowed := 0.0
 	for k := range l.classes {
-		loss := l.seasons.echoes[k].squares / echoFade / 2
+		loss := l.schedule.correlations[k].squares / correlationRows / 2
 		if !l.plan.regression {
-			loss *= 8 * math.Ln2 // the log loss of a fair coin, by its squared miss; that of any other is more
+			loss *= 8 * math.Ln2 // convert squared error to log loss with the ratio of a fair coin, which is the smallest possible ratio
 		}
 		allowed += pruneLoss * loss * float64(l.rows-l.born)
 	}
@@ -41,14 +41,14 @@ func (l *learned) prune() {
 		allowed -= least
 		l.pairs[weakest][1] = l.pairs[weakest][0]
 		for k := range l.classes {
-			l.classes[k].pairs.without(2+weakest, l.scratch[:headSize])
+			l.classes[k].pairs.removeInput(2+weakest, l.scratch[:headSize])
 		}
 		l.choice++
 	}
 }
 
-// without sets weight i to 0 for good, and the others to what fits best then. px [n] is scratch memory.
-func (s *solver) without(i int, px []float64) {
+// removeInput permanently sets weight i to 0, and refits the other weights. px [n] is scratch memory.
+func (s *solver) removeInput(i int, px []float64) {
 	n := len(s.w)
 	root := math.Sqrt(s.p[i*n+i])
 	for j := range px {
@@ -58,5 +58,5 @@ func (s *solver) without(i int, px []float64) {
 	for j := range n {
 		add(s.p[j*n:(j+1)*n], -px[j], px)
 	}
-	s.renew(i, 0)
+	s.resetInput(i, 0)
 }

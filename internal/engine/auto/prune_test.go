@@ -7,7 +7,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Of six pairs one tells the label. It stays, the others go, and the model is as good as before and goes on learning.
+// Only one of six pairs predicts the label. Pruning keeps that pair and drops the others, and the model stays as good
+// and continues to learn.
 func TestPairsThatDoNotHelpAreDropped(t *testing.T) {
 	r := &rows{fields: 4}
 	for i := range uint64(5000) {

@@ -2,38 +2,42 @@ package auto
 
 import "math"
 
-// An old job adapts slowly: its trees are regrown at long intervals, its solvers are sure of their weights, and its pairs are fixed. So a
-// rise of the loss renews it. These schedules go by the job's age, the rows since born, and a renewal sets the age back to youngRows.
+// An old job adapts slowly: its trees are regrown at long intervals, its solvers have small variances, and its pairs
+// are fixed. These schedules depend on the job's age, which is the number of rows since born. A rise of the loss
+// triggers a renewal, which sets the age back to youngRows.
 
 const (
 	youngRows = 8192
-	// A job earns one renewal per renewEvery rows, and saves up to renewSaved. That bounds the cost on streams that change all the time.
+	// A job's budget grows by one renewal per renewEvery rows, up to renewSaved renewals. That bounds the cost on
+	// streams that change all the time.
 	renewEvery = 1 << 19
 	renewSaved = 4
-	// Pairs are chosen twice after a renewal, so many rows later.
+	// After a renewal, pairs are chosen twice: againFirst and againLast rows later.
 	againFirst, againLast = 4096, 20480
-	// longestSeason is the most rows between two makings of trees. It covers changes that do not raise the loss.
-	longestSeason = 1 << 20
+	// maxTreeInterval is the maximum number of rows between two builds of the trees. It covers changes that do not
+	// raise the loss.
+	maxTreeInterval = 1 << 20
 )
 
-// rise detects that the loss has risen. It is a CUSUM over the mean squared miss of the served mix in blocks of rows.
+// rise detects an increase of the loss. It is a CUSUM over the served ensemble's mean squared error in blocks of rows.
 type rise struct {
-	sum            float64 // of the current block
-	rows           int64   // of the current block
+	sum            float64 // sum of squared errors in the current block
+	rows           int64   // number of rows in the current block
 	blocks         int64
-	mean, variance float64 // of recent blocks
-	excess         float64 // in standard deviations
+	mean, variance float64 // mean and variance of the error of recent blocks
+	excess         float64 // CUSUM statistic, in standard deviations
 }
 
 const (
-	riseRows   = 1024 // of a block, at least
-	riseMemory = 32   // blocks that mean and variance remember
-	riseLimit  = 6    // the excess at which the loss has risen
-	riseMost   = 4    // standard deviations that one block counts at most
-	riseLeast  = 0.01 // the least standard deviation, as a share of the mean
+	riseRows   = 1024 // minimum number of rows in a block
+	riseMemory = 32   // number of recent blocks that count for mean and variance
+	riseLimit  = 6    // CUSUM statistic at which the detector fires
+	riseMost   = 4    // maximum contribution of one block, in standard deviations
+	riseLeast  = 0.01 // minimum standard deviation, as a fraction of the mean
 )
 
-// count ends a batch, whose misses were added to sum. It reports whether the loss has risen.
+// count records the end of a batch, whose squared errors the caller has added to sum. It reports whether the loss has
+// risen.
 func (r *rise) count(rows int) bool {
 	if r.rows += int64(rows); r.rows >= riseRows {
 		d := r.sum/float64(r.rows) - r.mean
@@ -54,14 +58,14 @@ func (r *rise) walk(c *codec) {
 	for _, f := range []*float64{&r.sum, &r.mean, &r.variance, &r.excess} {
 		c.float(f)
 	}
-	c.whole(&r.rows)
-	c.whole(&r.blocks)
+	c.int64(&r.rows)
+	c.int64(&r.blocks)
 }
 
-// renew makes the job young again, if it is old and has a renewal left. While trees are being made it does nothing, and the next batch
-// calls it again.
+// renew resets the job's age to youngRows, if the job is old enough and has renewal budget left. While trees are being
+// built it does nothing, and the next batch calls it again.
 func (l *learned) renew() {
-	s := &l.seasons
+	s := &l.schedule
 	age := s.seen - s.born
 	if s.begun != 0 {
 		return
@@ -72,12 +76,12 @@ func (l *learned) renew() {
 	}
 	s.rise, s.born, l.born = rise{}, s.seen-youngRows, l.rows-youngRows
 	s.due, s.paid = s.seen+youngRows/8, max(s.paid, s.seen)+renewEvery
-	s.steps += s.steps % 2 // the next trees are grown anew
+	s.steps += s.steps % 2 // the next build grows new trees instead of refitting leaves
 	inputs := float64(l.plan.inputs)
-	for k := range l.classes { // a solver forgets, so it is no older than its inputs / forget
+	for k := range l.classes { // because a solver forgets, its effective age is at most its number of inputs divided by forget
 		c := &l.classes[k]
-		c.slow.doubt(min(float64(age), inputs/forget)/youngRows, 2/inputs)
-		c.pairs.doubt(min(float64(age), headSize/forget)/youngRows, 0.1)
+		c.slow.inflateVariance(min(float64(age), inputs/forget)/youngRows, 2/inputs)
+		c.pairs.inflateVariance(min(float64(age), headSize/forget)/youngRows, 0.1)
 	}
 	clear(l.gains)
 	l.next, l.gather = l.rows+againFirst, l.rows+againLast

@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// A change alters a stream's relation. Each function returns the label of a row of six numbers and four categories.
+// A change is a kind of concept drift. Its draw function returns the label of a row with six numbers and four
+// categories, before or after the drift.
 type change struct {
 	name, label string
 	draw        func(r *rand.Rand, x []float32, ids []uint64, after bool) float32
@@ -78,7 +79,7 @@ func (c change) stream(seed uint64, before, after int) *rows {
 	return r
 }
 
-// An old job learns a change about as fast as a young one. The long run has a million rows, and all kinds of change.
+// An old job adapts to drift about as fast as a young job. The long run uses a million rows and all kinds of drift.
 func TestOldJobAdapts(t *testing.T) {
 	age, kinds := 150_000, changes[:1]
 	if testrun.Slow(t, "it trains 250,000 rows"); testrun.Long() {
@@ -127,7 +128,7 @@ func TestRenewalsHaveABudget(t *testing.T) {
 	renewals := 0
 	for l.rows = step; l.rows <= total; l.rows += step {
 		born := l.born
-		l.seasons.seen = l.rows
+		l.schedule.seen = l.rows
 		if l.renew(); l.born != born {
 			renewals++
 		}
@@ -137,7 +138,8 @@ func TestRenewalsHaveABudget(t *testing.T) {
 	}
 }
 
-// A job that is restored again and again across a renewal has the bits of one that went on. Edition 2 is never renewed.
+// A job that is restored repeatedly across a renewal ends with the same bits as an uninterrupted job. A job of edition
+// 2 is never renewed.
 func TestRestoredAcrossARenewal(t *testing.T) {
 	testrun.Slow(t, "it trains 150,000 rows")
 	r, delay := changes[0].stream(1, 36_000, 12_000), tidemill.Delay{Rows: 500}
@@ -166,8 +168,8 @@ func TestRestoredAcrossARenewal(t *testing.T) {
 	if _, got := reload(restored, g.m.plan); l.born == 0 || !bytes.Equal(got, want) {
 		t.Errorf("born at row %d; the same state: %v", l.born, bytes.Equal(got, want))
 	}
-	// The state of edition 2 opens in edition 3, as after a warm start.
-	if l, _ := reload(older, delayedRig(t, tidemill.Delay{}, tidemill.Binary, r).m.plan); l.born != 0 || l.seasons.seen != int64(r.len()) {
-		t.Errorf("born at row %d, %d rows seen", l.born, l.seasons.seen)
+	// Edition 3 can load the state of edition 2, as it does in a warm start.
+	if l, _ := reload(older, delayedRig(t, tidemill.Delay{}, tidemill.Binary, r).m.plan); l.born != 0 || l.schedule.seen != int64(r.len()) {
+		t.Errorf("born at row %d, %d rows seen", l.born, l.schedule.seen)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// rig is a job without a cluster: workers in turn, a table of each kind, one home.
+// rig simulates a job without a cluster: workers that take turns, in-memory tables and one home shard.
 type rig struct {
 	m       *Model
 	learned engine.Learned
@@ -19,13 +19,13 @@ type rig struct {
 	scratch engine.Scratch
 }
 
-// rows are a stream: numbers [n × width], ids [n × fields].
+// rows is a test stream with numbers [n × width] and ids [n × fields].
 type rows struct {
 	numbers, labels, weights []float32
 	ids                      []uint64
 	width, fields            int
-	texts                    [][]uint64 // ids of one more field; nil: there is none
-	times                    []int64    // in milliseconds; nil: there are none
+	texts                    [][]uint64 // ids of an additional text field; nil if there is none
+	times                    []int64    // event times in milliseconds; nil if the rows have none
 }
 
 func (r *rows) len() int { return len(r.labels) }
@@ -38,7 +38,7 @@ func (r *rows) inputs(at []int) *engine.Inputs {
 	for _, i := range at {
 		in.Dense = append(in.Dense, r.numbers[i*r.width:(i+1)*r.width]...)
 		for f, id := range r.ids[i*r.fields : (i+1)*r.fields] {
-			in.IDs = append(in.IDs, tidemill.Mix(uint64(f+1)*golden+id)) // columns share no ids, as those of features
+			in.IDs = append(in.IDs, tidemill.Mix(uint64(f+1)*golden+id)) // columns do not share ids, as with real features
 			in.Offsets = append(in.Offsets, int32(len(in.IDs)))
 		}
 		if r.texts != nil {
@@ -61,13 +61,13 @@ func newRig(t testing.TB, label string, r *rows, classes, workers int) *rig {
 	return newRigBy(t, tidemill.RulesStart, label, r, classes, workers)
 }
 
-// newRigBy is newRig of a job with other rules.
+// newRigBy is like newRig, for the given edition of the rules.
 func newRigBy(t testing.TB, rules int, label string, r *rows, classes, workers int) *rig {
 	t.Helper()
 	return newRigOf(t, &tidemill.Spec{Rules: rules, Label: tidemill.LabelSpec{Type: label}}, r, classes, workers)
 }
 
-// newRigOf is newRig of a job with any spec.
+// newRigOf is like newRig, for any spec.
 func newRigOf(t testing.TB, s *tidemill.Spec, r *rows, classes, workers int) *rig {
 	t.Helper()
 	shape := engine.Shape{Width: r.width, Fields: r.fields, Outputs: classes, IsCross: make([]bool, r.fields)}
@@ -101,7 +101,7 @@ func newRigOf(t testing.TB, s *tidemill.Spec, r *rows, classes, workers int) *ri
 	return g
 }
 
-// prepare brings a stepper what it needs of the state for rows.
+// prepare loads the current state into a stepper, and returns the derived inputs, lookups and parameters for a batch.
 func (g *rig) prepare(t testing.TB, s engine.Deriver, in *engine.Inputs) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	t.Helper()
 	public, err := g.learned.AppendPublic(nil)
@@ -150,7 +150,7 @@ func (g *rig) round(t testing.TB, r *rows, batches [][]int) []*engine.Result {
 			}
 		}
 		for k := range g.tensors {
-			w := append([]float32(nil), g.tensors[k]...) // results keep what they were computed on
+			w := append([]float32(nil), g.tensors[k]...) // copy, so that other results keep the weights they were computed with
 			g.m.TensorRule(k).Apply(w, g.states[k], res.DenseGrads[k], 1)
 			g.tensors[k] = w
 		}
@@ -161,10 +161,10 @@ func (g *rig) round(t testing.TB, r *rows, batches [][]int) []*engine.Result {
 	return out
 }
 
-// size is how many rows the batch has that begins after so many.
+// size returns the size of the batch that starts after the given number of rows.
 func size(after int) int { return min(inBatch, 1+after/32) }
 
-// learn trains all rows in growing batches, dealt out to the workers, and calls see for each batch.
+// learn trains on all rows in batches of growing size, distributed over the workers, and calls see for each batch.
 func (g *rig) learn(t testing.TB, r *rows, see func(worker, first int, at []int, res *engine.Result)) {
 	t.Helper()
 	w := len(g.steps)

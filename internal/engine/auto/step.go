@@ -5,8 +5,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Step implements engine.Stepper. All parts see the state that was pulled; fast weights and mix also see the rows before, in the
-// stepper's own copy. RowGrads are what is to be added to the rows.
+// Step implements engine.Stepper. All base learners use the state as pulled. The fast weights and the online ensemble
+// also learn from earlier rows of the batch, in a private copy. RowGrads holds increments to add to the table rows.
 func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	p, d := s.plan, &s.delta
 	for t := range look {
@@ -27,23 +27,23 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 			s.withEmbargo(k, in, look, pulled, params)
 		} else {
 			if len(p.texts) > 0 {
-				s.read(k, in, look, params.Rows[words], p.dim(words), true)
+				s.scoreWords(k, in, look, params.Rows[words], p.dim(words), true)
 			}
-			s.inOrder(k, in, look, params)
+			s.stepInOrder(k, in, look, params)
 		}
 		if d.unset {
 			continue
 		}
-		s.gain(k, in)
-		s.sum(k, in)
-		s.remember(k, in, look)
-		s.descend(k, in, params)
+		s.addGains(k, in)
+		s.sumForSolvers(k, in)
+		s.addPairResiduals(k, in, look)
+		s.networkGradients(k, in, params)
 	}
 	if p.embargo() {
-		s.date()
+		s.dateGradients()
 	}
 	s.predict(in.N)
-	s.judge(in.Labels)
+	s.computeLosses(in.Labels)
 	c := codec{data: s.res.Delta[:0], writing: true}
 	p.begin(&c, formatDelta)
 	d.walk(p, &c)
@@ -51,14 +51,14 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 	return &s.res
 }
 
-// settled is the number of rows after which no gains are needed any more.
-const settled = lastChoice + inBatch
+// gainRows is the row count after which the choice of pairs needs no more column gains.
+const gainRows = lastChoice + inBatch
 
 // begin starts the batch's delta.
 func (s *stepper) begin(in *engine.Inputs) {
 	p, v, d := s.plan, s.view, &s.delta
 	d.rows, d.choice, d.unset, d.total = in.N, v.choice, p.regression && v.rows == 0, 0
-	d.numbers, d.labels, d.codes, d.final = in.Dense, in.Labels, s.told, s.final
+	d.numbers, d.labels, d.codes, d.final = in.Dense, in.Labels, s.treeCodes, s.final
 	if p.embargo() {
 		d.time, d.partition = s.medianTime(in.Times), in.Partition
 	}
@@ -69,7 +69,7 @@ func (s *stepper) begin(in *engine.Inputs) {
 			w = float64(in.Weights[i])
 		}
 		d.total += w
-		switch { // relative to an average row
+		switch { // make the weight relative to the average row
 		case v.weight > 0:
 			w /= v.weight
 		case w > 0:
@@ -78,30 +78,30 @@ func (s *stepper) begin(in *engine.Inputs) {
 		s.weights[i] = w
 	}
 	d.weights = s.weights
-	if d.gains = d.gains[:0]; v.rows < max(settled, v.gather) {
+	if d.gains = d.gains[:0]; v.rows < max(gainRows, v.gather) {
 		d.gains = grow(d.gains, p.columns)
 		clear(d.gains)
 	}
 	for len(d.heads) < p.classes {
-		d.heads = append(d.heads, said{})
+		d.heads = append(d.heads, classDelta{})
 	}
 }
 
-// tellHead starts a class's part of the delta, with room for the scores of n rows.
-func (s *stepper) tellHead(k, n int) *said {
-	h, said := &s.view.heads[k], &s.delta.heads[k]
-	said.info, said.sd, said.prior = h.info, h.sd, h.prior
-	said.scores, said.averages = grow(said.scores, n*s.plan.parts), append(said.averages[:0], s.averaged...)
-	return said
+// startClassDelta initializes the part of the delta for class k, with space for the scores of n rows.
+func (s *stepper) startClassDelta(k, n int) *classDelta {
+	h, update := &s.view.heads[k], &s.delta.heads[k]
+	update.info, update.sd, update.prior = h.info, h.sd, h.prior
+	update.scores, update.averages = grow(update.scores, n*s.plan.parts), append(update.averages[:0], s.averaged...)
+	return update
 }
 
-// inOrder goes through the rows one after the other: predicts, and only then looks at the label.
-func (s *stepper) inOrder(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
+// stepInOrder processes the rows one at a time. It predicts each row before it learns from the row's label.
+func (s *stepper) stepInOrder(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	p, h, unset := s.plan, &s.view.heads[k], s.delta.unset
 	dim := valueDim * p.classes
-	s.quick = grow(s.quick, len(look[values].Unique))
-	for u := range s.quick {
-		s.quick[u] = float64(params.Rows[values][u*dim+k*valueDim+2])
+	s.fastWeights = grow(s.fastWeights, len(look[values].Unique))
+	for u := range s.fastWeights {
+		s.fastWeights[u] = float64(params.Rows[values][u*dim+k*valueDim+2])
 	}
 	grads, index := s.res.RowGrads[values], look[values].Index
 	s.mix.w, s.mix.p = append(s.mix.w[:0], h.now.w...), append(s.mix.p[:0], h.now.p...)
@@ -110,49 +110,49 @@ func (s *stepper) inOrder(k int, in *engine.Inputs, look []engine.Lookup, params
 	if !p.regression {
 		rate *= 4
 	}
-	said, trust := s.tellHead(k, in.N), h.trusts[0]
+	update, trust := s.startClassDelta(k, in.N), h.trusts[0]
 	for i := range in.N {
 		ids := index[in.Offsets[i*in.Fields]:in.Offsets[i*in.Fields+p.columns]]
 		sum := 0.0
 		for _, u := range ids {
-			sum += s.quick[u]
+			sum += s.fastWeights[u]
 		}
 		at := &s.scores[i]
-		at[fast] = float64(float32(clip(sum, p.reach())))
+		at[fast] = float64(float32(clip(sum, p.maxScore())))
 		every := [mostMixed]float64{h.sd, at[slow], at[paired], at[fast], at[network], at[boosted], at[worded]}
 		p.mixEarlier(every[1+p.parts:], in.Dense, i, h.off, at[paired])
 		mix := every[:p.nowSize]
 		score := dot(s.mix.w, mix)
 		s.mixed[i*p.classes+k] = trust.blend(p, h.prior, score)
 		for part, a := range at[:p.parts] {
-			said.scores[i*p.parts+part] = float32(a)
+			update.scores[i*p.parts+part] = float32(a)
 		}
 		if unset {
 			continue
 		}
 		w, y := s.weights[i], p.target(in.Labels[i], k)-h.off
 		trust = trust.learn(p, s.view.rows, h.prior, h.sd, score, y, w)
-		g, _ := p.miss(sum, y)
+		g, _ := p.residual(sum, y)
 		if p.regression {
 			g = clip(g/h.sd, 5)
 		}
 		for _, u := range ids {
-			s.quick[u] += rate * w * g
+			s.fastWeights[u] += rate * w * g
 			row := grads[int(u)*dim+k*valueDim:]
 			row[0] += float32(w)
 			row[1] += float32(w * y)
 		}
-		g, info := p.miss(score, y)
-		g = p.bound(g, h.sd, s.view.rows, mixReach)
+		g, info := p.residual(score, y)
+		g = p.clipResidual(g, h.sd, s.view.rows, mixClipRows)
 		s.mix.step(mix, w*g*unit, w*info*unit, forgetMix, h.info*unit, s.px)
 	}
-	for u, c := range s.quick {
+	for u, c := range s.fastWeights {
 		grads[u*dim+k*valueDim+2] = float32(c - float64(params.Rows[values][u*dim+k*valueDim+2]))
 	}
 }
 
-// gain adds up how much loss each column saves by its label average alone.
-func (s *stepper) gain(k int, in *engine.Inputs) {
+// addGains accumulates the loss that each column saves by its label average alone.
+func (s *stepper) addGains(k int, in *engine.Inputs) {
 	p, h, gains := s.plan, &s.view.heads[k], s.delta.gains
 	if len(gains) == 0 {
 		return
@@ -175,15 +175,15 @@ func (s *stepper) gain(k int, in *engine.Inputs) {
 	}
 }
 
-// steady is the number of rows from which the pair head takes sums.
-const steady = 600
+// pairSumsFrom is the row count after which the pairs learner receives sums instead of single rows.
+const pairSumsFrom = 600
 
-// sum makes what the batch says to the solvers, and adds to the rows of pairs.
-func (s *stepper) sum(k int, in *engine.Inputs) {
+// sumForSolvers fills in the delta's inputs for the slow and pairs solvers of class k.
+func (s *stepper) sumForSolvers(k int, in *engine.Inputs) {
 	p, h, rows := s.plan, &s.view.heads[k], s.view.rows
-	said := &s.delta.heads[k]
-	few := in.N < 4 || rows < s.view.each
-	one := int(rows/inBatch) % max(1, in.N) // the row that stands for all
+	update := &s.delta.heads[k]
+	few := in.N < 4 || rows < s.view.perRowUntil
+	one := int(rows/inBatch) % max(1, in.N) // index of the row that represents the batch
 	collect := func(to *sums, every bool, n int, all []float64, part int) {
 		to.info = 0
 		if to.every = every; every {
@@ -195,8 +195,8 @@ func (s *stepper) sum(k int, in *engine.Inputs) {
 		copy(to.x[n:], all[one*n:(one+1)*n])
 		total := 0.0
 		for i := range in.N {
-			g, info := p.miss(s.scores[i][part], p.target(in.Labels[i], k)-h.off)
-			g = p.bound(g, h.sd, rows, 10*n)
+			g, info := p.residual(s.scores[i][part], p.target(in.Labels[i], k)-h.off)
+			g = p.clipResidual(g, h.sd, rows, 10*n)
 			add(to.x[:n], s.weights[i]*g, all[i*n:(i+1)*n])
 			addSquares(to.x[2*n:], s.weights[i], all[i*n:(i+1)*n])
 			total += s.weights[i]
@@ -206,19 +206,19 @@ func (s *stepper) sum(k int, in *engine.Inputs) {
 		}
 		to.info *= total
 	}
-	collect(&said.slow, few, p.inputs, s.x, slow)
-	collect(&said.pairs, few || rows <= steady, headSize, s.z, paired)
+	collect(&update.slow, few, p.inputs, s.x, slow)
+	collect(&update.pairs, few || rows <= pairSumsFrom, headSize, s.z, paired)
 }
 
-// descend computes the gradients of the network.
-func (s *stepper) descend(k int, in *engine.Inputs, params *engine.Params) {
+// networkGradients computes the gradients of the network of class k.
+func (s *stepper) networkGradients(k int, in *engine.Inputs, params *engine.Params) {
 	p, h := s.plan, &s.view.heads[k]
 	out := params.Dense[output][k*(units+1) : (k+1)*(units+1)]
 	dOut := s.res.DenseGrads[output][k*(units+1) : (k+1)*(units+1)]
 	s.back = grow(s.back, in.N*units)
 	for i := range in.N {
 		y := p.target(in.Labels[i], k) - h.off
-		g, _ := p.miss(s.scores[i][network], y)
+		g, _ := p.residual(s.scores[i][network], y)
 		if p.regression {
 			g = clip(g/h.sd, 5)
 		}
@@ -236,12 +236,12 @@ func (s *stepper) descend(k int, in *engine.Inputs, params *engine.Params) {
 	s.gemm.TN(s.res.DenseGrads[hidden][k*p.wide*units:(k+1)*p.wide*units], s.wide, s.back, p.wide, units, in.N)
 }
 
-// remember adds to the rows of pairs what the slow part has left unexplained.
-func (s *stepper) remember(k int, in *engine.Inputs, look []engine.Lookup) {
+// addPairResiduals adds the slow learner's residuals to the updates of the table pairs.
+func (s *stepper) addPairResiduals(k int, in *engine.Inputs, look []engine.Lookup) {
 	p, h := s.plan, &s.view.heads[k]
 	dim, grads := pairDim*p.classes, s.res.RowGrads[pairs]
 	for i := range in.N {
-		g, info := p.miss(s.scores[i][slow], p.target(in.Labels[i], k)-h.off)
+		g, info := p.residual(s.scores[i][slow], p.target(in.Labels[i], k)-h.off)
 		at := in.Offsets[i*in.Fields+p.columns]
 		for _, u := range look[pairs].Index[at:in.Offsets[i*in.Fields+p.columns+mostPairs]] {
 			row := grads[int(u)*dim+k*pairDim:]

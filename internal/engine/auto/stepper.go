@@ -5,43 +5,44 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// stepper implements engine.Deriver. Its buffers hold one class at a time, but for scores and predictions.
+// stepper implements engine.Deriver. Its buffers hold one class at a time, except for the ensemble scores and the
+// predictions.
 type stepper struct {
 	plan  *plan
 	view  *view
 	level kernel.Level
 	gemm  *kernel.Gemm
 
-	derived  engine.Inputs
-	places   []place  // [N × numbers]
-	codes    []uint64 // [columns], of one row
-	mixes    []uint64 // [columns], what the codes of paired columns add to a pair's id
-	paired   []int32  // those columns
-	averages []float64
-	x        []float64 // [N × inputs]
-	alone    []float64 // [N × columns]
-	z        []float64 // [N × headSize]
-	scores   [][mostParts]float64
-	told     []uint32  // [N × told], categories that trees see
-	averaged []float32 // [N × told], the label averages of those
-	seen     []order   // what trees see of one row
-	fallen   []uint8   // its leaf of each tree
-	isText   []bool    // by group; nil: none is
-	word     []float64 // words' weights by unique id, as the rows before have left them
-	terms    []float64 // how much each word of a row counts
-	wide     []float32 // [N × wide], the network's input
-	units    []float32 // [N × units], its hidden layer, then the gradient by that
-	back     []float32
+	derived   engine.Inputs
+	places    []place  // position of each dense number in its column's distribution, [N × numbers]
+	codes     []uint64 // code of each column in the current row
+	mixes     []uint64 // hash that each paired column contributes to a pair's id, indexed by column
+	paired    []int32  // columns that occur in a pair
+	averages  []float64
+	x         []float64 // inputs of the slow learner, [N × inputs]
+	alone     []float64 // label average of each column, [N × columns]
+	z         []float64 // inputs of the pairs learner, [N × headSize]
+	scores    [][mostParts]float64
+	treeCodes []uint32  // category codes for the trees, [N × treeGroups]
+	averaged  []float32 // label averages for the trees, [N × treeGroups]
+	treeRow   []order   // tree inputs of the current row
+	rowLeaves []uint8   // the current row's leaf in each tree
+	isText    []bool    // true for each sparse field that is a text; nil if none is
+	word      []float64 // row count and weight of each distinct word, updated by earlier rows of the batch
+	terms     []float64 // inverse document frequency of each word in the current row
+	wide      []float32 // inputs of the network, [N × wide]
+	units     []float32 // activations of the network's hidden layer, [N × units]
+	back      []float32
 
-	quick   []float64 // fast weights by unique id, as the rows before have left them
-	weights []float64 // [N]
-	mixed   []float64 // [N × classes]: scores, then what they mean
-	mix     solver    // the worker's own copy
-	px      []float64
+	fastWeights []float64 // fast weight of each distinct id, updated by earlier rows of the batch
+	weights     []float64 // weight of each row, relative to the average row
+	mixed       []float64 // ensemble scores [N × classes], which predict converts in place
+	mix         solver    // private copy of the online ensemble
+	px          []float64
 
-	settled    engine.Params // under an embargo: see settle
-	plainGrads []float32     // scratch of date
-	times      []int64       // scratch of medianTime
+	settled    engine.Params // buffer for the result of settle
+	plainGrads []float32     // scratch buffer of dateGradients
+	times      []int64       // scratch buffer of medianTime
 
 	final bool // the next batch is the last of its partition
 	delta delta
@@ -65,9 +66,9 @@ func (s *stepper) Final(last bool) { s.final = last }
 // Err implements engine.Stepper.
 func (s *stepper) Err() error { return nil }
 
-// forward computes the scores of all parts of a class, but for the fast weights.
+// forward computes the scores of the slow, pairs, network and tree learners for class k.
 func (s *stepper) forward(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
-	p, h, reach := s.plan, &s.view.heads[k], s.plan.reach()
+	p, h, reach := s.plan, &s.view.heads[k], s.plan.maxScore()
 	s.scores = grow(s.scores, in.N)
 	s.inputs(k, in, look, params)
 	for i := range in.N {
@@ -82,13 +83,14 @@ func (s *stepper) forward(k int, in *engine.Inputs, look []engine.Lookup, params
 	s.boosted(k, in)
 }
 
-// boosted computes the trees' scores, and notes the label averages that they see. Before there are trees all scores are 0.
+// boosted computes the trees' scores, and records the label averages that the trees use. Until trees exist, their
+// scores are 0.
 func (s *stepper) boosted(k int, in *engine.Inputs) {
 	p := s.plan
-	n := len(p.told)
+	n := len(p.treeGroups)
 	s.averaged = grow(s.averaged, in.N*n)
 	for i := range in.N {
-		for g, group := range p.told {
+		for g, group := range p.treeGroups {
 			s.averaged[i*n+g] = float32(s.alone[i*p.columns+p.numbers+group])
 		}
 	}
@@ -96,15 +98,15 @@ func (s *stepper) boosted(k int, in *engine.Inputs) {
 	if f == nil {
 		return
 	}
-	s.seen, s.fallen = grow(s.seen, p.sees()), grow(s.fallen, f.trees())
+	s.treeRow, s.rowLeaves = grow(s.treeRow, p.treeInputs()), grow(s.rowLeaves, f.trees())
 	for i := range in.N {
-		f.see(s.seen, seen{in.Dense[i*p.numbers : (i+1)*p.numbers], s.told[i*n : (i+1)*n], s.averaged[i*n : (i+1)*n]})
-		f.fall(s.fallen, s.seen)
-		s.scores[i][boosted] = float64(float32(clip(f.score(s.fallen), p.reach())))
+		f.fillInputs(s.treeRow, treeInput{in.Dense[i*p.numbers : (i+1)*p.numbers], s.treeCodes[i*n : (i+1)*n], s.averaged[i*n : (i+1)*n]})
+		f.findLeaves(s.rowLeaves, s.treeRow)
+		s.scores[i][boosted] = float64(float32(clip(f.score(s.rowLeaves), p.maxScore())))
 	}
 }
 
-// network computes the network's scores of n rows.
+// network computes the network's scores for n rows.
 func (s *stepper) network(k, n int, params *engine.Params) {
 	p, h := s.plan, &s.view.heads[k]
 	s.wide, s.units = grow(s.wide, n*p.wide), grow(s.units, n*units)
@@ -123,24 +125,24 @@ func (s *stepper) network(k, n int, params *engine.Params) {
 	out := params.Dense[output][k*(units+1) : (k+1)*(units+1)]
 	for i := range n {
 		a := s.level.Dot(s.units[i*units:(i+1)*units], out[:units]) + out[units]
-		s.scores[i][network] = float64(float32(clip(float64(a), p.reach()) * h.sd))
+		s.scores[i][network] = float64(float32(clip(float64(a), p.maxScore()) * h.sd))
 	}
 }
 
-// Predict implements engine.Stepper: it is what a version answers.
+// Predict implements engine.Stepper. It uses the served ensemble.
 func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	s.serve(in, look, params)
 	copy(dst, s.res.Predictions)
 }
 
-// Evaluate implements engine.Stepper, with the predictions of Predict.
+// Evaluate implements engine.Stepper. Its predictions equal those of Predict.
 func (s *stepper) Evaluate(in *engine.Inputs, look []engine.Lookup, params *engine.Params) *engine.Result {
 	s.serve(in, look, params)
-	s.judge(in.Labels)
+	s.computeLosses(in.Labels)
 	return &s.res
 }
 
-// serve makes the predictions that a version answers with.
+// serve computes the predictions of the served ensemble.
 func (s *stepper) serve(in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	p := s.plan
 	params = s.settle(params)
@@ -148,14 +150,14 @@ func (s *stepper) serve(in *engine.Inputs, look []engine.Lookup, params *engine.
 	for k := range p.classes {
 		s.forward(k, in, look, params)
 		if len(p.texts) > 0 {
-			s.read(k, in, look, params.Rows[words], p.dim(words), false)
+			s.scoreWords(k, in, look, params.Rows[words], p.dim(words), false)
 		}
 		s.mixServed(k, in)
 	}
 	s.predict(in.N)
 }
 
-// mixServed computes the served mix of a class's scores.
+// mixServed computes the served ensemble's scores for class k.
 func (s *stepper) mixServed(k int, in *engine.Inputs) {
 	h := &s.view.heads[k]
 	for i := range in.N {
@@ -166,7 +168,7 @@ func (s *stepper) mixServed(k int, in *engine.Inputs) {
 	}
 }
 
-// predict makes predictions of the mixed scores.
+// predict converts the ensemble scores to predictions.
 func (s *stepper) predict(n int) {
 	k := s.plan.classes
 	s.res.Predictions = grow(s.res.Predictions, n*k)
@@ -185,7 +187,7 @@ func (s *stepper) predict(n int) {
 	if k == 1 {
 		return
 	}
-	for i := range n { // one learner a class: together their probabilities are 1
+	for i := range n { // each class has its own learner, so normalize the probabilities to sum to 1
 		sum := 0.0
 		for j, a := range s.mixed[i*k : (i+1)*k] {
 			s.mixed[i*k+j] = sigmoid(a)
@@ -198,8 +200,8 @@ func (s *stepper) predict(n int) {
 	}
 }
 
-// judge fills in the losses of the predictions.
-func (s *stepper) judge(labels []float32) {
+// computeLosses computes the loss of each prediction.
+func (s *stepper) computeLosses(labels []float32) {
 	k := s.plan.classes
 	s.res.Losses = grow(s.res.Losses, len(labels))
 	for i, y := range labels {

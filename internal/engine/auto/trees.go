@@ -2,36 +2,37 @@ package auto
 
 import "math"
 
-// What trees are made of.
+// Sizes of trees and forests.
 const (
-	mostTrees = 1000 // of a class, that a state may have
+	mostTrees = 1000 // maximum number of trees per class in a decoded state
 	depth     = 6
 	splits    = 1<<depth - 1
 	leaves    = 1 << depth
-	// few is up to how many categories are told apart. Of columns with more, trees see the label average.
-	few = 64
+	// maxCategories is the maximum number of categories that trees distinguish in a column. For columns with more, they
+	// use the label average.
+	maxCategories = 64
 )
 
-// forest is what boosted trees say of one class. It is immutable once made.
+// forest holds the boosted trees of one class. It is immutable once built.
 type forest struct {
-	base   float64   // where scores start
-	rate   float64   // that the leaves were made with
-	splits []split   // [trees × splits], a tree's by level
-	leaves []float32 // [trees × leaves]
-	ranks  []ranks   // by the plan's groups
+	base   float64   // initial score, to which the leaf values are added
+	rate   float64   // learning rate included in the leaf values
+	splits []split   // splits of all trees, [trees × splits], each tree in level order
+	leaves []float32 // leaf values, [trees × leaves]
+	ranks  []ranks   // category ranks for each of the plan's treeGroups
 }
 
-// split sends rows whose value is greater to the right.
+// split is an inner node of a tree. A row goes right if its value in column is greater than at.
 type split struct {
 	at     order
-	column uint16 // numbers first, then the plan's groups
+	column uint16 // index into the tree inputs: dense numbers first, then the plan's treeGroups
 }
 
-// order is a float32 as an integer, of which the greater number has the greater one: they are compared without a branch.
+// order is a float32 mapped to an integer with the same ordering, so that values can be compared without a branch.
 type order int32
 
 func orderOf(x float32) order {
-	if x == 0 { // also -0
+	if x == 0 { // maps -0 to 0 as well
 		return 0
 	}
 	b := int32(math.Float32bits(x))
@@ -40,16 +41,16 @@ func orderOf(x float32) order {
 
 func (o order) float() float32 { return math.Float32frombits(uint32(o ^ order(uint32(o>>31)>>1))) }
 
-// greater is 1 where a > b, else 0.
+// greater returns 1 if a > b, and 0 otherwise.
 func greater(a, b order) int { return int(uint64(int64(b)-int64(a)) >> 63) }
 
-// ranks are the categories of a column in the order of their mean label; none where there are more than few.
+// ranks orders the categories of a column by their mean label. It is empty if the column has more than maxCategories.
 type ranks struct {
-	codes []uint32 // in that order
-	slots [4 * few]uint8
+	codes []uint32 // category codes, by ascending mean label
+	slots [4 * maxCategories]uint8
 }
 
-// home is the slot at which the search for a code begins.
+// home returns the hash slot at which the search for a code begins.
 func home(code uint32) uint32 { return code * 0x9e3779b9 >> 24 }
 
 func newRanks(codes []uint32) ranks {
@@ -64,7 +65,7 @@ func newRanks(codes []uint32) ranks {
 	return r
 }
 
-// of returns the rank of a category; one that was not there has the middle.
+// of returns the rank of a category. An unknown category gets the middle rank.
 func (r *ranks) of(code uint32) float32 {
 	for at := home(code); r.slots[at] != 0; at = (at + 1) % uint32(len(r.slots)) {
 		if i := r.slots[at] - 1; r.codes[i] == code {
@@ -74,22 +75,23 @@ func (r *ranks) of(code uint32) float32 {
 	return float32(len(r.codes) / 2)
 }
 
-// missing stands for a number that is none: greater than all.
+// missing represents a missing number. It is greater than all other values.
 var missing = float32(math.Inf(1))
 
-// seen is what trees of a class can see of a row: numbers, and of the plan's groups categories and label averages.
-type seen struct {
+// treeInput holds the data of a row that the trees of one class use: the dense numbers, and the category codes and
+// label averages of the plan's treeGroups.
+type treeInput struct {
 	numbers  []float32
 	codes    []uint32
 	averages []float32
 }
 
-// sees is how many values trees see of a row.
-func (p *plan) sees() int { return 2 * (p.numbers + len(p.told)) }
+// treeInputs returns the number of values per row that trees can split on.
+func (p *plan) treeInputs() int { return 2 * (p.numbers + len(p.treeGroups)) }
 
-// see writes to v what they do see: the numbers, and of each group the category's rank or the label average. Then all of it follows once
-// more, with missing values as the least instead of the greatest.
-func (f *forest) see(v []order, row seen) {
+// fillInputs writes a row's tree inputs to v: the dense numbers, then the category rank or label average of each sparse
+// field. A second copy of all values follows, in which missing values sort lowest instead of highest.
+func (f *forest) fillInputs(v []order, row treeInput) {
 	for j, x := range row.numbers {
 		if x-x != 0 {
 			x = missing
@@ -114,8 +116,9 @@ func (f *forest) see(v []order, row seen) {
 
 func (f *forest) trees() int { return len(f.leaves) / leaves }
 
-// fall writes the leaf of each tree that a row falls into. Four trees go down side by side, since each step waits for the one before.
-func (f *forest) fall(dst []uint8, v []order) {
+// findLeaves writes a row's leaf in each tree to dst. It descends four trees at once, because each step within a tree
+// depends on the previous one.
+func (f *forest) findLeaves(dst []uint8, v []order) {
 	down := func(tree []split, at int) int { return 2*at + 1 + greater(v[tree[at].column], tree[at].at) }
 	t := 0
 	for ; t+4 <= len(dst); t += 4 {
@@ -135,7 +138,7 @@ func (f *forest) fall(dst []uint8, v []order) {
 	}
 }
 
-// score returns what all trees say together of a row that fell into these leaves.
+// score returns the forest's score for a row, given the row's leaf in each tree.
 func (f *forest) score(fallen []uint8) float64 {
 	sum := f.base
 	for t, leaf := range fallen {
@@ -144,26 +147,26 @@ func (f *forest) score(fallen []uint8) float64 {
 	return sum
 }
 
-// walk reads or writes a forest of p; of one without trees that is all.
+// walk reads or writes a forest for plan p. A forest without trees is encoded as just the count 0.
 func (f *forest) walk(p *plan, c *codec) {
 	trees := f.trees()
 	if c.count(&trees, mostTrees); trees == 0 || c.err != nil {
 		return
 	}
 	if !c.writing {
-		f.splits, f.leaves, f.ranks = make([]split, trees*splits), make([]float32, trees*leaves), make([]ranks, len(p.told))
+		f.splits, f.leaves, f.ranks = make([]split, trees*splits), make([]float32, trees*leaves), make([]ranks, len(p.treeGroups))
 	}
 	c.float(&f.base)
 	if c.float(&f.rate); c.err == nil && !(f.rate > 0 && f.rate <= 1) {
-		c.err = corrupt("the rate of trees is not between 0 and 1")
+		c.err = corrupt("the learning rate of the trees is not between 0 and 1")
 	}
 	for i := range f.splits {
 		s := &f.splits[i]
 		at := s.at.float()
 		c.float32(&at)
 		s.at = orderOf(at)
-		if c.word16(&s.column); int(s.column) >= p.sees() {
-			c.err = corrupt("a tree sees a column that there is not")
+		if c.word16(&s.column); int(s.column) >= p.treeInputs() {
+			c.err = corrupt("a tree splits on a column that does not exist")
 			return
 		}
 	}
@@ -171,7 +174,7 @@ func (f *forest) walk(p *plan, c *codec) {
 	for g := range f.ranks {
 		codes := f.ranks[g].codes
 		n := len(codes)
-		if c.count(&n, few); !c.writing {
+		if c.count(&n, maxCategories); !c.writing {
 			codes = make([]uint32, n)
 		}
 		for i := range codes {

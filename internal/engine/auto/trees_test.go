@@ -10,13 +10,13 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// wide are n rows of numbers and categories whose label follows what three of them are together.
+// wide returns n rows of numbers and categories whose label depends on an interaction of three columns.
 func wide(n, numbers, groups int, seed uint64) *rows {
 	r := &rows{width: numbers, fields: groups}
 	at := seed
 	uniform := func() float64 { at++; return float64(tidemill.Mix(at*golden)>>11) / (1 << 53) }
 	for range n {
-		var met [3]bool // whether two numbers and a category are as they should be
+		var met [3]bool // whether each of the three conditions holds: two on numbers, one on a category
 		for k := range met {
 			met[k] = true
 		}
@@ -49,7 +49,7 @@ func wide(n, numbers, groups int, seed uint64) *rows {
 	return r
 }
 
-// Trees find what it takes several columns to see, in labels of each kind.
+// Trees learn interactions of several columns, for every label type.
 func TestTreesSeeInteractions(t *testing.T) {
 	for _, label := range []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass} {
 		t.Run(label, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestTreesSeeInteractions(t *testing.T) {
 	}
 }
 
-// store is a job's state as a snapshot has it.
+// store encodes a job's state as a snapshot does.
 func store(t testing.TB, l engine.Learned) (state, recent []byte) {
 	t.Helper()
 	state, err := l.AppendBinary(nil)
@@ -89,7 +89,7 @@ func store(t testing.TB, l engine.Learned) (state, recent []byte) {
 	return state, recent
 }
 
-// restore is a process that starts from it.
+// restore loads a stored state, as a restarted process does.
 func restore(t testing.TB, m *Model, state, recent []byte) engine.Learned {
 	t.Helper()
 	l, err := m.LoadLearned(state)
@@ -102,7 +102,7 @@ func restore(t testing.TB, m *Model, state, recent []byte) engine.Learned {
 	return l
 }
 
-// A job that starts again at any row, also while trees are being made, ends with the same bits.
+// A job that restarts at any row, even while trees are being built, ends with the same bits.
 func TestTreesAfterRestarts(t *testing.T) {
 	const n = 3000
 	r := wide(n, 3, 3, 5)
@@ -117,7 +117,7 @@ func TestTreesAfterRestarts(t *testing.T) {
 			}
 			g.round(t, r, [][]int{at})
 			if restarts > 0 && tidemill.Mix(uint64(b)+restarts*golden)%8 == 0 {
-				if g.learned.(*learned).seasons.begun > 0 {
+				if g.learned.(*learned).schedule.begun > 0 {
 					while++
 				}
 				state, recent := store(t, g.learned)
@@ -139,7 +139,8 @@ func TestTreesAfterRestarts(t *testing.T) {
 	}
 }
 
-// A job that began without trees starts growing them where a new one with other rules goes on from it, and predicts the same until then.
+// A job without trees that is warm-started with newer rules begins to grow trees, and predicts the same until it has
+// them.
 func TestTreesForOldJobs(t *testing.T) {
 	r := wide(4000, 4, 4, 8)
 	g := newRigBy(t, tidemill.RulesStart, tidemill.Binary, r, 1, 1)
@@ -174,7 +175,7 @@ func TestTreesForOldJobs(t *testing.T) {
 	}
 }
 
-// Who has the trees is not sent them again, and predicts the same.
+// A stepper that already has the trees is not sent them again, and predicts the same.
 func TestTreesAreSentOnce(t *testing.T) {
 	r := wide(1500, 3, 3, 6)
 	g := newRigBy(t, tidemill.RulesTrees, tidemill.Binary, r, 1, 1)
@@ -217,7 +218,7 @@ func TestTreesAreSentOnce(t *testing.T) {
 	}
 }
 
-// Whatever bytes come, they are read or refused, and a state that was read can be written and learned from.
+// Any input is either loaded or rejected, and a loaded state can be encoded and trained further.
 func FuzzState(f *testing.F) {
 	r := wide(800, 2, 2, 7)
 	for _, rules := range []int{tidemill.RulesStart, tidemill.RulesTrees} {
@@ -252,10 +253,10 @@ func BenchmarkGrow(b *testing.B) {
 	r := wide(n, 13, 26, 1)
 	p := &plan{numbers: 13, groups: 26, columns: 39, classes: 1, parts: boosted + 1}
 	for g := range 26 {
-		p.told = append(p.told, g)
+		p.treeGroups = append(p.treeGroups, g)
 	}
 	l := newLastRows(p)
-	d := delta{rows: n, numbers: r.numbers, labels: r.labels, heads: []said{{}}}
+	d := delta{rows: n, numbers: r.numbers, labels: r.labels, heads: []classDelta{{}}}
 	for range n {
 		d.weights = append(d.weights, 1)
 	}
@@ -264,7 +265,7 @@ func BenchmarkGrow(b *testing.B) {
 		d.heads[0].averages = append(d.heads[0].averages, float32(id%7)+float32(id)/1e6)
 	}
 	l.add(&d)
-	g := growth{lastRows: *l, next: n, anew: true, effort: p.usual(n), old: make([]forest, 1), offs: make([]float64, 1)}
+	g := growth{lastRows: *l, next: n, anew: true, effort: p.periodicEffort(n), old: make([]forest, 1), offs: make([]float64, 1)}
 	b.Run("anew", func(b *testing.B) {
 		for b.Loop() {
 			g.run()

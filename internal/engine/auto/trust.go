@@ -2,17 +2,18 @@ package auto
 
 import "github.com/tidemill/tidemill/internal/kernel"
 
-// trust is how much a mix is believed beside the mean label: the logarithm of the odds, which are those of what both have said of
-// the rows so far. So however little the columns say, the mix and the mean together lose hardly more than the mean alone.
+// trust is the log odds in favour of an ensemble over the constant baseline, given their likelihoods on the rows so
+// far. Blending the two by these odds ensures that the loss is barely above the baseline's, even if the columns carry
+// no signal.
 type trust float64
 
 const (
 	firstTrust = 2
-	// mostTrust and leastTrust are where it stops, so that it turns soon enough when the stream does.
+	// mostTrust and leastTrust bound the log odds, so that they can change sign quickly when the stream changes.
 	mostTrust, leastTrust = 10, -5
 )
 
-// blend returns a score between the mix's and that of the mean label.
+// blend returns a score between the ensemble's score and that of the constant baseline.
 func (t trust) blend(p *plan, prior, score float64) float64 {
 	if p.plain || t >= mostTrust {
 		return score
@@ -25,12 +26,12 @@ func (t trust) blend(p *plan, prior, score float64) float64 {
 	return logit(min(max(q, 1e-9), 1-1e-9))
 }
 
-// learn takes a label with its weight.
+// learn returns the log odds after observing label y with the given weight.
 func (t trust) learn(p *plan, rows int64, prior, sd, score, y, weight float64) trust {
 	var gain float64
 	switch {
 	case p.regression:
-		was, is := p.bound(y-prior, sd, rows, mixReach)/sd, p.bound(y-score, sd, rows, mixReach)/sd
+		was, is := p.clipResidual(y-prior, sd, rows, mixClipRows)/sd, p.clipResidual(y-score, sd, rows, mixClipRows)/sd
 		gain = (was*was - is*is) / 2
 	case y > 0:
 		gain = kernel.Log(max(sigmoid(score), 1e-9) / prior)

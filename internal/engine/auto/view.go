@@ -2,36 +2,37 @@ package auto
 
 import "math"
 
-// view is the public part of the state: what computing needs.
+// view is the public part of the state, which steppers need for computing.
 type view struct {
-	plan   *plan
-	rows   int64     // learned so far
-	each   int64     // up to so many rows, solvers are told of every single one
-	weight float64   // of an average row; 0 before any has one
-	low    []float64 // [numbers]: 1 once a number has two values, 2 once it has edges, else 0
-	mean   []float64 // [numbers]
-	invert []float64 // [numbers]: 1 / standard deviation; 0 where there is none
-	edges  []float32 // [numbers × (buckets+1)], the quantiles of recent values
-	choice int64     // counts how often pairs were chosen
-	chosen int       // pairs
-	pairs  [mostPairs][2]int32
-	heads  []head // by class
-	grown  grown
-	epoch  int64 // the current one, under an embargo
-	gather int64 // after a renewal: the row up to which batches report the gains of columns
+	plan        *plan
+	rows        int64     // number of rows learned so far
+	perRowUntil int64     // row count up to which batches send single rows to the solvers instead of sums
+	weight      float64   // average row weight; 0 until a row has a positive weight
+	low         []float64 // stage of each dense number: 0 at first, 1 once it has two values, 2 once it has bucket edges
+	mean        []float64 // mean of each dense number
+	invert      []float64 // 1 / standard deviation of each dense number; 0 if the deviation is 0
+	edges       []float32 // bucket edges, [numbers × (buckets+1)]: quantiles of recent values
+	choice      int64     // number of times that the set of pairs has changed
+	chosen      int       // number of entries of pairs that are in use
+	pairs       [mostPairs][2]int32
+	heads       []head // one head per class
+	grown       grown
+	epoch       int64 // current epoch; used only with an embargo
+	gather      int64 // row count up to which batches report column gains after a renewal
 }
 
-// head is what is solved for one class, with the scale of its labels.
+// head holds the fitted weights and the label statistics of one class.
 type head struct {
-	// Labels are y - off. prior is their mean, odds its logit and info its variance, as a binary label has them; of a regression
-	// odds is 0, info 1, and sd the deviation, which is 1 otherwise.
+	// off is subtracted from every label, and prior is the mean of the result. For classification, odds is the logit of
+	// prior, info is the label variance, and sd is 1. For regression, odds is 0, info is 1, and sd is the labels'
+	// standard deviation.
 	off, prior, odds, info, sd float64
-	least, greatest            float64 // labels seen; of a regression
+	least, greatest            float64 // smallest and largest label seen; regression only
 	slow                       []float64
-	pairs                      []float64 // [headSize]
-	now                        solver    // of the plan's nowSize
-	served                     []float64 // [servedSize] of the plan
-	trusts                     [2]trust  // in the mixes now and served
+	pairs                      []float64 // weights of the pairs learner, [headSize]
+	now                        solver    // online ensemble, with plan.nowSize inputs
+	served                     []float64 // weights of the served ensemble, [plan.servedSize]
+	trusts                     [2]trust  // log odds of the online and the served ensemble against the baseline
 }
 
 func newView(p *plan) *view {
@@ -47,26 +48,26 @@ func newView(p *plan) *view {
 	return v
 }
 
-// mixVariance is that of a mix's weights before any row.
+// mixVariance is the prior variance of an ensemble's weights.
 const mixVariance = 0.05
 
-// newMix returns the mix before any row: the slow part alone.
+// newMix returns an untrained ensemble, which gives all weight to the slow learner.
 func newMix(n int) solver {
 	s := newSolver(n, mixVariance, mixVariance)
 	s.w[1] = 1
 	return s
 }
 
-// walk leaves out the trees that known names.
+// walk reads or writes the view. Writing omits the trees if their fingerprint equals known.
 func (v *view) walk(c *codec, known uint64) {
-	c.whole(&v.rows)
-	c.whole(&v.each)
+	c.int64(&v.rows)
+	c.int64(&v.perRowUntil)
 	c.float(&v.weight)
 	c.floats(v.low)
 	c.floats(v.mean)
 	c.floats(v.invert)
 	c.floats32(v.edges)
-	c.whole(&v.choice)
+	c.int64(&v.choice)
 	c.count(&v.chosen, mostPairs)
 	for i := range v.chosen {
 		for side := range v.pairs[i] {
@@ -89,23 +90,23 @@ func (v *view) walk(c *codec, known uint64) {
 		}
 	}
 	if v.plan.embargo() {
-		c.whole(&v.epoch)
+		c.int64(&v.epoch)
 	}
 	if c.aged {
-		c.whole(&v.gather)
+		c.int64(&v.gather)
 	}
 	if v.plan.parts > boosted {
 		v.grown.walk(v.plan, c, known)
 	}
 }
 
-// place is where a number lies among its column's.
+// place is the position of a number within its column's distribution.
 type place struct {
-	code           int     // its bucket
-	z, rank, blank float64 // standardized, position among the edges, 1 for a missing value
+	code           int     // bucket of the number
+	z, rank, blank float64 // standardized value; scaled position among the bucket edges; 1 if the value is missing
 }
 
-// locate finds the place of x, which may be no number, in column j.
+// locate returns the position of x in column j. x may be NaN or infinite.
 func (v *view) locate(j int, x float32) place {
 	switch {
 	case x-x != 0: // NaN or infinite
@@ -113,13 +114,13 @@ func (v *view) locate(j int, x float32) place {
 	case v.low[j] == 0:
 		return place{code: buckets + 1}
 	}
-	p := place{z: clip((float64(x)-v.mean[j])*v.invert[j], furthest)}
+	p := place{z: clip((float64(x)-v.mean[j])*v.invert[j], maxDeviations)}
 	if v.low[j] < 2 && !v.plan.plain {
 		p.code = buckets + 1
 		return p
 	}
 	edges := v.edges[j*(buckets+1) : (j+1)*(buckets+1)]
-	below, upTo := 0, 0 // edges below x, and those up to it
+	below, upTo := 0, 0 // counts of the edges that are < x and ≤ x
 	for _, e := range edges {
 		if e < x {
 			below++
@@ -130,7 +131,7 @@ func (v *view) locate(j int, x float32) place {
 	}
 	var at float64
 	switch {
-	case below != upTo: // in the middle of those that it is equal to
+	case below != upTo: // x equals one or more edges, so take their middle
 		at = float64(below+upTo-1) / 2
 	case below == 0:
 	case below == buckets+1:
@@ -139,21 +140,22 @@ func (v *view) locate(j int, x float32) place {
 		from, to := float64(edges[below-1]), float64(edges[below])
 		at = float64(below-1) + (float64(x)-from)/(to-from)
 	}
-	p.rank = (at/buckets - 0.5) * 3.46 // the deviation of evenly spread ranks is 1
+	p.rank = (at/buckets - 0.5) * 3.46 // scales uniformly distributed ranks to a standard deviation of 1
 	p.code = min(buckets-1, int(at))
 	return p
 }
 
-// reach is how far scores may lie from 0.
-func (p *plan) reach() float64 {
+// maxScore returns the largest allowed magnitude of a score.
+func (p *plan) maxScore() float64 {
 	if p.regression {
 		return math.MaxFloat64
 	}
 	return 12
 }
 
-// miss returns how far a score lies from label y, and the information of a row there.
-func (p *plan) miss(score, y float64) (g, h float64) {
+// residual returns the difference between label y and the prediction for score, and the Hessian of the loss at that
+// score.
+func (p *plan) residual(score, y float64) (g, h float64) {
 	if p.regression {
 		return y - score, 1
 	}
@@ -161,7 +163,7 @@ func (p *plan) miss(score, y float64) (g, h float64) {
 	return y - q, max(q*(1-q), 1e-4)
 }
 
-// target is what learner k learns of a label, off not subtracted.
+// target returns the training target of learner k for a label, before head.off is subtracted.
 func (p *plan) target(label float32, k int) float64 {
 	if p.classes == 1 {
 		return float64(label)
@@ -172,12 +174,14 @@ func (p *plan) target(label float32, k int) float64 {
 	return 0
 }
 
-// mixReach is the reach of a row on a mix.
-const mixReach = 50
+// mixClipRows is the argument of clipResidual for the ensembles: their limit grows by one standard deviation per this
+// many rows.
+const mixClipRows = 50
 
-// bound returns how far a number was missed, as solvers take it: so many deviations that one row does not turn weights which
-// few rows have made, or which were made while labels differed less. reach is the rows for each deviation beyond five.
-func (p *plan) bound(miss, sd float64, rows int64, reach int) float64 {
+// clipResidual limits a regression residual before a solver uses it. This keeps one row from upsetting weights that
+// were fitted to few rows, or to labels with less variance. The limit is five standard deviations, plus one for every
+// reach rows seen.
+func (p *plan) clipResidual(miss, sd float64, rows int64, reach int) float64 {
 	if !p.regression || p.plain {
 		return miss
 	}

@@ -7,23 +7,26 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// firstWords is how many words of a text have a label average each. All of them are in the linear part over words.
+// firstWords is the number of leading words of a text that get a label average each. The linear learner over words uses
+// all words.
 const firstWords = 12
 
-// read computes that part's scores: where the labels start, and the sum of the words' weights. A word counts as much as it is rare,
+// scoreWords computes the scores of the linear learner over words: the baseline plus the weighted sum of the words'
+// weights. Rarer words count more:
 //
 //	xⱼ = 1 + ln((1 + rows) / (1 + rows with j)), divided by the length of x
 //
-// and those of a row that is learned all move by one step g along x, which solves g = label - prediction after the step. Rows of a
-// batch see those before them, in the stepper's own copy. The rows of the words begin every stride values in table.
-func (s *stepper) read(k int, in *engine.Inputs, look []engine.Lookup, table []float32, stride int, learn bool) {
+// If learn is true, the weights of a row's words take one implicit step g along x, where g equals label - prediction
+// after the step. Each row sees the updates of earlier rows in the batch, in a private copy. table holds one row per
+// word, stride values apart.
+func (s *stepper) scoreWords(k int, in *engine.Inputs, look []engine.Lookup, table []float32, stride int, learn bool) {
 	p, h := s.plan, &s.view.heads[k]
 	learn = learn && !s.delta.unset
 	dim, from, index := 1+p.classes, h.odds, look[words].Index
 	if p.regression {
 		from = h.prior
 	}
-	s.word = grow(s.word, 2*len(look[words].Unique)) // rows with the word, and its weight
+	s.word = grow(s.word, 2*len(look[words].Unique)) // two values per word: its row count and its weight
 	for u := range len(s.word) / 2 {
 		s.word[2*u], s.word[2*u+1] = float64(table[u*stride]), float64(table[u*stride+1+k])
 	}
@@ -47,7 +50,7 @@ func (s *stepper) read(k int, in *engine.Inputs, look []engine.Lookup, table []f
 		}
 		length = math.Sqrt(length)
 		sum /= length
-		*at = float64(float32(clip(from+sum*h.sd, p.reach())))
+		*at = float64(float32(clip(from+sum*h.sd, p.maxScore())))
 		if !learn {
 			continue
 		}

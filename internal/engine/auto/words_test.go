@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// read are n rows with a text of up to 60 words, of which a few anywhere in it say something about the label.
-func read(n int, seed uint64) *rows {
+// reviewRows returns n rows with a text of up to 60 words. A few words, at any position, predict the label.
+func reviewRows(n int, seed uint64) *rows {
 	r := &rows{width: 2}
 	at := seed
 	uniform := func() float64 { at++; return float64(tidemill.Mix(at*golden)>>11) / (1 << 53) }
@@ -17,7 +17,7 @@ func read(n int, seed uint64) *rows {
 		known := map[uint64]bool{}
 		score := 0.0
 		for range 20 + int(40*uniform()) {
-			w := uint64(500 * math.Pow(uniform(), 2)) // some words are in most texts
+			w := uint64(500 * math.Pow(uniform(), 2)) // some words occur in most texts
 			if known[w] {
 				continue
 			}
@@ -36,12 +36,12 @@ func read(n int, seed uint64) *rows {
 	return r
 }
 
-// All words of a text count, not its first ones alone.
+// The model uses all words of a text, not only the first ones.
 func TestWords(t *testing.T) {
 	for _, label := range []string{tidemill.Binary, tidemill.Regression} {
 		t.Run(label, func(t *testing.T) {
 			t.Parallel()
-			r := read(6000, 3)
+			r := reviewRows(6000, 3)
 			if label == tidemill.Regression {
 				r.amounts(1)
 			}

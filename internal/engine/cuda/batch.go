@@ -4,35 +4,38 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// section is a part of what goes over in one copy.
+// section is a byte range within a batch's upload buffer.
 type section struct {
 	at, bytes int64
 }
 
-// batch is what the device has to know of one, where it is in the copy.
+// batch describes the layout of one batch's data in the upload buffer.
 type batch struct {
 	numbers, values, offsets, owner section
 	labels, weights, keys           section
-	slots, fields                   section // of the fields that are embedded
+	slots, fields                   section // sections for stepper.slots and stepper.fields, which describe the embedded fields
 	tables                          []table
-	single                          bool // each field of each example has one id
+	single                          bool // true if each field of each example has exactly one id
 	end                             int64
 }
 
-// table is one of the batch's. Its ids are grouped by row: order has their places, and a part is of one row.
+// table is the layout of one table's data in a batch. The batch's ids are grouped by row: order lists their positions,
+// and each part is a range of order that belongs to one row. wholes lists the rows that have several parts.
 type table struct {
 	rows, index, order, parts, wholes section
-	starts                            []int32 // of each row in order
+	starts                            []int32 // start of each row's ids in order
 	counts                            struct{ parts, wholes, partial int }
 }
 
-// part is a part of the ids that share a row, as kernels.cu has it.
+// part is a range of ids that share a row. Its layout matches the struct in kernels.cu.
 type part struct{ row, from, to, part int32 }
 
-// longest is how many ids a part has: the gradients of a row that most examples have are added up by several blocks.
+// longest is the maximum number of ids in a part. The gradients of a very frequent row are thus summed by several
+// thread blocks.
 const longest = 256
 
-// gap lies between sections, filled with what is a NaN and no index: nobody may read it.
+// gap is the minimum padding between sections, in bytes. The padding is filled with 0xff, which is neither a valid
+// float nor a valid index, because no kernel may read it.
 const gap = 256
 
 func (b *batch) section(bytes int) section {
@@ -41,8 +44,8 @@ func (b *batch) section(bytes int) section {
 	return s
 }
 
-// lay says where everything goes. Only a step that learns needs groups.
-func (b *batch) lay(s *stepper, in *engine.Inputs, look []engine.Lookup, p *engine.Params, evaluate, learn bool) {
+// layOut computes the position of each section. It groups ids by row only if learn is true.
+func (b *batch) layOut(s *stepper, in *engine.Inputs, look []engine.Lookup, p *engine.Params, evaluate, learn bool) {
 	*b = batch{tables: b.tables[:0:cap(b.tables)]}
 	b.single = len(in.IDs) == in.N*in.Fields
 	for i, at := range in.Offsets {
@@ -81,7 +84,7 @@ func (b *batch) lay(s *stepper, in *engine.Inputs, look []engine.Lookup, p *engi
 	}
 }
 
-// count finds how many ids each row has, and so where each begins among all.
+// count counts the ids of each row, and from that computes where each row's ids begin.
 func (x *table) count(starts, index []int32, rows int) []int32 {
 	if cap(starts) < rows+2 {
 		starts = make([]int32, rows+2+rows/4)
@@ -106,7 +109,8 @@ func (x *table) count(starts, index []int32, rows int) []int32 {
 	return starts
 }
 
-// group writes the groups; starts, which is where rows begin moved by one, moves on to where they do.
+// group writes the sections order, parts and wholes. On entry, x.starts holds the rows' start positions shifted by one
+// index; on return, x.starts[r] is the start of row r.
 func (x *table) group(memory []byte, index []int32) {
 	order := as[int32](x.order.of(memory))
 	next := x.starts[1:]
@@ -135,12 +139,12 @@ func (x *table) group(memory []byte, index []int32) {
 	}
 }
 
-// of is the section's part of the copy.
+// of returns the section's bytes within the upload buffer.
 func (s section) of(memory []byte) []byte { return memory[s.at : s.at+s.bytes] }
 
-// put copies a batch to memory as it is laid out.
+// put copies a batch into memory, in the layout that layOut computed.
 func (b *batch) put(s *stepper, memory []byte, in *engine.Inputs, look []engine.Lookup, p *engine.Params, learn bool) {
-	at := int64(0) // everything before has been written
+	at := int64(0) // all bytes before this offset have been written
 	begin := func(x section) []byte {
 		for ; at < x.at; at++ {
 			memory[at] = 0xff

@@ -8,7 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Groups have every id once, by row and in the batch's order, and rows that many ids share in parts.
+// The groups contain every id once, ordered by row and then by position in the batch. A row with many ids is split into
+// several parts.
 func TestGroups(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
@@ -63,7 +64,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// What the processor does for a batch before it is copied.
+// BenchmarkBatch measures the CPU work that prepares a batch for upload.
 func BenchmarkBatch(b *testing.B) {
 	const n, fields, width = 8192, 26, 13
 	shape := engine.Shape{Fields: fields, Width: width, IsCross: make([]bool, fields), FieldNames: make([]string, fields), Outputs: 1}
@@ -86,11 +87,11 @@ func BenchmarkBatch(b *testing.B) {
 	look := make([]engine.Lookup, 1)
 	engine.BuildLookup(&look[0], new(engine.Scratch), in, uses)
 	params := &engine.Params{Rows: [][]float32{make([]float32, 17*len(look[0].Unique))}}
-	s.b.lay(s, in, look, params, true, true)
+	s.b.layOut(s, in, look, params, true, true)
 	memory := make([]byte, s.b.end)
 	b.ReportMetric(float64(len(look[0].Unique))/n, "rows/example")
 	for b.Loop() {
-		s.b.lay(s, in, look, params, true, true)
+		s.b.layOut(s, in, look, params, true, true)
 		s.b.put(s, memory, in, look, params, true)
 	}
 	b.ReportMetric(float64(b.N*n)/b.Elapsed().Seconds(), "examples/s")

@@ -1,6 +1,6 @@
 //go:build !noasm
 
-// What the processor's instructions change is tested with the native engine.
+// This file is excluded from noasm builds, because the native engine's tests cover the CPU instruction levels.
 
 package cuda_test
 

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// A batch of a deep model takes more calls than a lane has room for.
+// A batch of a very deep model needs more driver calls than a lane can queue at once.
 func TestDeepModels(t *testing.T) {
 	cudatest.Use(t)
 	hidden := func(n int) []int { return slices.Repeat([]int{8}, n) }

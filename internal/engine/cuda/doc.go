@@ -1,15 +1,17 @@
-// Package cuda computes the gradients of the native engine's architectures on NVIDIA GPUs. It is no engine that a job names:
-// a job says on which device it may be trained, and workers that have one offer it. Whoever predicts, judges or serves
-// does so on the processor.
+// Package cuda computes the gradients of the native engine's architectures on NVIDIA GPUs. A job does not name it as an
+// engine. Instead, the job specifies the devices on which it may train, and workers offer the GPUs that they have.
+// Prediction, evaluation and serving run on the CPU.
 //
-// Kernels are CUDA C in kernels, compiled to PTX that the program carries. Package driver calls the driver's library, in a
-// process of its own. A Stepper has a thread there, a stream, and memory on both sides: a batch goes over in one copy with
-// the rows that it looks up, all kernels are asked for in one turn, and the gradients come back. Each batch goes to the
-// least busy GPU, and those on one GPU overlap: one's batch is copied while another's is computed. Dense parameters stay on
-// the device; tensors whose values have changed are sent again.
+// The kernels are written in CUDA C (package kernels) and compiled to PTX, which the program embeds. Package driver
+// calls NVIDIA's driver library in a separate process. Each Stepper has a thread in that process, a stream, and buffers
+// on both host and device. A batch is uploaded in one copy together with its table rows, all kernels are launched in
+// one round trip, and the gradients are downloaded. Each batch goes to the least busy GPU. Batches on the same GPU
+// overlap: one is copied while another is computed. Dense parameters stay on the device, and only tensors that have
+// changed are uploaded again.
 //
-// Invariant: equal batches have equal bits on GPUs of one kind with one driver, whatever was computed before. There are no
-// floating-point atomics: ids that share a row are grouped on the processor, and their gradients added in the batch's order.
+// Invariant: equal batches give equal bits on GPUs of the same kind with the same driver, regardless of earlier
+// batches. There are no floating-point atomics: ids that share a row are grouped on the CPU, and their gradients are
+// added in batch order.
 //
-// A device that fails, or has no memory left, is an error that wraps engine.ErrDevice.
+// If a device fails or runs out of memory, the error wraps engine.ErrDevice.
 package cuda

@@ -13,11 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/kernels"
 )
 
-// Name begins the numeric profiles of GPUs.
+// Name is the prefix of the numeric profiles of GPUs.
 const Name = "cuda"
 
-// Driver is what this machine has of GPUs. The driver's library is opened by the first call; where there is none to use, Err
-// says why.
+// Driver describes this machine's GPUs. The first call loads NVIDIA's driver library. If no GPU is usable, Err gives
+// the reason.
 func Driver() engine.Driver {
 	out := engine.Driver{Name: Name, Compile: Compile, Probe: probe}
 	d, err := local.open()
@@ -39,20 +39,20 @@ func Driver() engine.Driver {
 	return out
 }
 
-// describe names a GPU for people.
+// describe returns a human-readable description of a GPU.
 func describe(d *driver.Driver, number int) string {
 	g := d.Devices[number]
 	return fmt.Sprintf("%s:%d %s, %.1f GB", Name, number, g.Name, float64(g.Memory)/1e9)
 }
 
-// Again looks for GPUs anew where there were none or they were lost, and reports whether there are some.
+// Again searches for GPUs again if none were found or they were lost, and reports whether any are available.
 func Again() bool {
-	local.again()
+	local.resetIfFailed()
 	return Driver().Err == nil
 }
 
-// profile is what the bits of a device's results depend on: its kind, the driver that compiles the kernels for it, these, and
-// what is computed beside it.
+// profile returns a device's numeric profile, which names everything that affects the bits of its results: the host's
+// GOARCH and Go version, the compute capability, the driver version and the kernels' version.
 func profile(device int) string {
 	d, err := local.open()
 	if err != nil || device >= len(d.Devices) {
@@ -62,8 +62,8 @@ func profile(device int) string {
 	return strings.Join([]string{Name, runtime.GOARCH, runtime.Version(), fmt.Sprintf("sm_%d%d", g.Major, g.Minor), fmt.Sprint(d.Version), kernels.Version()}, "/")
 }
 
-// candidates returns the numbers of the GPUs that fit a spec's key device and a profile ("": any), at least one. An error that wraps
-// tidemill.ErrInvalid is the spec's.
+// candidates returns the numbers of the GPUs that match a spec's device setting and the profile want, or any profile if
+// want is "". It returns an error if there are none. The error wraps tidemill.ErrInvalid if the spec is at fault.
 func candidates(key, want string) ([]int, error) {
 	d, err := local.open()
 	if err != nil {
@@ -72,10 +72,10 @@ func candidates(key, want string) ([]int, error) {
 	if _, number, ok := strings.Cut(key, ":"); ok {
 		n, err := strconv.Atoi(number)
 		if err != nil || n < 0 || n >= len(d.Devices) {
-			return nil, tidemill.Invalid("device %s, and a worker's machine has %d", "write device: cuda, or leave such workers out", key, len(d.Devices))
+			return nil, tidemill.Invalid("device %s does not exist on a worker's machine (number of GPUs: %d)", "write device: cuda, or do not use such workers", key, len(d.Devices))
 		}
 		if want != "" && profile(n) != want {
-			return nil, tidemill.Invalid("device %s computes as %s, and the job as %s", "write device: cuda, or use workers with one kind of GPU", key, profile(n), want)
+			return nil, tidemill.Invalid("device %s has numeric profile %s, but the job uses %s", "write device: cuda, or use workers with one kind of GPU", key, profile(n), want)
 		}
 		return []int{n}, nil
 	}
@@ -86,13 +86,13 @@ func candidates(key, want string) ([]int, error) {
 		}
 	}
 	if len(numbers) == 0 {
-		return nil, fmt.Errorf("%w: none computes as %s", driver.ErrMissing, want)
+		return nil, fmt.Errorf("%w: no GPU has numeric profile %s", driver.ErrMissing, want)
 	}
 	return numbers, nil
 }
 
-// Compile plans the architecture of s. The device is looked for when a Stepper is made, and what is wrong with it is the
-// Stepper's error: it may come back.
+// Compile plans the architecture of s. The device is opened only when a Stepper is created. Device errors are reported
+// by the Stepper, because the device may recover.
 func Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 	p, err := engine.NewPlan(s, shape)
 	if err != nil {
@@ -121,10 +121,10 @@ func Compile(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Mod
 // model implements engine.Model.
 type model struct {
 	plan     *engine.Plan
-	device   string // the spec's key
-	want     string // profile, "": any
+	device   string // the spec's device setting
+	want     string // required numeric profile; "" accepts any
 	profile  string
-	multiply kernel // of hidden and cross layers
+	multiply kernel // kernel for the matrix products of hidden and cross layers
 }
 
 func (m *model) Tables() []tidemill.TableSpec   { return m.plan.Tables }

@@ -1,6 +1,6 @@
 //go:build !noasm
 
-// What the processor's instructions change is tested with the native engine.
+// This file is excluded from noasm builds, because the native engine's tests cover the CPU instruction levels.
 
 package cuda_test
 
@@ -22,7 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// spec is of a model with a table, dense tensors and a number.
+// spec returns the spec and shape of a model with a table, dense tensors and dense numbers.
 func spec(kind, precision string) (*tidemill.Spec, engine.Shape) {
 	s := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: kind, Dim: 4, Hidden: []int{8, 4}, Precision: precision}}
 	return s, engine.Shape{Fields: 3, Width: 2, IsCross: make([]bool, 3), FieldNames: []string{"a", "b", "c"}, DenseNames: []string{"x", "y"}, Outputs: 1}
@@ -34,7 +34,7 @@ type batch struct {
 	p    *engine.Params
 }
 
-// made returns n examples with an id in each field, of which the first ones come most, and parameters.
+// made returns n examples with one id per field, and random parameters. Low ids are the most frequent.
 func made(m engine.Model, s engine.Shape, seed uint64, n int) batch {
 	r := rand.New(rand.NewPCG(seed, 7))
 	in := new(engine.Inputs)
@@ -67,7 +67,7 @@ func made(m engine.Model, s engine.Shape, seed uint64, n int) batch {
 	return b
 }
 
-// Why there is nothing to compute on is told by its kind, with what to do.
+// If no GPU is usable, the error has the right kind and includes a remedy.
 func TestNoDevice(t *testing.T) {
 	for name, c := range map[string]struct {
 		faults []string
@@ -76,7 +76,7 @@ func TestNoDevice(t *testing.T) {
 		says   string
 	}{
 		"none":      {set: [2]string{"STANDIN_GPUS", ""}, kind: driver.ErrMissing, says: "install NVIDIA's driver"},
-		"old":       {set: [2]string{"STANDIN_VERSION", "10020"}, kind: driver.ErrOld, says: "it is for CUDA 10.2, and 11.0 is needed"},
+		"old":       {set: [2]string{"STANDIN_VERSION", "10020"}, kind: driver.ErrOld, says: "the driver supports CUDA 10.2, but 11.0 is needed"},
 		"old GPU":   {set: [2]string{"STANDIN_GPUS", "70"}, says: "compute capability 7.0"},
 		"mismatch":  {faults: []string{"cuInit:1:803"}, kind: driver.ErrSetup, says: "CUDA_ERROR_SYSTEM_DRIVER_MISMATCH"},
 		"no answer": {faults: []string{"cuInit:1:exit"}, kind: driver.ErrLost, says: "the driver's process ended"},
@@ -115,13 +115,13 @@ func TestNoDevice(t *testing.T) {
 	})
 }
 
-// What goes wrong while a batch is computed is an ErrDevice. After it a GPU is found again, and computes the same.
+// A fault during a batch is reported as ErrDevice. Afterwards the GPU can be reopened, and computes the same results.
 func TestFaults(t *testing.T) {
 	s, shape := spec(tidemill.DeepFM, "")
 	for name, c := range map[string]struct {
 		fault string
 		kind  error
-		full  bool // only the memory
+		full  bool // true if the only fault is a lack of memory
 	}{
 		"busy":                 {"cuDevicePrimaryCtxRetain:1:46", driver.ErrBusy, false},
 		"no memory":            {"cuMemAlloc_v2:5:2,cuMemAlloc_v2:9:2", driver.ErrMemory, true},
@@ -162,7 +162,7 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// A GPU that a spec names and a machine does not have is the spec's fault, and no other worker's chance.
+// If a spec names a GPU that the machine lacks, the error blames the spec instead of the device.
 func TestNoSuchDevice(t *testing.T) {
 	cudatest.Use(t)
 	s, shape := spec(tidemill.FM, "")
@@ -176,7 +176,8 @@ func TestNoSuchDevice(t *testing.T) {
 	}
 }
 
-// Gradients agree with the native engine's over batches in which some ids are so frequent that several blocks sum theirs.
+// Gradients agree with the native engine's, for batches in which some ids are so frequent that several thread blocks
+// sum their gradients.
 func TestAgreesWithNative(t *testing.T) {
 	cudatest.Use(t)
 	for _, c := range []struct {
@@ -195,7 +196,7 @@ func TestAgreesWithNative(t *testing.T) {
 	}
 }
 
-// reference returns the native engine's model in the precision that the GPU of m computes in.
+// reference returns the native engine's model, in the precision that m's GPU uses.
 func reference(t *testing.T, m engine.Model, s tidemill.Spec, shape engine.Shape) engine.Model {
 	t.Helper()
 	if strings.Contains(m.Profile(), "/sm_75/") {
@@ -208,7 +209,7 @@ func reference(t *testing.T, m engine.Model, s tidemill.Spec, shape engine.Shape
 	return plain
 }
 
-// agrees compares a step of two models.
+// agrees checks that two models compute the same step, within tolerance.
 func agrees(t *testing.T, name string, m, plain engine.Model, b batch, tolerance float64) {
 	t.Helper()
 	st := m.NewStepper()
@@ -235,7 +236,8 @@ func agrees(t *testing.T, name string, m, plain engine.Model, b batch, tolerance
 	}
 }
 
-// Models larger than what one block computes: of several tiles each way, with more columns than a block has threads.
+// Results also agree for models too large for one thread block: several tiles in each dimension, and more columns than
+// a block has threads.
 func TestLargeModelsAgreeWithNative(t *testing.T) {
 	cudatest.Use(t)
 	for name, c := range map[string]struct {
@@ -264,26 +266,26 @@ func TestLargeModelsAgreeWithNative(t *testing.T) {
 		b := made(m, shape, 5, 131)
 		for _, v := range append(b.p.Rows, b.p.Dense...) {
 			for i := range v {
-				v[i] *= 0.3 // sums over so many stay of the size that layers are trained at
+				v[i] *= 0.3 // keeps the sums of so many terms in the range that is typical in training
 			}
 		}
 		agrees(t, name, m, reference(t, m, *s, shape), b, c.tolerance)
 	}
 }
 
-// The same batches have the same bits in another process of the driver, and thousands of them take no more memory than a few.
+// The same batches give the same bits after a driver restart, and thousands of batches use no more memory than a few.
 func TestRepeatsAndKeepsNothing(t *testing.T) {
 	cudatest.Use(t)
 	batches := testrun.Size(500, 10_000)
 	s, shape := spec(tidemill.FM, "")
-	s.Device = "cuda:0" // whose memory is watched
+	s.Device = "cuda:0" // the test watches this device's memory
 	run := func(batches int) (sum uint64, free int64) {
 		m, err := compile(s, shape)
 		if err != nil {
 			t.Fatal(err)
 		}
 		st := m.NewStepper()
-		t.Cleanup(func() { runtime.KeepAlive(st) }) // the collector would free its memory at any time
+		t.Cleanup(func() { runtime.KeepAlive(st) }) // otherwise the garbage collector could free the stepper's memory at any time
 		var sets []batch
 		for i := range 8 {
 			sets = append(sets, made(m, shape, uint64(i), 1+i%3))
@@ -315,7 +317,7 @@ func TestRepeatsAndKeepsNothing(t *testing.T) {
 	run(batches)
 }
 
-// The gradient of an id that many examples have is summed in parts, which a kernel of its own adds up.
+// The gradient of a very frequent id is summed in parts, which a separate kernel adds up.
 func TestFrequentIDsAgreeWithNative(t *testing.T) {
 	cudatest.Use(t)
 	s, shape := spec(tidemill.FM, "")

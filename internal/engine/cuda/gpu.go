@@ -12,10 +12,10 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/kernels"
 )
 
-// LibraryEnvironment names the variable with the driver's library, where it is not the system's.
+// LibraryEnvironment is the environment variable that overrides the path of NVIDIA's driver library.
 const LibraryEnvironment = "TIDEMILL_LIBCUDA"
 
-// kernel is one of names.
+// kernel identifies a GPU kernel by its index in names.
 type kernel int
 
 const (
@@ -45,34 +45,35 @@ var names = [count]string{
 	"interact", "interact_back", "cross", "cross_back", "judge", "rows", "whole_rows", "numbers",
 }
 
-// gpu is a device with the kernels on it.
+// gpu is a device and the kernels loaded on it.
 type gpu struct {
 	driver      *driver.Driver
 	number      int
 	device      driver.Device
 	functions   [count]driver.Function // set once loaded is true
 	loaded      bool                   // guarded by machine.mu
-	busy, taken int64                  // the batches under way, and machine.batches when it got its last one
+	busy, taken int64                  // number of batches in progress, and the value of machine.batches when the GPU got its last batch
 
 	mu   sync.Mutex
 	idle []*driver.Lane
 }
 
-// machine is the process's driver. It is opened when it is first asked for, and again after it was lost.
+// machine holds the process's connection to the GPU driver. The driver is opened on first use, and can be reopened
+// after it was lost.
 type machine struct {
 	mu     sync.Mutex
-	asked  bool
+	tried  bool
 	driver *driver.Driver
-	err    error // why there is none
+	err    error // reason why the driver is unavailable
 	gpus   map[int]*gpu
 
-	choosing sync.Mutex // guards batches, and busy and taken of each GPU
-	batches  int64      // how many were spread over several GPUs
+	choosing sync.Mutex // guards batches, and the fields busy and taken of each GPU
+	batches  int64      // number of batches assigned by steppers that have several GPUs
 }
 
 var local machine
 
-// open returns the driver, or why there is none.
+// open returns the driver, or the reason why it is unavailable.
 func (m *machine) open() (*driver.Driver, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -80,8 +81,8 @@ func (m *machine) open() (*driver.Driver, error) {
 }
 
 func (m *machine) opened() (*driver.Driver, error) {
-	if !m.asked {
-		m.asked, m.gpus = true, map[int]*gpu{}
+	if !m.tried {
+		m.tried, m.gpus = true, map[int]*gpu{}
 		if os.Getenv(engine.DeviceEnvironment) == tidemill.DeviceCPU {
 			m.err = fmt.Errorf("%w: this process was started with --device cpu", driver.ErrMissing)
 			return nil, m.err
@@ -94,8 +95,8 @@ func (m *machine) opened() (*driver.Driver, error) {
 	return m.driver, m.err
 }
 
-// again forgets a driver that there was none of or that was lost, so that the next call looks for one.
-func (m *machine) again() {
+// resetIfFailed discards a missing or lost driver, so that the next call opens it again.
+func (m *machine) resetIfFailed() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.driver != nil && m.driver.Lost() == nil && m.err == nil {
@@ -104,20 +105,21 @@ func (m *machine) again() {
 	if m.driver != nil {
 		m.driver.Close()
 	}
-	m.asked, m.driver, m.err, m.gpus = false, nil, nil, nil
+	m.tried, m.driver, m.err, m.gpus = false, nil, nil, nil
 }
 
-// Restart forgets the driver, whatever it does. What computes with it fails.
+// Restart closes the driver unconditionally, so that the next call opens it again. Steppers that use the old driver
+// fail.
 func Restart() {
 	local.mu.Lock()
 	defer local.mu.Unlock()
 	if local.driver != nil {
 		local.driver.Close()
 	}
-	local.asked, local.driver, local.err, local.gpus = false, nil, nil, nil
+	local.tried, local.driver, local.err, local.gpus = false, nil, nil, nil
 }
 
-// gpu returns a device with the kernels on it.
+// gpu returns the device with the given number, and loads the kernels on first use.
 func (m *machine) gpu(number int) (*gpu, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -128,7 +130,7 @@ func (m *machine) gpu(number int) (*gpu, error) {
 	g := m.gpus[number]
 	if g == nil {
 		if number >= len(d.Devices) {
-			return nil, fmt.Errorf("%w: there is no device %d, there are %d", driver.ErrMissing, number, len(d.Devices))
+			return nil, fmt.Errorf("%w: device %d does not exist (number of GPUs: %d)", driver.ErrMissing, number, len(d.Devices))
 		}
 		g = &gpu{driver: d, number: number, device: d.Devices[number]}
 		m.gpus[number] = g
@@ -149,7 +151,8 @@ func tooOld(d driver.Device) error {
 	return fmt.Errorf("%w: %s has compute capability %d.%d, and %d.%d is needed", driver.ErrOld, d.Name, d.Major, d.Minor, kernels.Oldest/10, kernels.Oldest%10)
 }
 
-// load has the driver compile the kernels. A GPU without the tensor-core kernels computes their products in float32.
+// load compiles the kernels for the GPU. A GPU that cannot run the tensor-core kernels computes their products in
+// float32.
 func (g *gpu) load() error {
 	if err := tooOld(g.device); err != nil {
 		return err
@@ -166,7 +169,7 @@ func (g *gpu) load() error {
 	if err != nil {
 		return err
 	}
-	defer g.give(l)
+	defer g.releaseLane(l)
 	functions, err := l.Load(ptx, wanted[:])
 	if err != nil {
 		return fmt.Errorf("the kernels do not load: %w", err)
@@ -178,7 +181,7 @@ func (g *gpu) load() error {
 	return nil
 }
 
-// lane returns a thread for a stepper.
+// lane returns an idle driver thread for a stepper, or starts a new one.
 func (g *gpu) lane() (*driver.Lane, error) {
 	g.mu.Lock()
 	if n := len(g.idle); n > 0 {
@@ -191,20 +194,20 @@ func (g *gpu) lane() (*driver.Lane, error) {
 	return g.driver.NewLane(g.number)
 }
 
-func (g *gpu) give(l *driver.Lane) {
+func (g *gpu) releaseLane(l *driver.Lane) {
 	g.mu.Lock()
 	g.idle = append(g.idle, l)
 	g.mu.Unlock()
 }
 
-// remedy says what can be done about an error of the driver.
+// remedy returns advice for a driver error.
 func remedy(err error) string {
 	var code *driver.Error
 	switch {
 	case errors.As(err, &code) && code.Remedy() != "":
 		return code.Remedy()
 	case errors.Is(err, driver.ErrMissing):
-		return "install NVIDIA's driver and give this process the device, or name the library with " + LibraryEnvironment + "; jobs are trained on the processor meanwhile"
+		return "install NVIDIA's driver and give this process access to the device, or set the library's path in " + LibraryEnvironment + "; until then, jobs train on the CPU"
 	case errors.Is(err, driver.ErrOld):
 		return "use a GPU of compute capability 7.5 or later, with a driver for CUDA 11 or later"
 	case errors.Is(err, driver.ErrBusy):
@@ -212,12 +215,12 @@ func remedy(err error) string {
 	case errors.Is(err, driver.ErrMemory):
 		return "stop other processes that use the GPU, or use smaller batches or layers"
 	case errors.Is(err, driver.ErrLost):
-		return "look at nvidia-smi and the kernel's log for Xid messages; it is tried again by itself"
+		return "check nvidia-smi, and the kernel log for Xid messages; the GPU is retried automatically"
 	}
 	return "run make cuda-check on this machine, and report a bug with its result file"
 }
 
-// FreeMemory returns how many bytes of a device nobody has, 0 where it cannot be asked.
+// FreeMemory returns the number of free bytes on a device, or 0 if the query fails.
 func FreeMemory(device int) int64 {
 	g, err := local.gpu(device)
 	if err != nil {
@@ -227,7 +230,7 @@ func FreeMemory(device int) int64 {
 	if err != nil {
 		return 0
 	}
-	defer g.give(l)
+	defer g.releaseLane(l)
 	free, err := l.FreeMemory()
 	if err != nil {
 		return 0

@@ -7,28 +7,28 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/driver"
 )
 
-// launcher asks for the kernels of one batch, in the order of the stream. What their structs have is in kernels.cu.
+// launcher enqueues the kernels of one batch on the stream. kernels.cu defines their parameter structs.
 type launcher struct {
 	*stepper
 	n int
 }
 
-// Sizes that kernels.cu is written for.
+// Sizes that must match kernels.cu.
 const (
 	tile    = 64
-	sumRows = 256 // examples that one block sums
+	sumRows = 256 // number of examples that one thread block sums
 )
 
 func blocksOf(n, size int) int { return (n + size - 1) / size }
 
-// splits is how many blocks sum the values of each tile of an m × n product of k, where its tiles alone are fewer than a
-// large GPU computes at a time. It follows from the shape, and so do the product's bits.
+// splits returns the number of thread blocks that share the sum over k for each tile of an m × n product. Splitting
+// keeps a large GPU busy if there are few tiles. The number depends only on the shape, so the product's bits do too.
 func splits(m, n, k int) int {
 	const processors = 264
 	return blocksOf(k, share(m, n, k, processors))
 }
 
-// share is how much of k a block sums.
+// share returns the length of the range of k that one thread block sums.
 func share(m, n, k, processors int) int {
 	const depth = 16
 	want := blocksOf(processors, blocksOf(m, tile)*blocksOf(n, tile))
@@ -39,7 +39,7 @@ func (l *launcher) launch(k kernel, g driver.Grid, words ...uint64) {
 	l.lane.Launch(l.gpu.functions[k], l.stream, g, words...)
 }
 
-// sent is the address of a section of the batch, 0 for one that is optional and empty.
+// sentAt returns the device address of a section of the batch, or 0 if the section is optional and empty.
 func (l *launcher) sentAt(s section, optional bool) uint64 {
 	if optional && s.bytes == 0 {
 		return 0
@@ -47,7 +47,7 @@ func (l *launcher) sentAt(s section, optional bool) uint64 {
 	return uint64(l.in.at) + uint64(s.at)
 }
 
-// tensor and gradient are the addresses of a dense tensor and of its gradient, 0 for none.
+// tensor returns the device address of dense tensor k, or 0 if k is negative.
 func (l *launcher) tensor(k int) uint64 {
 	if k < 0 {
 		return 0
@@ -57,7 +57,7 @@ func (l *launcher) tensor(k int) uint64 {
 
 func (l *launcher) gradient(k int) uint64 { return uint64(l.grads.at) + 4*uint64(l.stepper.at[k]) }
 
-// matrix is one on the device: how far apart its rows are, and the values of a row.
+// matrix is a matrix in device memory: its address, its row stride and its column stride.
 type matrix struct {
 	at          uint64
 	row, column int
@@ -65,24 +65,24 @@ type matrix struct {
 
 func rowsOf(at driver.Memory, width int) matrix { return matrix{uint64(at), width, 1} }
 
-// turned is the transposed matrix.
-func (m matrix) turned() matrix { return matrix{m.at, m.column, m.row} }
+// transposed returns the transpose of m, without copying.
+func (m matrix) transposed() matrix { return matrix{m.at, m.column, m.row} }
 
-// then is what a product goes through before it is written.
-type then struct {
-	bias, base uint64 // added
+// epilogue describes the operations applied to a matrix product before it is stored.
+type epilogue struct {
+	bias, base uint64 // addresses of a bias vector and a matrix that are added to the product
 	rectify    bool
-	mask       matrix // what is not positive there becomes 0
-	keys       uint64 // dropout
+	mask       matrix // the result is set to 0 wherever mask is not positive
+	keys       uint64 // address of the examples' dropout keys; 0 for no dropout
 	layer      int
 }
 
 // multiply writes a [m × k] · b [k × n] to c.
-func (l *launcher) multiply(with kernel, c, a, b matrix, m, n, k int, t then) {
+func (l *launcher) multiply(with kernel, c, a, b matrix, m, n, k int, t epilogue) {
 	l.product(with, c, a, b, m, n, k, k, 0, t)
 }
 
-func (l *launcher) product(with kernel, c, a, b matrix, m, n, k, chunk, apart int, t then) {
+func (l *launcher) product(with kernel, c, a, b matrix, m, n, k, chunk, apart int, t epilogue) {
 	if m == 0 || n == 0 {
 		return
 	}
@@ -107,20 +107,20 @@ func flag(set bool) uint64 {
 	return 0
 }
 
-// weigh writes the gradient by a weight [m × n]: xᵀ·g over the examples.
-func (l *launcher) weigh(with kernel, tensor int, x, g matrix, m, n int) {
+// weightGradient writes the gradient of a weight tensor [m × n], which is xᵀ·g summed over the examples.
+func (l *launcher) weightGradient(with kernel, tensor int, x, g matrix, m, n int) {
 	c := matrix{l.gradient(tensor), n, 1}
 	if s := splits(m, n, l.n); s > 1 {
 		parts := c
 		parts.at = uint64(l.parts.at)
-		l.product(with, parts, x.turned(), g, m, n, l.n, share(m, n, l.n, 264), m*n, then{})
+		l.product(with, parts, x.transposed(), g, m, n, l.n, share(m, n, l.n, 264), m*n, epilogue{})
 		l.total(c.at, m*n, s, m*n)
 		return
 	}
-	l.multiply(with, c, x.turned(), g, m, n, l.n, then{})
+	l.multiply(with, c, x.transposed(), g, m, n, l.n, epilogue{})
 }
 
-// total adds up parts.
+// total adds up the partial sums in l.parts and writes the result to out.
 func (l *launcher) total(out uint64, n, count, apart int) {
 	l.launch(total, driver.Grid{X: blocksOf(n, 128), Threads: 128}, uint64(l.parts.at), out, uint64(n), uint64(count), uint64(apart))
 }
@@ -139,7 +139,7 @@ func (l *launcher) sum(tensor int, g matrix, x uint64, width int) {
 	}
 }
 
-// ids are the words of the struct Ids for a table.
+// ids returns the fields of the kernel struct Ids for table t.
 func (l *launcher) ids(t int) (offsets, values, index, fields uint64) {
 	fields = uint64(l.m.plan.Shape.Fields)
 	offsets, values = l.sentAt(l.b.offsets, l.b.single), l.sentAt(l.b.values, true)
@@ -156,40 +156,41 @@ func (l *launcher) rowsAt(t int) uint64 {
 	return l.sentAt(l.b.tables[t].rows, false)
 }
 
-// fused reports whether gather makes the perceptron's input: it embeds the machine's factors.
+// fused reports whether the gather kernel also writes the perceptron's input. That is the case in DeepFM, whose
+// embeddings are the FM's factors.
 func (l *launcher) fused() bool {
 	p := l.m.plan
 	return p.FM != nil && p.Deep != nil
 }
 
-// forward computes the scores, and keeps what the gradient will need. With dropping, only what dropout changes is computed
-// again.
+// forward computes the scores, and keeps the activations for the backward pass. If dropping is true, it recomputes only
+// the layers that dropout affects.
 func (l *launcher) forward(dropping bool) {
 	p := l.m.plan
 	if !dropping {
-		l.begin()
+		l.forwardShallow()
 	}
 	d := p.Deep
 	if d == nil {
 		return
 	}
-	l.through(&l.deep, d.Layers, rowsOf(l.deep.acts[0].at, d.In), matrix{}, dropping)
+	l.forwardLayers(&l.deep, d.Layers, rowsOf(l.deep.acts[0].at, d.In), matrix{}, dropping)
 	last := len(d.Layers)
 	units := d.Layers[last-1].Out
 	l.multiply(multiplyFloat32, rowsOf(l.scores.at, p.Outputs), rowsOf(l.deep.acts[last].at, units), matrix{l.tensor(d.Head), p.Outputs, 1},
-		l.n, p.Outputs, units, then{base: uint64(l.base.at)})
+		l.n, p.Outputs, units, epilogue{base: uint64(l.base.at)})
 }
 
-// scored is where the scores are that judge looks at.
-func (l *launcher) scored() driver.Memory {
+// finalScores returns the address of the scores that the judge kernel reads.
+func (l *launcher) finalScores() driver.Memory {
 	if l.m.plan.Deep == nil {
 		return l.base.at
 	}
 	return l.scores.at
 }
 
-// begin computes all but the hidden layers.
-func (l *launcher) begin() {
+// forwardShallow computes everything except the hidden layers.
+func (l *launcher) forwardShallow() {
 	p := l.m.plan
 	k, w := p.Outputs, p.Shape.Width
 	linear, factors, t, dim, stride := -1, -1, -1, 0, 0
@@ -218,7 +219,7 @@ func (l *launcher) begin() {
 		first, width := 0, x.Vectors*x.Dim
 		if n := len(x.Bottom); n > 0 {
 			first = x.Dim
-			l.through(&l.bottom, x.Bottom, matrix{numbers, w, 1}, matrix{uint64(l.vectors.at), width, 1}, false)
+			l.forwardLayers(&l.bottom, x.Bottom, matrix{numbers, w, 1}, matrix{uint64(l.vectors.at), width, 1}, false)
 		}
 		if x.Table >= 0 {
 			l.embed(x.Table, len(x.Fields), x.Dim, 0, rowsOf(l.vectors.at, width), first, false)
@@ -232,7 +233,7 @@ func (l *launcher) begin() {
 	}
 }
 
-// embed writes the embeddings of fields.
+// embed writes the fields' embeddings to out.
 func (l *launcher) embed(t, slots, dim, skip int, out matrix, first int, withNumbers bool) {
 	offsets, values, index, fields := l.ids(t)
 	stride, numbers := 0, uint64(0)
@@ -247,14 +248,14 @@ func (l *launcher) embed(t, slots, dim, skip int, out matrix, first int, withNum
 		uint64(l.m.plan.Shape.Width), uint64(out.row), uint64(first))
 }
 
-// through computes rectified layers over an input. The last one's output is written to out where that is given.
-func (l *launcher) through(x *layers, all []engine.Layer, in, out matrix, dropping bool) {
+// forwardLayers applies a stack of ReLU layers to in. If out is set, the last layer writes its output there.
+func (l *launcher) forwardLayers(x *layers, all []engine.Layer, in, out matrix, dropping bool) {
 	for k, layer := range all {
 		to := rowsOf(x.acts[k+1].at, layer.Out)
 		if k == len(all)-1 && out.at != 0 {
 			to = out
 		}
-		t := then{bias: l.tensor(layer.Bias), rectify: layer.Gain < 0}
+		t := epilogue{bias: l.tensor(layer.Bias), rectify: layer.Gain < 0}
 		keys := uint64(0)
 		if dropping {
 			keys = l.sentAt(l.b.keys, false)
@@ -279,26 +280,26 @@ func (l *launcher) cross(c *engine.Cross, in int) {
 	x := x0
 	for k, layer := range c.Layers {
 		t, next := rowsOf(l.crossT[k].at, in), rowsOf(l.crossX[k].at, in)
-		bias := then{bias: l.tensor(layer.Bias)}
+		bias := epilogue{bias: l.tensor(layer.Bias)}
 		if layer.Rank == 0 {
 			l.multiply(l.m.multiply, t, x, matrix{l.tensor(layer.Weight), in, 1}, l.n, in, in, bias)
 		} else {
 			u := rowsOf(l.crossU[k].at, layer.Rank)
-			l.multiply(l.m.multiply, u, x, matrix{l.tensor(layer.Left), layer.Rank, 1}, l.n, layer.Rank, in, then{})
+			l.multiply(l.m.multiply, u, x, matrix{l.tensor(layer.Left), layer.Rank, 1}, l.n, layer.Rank, in, epilogue{})
 			l.multiply(l.m.multiply, t, u, matrix{l.tensor(layer.Right), in, 1}, l.n, in, layer.Rank, bias)
 		}
 		l.launch(cross, driver.Grid{X: blocksOf(l.n*in, 128), Threads: 128}, x0.at, t.at, x.at, next.at, uint64(l.n*in))
 		x = next
 	}
 	k := l.m.plan.Outputs
-	l.multiply(multiplyFloat32, rowsOf(l.base.at, k), x, matrix{l.tensor(c.Head), k, 1}, l.n, k, in, then{base: uint64(l.base.at)})
+	l.multiply(multiplyFloat32, rowsOf(l.base.at, k), x, matrix{l.tensor(c.Head), k, 1}, l.n, k, in, epilogue{base: uint64(l.base.at)})
 }
 
-// losses are in the order of kernels.cu.
+// losses lists the loss functions in the order that kernels.cu numbers them.
 var losses = []string{engine.LossLogistic, engine.LossSquared, engine.LossHuber, engine.LossSoftmax}
 
-// judge makes predictions of the scores, and with labels losses and gradients.
-func (l *launcher) judge(predictions, loss room, delta float32, evaluate bool) {
+// judge converts the scores to predictions. If evaluate is true, it also computes the losses and the scores' gradients.
+func (l *launcher) judge(predictions, loss buffer, delta float32, evaluate bool) {
 	kind := 0
 	for i, name := range losses {
 		if name == l.m.plan.Loss {
@@ -309,11 +310,11 @@ func (l *launcher) judge(predictions, loss room, delta float32, evaluate bool) {
 	if evaluate {
 		labels, weights = l.sentAt(l.b.labels, false), l.sentAt(l.b.weights, true)
 	}
-	l.launch(judge, driver.Grid{X: blocksOf(l.n, 128), Threads: 128}, uint64(l.scored()), labels, weights,
+	l.launch(judge, driver.Grid{X: blocksOf(l.n, 128), Threads: 128}, uint64(l.finalScores()), labels, weights,
 		uint64(predictions.at), uint64(loss.at), uint64(l.dscores.at), uint64(l.n), uint64(l.m.plan.Outputs), uint64(kind), math.Float64bits(float64(delta)))
 }
 
-// backward computes the gradients by all parameters from those by the scores.
+// backward computes the gradients of all parameters from the gradients of the scores.
 func (l *launcher) backward() {
 	p := l.m.plan
 	k, w := p.Outputs, p.Shape.Width
@@ -328,7 +329,7 @@ func (l *launcher) backward() {
 		linear = p.FM.Dense
 	}
 	if linear >= 0 {
-		l.weigh(multiplyFloat32, linear, numbersAt, dz, w, k)
+		l.weightGradient(multiplyFloat32, linear, numbersAt, dz, w, k)
 	}
 	if f := p.FM; f != nil && f.DenseFactors >= 0 {
 		blocks, size, out := blocksOf(l.n, sumRows), w*k*f.Dim, l.gradient(f.DenseFactors)
@@ -349,17 +350,17 @@ func (l *launcher) backward() {
 	l.tables()
 }
 
-// deepBackward computes the gradients by what only a deep model has, and by its embeddings.
+// deepBackward computes the gradients of a deep model's layers and of its embeddings.
 func (l *launcher) deepBackward(dz, numbersAt matrix) {
 	p := l.m.plan
 	d, k, last := p.Deep, p.Outputs, len(p.Deep.Layers)
 	units := d.Layers[last-1].Out
 	out := rowsOf(l.deep.acts[last].at, units)
-	l.weigh(multiplyFloat32, d.Head, out, dz, units, k)
-	l.multiply(multiplyFloat32, rowsOf(l.deep.grads[last].at, units), dz, matrix{l.tensor(d.Head), k, 1}.turned(), l.n, units, k, l.masked(out))
+	l.weightGradient(multiplyFloat32, d.Head, out, dz, units, k)
+	l.multiply(multiplyFloat32, rowsOf(l.deep.grads[last].at, units), dz, matrix{l.tensor(d.Head), k, 1}.transposed(), l.n, units, k, l.masked(out))
 	input := rowsOf(l.deep.acts[0].at, d.In)
 	asked := d.Table >= 0 || p.Interaction != nil
-	l.back(&l.deep, d.Layers, input, rowsOf(l.deep.grads[last].at, units), asked, true)
+	l.backwardLayers(&l.deep, d.Layers, input, rowsOf(l.deep.grads[last].at, units), asked, true)
 	if p.Cross != nil {
 		l.crossBack(p.Cross, dz, d.In, d.Table >= 0)
 	}
@@ -371,17 +372,19 @@ func (l *launcher) deepBackward(dz, numbersAt matrix) {
 		l.launch(interactBack, driver.Grid{X: l.n, Threads: 128}, uint64(l.deep.grads[0].at), uint64(l.vectors.at), uint64(l.dvectors.at),
 			uint64(x.Vectors), uint64(x.Dim), uint64(first), uint64(x.Out))
 		if first > 0 {
-			l.back(&l.bottom, x.Bottom, numbersAt, rowsOf(l.dvectors.at, width), false, false)
+			l.backwardLayers(&l.bottom, x.Bottom, numbersAt, rowsOf(l.dvectors.at, width), false, false)
 		}
 	}
 }
 
-// masked has a gradient go only where a rectified layer let something through, and be scaled as its units were.
-func (l *launcher) masked(out matrix) then { return then{mask: out, layer: 1} }
+// masked returns the epilogue that backpropagates through ReLU and dropout. It passes a gradient only where out is
+// positive, and applies the dropout scale.
+func (l *launcher) masked(out matrix) epilogue { return epilogue{mask: out, layer: 1} }
 
-// back computes the gradients of rectified layers, from g, that by the last one's output where it is not 0, and the gradient by their
-// input where it is asked for. Dropping layers have their gradients scaled.
-func (l *launcher) back(x *layers, all []engine.Layer, input, g matrix, asked, dropping bool) {
+// backwardLayers computes the gradients of a stack of ReLU layers. g is the gradient of the last layer's output,
+// already masked. If asked is true, it also computes the gradient of the input. If dropping is true, it applies the
+// dropout scale.
+func (l *launcher) backwardLayers(x *layers, all []engine.Layer, input, g matrix, asked, dropping bool) {
 	for k := len(all) - 1; k >= 0; k-- {
 		layer := all[k]
 		if layer.Gain >= 0 {
@@ -397,23 +400,24 @@ func (l *launcher) back(x *layers, all []engine.Layer, input, g matrix, asked, d
 		if k > 0 {
 			in = rowsOf(x.acts[k].at, layer.In)
 		}
-		l.weigh(l.m.multiply, layer.Weight, in, g, layer.In, layer.Out)
+		l.weightGradient(l.m.multiply, layer.Weight, in, g, layer.In, layer.Out)
 		if k == 0 && !asked {
 			return
 		}
-		t := then{}
+		t := epilogue{}
 		if k > 0 {
 			if t = l.masked(in); !dropping {
 				t.layer = 0
 			}
 		}
 		dx := rowsOf(x.grads[k].at, layer.In)
-		l.multiply(l.m.multiply, dx, g, matrix{l.tensor(layer.Weight), layer.Out, 1}.turned(), l.n, layer.In, layer.Out, t)
+		l.multiply(l.m.multiply, dx, g, matrix{l.tensor(layer.Weight), layer.Out, 1}.transposed(), l.n, layer.In, layer.Out, t)
 		g = dx
 	}
 }
 
-// crossBack computes the gradients of the cross layers, and adds that by their input to the deep part's where it is asked for.
+// crossBack computes the gradients of the cross layers. If asked is true, it adds the gradient of their input to that
+// of the deep part's input.
 func (l *launcher) crossBack(c *engine.Cross, dz matrix, in int, asked bool) {
 	k, n := l.m.plan.Outputs, len(c.Layers)
 	x0, dx, dt := rowsOf(l.deep.acts[0].at, in), rowsOf(l.crossDX.at, in), rowsOf(l.crossDT.at, in)
@@ -422,8 +426,8 @@ func (l *launcher) crossBack(c *engine.Cross, dz matrix, in int, asked bool) {
 		dx0 = uint64(l.deep.grads[0].at)
 	}
 	grid := driver.Grid{X: blocksOf(l.n*in, 128), Threads: 128}
-	l.weigh(multiplyFloat32, c.Head, rowsOf(l.crossX[n-1].at, in), dz, in, k)
-	l.multiply(multiplyFloat32, dx, dz, matrix{l.tensor(c.Head), k, 1}.turned(), l.n, in, k, then{})
+	l.weightGradient(multiplyFloat32, c.Head, rowsOf(l.crossX[n-1].at, in), dz, in, k)
+	l.multiply(multiplyFloat32, dx, dz, matrix{l.tensor(c.Head), k, 1}.transposed(), l.n, in, k, epilogue{})
 	for i := n - 1; i >= 0; i-- {
 		layer, x := c.Layers[i], x0
 		if i > 0 {
@@ -431,24 +435,24 @@ func (l *launcher) crossBack(c *engine.Cross, dz matrix, in int, asked bool) {
 		}
 		l.launch(crossBack, grid, dx.at, x0.at, uint64(l.crossT[i].at), dt.at, dx0, uint64(l.n*in))
 		l.sum(layer.Bias, dt, 0, in)
-		onto := then{base: dx.at}
+		onto := epilogue{base: dx.at}
 		if layer.Rank == 0 {
-			l.weigh(l.m.multiply, layer.Weight, x, dt, in, in)
-			l.multiply(l.m.multiply, dx, dt, matrix{l.tensor(layer.Weight), in, 1}.turned(), l.n, in, in, onto)
+			l.weightGradient(l.m.multiply, layer.Weight, x, dt, in, in)
+			l.multiply(l.m.multiply, dx, dt, matrix{l.tensor(layer.Weight), in, 1}.transposed(), l.n, in, in, onto)
 			continue
 		}
 		u, du := rowsOf(l.crossU[i].at, layer.Rank), rowsOf(l.crossDU.at, layer.Rank)
-		l.weigh(l.m.multiply, layer.Right, u, dt, layer.Rank, in)
-		l.multiply(l.m.multiply, du, dt, matrix{l.tensor(layer.Right), in, 1}.turned(), l.n, layer.Rank, in, then{})
-		l.weigh(l.m.multiply, layer.Left, x, du, in, layer.Rank)
-		l.multiply(l.m.multiply, dx, du, matrix{l.tensor(layer.Left), layer.Rank, 1}.turned(), l.n, in, layer.Rank, onto)
+		l.weightGradient(l.m.multiply, layer.Right, u, dt, layer.Rank, in)
+		l.multiply(l.m.multiply, du, dt, matrix{l.tensor(layer.Right), in, 1}.transposed(), l.n, layer.Rank, in, epilogue{})
+		l.weightGradient(l.m.multiply, layer.Left, x, du, in, layer.Rank)
+		l.multiply(l.m.multiply, dx, du, matrix{l.tensor(layer.Left), layer.Rank, 1}.transposed(), l.n, in, layer.Rank, onto)
 	}
 	if asked {
 		l.launch(crossBack, grid, dx.at, x0.at, 0, 0, dx0, uint64(l.n*in))
 	}
 }
 
-// tables computes the gradients by the rows of all tables.
+// tables computes the row gradients of all tables.
 func (l *launcher) tables() {
 	p := l.m.plan
 	k := p.Outputs
@@ -473,7 +477,7 @@ func (l *launcher) tables() {
 	}
 }
 
-// table computes the gradients by the rows of one.
+// table computes the row gradients of table t.
 func (l *launcher) table(t, k, dim, linear int, sums driver.Memory, hidden matrix, first int) {
 	x := &l.b.tables[t]
 	if x.counts.parts == 0 {

@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
 )
 
-// machine has the stand-in list GPUs of these compute capabilities, and returns its library. On a real GPU the test is skipped.
+// machine makes the stand-in driver report GPUs with the given compute capabilities, and returns the path of its
+// library. On a real GPU it skips the test.
 func machine(t *testing.T, gpus string, faults ...string) string {
 	t.Helper()
 	library := cudatest.Use(t, append(faults, "none:1:0")...)
@@ -28,9 +29,9 @@ func machine(t *testing.T, gpus string, faults ...string) string {
 func TestBatchesAreSpread(t *testing.T) {
 	for name, c := range map[string]struct {
 		gpus, device string
-		pinned       bool // to the profile of the first GPU
+		pinned       bool // true if the job is pinned to the first GPU's profile
 		faults       []string
-		want         []int // batches on each GPU
+		want         []int // expected number of batches on each GPU
 	}{
 		"four":             {"90,90,90,90", "cuda", true, nil, []int{1, 1, 1, 1}},
 		"two kinds":        {"90,75", "cuda", false, nil, []int{2, 2}},
@@ -119,8 +120,8 @@ func TestProbe(t *testing.T) {
 	}
 }
 
-// With the image's LD_LIBRARY_PATH, the driver is found where GKE mounts it, and where the container toolkit does on hosts of the Red Hat
-// family. On Debian hosts the toolkit uses a folder that the loader always searches.
+// The container image's LD_LIBRARY_PATH finds the driver where GKE mounts it, and where the container toolkit mounts it
+// on Red Hat hosts. On Debian hosts the toolkit uses a directory that the loader always searches.
 func TestImageFindsTheDriver(t *testing.T) {
 	for _, mount := range []string{"/usr/local/nvidia/lib64", "/usr/lib64"} {
 		t.Run(mount, func(t *testing.T) {

@@ -24,8 +24,8 @@ func TestSwappedOperandsAreCaught(t *testing.T) {
 	const agree, large = "^TestAgreesWithNative$", "^TestLargeModelsAgreeWithNative$"
 	mutants := []struct {
 		kernel, opcode string // the first such instruction of the kernel is changed
-		a, b           int    // operands, from 0; the registers of a vector count one by one
-		tests          string // that have to fail
+		a, b           int    // operands to swap, counted from 0; each register of a vector counts separately
+		tests          string // tests that must fail
 	}{
 		{"multiply_tf32", "mma.sync", 5, 6, agree},
 		{"gather", "sub.f32", 1, 2, agree},

@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/driver"
 )
 
-// probe loads the kernels on each GPU and runs one of them. It returns an *tidemill.InputError for each GPU that fails, or one for a
-// driver that is installed but does not work. A machine without GPUs has no errors.
+// probe loads the kernels on each GPU and runs one of them. It returns a *tidemill.InputError for each GPU that fails,
+// or one for a driver that is installed but does not work. A machine without GPUs has no errors.
 func probe() []error {
 	d, err := local.open()
 	if errors.Is(err, driver.ErrMissing) {
@@ -28,7 +28,7 @@ func probe() []error {
 
 // probeDevice adds three numbers on one GPU.
 func probeDevice(number int) error {
-	d := new(desk)
+	d := new(workspace)
 	if err := d.open(number); err != nil {
 		return err
 	}

@@ -6,14 +6,16 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// spread is a Stepper with a stepper on each of several GPUs. Each batch goes to the GPU that has the fewest under way, so the load is even
-// whichever lanes and jobs are active. Moving costs no transfer, because the dense parameters change with each round anyway.
+// spread is a Stepper that has one stepper on each of several GPUs. Each batch goes to the GPU with the fewest batches
+// in progress, which balances the load across lanes and jobs. Switching GPUs costs no extra transfer, because the dense
+// parameters change with each round anyway.
 type spread struct {
 	steppers []*stepper
-	last     *stepper // computed the last batch
+	last     *stepper // stepper that computed the last batch
 }
 
-// NewStepper opens the GPUs that the model may use. One that cannot be opened, such as one that another process has reserved, is skipped.
+// NewStepper opens the GPUs that the model may use. It skips any GPU that cannot be opened, for example because another
+// process has reserved it.
 func (m *model) NewStepper() engine.Stepper {
 	numbers, err := candidates(m.device, m.want)
 	var open []*stepper
@@ -28,7 +30,7 @@ func (m *model) NewStepper() engine.Stepper {
 	switch len(open) {
 	case 0:
 		s := newStepper(m)
-		s.err = broken(err)
+		s.err = deviceError(err)
 		return s
 	case 1:
 		return open[0]

@@ -14,24 +14,25 @@ import (
 
 // stepper implements engine.Stepper.
 type stepper struct {
-	*desk
+	*workspace
 	m   *model
 	err error
 
 	b      batch
-	starts [][]int32 // by table, for the next batch's
-	// Of the fields that a perceptron or DLRM embeds: the place of each among them, or -1, and which they are.
+	starts [][]int32 // reusable buffers for table.starts, indexed by table
+	// fields lists the fields that a perceptron or DLRM embeds. slots maps each field to its position in that list, or
+	// to -1.
 	slots, fields []int32
-	at            []int64 // of each dense tensor among all, in floats
-	sent          bool    // the dense parameters are on the device
+	at            []int64 // offset of each dense tensor in the concatenation of all, in floats
+	sent          bool    // true if the dense parameters are on the device
 
-	dense []float32 // DenseGrads, one after the other
+	dense []float32 // backing array of all DenseGrads
 	res   engine.Result
 }
 
 func newStepper(m *model) *stepper {
 	p := m.plan
-	s := &stepper{m: m, desk: new(desk)}
+	s := &stepper{m: m, workspace: new(workspace)}
 	s.res.RowGrads = make([][]float32, len(p.Tables))
 	s.res.DenseGrads = make([][]float32, len(p.Tensors))
 	end := 0
@@ -43,7 +44,7 @@ func newStepper(m *model) *stepper {
 	for k, t := range p.Tensors {
 		s.res.DenseGrads[k] = s.dense[s.at[k] : int(s.at[k])+t.Len() : int(s.at[k])+t.Len()]
 	}
-	s.desk.rows = make([]room, len(p.Tables))
+	s.workspace.rows = make([]buffer, len(p.Tables))
 	s.slots = make([]int32, p.Shape.Fields)
 	for f := range s.slots {
 		s.slots[f] = -1
@@ -63,14 +64,15 @@ func newStepper(m *model) *stepper {
 	}
 	if p.Cross != nil {
 		n := len(p.Cross.Layers)
-		s.crossX, s.crossT, s.crossU = make([]room, n), make([]room, n), make([]room, n)
+		s.crossX, s.crossT, s.crossU = make([]buffer, n), make([]buffer, n), make([]buffer, n)
 	}
-	runtime.AddCleanup(s, func(d *desk) { d.free() }, s.desk)
+	runtime.AddCleanup(s, func(d *workspace) { d.free() }, s.workspace)
 	return s
 }
 
-// broken makes an error of the driver one that others than the device can help with.
-func broken(err error) error {
+// deviceError wraps a driver error in engine.ErrDevice, so that the caller can fall back to another device. It returns
+// nil and invalid-spec errors unchanged.
+func deviceError(err error) error {
 	switch {
 	case err == nil || errors.Is(err, tidemill.ErrInvalid):
 		return err
@@ -80,7 +82,7 @@ func broken(err error) error {
 	return fmt.Errorf("%w: %w; %s", engine.ErrDevice, err, remedy(err))
 }
 
-// drops reports whether training drops units.
+// drops reports whether the model uses dropout in training.
 func (s *stepper) drops() bool { return s.m.plan.Deep != nil && s.m.plan.Deep.Dropout > 0 }
 
 // Err implements engine.Stepper.
@@ -95,7 +97,7 @@ func (s *stepper) Predict(dst []float32, in *engine.Inputs, look []engine.Lookup
 	if in.N == 0 || s.lane == nil {
 		return
 	}
-	if s.err = broken(s.run(in, look, p, false, false)); s.err == nil {
+	if s.err = deviceError(s.run(in, look, p, false, false)); s.err == nil {
 		copy(dst, floats(s.down.Bytes))
 	}
 }
@@ -134,11 +136,11 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 	if s.lane == nil {
 		return r
 	}
-	if s.err = broken(s.run(in, look, p, true, learn)); s.err != nil {
+	if s.err = deviceError(s.run(in, look, p, true, learn)); s.err != nil {
 		return r
 	}
-	// What the driver copied here is used again by the next batch, or by another stepper. A gradient may be looked at for
-	// longer: it gets memory that Go collects.
+	// The download buffer is reused by the next batch or by another stepper. Callers may hold gradients for longer, so
+	// copy them to the Go heap.
 	from := floats(s.down.Bytes)
 	for _, to := range [][]float32{r.Predictions, r.Losses} {
 		from = from[copy(to, from):]
@@ -152,10 +154,11 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 	return r
 }
 
-// run computes a batch: predictions, with evaluate losses, and with learn gradients. They are then in s.down, in that order.
+// run computes a batch's predictions, its losses if evaluate is true, and its gradients if learn is true. It leaves
+// them in s.down, in that order.
 func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params, evaluate, learn bool) error {
 	plan := s.m.plan
-	s.b.lay(s, in, look, p, evaluate, learn)
+	s.b.layOut(s, in, look, p, evaluate, learn)
 	out := in.N * plan.Outputs
 	if evaluate {
 		out += in.N
@@ -184,7 +187,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 	l.judge(s.predictions, s.losses, delta, evaluate)
 	if learn {
 		if s.drops() {
-			// What is reported is of the whole model; what is learned, of the units kept.
+			// Predictions and losses come from the whole model, but gradients from a second pass with dropout.
 			l.forward(true)
 			l.judge(s.dropped, s.unused, delta, true)
 		}
@@ -193,7 +196,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params,
 
 	s.mark(2)
 	at := int64(0)
-	fetch := func(r *room, floats int) {
+	fetch := func(r *buffer, floats int) {
 		s.lane.Download(s.down, at, r.at, 4*int64(floats), s.stream)
 		at += 4 * int64(floats)
 	}
@@ -218,18 +221,18 @@ func (s *stepper) mark(i int) {
 	}
 }
 
-// Times are how long a batch took the device.
+// Times holds the device time of each phase of a batch.
 type Times struct{ Upload, Compute, Download time.Duration }
 
-// Timed has a Stepper of this package measure its batches. What it returns reads the times of the last one. The Stepper then
-// stays on one GPU.
+// Timed enables timing on a Stepper of this package. The returned function reports the times of the last batch. From
+// then on, the Stepper uses only one GPU.
 func Timed(st engine.Stepper) (func() (Times, error), error) {
 	if several, ok := st.(*spread); ok {
 		several.steppers, st = several.steppers[:1], several.steppers[0]
 	}
 	s, ok := st.(*stepper)
 	if !ok || s.lane == nil {
-		return nil, errors.Join(errors.New("cuda: no stepper on a GPU"), st.Err())
+		return nil, errors.Join(errors.New("cuda: the stepper does not run on a GPU"), st.Err())
 	}
 	s.marks = make([]driver.Event, 4)
 	for i := range s.marks {
@@ -251,7 +254,7 @@ func Timed(st engine.Stepper) (func() (Times, error), error) {
 	}, nil
 }
 
-// send brings the dense parameters that have changed to the device.
+// send uploads the dense tensors that have changed.
 func (s *stepper) send(dense [][]float32) {
 	for k, v := range dense {
 		at := 4 * s.at[k]
@@ -265,9 +268,9 @@ func (s *stepper) send(dense [][]float32) {
 	s.sent = true
 }
 
-// reserve makes room for a batch of n examples, and for so many bytes of results.
+// reserve sizes all buffers for a batch of n examples. results is the size of the download, in bytes.
 func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64) error {
-	plan, d := s.m.plan, s.desk
+	plan, d := s.m.plan, s.workspace
 	k := plan.Outputs
 	if err := d.pin(&d.up, s.b.end); err != nil {
 		return err
@@ -280,7 +283,7 @@ func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64
 	}
 	d.need(&d.in, int(s.b.end/4))
 	d.need(&d.params, len(s.dense))
-	for _, r := range []*room{&d.base, &d.scores, &d.dscores, &d.predictions} {
+	for _, r := range []*buffer{&d.base, &d.scores, &d.dscores, &d.predictions} {
 		d.need(r, n*k)
 	}
 	d.need(&d.losses, n)
@@ -333,14 +336,14 @@ func (s *stepper) reserve(n int, look []engine.Lookup, learn bool, results int64
 		}
 		d.need(&d.parts, parts)
 	}
-	// The device's copy of the parameters goes with its room.
+	// If the parameter buffer is reallocated, the parameters must be uploaded again.
 	before := d.params.at
 	err := d.grow()
 	s.sent = s.sent && before == d.params.at
 	return err
 }
 
-// layers makes room for a stack of rectified layers beside its input.
+// layers requests the buffers for a stack of ReLU layers, except for its input.
 func (s *stepper) layers(x *layers, layers []engine.Layer, n int, learn bool) {
 	for l, layer := range layers {
 		s.need(&x.acts[l+1], n*layer.Out)

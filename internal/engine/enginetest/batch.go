@@ -35,8 +35,8 @@ func (x *subject) batch(t *testing.T, seed uint64, n int) batch {
 	return b
 }
 
-// inputs returns n random examples: fields of 0 to 3 ids out of 6, so that ids repeat within
-// fields and over examples, and about every fifth weight 0.
+// inputs returns n random examples. Each field has 0 to 3 ids out of 6, so ids repeat within fields and across
+// examples. About one weight in five is 0.
 func (x *subject) inputs(r *rand.Rand, n int) *engine.Inputs {
 	in := new(engine.Inputs)
 	in.Reset(x.shape.Fields, x.shape.Width)
@@ -104,8 +104,8 @@ func normal(r *rand.Rand, n int) []float32 {
 	return v
 }
 
-// part returns examples [lo, hi) of b as a batch of their own, and for each table the row of
-// b that each row of the part is.
+// part returns examples [lo, hi) of b as a separate batch. For each table, it also returns the mapping from the part's
+// rows to the rows of b.
 func (x *subject) part(b batch, lo, hi int) (batch, [][]int32) {
 	in, fields, width := b.in, b.in.Fields, b.in.Width
 	first, last := in.Offsets[lo*fields], in.Offsets[hi*fields]
@@ -141,7 +141,7 @@ type result struct {
 	rowGrads, denseGrads [][]float32
 }
 
-// step runs a batch on st, or on a new stepper for nil.
+// step runs a batch on st, or on a new stepper if st is nil.
 func (x *subject) step(st engine.Stepper, b batch) result {
 	if st == nil {
 		st = x.m.NewStepper()

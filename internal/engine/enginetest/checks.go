@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// layout checks what a model says about itself.
+// layout checks that the model's tables, tensors and outputs match the plan.
 func (x *subject) layout(t *testing.T) {
 	want, err := engine.NewPlan(x.spec, x.shape)
 	if err != nil {
@@ -41,7 +41,7 @@ func (x *subject) layout(t *testing.T) {
 // agreement compares a step with the reference.
 func (x *subject) agreement(t *testing.T, seed uint64) {
 	b := x.batch(t, seed, 10)
-	switch seed { // the forms that mean 1
+	switch seed { // also test empty Weights and Values, which mean that all are 1
 	case 2:
 		b.in.Weights = nil
 	case 3:
@@ -69,7 +69,7 @@ func (x *subject) agreement(t *testing.T, seed uint64) {
 	}
 }
 
-// split checks that a batch's gradient is the sum of its parts', weighted by their sizes.
+// split checks that a batch's gradient is the sum of the gradients of its parts, weighted by their sizes.
 func (x *subject) split(t *testing.T, seed uint64) {
 	const n = 17
 	b := x.batch(t, seed+100, n)
@@ -110,8 +110,8 @@ func (x *subject) split(t *testing.T, seed uint64) {
 		}
 	}
 	compare := func(what string, got []float32, want, magnitude []float64) {
-		// Contributions of one sign may have cancelled within a part already: the scale of
-		// rounding is that of the whole table or tensor where it is larger.
+		// Terms may already have cancelled within a part, so the tolerance is relative to the largest magnitude in the
+		// whole table or tensor.
 		var scale float64
 		for _, m := range magnitude {
 			scale = max(scale, m)
@@ -128,7 +128,7 @@ func (x *subject) split(t *testing.T, seed uint64) {
 	}
 }
 
-// predict checks that Predict and Evaluate give Step's bits, the one without labels too.
+// predict checks that Predict and Evaluate give the same bits as Step. Predict is called without labels.
 func (x *subject) predict(t *testing.T) {
 	for _, n := range []int{1, 2, 33} {
 		b := x.batch(t, uint64(n), n)
@@ -145,7 +145,7 @@ func (x *subject) predict(t *testing.T) {
 	}
 }
 
-// repeat checks that a batch has the same bits on a used stepper as on a new one.
+// repeat checks that a batch gives the same bits on a used stepper as on a new one.
 func (x *subject) repeat(t *testing.T) {
 	b, large, small := x.batch(t, 1, 9), x.batch(t, 2, 40), x.batch(t, 3, 1)
 	want := x.step(nil, b)
@@ -209,7 +209,7 @@ func (x *subject) weights(t *testing.T) {
 	}
 }
 
-// empty checks a batch of no examples, after another one.
+// empty checks an empty batch that follows a non-empty one.
 func (x *subject) empty(t *testing.T) {
 	st := x.m.NewStepper()
 	x.step(st, x.batch(t, 1, 7))

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// near reports a value further than tolerance from what is wanted.
+// near fails the test if got differs from want by more than tolerance.
 func near(t *testing.T, what string, got, want, tolerance float64) {
 	t.Helper()
 	if !(math.Abs(got-want) <= tolerance) {
@@ -30,7 +30,7 @@ func nearAll(t *testing.T, what string, got []float32, want []float64, relative 
 	}
 }
 
-// same reports the first value whose bits differ.
+// same fails the test at the first value whose bits differ.
 func same(t *testing.T, what string, got, want []float32) {
 	t.Helper()
 	if len(got) != len(want) {
@@ -45,7 +45,7 @@ func same(t *testing.T, what string, got, want []float32) {
 	}
 }
 
-// sameValues reports the first value that differs; 0 and -0 do not.
+// sameValues fails the test at the first value that differs. It treats 0 and -0 as equal.
 func sameValues(t *testing.T, what string, got, want []float32) {
 	t.Helper()
 	if len(got) != len(want) {

@@ -91,7 +91,7 @@ func (x *subject) nan(t *testing.T) {
 	}
 }
 
-// classes checks that a label which names no class gives its own example a NaN loss.
+// classes checks that an invalid class label gives a NaN loss for that example only.
 func (x *subject) classes(t *testing.T) {
 	for _, label := range []float32{-1, 3, 0.5, 1e30, float32(math.NaN()), float32(math.Inf(1))} {
 		b := x.batch(t, 9, 4)
@@ -146,8 +146,8 @@ func (x *subject) allocations(t *testing.T) {
 	run()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	finalize()
-	// The last finalizers may still be at work, and the whole process is counted. A step that allocates
-	// does so each time, so the least of several counts is its own.
+	// The last finalizers may still be running, and AllocsPerRun counts the whole process. A step that allocates does
+	// so every time, so take the minimum of several measurements.
 	runs := testrun.Size(2, 20)
 	n := testing.AllocsPerRun(runs, run)
 	for range 20 {
@@ -159,9 +159,9 @@ func (x *subject) allocations(t *testing.T) {
 	t.Errorf("%v allocations in four steps", n)
 }
 
-// finalize waits for the finalizers of what earlier tests have left: they allocate, and the whole process is
-// counted. A stepper on TensorFlow holds a session, that a graph, and closing either makes a status: each
-// goes one collection after the one before.
+// finalize waits for the finalizers of objects left by earlier tests, because they allocate and AllocsPerRun counts the
+// whole process. It runs several collections, since each frees one link of a chain: a TensorFlow stepper holds a
+// session, the session holds a graph, and closing either creates a status.
 func finalize() {
 	const generations = 5
 	for range generations {

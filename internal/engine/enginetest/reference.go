@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// reference computes engine.Plan's formulas in float64, naively: pairs of features one by
-// one, parameters found by the names of their tables and tensors.
+// reference computes engine.Plan's formulas naively in float64. It visits feature pairs one by one, and finds
+// parameters by the names of their tables and tensors.
 type reference struct {
 	*subject
 	in    *engine.Inputs
@@ -63,13 +63,13 @@ func (r *reference) tensor(name string) []float64 {
 	panic("no tensor " + name)
 }
 
-// feature is one input of the factorisation machine: its value, factors [K × Dim].
+// feature is one input of the factorisation machine, with its value x and its factors v [K × Dim].
 type feature struct {
 	x float64
 	v []float64
 }
 
-// scores returns z of example i.
+// scores returns the scores z of example i.
 func (r *reference) scores(i int) []float64 {
 	k := r.m.Outputs()
 	z := append([]float64{}, r.tensor("bias")...)
@@ -122,7 +122,7 @@ func (r *reference) occurrences(i, field int, table string, f func(row []float64
 	}
 }
 
-// attend returns the pooled row in a table of the k-th attended field of example i, and the strength of its match.
+// attend returns the pooled row of example i's k-th attended field in the given table, and the strength of the match.
 func (r *reference) attend(i, k int, table string) (pooled []float64, strength float64) {
 	a, offsets := r.shape.Attended[k], r.in.Offsets[i*r.in.Fields:]
 	embedding := func(j int32) []float64 {
@@ -223,7 +223,7 @@ func (r *reference) embedded(i int, table string, skip, dim int, uses func(f int
 	return append(h, r.numbers(i)...)
 }
 
-// times returns h·W + b of the named tensors; an empty bias is none.
+// times returns h·W + b for the named tensors. If bias is "", no bias is added.
 func (r *reference) times(h []float64, weight, bias string) []float64 {
 	w := r.tensor(weight)
 	y := make([]float64, len(w)/len(h))
@@ -268,7 +268,7 @@ func (r *reference) interactions(i int) []float64 {
 	return h
 }
 
-// crossed adds DCN's cross layers over x0.
+// crossed applies DCN's cross layers to x0 and adds their output to the scores z.
 func (r *reference) crossed(z, x0 []float64) {
 	x := x0
 	for l := range r.spec.Architecture.CrossLayers {
@@ -352,7 +352,7 @@ func (r *reference) example(i int) (pred []float64, loss float64) {
 	}
 }
 
-// total returns Σ wᵢ·lossᵢ / N as it is in training.
+// total returns the training loss Σ wᵢ·lossᵢ / N, with dropout applied.
 func (r *reference) total() float64 {
 	r.dropping = true
 	defer func() { r.dropping = false }()
@@ -368,7 +368,7 @@ func (r *reference) total() float64 {
 	return sum / float64(r.in.N)
 }
 
-// gradient returns the derivatives of total by values, by central differences.
+// gradient returns the derivatives of the total loss with respect to values, computed by central differences.
 func (r *reference) gradient(values []float64) []float64 {
 	const h = 1e-6
 	g := make([]float64, len(values))

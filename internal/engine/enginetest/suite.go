@@ -15,16 +15,16 @@ import (
 // Compile is the constructor of a driver.
 type Compile = func(*tidemill.Spec, engine.Shape) (engine.Model, error)
 
-// Tolerance says how far a driver may be from the float64 reference. A zero field is its
-// default, which suits plain float32 sums.
+// Tolerance bounds a driver's deviation from the float64 reference. A zero field selects the default, which suits plain
+// float32 sums.
 type Tolerance struct {
-	// Value bounds predictions and losses: |got - want| ≤ Value·(1 + |want|). 1e-5.
+	// Value bounds the error of predictions and losses: |got - want| ≤ Value·(1 + |want|). The default is 1e-5.
 	Value float64
-	// Gradient bounds gradients relative to the largest of the same table or tensor. 1e-5.
+	// Gradient bounds the error of gradients, relative to the largest gradient of the same table or tensor. The default
+	// is 1e-5.
 	Gradient float64
-	// Split bounds the difference between a batch's gradients and the weighted sum of its
-	// parts', relative to the sum of the parts' magnitudes. 4e-6: a gradient passes through up to
-	// six layers' sums.
+	// Split bounds the difference between a batch's gradients and the weighted sum of its parts' gradients, relative to
+	// the sum of their magnitudes. The default is 4e-6, because a gradient passes through the sums of up to six layers.
 	Split float64
 }
 
@@ -32,12 +32,12 @@ type Tolerance struct {
 type Suite struct {
 	Compile   Compile
 	Tolerance Tolerance
-	Kinds     []string // architecture kinds that the driver has; nil means all
+	Kinds     []string // architecture kinds that the driver supports; nil means all
 	Allocates bool     // the driver may allocate in the steady state
 	Attention bool     // the driver computes attended fields
 }
 
-// Run runs the suite with default settings, and with attention.
+// Run runs the suite with default settings.
 func Run(t *testing.T, compile func(*tidemill.Spec, engine.Shape) (engine.Model, error)) {
 	Suite{Compile: compile}.Run(t)
 }
@@ -133,7 +133,7 @@ func cases() []testCase {
 	for _, k := range kinds {
 		for i, h := range k.heads {
 			for j, sh := range shapes {
-				if !testrun.Long() && i%len(shapes) != j { // the losses of a kind take the shapes in turn
+				if !testrun.Long() && i%len(shapes) != j { // the short run rotates through the shapes, one per loss
 					continue
 				}
 				shape := sh.Shape
@@ -162,7 +162,7 @@ func cases() []testCase {
 	return append(all, rankingCases()...)
 }
 
-// rankingCases have fields that share their ids, without and with attention.
+// rankingCases returns cases whose fields share ids, both with and without attention.
 func rankingCases() []testCase {
 	var all []testCase
 	for _, kind := range []string{tidemill.Logistic, tidemill.FM, tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN} {
@@ -192,7 +192,7 @@ func rankingCases() []testCase {
 	return all
 }
 
-// refusals checks that what makes no sense is refused, with ErrInvalid.
+// refusals checks that invalid specs are rejected with ErrInvalid.
 func (s Suite) refusals(t *testing.T) {
 	shape := engine.Shape{Fields: 1, Width: 1, IsCross: []bool{true}, FieldNames: []string{"x"}, Outputs: 1}
 	wide := shape

@@ -5,37 +5,37 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// attentive computes engine.Attention around a stepper that knows nothing of it. The inner stepper gets a batch in which each
-// attended field and each field of a strength has one row per example, and tables that hold just the rows of that batch. The gradients
-// by these rows are then propagated to the rows that they were made of.
+// attentive implements engine.Attention by wrapping a stepper that has no attention. In the inner stepper's batch, each
+// attended field and each strength field has one computed row per example, and the tables hold only that batch's rows.
+// The gradients of the computed rows are then backpropagated to the original rows.
 type attentive struct {
 	inner *stepper
 	plan  *engine.Plan
 	level kernel.Level
 
-	of    []int // by field: the index in Shape.Attended of the history or strength that it is, or -1
-	first []int // by attended field: where its positions begin in their tensor
+	of    []int // for each field, the index in Shape.Attended whose history or strength it is; otherwise -1
+	first []int // for each attended field, its offset in the tensor of position biases
 
-	// The outer batch.
+	// The outer batch, as passed by the caller.
 	from  *engine.Inputs
 	outer []engine.Lookup
 	p     *engine.Params
 
-	// The inner batch.
+	// The inner batch, as passed to the inner stepper.
 	in     engine.Inputs
 	look   []engine.Lookup
 	params engine.Params
 	tables []innerTable
 	got    *engine.Result
 
-	// Results of the forward pass that the gradients need. A is the number of attended fields.
-	weights   []float32 // by id of the outer batch: softmax(s)ⱼ
-	dots      []float32 // by id of the outer batch: <q,hⱼ>
-	strengths []float32 // [N × A]
+	// Results of the forward pass that the backward pass needs. A is the number of attended fields.
+	weights   []float32 // attention weight softmax(s)ⱼ of each id in the outer batch
+	dots      []float32 // dot product <q,hⱼ> of each id in the outer batch
+	strengths []float32 // strength of each match, [N × A]
 
-	dscores []float32 // by id of the outer batch: the gradient by sⱼ
+	dscores []float32 // gradient of the score sⱼ of each id in the outer batch
 
-	poolTask, scoreTask func(ln *lane, task int) // for examplesPerTask examples
+	poolTask, scoreTask func(ln *lane, task int) // tasks that each process examplesPerTask examples
 
 	res engine.Result
 }
@@ -43,8 +43,8 @@ type attentive struct {
 // innerTable maps the rows of an outer table to the rows of the inner table. The inner table has the pooled row and the strength row for each
 // example and attended field, and then the other fields' rows.
 type innerTable struct {
-	place  []int32 // by outer row: its inner row, or 0 if it has none
-	copied []int32 // the outer rows that have one, in the order of their inner rows
+	place  []int32 // inner row of each outer row, or 0 if it has none
+	copied []int32 // outer rows that have an inner row, in the order of the inner rows
 }
 
 func newAttentive(inner *stepper) *attentive {
@@ -90,16 +90,16 @@ func (s *attentive) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Para
 	return s.result(s.got)
 }
 
-// Err implements engine.Stepper: nothing here fails.
+// Err implements engine.Stepper. It always returns nil.
 func (s *attentive) Err() error { return nil }
 
-// result returns the inner result r with the gradients by the outer rows.
+// result returns the inner result r, with its row gradients replaced by those of the outer rows.
 func (s *attentive) result(r *engine.Result) *engine.Result {
 	s.res.Predictions, s.res.Losses, s.res.DenseGrads = r.Predictions, r.Losses, r.DenseGrads
 	return &s.res
 }
 
-// forward makes the inner batch.
+// forward builds the inner batch.
 func (s *attentive) forward(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.plan.MustFit("native", in, look, p)
 	s.from, s.outer, s.p = in, look, p
@@ -115,18 +115,18 @@ func (s *attentive) forward(in *engine.Inputs, look []engine.Lookup, p *engine.P
 
 const (
 	examplesPerTask = 32
-	// parallelIDs is the fewest ids in a batch for which it pays to wake another processor.
+	// parallelIDs is the minimum number of ids in a batch for which using another core pays off.
 	parallelIDs = 4096
 )
 
 // inParallel runs a task for all examples.
 func (s *attentive) inParallel(task func(*lane, int)) {
-	s.inner.crew.cores.Enter()
-	defer s.inner.crew.cores.Leave()
-	s.inner.crew.run((s.from.N+examplesPerTask-1)/examplesPerTask, len(s.from.IDs) < parallelIDs, task)
+	s.inner.runner.cores.Enter()
+	defer s.inner.runner.cores.Leave()
+	s.inner.runner.run((s.from.N+examplesPerTask-1)/examplesPerTask, len(s.from.IDs) < parallelIDs, task)
 }
 
-// histories calls f for each history of the examples from lo to hi-1 that has ids.
+// histories calls f for each non-empty history of examples [lo, hi).
 func (s *attentive) histories(ln *lane, lo, hi int, f func(*lane, history)) {
 	for i := lo; i < hi; i++ {
 		for k := range s.first {
@@ -137,7 +137,8 @@ func (s *attentive) histories(ln *lane, lo, hi int, f func(*lane, history)) {
 	}
 }
 
-// layInputs copies the inputs, with a single id in each field that attention replaces. The inner stepper only counts ids.
+// layInputs copies the inputs, with a single id in each field that attention replaces. The ids' values are not set,
+// because the inner stepper uses only their number.
 func (s *attentive) layInputs(in *engine.Inputs) {
 	ids, values, offsets := s.in.IDs, s.in.Values[:0], append(s.in.Offsets[:0], 0)
 	n, at := int32(0), 0
@@ -164,7 +165,8 @@ func (s *attentive) layInputs(in *engine.Inputs) {
 	s.in.IDs, s.in.Values, s.in.Offsets = engine.Sized(ids, int(n)), values, offsets
 }
 
-// layTable fills the inner lookup of table t and copies the rows that stay as they are. The rows that attention makes are cleared.
+// layTable fills the inner lookup of table t and copies the rows that attention does not change. It clears the rows
+// that attention computes.
 func (s *attentive) layTable(t int, in *engine.Inputs, look *engine.Lookup, rows []float32) {
 	x, dim, fields := &s.tables[t], s.plan.Tables[t].Dim, s.plan.Shape.Attended
 	made := 2 * in.N * len(fields)
@@ -210,8 +212,8 @@ func rowOf(rows []float32, row int32, dim int) []float32 { return rows[int(row)*
 type history struct {
 	k                int   // index in Shape.Attended
 	slot             int32 // index in strengths; the inner rows are 2·slot and 2·slot+1
-	lo, hi           int32 // its ids; empty if the target or the strength has no id
-	target, strength int32 // positions of the ids of these fields
+	lo, hi           int32 // range of the history's ids; empty if the target or the strength field has no id
+	target, strength int32 // positions of the target's id and of the strength field's id
 }
 
 func (s *attentive) historyOf(in *engine.Inputs, i, k int) history {
@@ -224,13 +226,13 @@ func (s *attentive) historyOf(in *engine.Inputs, i, k int) history {
 	return h
 }
 
-// embedding returns the part of a row that relevance is computed from, in rows or in their gradients.
+// embedding returns the part of a row from which relevance is computed. rows may hold parameters or their gradients.
 func (s *attentive) embedding(rows []float32, row int32) []float32 {
 	a := s.plan.Attention
 	return rows[int(row)*s.plan.Tables[a.Table].Dim+a.Skip:][:a.Dim]
 }
 
-// keys returns the embeddings of a history's ids, with the factors x.
+// keys returns the embeddings of a history's ids, with the multipliers x.
 func (s *attentive) keys(h history, x []float32) kernel.Rows {
 	a := s.plan.Attention
 	return kernel.Rows{V: s.p.Rows[a.Table][a.Skip:], Index: s.outer[a.Table].Index[h.lo:h.hi], X: x, Stride: s.plan.Tables[a.Table].Dim, Dim: a.Dim}
@@ -249,7 +251,8 @@ func (s *attentive) sum(ln *lane, dst []float32, r kernel.Rows) {
 	s.level.SumFactors(dst, ln.unused, nil, r)
 }
 
-// pool computes the weights of a history's ids, and from these its two inner rows in each table.
+// pool computes the attention weights of a history's ids, and then the pooled row and the strength row in each inner
+// table.
 func (s *attentive) pool(ln *lane, h history) {
 	a, p := s.plan.Attention, s.p
 	ids, target := s.from.IDs[h.lo:h.hi], s.from.IDs[h.target]
@@ -271,7 +274,7 @@ func (s *attentive) pool(ln *lane, h history) {
 	}
 }
 
-// backward computes the gradients by the outer rows and by the tensors of attention from the inner result.
+// backward computes the gradients of the outer rows and of the attention tensors from the inner result.
 func (s *attentive) backward() {
 	made := 2 * s.from.N * len(s.first)
 	for t := range s.tables {
@@ -285,12 +288,12 @@ func (s *attentive) backward() {
 	}
 	s.dscores = engine.Sized(s.dscores, len(s.weights))
 	s.inParallel(s.scoreTask)
-	// Examples share rows, so their gradients are added in order.
-	s.histories(s.inner.crew.lanes[0], 0, s.from.N, s.addGrads)
+	// Examples share rows, so their gradients are added sequentially.
+	s.histories(s.inner.runner.lanes[0], 0, s.from.N, s.addGrads)
 }
 
-// scoreGrad computes the gradient by a history's scores. With g the gradient by the pooled row and m that by the strength, it is
-// softmax(s)ⱼ·(<g, rⱼ - pooled row> + m).
+// scoreGrad computes the gradients of a history's scores. If g is the gradient of the pooled row and m that of the
+// strength, the result is softmax(s)ⱼ·(<g, rⱼ - pooled row> + m).
 func (s *attentive) scoreGrad(_ *lane, h history) {
 	dscores := s.dscores[h.lo:h.hi]
 	clear(dscores)
@@ -306,7 +309,8 @@ func (s *attentive) scoreGrad(_ *lane, h history) {
 	}
 }
 
-// addGrads adds a history's gradients by the rows that were pooled, and by the parameters that its scores were computed from.
+// addGrads adds one history's contribution to the gradients of the rows that were pooled, and of the parameters that
+// determined its scores.
 func (s *attentive) addGrads(ln *lane, h history) {
 	for t := range s.tables {
 		dim, grads := s.plan.Tables[t].Dim, s.res.RowGrads[t]

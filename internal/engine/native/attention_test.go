@@ -36,7 +36,7 @@ func near(t *testing.T, name string, got, want []float32) {
 	}
 }
 
-// testdata/attention.py writes the batch, and the results of PyTorch's automatic differentiation.
+// The batch and the expected results come from testdata/attention.py, which uses PyTorch's automatic differentiation.
 func TestAttentionAgreesWithPyTorch(t *testing.T) {
 	var want struct {
 		Fields                       [][][]uint64
@@ -81,7 +81,8 @@ func TestAttentionAgreesWithPyTorch(t *testing.T) {
 	}
 }
 
-// rankingBatch returns n examples with histories of a length, over few ids that the item and the history share.
+// rankingBatch returns n examples with histories of the given length. The item and the history draw from the same few
+// ids.
 func rankingBatch(n, length int) *engine.Inputs {
 	r := rand.New(rand.NewPCG(3, 3))
 	in := new(engine.Inputs)

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// clicks returns n examples in the shape of bench/workload's: 13 numbers, 26 categories with up
-// to ten million values, Zipf-distributed, and initial parameters.
+// clicks returns n examples shaped like those of bench/workload, and initial parameters. Each has 13 numbers and 26
+// Zipf-distributed categories with up to ten million values.
 func clicks(m engine.Model, n int) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	const fields, width = 26, 13
 	r := rand.New(rand.NewPCG(7, 7))
@@ -36,8 +36,8 @@ func clicks(m engine.Model, n int) (*engine.Inputs, []engine.Lookup, *engine.Par
 	return in, look, initial(m, look)
 }
 
-// BenchmarkDeepFM is the step of a DeepFM of 26 × 16 + 13 → 429-256-128-1: 0.86 MFLOP a row
-// forward and backward.
+// BenchmarkDeepFM measures a step of a DeepFM with 26 × 16 + 13 inputs and layers 429-256-128-1. A row takes 0.86
+// MFLOP, forward and backward.
 func BenchmarkDeepFM(b *testing.B) {
 	shape := engine.Shape{Fields: 26, Width: 13, IsCross: make([]bool, 26), FieldNames: make([]string, 26), Outputs: 1}
 	const flop = 3 * 2 * (429*256 + 256*128 + 128)

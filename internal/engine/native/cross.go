@@ -5,21 +5,21 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// crossState is what the gradient of the cross layers needs of a forward pass over a block of B
-// examples. Layer l has input x[l], x[0] being the deep part's; t[l] = x[l]·W + b, and
-// u[l] = x[l]·U of a low rank.
+// crossState keeps the cross layers' activations for a block of B examples, for use in the backward pass. Layer l has
+// the input x[l], where x[0] is the deep part's input. t[l] = x[l]·W + b, and for a low-rank layer u[l] = x[l]·U.
 type crossState struct {
 	level     kernel.Level
 	precision kernel.Precision
 
 	x, t, u [][]float32
-	dt, du  [][]float32 // gradients by t and u
+	dt, du  [][]float32 // gradients of t and u
 	dx      []float32
 
 	layers []crossPanels
 }
 
-// crossPanels are the right operands of a layer: of full rank, the weight; of a low one, two.
+// crossPanels holds the packed right operands of a cross layer's products. A full-rank layer uses only the right
+// panels; a low-rank layer also uses the left ones.
 type crossPanels struct{ left, leftT, leftGrad, right, rightT, rightGrad kernel.Panels }
 
 func newCrossState(c *engine.Cross, level kernel.Level, precision kernel.Precision) *crossState {
@@ -31,7 +31,7 @@ func newCrossState(c *engine.Cross, level kernel.Level, precision kernel.Precisi
 	}
 }
 
-// reserve makes room for blocks of n examples of in values.
+// reserve sizes the buffers for blocks of n examples with the input width in.
 func (st *crossState) reserve(c *engine.Cross, n, in int) {
 	for l, layer := range c.Layers {
 		st.x[l+1] = engine.Sized(st.x[l+1], n*in)
@@ -41,7 +41,7 @@ func (st *crossState) reserve(c *engine.Cross, n, in int) {
 	st.dx = engine.Sized(st.dx, n*in)
 }
 
-// begin prepares for the gradients of a block of n examples.
+// begin prepares the gradient buffers for a block of n examples.
 func (st *crossState) begin(c *engine.Cross, n, in int) {
 	for l, layer := range c.Layers {
 		st.layers[l].rightGrad.Reset(st.level, st.precision, in, n)
@@ -90,7 +90,7 @@ func (s *stepper) planCross(c *engine.Cross, in int) {
 	})
 }
 
-// crossInput is what cross layer l takes in.
+// crossInput returns the input of cross layer l.
 func (s *stepper) crossInput(l int) []float32 {
 	if l == 0 {
 		return s.deep.acts[0]
@@ -98,7 +98,7 @@ func (s *stepper) crossInput(l int) []float32 {
 	return s.cross.x[l]
 }
 
-// multiply writes a·W, with bias added where there is one; w is laid out as p.
+// multiply writes a·W + bias to c; bias may be nil. weight is the index of tensor W, and p its packed form.
 func (s *stepper) multiply(ln *lane, c, a []float32, p *kernel.Panels, weight int, bias []float32, m, n, k int) {
 	if !s.direct {
 		ln.gemm.Dense(c, a, p, bias, m, false)
@@ -113,7 +113,7 @@ func (s *stepper) multiply(ln *lane, c, a []float32, p *kernel.Panels, weight in
 	ln.times(c, a, s.p.Dense[weight], m, n, k)
 }
 
-// multiplyT writes a·Wᵀ.
+// multiplyT writes a·Wᵀ to c.
 func (s *stepper) multiplyT(ln *lane, c, a []float32, p *kernel.Panels, weight, m, n, k int) {
 	if !s.direct {
 		ln.gemm.Back(c, a, p, m, nil)
@@ -123,7 +123,7 @@ func (s *stepper) multiplyT(ln *lane, c, a []float32, p *kernel.Panels, weight, 
 	ln.gemm.NT(c, a, s.p.Dense[weight], m, n, k)
 }
 
-// crossForward adds the cross layers over the deep part's input: xₗ₊₁ = x₀ ⊙ t + xₗ;
+// crossForward applies the cross layers to the deep part's input and adds the result to the scores: xₗ₊₁ = x₀ ⊙ t + xₗ;
 // z += x_last·head.
 func (s *stepper) crossForward(ln *lane, sp span, c *engine.Cross, in int) {
 	st, n := s.cross, sp.n()
@@ -146,10 +146,9 @@ func (s *stepper) crossForward(ln *lane, sp span, c *engine.Cross, in int) {
 	ln.gemm.NN(sp.all(s.scores, k), sp.rows(st.x[len(c.Layers)], in), s.p.Dense[c.Head], n, k, in)
 }
 
-// crossBackward computes the gradients by what the cross layers' products put out, and adds that
-// by the deep part's input to its gradient where that is asked for. With g the gradient by xₗ₊₁:
-// dt = g ⊙ x₀, dx₀ += g ⊙ t, dxₗ = g + dt·Wᵀ, and through U and V likewise; planCross adds
-// dW += xₗᵀ·dt, db += Σᵢ dtᵢ.
+// crossBackward backpropagates through the cross layers. If input is true, it also adds to the gradient of the deep
+// part's input. With g the gradient of xₗ₊₁: dt = g ⊙ x₀, dx₀ += g ⊙ t, dxₗ = g + dt·Wᵀ, and likewise through U and V.
+// The tasks of planCross add dW += xₗᵀ·dt and db += Σᵢ dtᵢ.
 func (s *stepper) crossBackward(ln *lane, sp span, c *engine.Cross, in int, input bool) {
 	st, n, k := s.cross, sp.n(), s.plan.Outputs
 	dx, x0 := sp.rows(st.dx, in), sp.rows(s.deep.acts[0], in)
@@ -170,7 +169,8 @@ func (s *stepper) crossBackward(ln *lane, sp span, c *engine.Cross, in int, inpu
 		if !s.direct {
 			p.rightGrad.PutRows(sp.at, dt)
 		}
-		// What has been summed is added to dx at once, so that it is the same by panels and without.
+		// The product is summed separately and then added to dx, so that packed and unpacked weights give the same
+		// bits.
 		ln.part = engine.Sized(ln.part, n*in)
 		if layer.Rank == 0 {
 			s.multiplyT(ln, ln.part, dt, &p.rightT, layer.Weight, n, in, in)

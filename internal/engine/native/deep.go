@@ -5,8 +5,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// deepForward adds the perceptron over its input s.deep.acts[0]: hₗ₊₁ = relu(hₗ·Wₗ + bₗ);
-// z += h_last·head.
+// deepForward applies the perceptron to its input s.deep.acts[0] and adds the result to the scores: hₗ₊₁ = relu(hₗ·Wₗ +
+// bₗ); z += h_last·head.
 func (s *stepper) deepForward(ln *lane, sp span, d *engine.Deep, dropping bool) {
 	drop := float32(0)
 	if dropping {
@@ -17,16 +17,16 @@ func (s *stepper) deepForward(ln *lane, sp span, d *engine.Deep, dropping bool) 
 	ln.gemm.NN(sp.all(s.scores, s.plan.Outputs), sp.rows(s.deep.out(), units), s.p.Dense[d.Head], sp.n(), s.plan.Outputs, units)
 }
 
-// deepBackward computes the gradients by the layers' outputs; that by its input, where somebody
-// asks for it, is then in s.deep.grads[0].
+// deepBackward computes the gradients of the layers' outputs. If the gradient of the input is needed, it is left in
+// s.deep.grads[0].
 func (s *stepper) deepBackward(ln *lane, sp span, d *engine.Deep) {
 	last := len(d.Layers)
 	k := s.plan.Outputs
 	units, head := s.deep.units(last), s.p.Dense[d.Head]
 	if s.deep.pruned {
 		head = s.deep.head
-		for l := 2; l <= last; l++ { // the first was kept on the way forward
-			s.deep.keep(l, sp)
+		for l := 2; l <= last; l++ { // the forward pass has already compacted the first layer
+			s.deep.compact(l, sp)
 		}
 	}
 	g := sp.rows(s.deep.grads[last], units)
@@ -35,9 +35,10 @@ func (s *stepper) deepBackward(ln *lane, sp span, d *engine.Deep) {
 	s.deep.backward(s, ln, sp, d.Dropout, d.Table >= 0 && !s.deep.folding || s.plan.Interaction != nil)
 }
 
-// embed fills a perceptron's input, if it needs one: for each field Σⱼ xⱼ·embedding, then the dense numbers.
+// embed fills the perceptron's input with Σⱼ xⱼ·embedding for each field, then the dense numbers. It does nothing if
+// the first layer's product is already computed.
 func (s *stepper) embed(sp span, d *engine.Deep) {
-	if s.deep.begun {
+	if s.deep.foldedForward {
 		return
 	}
 	h := sp.rows(s.deep.acts[0], d.In)
@@ -45,20 +46,21 @@ func (s *stepper) embed(sp span, d *engine.Deep) {
 	for i := range sp.n() {
 		copy(h[i*d.In+at:(i+1)*d.In], s.in.Dense[(sp.lo+i)*w:(sp.lo+i+1)*w])
 	}
-	if f := s.plan.FM; d.Table >= 0 && !(f != nil && f.Table == d.Table && s.embedsFactors()) { // else fmForward did it
+	// otherwise fmForward has already written the embeddings
+	if f := s.plan.FM; d.Table >= 0 && !(f != nil && f.Table == d.Table && s.embedsFactors()) {
 		s.gather(sp, h, d.In, 0, columns{d.Table, d.Fields, d.Skip, d.Dim})
 	}
 }
 
-// columns says which part of a table's rows stands for some fields.
+// columns identifies the part of a table's rows that holds the embeddings of some fields.
 type columns struct {
 	table     int
 	fields    []int
 	skip, dim int
 }
 
-// gather writes each field's Σⱼ xⱼ·r[skip:skip+dim] to dst, the span's i-th example's fields one
-// after the other from dst[i·stride+from] on.
+// gather writes each field's Σⱼ xⱼ·r[skip:skip+dim] to dst. The fields of the span's i-th example are stored
+// consecutively from dst[i·stride+from].
 func (s *stepper) gather(sp span, dst []float32, stride, from int, c columns) {
 	in := s.in
 	dim := s.plan.Tables[c.table].Dim
@@ -80,8 +82,8 @@ func (s *stepper) gather(sp span, dst []float32, stride, from int, c columns) {
 	}
 }
 
-// fieldRows are the rows in v of an example's ids, where each of its fields has one and c is of all
-// fields.
+// fieldRows returns the rows in v of example e's ids. ok is false unless every field has exactly one id and c covers
+// all fields.
 func (s *stepper) fieldRows(e int, c columns, v []float32) (r kernel.Rows, ok bool) {
 	if !s.single || len(c.fields) != s.in.Fields || len(v) == 0 {
 		return r, false
@@ -90,8 +92,8 @@ func (s *stepper) fieldRows(e int, c columns, v []float32) (r kernel.Rows, ok bo
 	return kernel.Rows{V: v[c.skip:], Index: s.look[c.table].Index[lo:hi], X: s.values(lo, hi), Stride: s.plan.Tables[c.table].Dim, Dim: c.dim}, true
 }
 
-// scatter adds to the gradients of the rows what gather's result has as its gradient, for the
-// examples of the block.
+// scatter is the backward pass of gather. It adds grad to the gradients of the table rows, for all examples of the
+// block.
 func (s *stepper) scatter(grad []float32, stride, from int, c columns) {
 	in := s.in
 	dim := s.plan.Tables[c.table].Dim

@@ -5,13 +5,15 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// The factorisation machine beside a folded first layer that embeds its factors is computed by id too. With an
-// id's linear weight w and factors v, and S[f] = Σⱼ vⱼ[f] over an example's ids, fmForward's logit is
-// Σⱼ tⱼ + ½ Σ_f S[f]², where t = w - ½ Σ_f v[f]². With D = Σ dz and G = Σ dz·S over the examples that have the id,
-// dw = D and dv = G - D·v. Dense numbers x, which differ by example, are products of matrices: S includes Σ x·v, the
-// logit Σ x·w - ½ Σ_f (x·v[f])².
+// If a folded first layer embeds the factors of a factorisation machine, the machine is also computed per id. Let w be
+// an id's linear weight, v its factors, and S[f] = Σⱼ vⱼ[f] over an example's ids. fmForward's logit is then Σⱼ tⱼ + ½
+// Σ_f S[f]², where t = w - ½ Σ_f v[f]².
+//
+// With D = Σ dz and G = Σ dz·S over the examples that have the id, the gradients are dw = D and dv = G - D·v. Dense
+// numbers x differ per example, so they use matrix products: they add Σ x·v to S, and Σ x·w - ½ Σ_f (x·v[f])² to the
+// logit.
 
-// sumFactors fills S and the part of the logits that is linear in ids and numbers, for the block's examples.
+// sumFactors computes S for the block's examples, and the terms of their logits that depend on a single id or number.
 func (s *stepper) sumFactors(ln *lane, fm *engine.FM) {
 	n, k, w := s.block.n(), s.plan.Outputs, s.in.Width
 	width := k * fm.Dim
@@ -47,7 +49,7 @@ func (s *stepper) sumFactors(ln *lane, fm *engine.FM) {
 	add(s.linear, k, func(f *foldedField) []float32 { return f.terms })
 }
 
-// addFactors adds the machine's part of a span's scores.
+// addFactors adds the factorisation machine's contribution to a span's scores.
 func (s *stepper) addFactors(sp span, fm *engine.FM) {
 	sums, linear := sp.rows(s.sums, s.plan.Outputs*fm.Dim), sp.rows(s.linear, s.plan.Outputs)
 	scores := sp.all(s.scores, s.plan.Outputs)
@@ -65,7 +67,7 @@ func (s *stepper) scaleFactors(sp span, fm *engine.FM) {
 	}
 }
 
-// terms are what distinct ids add to a logit each, t.
+// terms computes the term t that each distinct id of a field adds to a logit.
 func (s *stepper) terms(f *foldedField, fm *engine.FM) {
 	k := s.plan.Outputs
 	table, stride := s.p.Rows[fm.Table], s.plan.Tables[fm.Table].Dim
@@ -79,7 +81,7 @@ func (s *stepper) terms(f *foldedField, fm *engine.FM) {
 	}
 }
 
-// factorGrads computes the gradients by the rows of a field's distinct ids.
+// factorGrads computes the factorisation machine's gradients for the distinct ids of a field.
 func (s *stepper) factorGrads(f *foldedField, fm *engine.FM) {
 	k, ids := s.plan.Outputs, len(f.rows)
 	width := k * fm.Dim
@@ -91,7 +93,7 @@ func (s *stepper) factorGrads(f *foldedField, fm *engine.FM) {
 	s.level.ScatterRows(grads, rows, f.embeddings, fm.Dim)
 }
 
-// addSlopes adds a field's gradients by linear weights to those of the table's rows.
+// addSlopes adds the gradients of a field's linear weights to the table's row gradients.
 func (s *stepper) addSlopes(grads []float32, stride int, f *foldedField) {
 	k := s.plan.Outputs
 	for i, row := range f.rows {
@@ -102,7 +104,7 @@ func (s *stepper) addSlopes(grads []float32, stride int, f *foldedField) {
 	}
 }
 
-// numberGrads adds the gradients by the factors of the dense numbers.
+// numberGrads adds the gradients of the dense numbers' factors and linear weights.
 func (s *stepper) numberGrads(ln *lane, fm *engine.FM) {
 	n, k, w := s.block.n(), s.plan.Outputs, s.in.Width
 	if w == 0 {

@@ -5,11 +5,10 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// fmForward adds the pairwise interactions, in time linear in ids and factors (Rendle,
-// Factorization Machines, ICDM 2010, Lemma 3.1): with S[f] = Σⱼ xⱼ·v[f] and
-// Q[f] = Σⱼ (xⱼ·v[f])² over the ids, then the dense numbers, z[c] += ½ Σ_f (S[f]² - Q[f]),
-// where f runs over the factors of output c. Where deep embeds the same factors of every field,
-// and each field of the batch has one id, it fills in that part of its input too, and says so.
+// fmForward adds the pairwise interactions to the scores, in time linear in ids and factors (Rendle, Factorization
+// Machines, ICDM 2010, Lemma 3.1). With S[f] = Σⱼ xⱼ·v[f] and Q[f] = Σⱼ (xⱼ·v[f])² over the ids and then the dense
+// numbers, z[c] += ½ Σ_f (S[f]² - Q[f]), where f runs over the factors of output c. If embedsFactors is true, fmForward
+// also copies the factors into the deep part's input.
 func (s *stepper) fmForward(ln *lane, sp span, fm *engine.FM) {
 	in, k := s.in, s.plan.Outputs
 	width := k * fm.Dim
@@ -40,11 +39,11 @@ func (s *stepper) fmForward(ln *lane, sp span, fm *engine.FM) {
 	}
 }
 
-// embedsFactors reports whether the deep part's input is needed, and begins with the factors of the batch's ids,
-// in their order.
-func (s *stepper) embedsFactors() bool { return s.single && s.deep != nil && !s.deep.begun }
+// embedsFactors reports whether the deep part needs an input that begins with the factors of each example's ids, in
+// order.
+func (s *stepper) embedsFactors() bool { return s.single && s.deep != nil && !s.deep.foldedForward }
 
-// factors are those of an example's ids in v, which lies as the table's rows.
+// factors returns the factors of example e's ids in v, which has the layout of the table's rows.
 func (s *stepper) factors(fm *engine.FM, e int, v []float32) kernel.Rows {
 	k := s.plan.Outputs
 	lo, hi := s.in.Span(e)
@@ -55,15 +54,15 @@ func (s *stepper) factors(fm *engine.FM, e int, v []float32) kernel.Rows {
 	return r
 }
 
-// denseFactors are those of an example's numbers.
+// denseFactors returns the factors of example e's dense numbers.
 func (s *stepper) denseFactors(fm *engine.FM, e int) kernel.Rows {
 	w, width := s.in.Width, s.plan.Outputs*fm.Dim
 	return kernel.Rows{V: s.p.Dense[fm.DenseFactors], Index: s.counting[:w], X: s.in.Dense[e*w : (e+1)*w], Stride: width, Dim: width}
 }
 
-// fmGrad adds the block's gradients of fmForward, dv[f] += dz[c]·xⱼ·(S[f] - xⱼ·v[f]), and that of
-// the linear part and of the embedding of the same row beside it, example by example: a row of the
-// gradients is touched once.
+// fmGrad adds the block's gradients for fmForward: dv[f] += dz[c]·xⱼ·(S[f] - xⱼ·v[f]). In the same pass over the
+// examples it adds the gradients of the linear weights and the embeddings, so that each gradient row is visited once
+// per occurrence.
 func (s *stepper) fmGrad(ln *lane, fm *engine.FM) {
 	in, k := s.in, s.plan.Outputs
 	width := k * fm.Dim
@@ -110,7 +109,7 @@ func (s *stepper) fmGrad(ln *lane, fm *engine.FM) {
 	}
 }
 
-// spread repeats the gradient by each field's embedding for each id of the field.
+// spread repeats the gradient of each field's embedding once for each id of the field.
 func (s *stepper) spread(ln *lane, e int, dh []float32, width int) []float32 {
 	offsets := s.in.Offsets[e*s.in.Fields:]
 	ln.spread = ln.spread[:0]

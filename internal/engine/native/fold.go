@@ -5,41 +5,42 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// A category has few values, and a few of them make up most of a batch. What the first layer's
-// gradients need of examples that share an id is the sum of their gradients g by the layer's product,
-// so these are added up first, and each id is multiplied once: with e its embedding, W its field's rows
-// of the weight and G = Σ g over its examples, dW += eᵀ·G and de = G·Wᵀ, in place of the same for
-// each example. The layer's product itself is made likewise: each id's e·W once, then for each example the
-// sum of those of its ids.
+// This file implements folding, which computes the first layer per distinct id instead of per example. That saves work
+// because a few values of a category make up most of a batch.
 //
-// Tasks take one strip of units after the other, so that what their fields read of it stays in the cache.
+// Let e be an id's embedding, W its field's rows of the weight, and g an example's gradient of the layer's product. The
+// backward pass first sums G = Σ g over the examples that have the id. It then multiplies once per id: dW += eᵀ·G and
+// de = G·Wᵀ. Likewise, the forward pass computes e·W once per id, and each example sums the products of its ids.
+//
+// Tasks process one strip of units at a time, so that the strip's data stays in the cache for all fields.
 
 const (
 	stripUnits = 64
-	// stripIDs are summed and multiplied before the next, so that the sums stay in the first-level cache.
+	// stripIDs is the number of ids that are summed and multiplied at a time, so that the sums stay in the L1 cache.
 	stripIDs = 48
-	// sharedFields are multiplied before their products are added to the examples', which then are in the
-	// second-level cache.
+	// sharedFields is the number of fields that are multiplied before their products are added to the examples, so that
+	// the products stay in the L2 cache.
 	sharedFields = 4
 )
 
-// foldedField is what an embedded field's products and gradients need.
+// foldedField holds the buffers for folding one embedded field.
 type foldedField struct {
-	turned kernel.Panels // Wᵀ [units × Dim]
-	// Of a block: its distinct ids, which examples have them, their rows of the table and embeddings, and the
-	// gradients by these.
+	transposed kernel.Panels // the field's rows of the weight, transposed and packed, [units × Dim]
+	// ids groups the current block's examples by their id in this field. The next fields hold data for each distinct
+	// id.
 	ids        kernel.Groups
-	rows       []int32   // [distinct]
-	embeddings []float32 // [distinct × Dim]
-	grads      []float32 // [distinct × Dim], after them what a factorisation machine adds
-	weight     []float32 // by strip, the gradient of the field's rows of the weight by its units [Dim × units]
-	// Of a factorisation machine: what each id adds to a logit, and minus the gradient by its linear weight.
-	terms, slopes []float32 // [distinct × K]
+	rows       []int32   // table row of each distinct id
+	embeddings []float32 // embedding of each distinct id, [distinct × Dim]
+	grads      []float32 // embedding gradients [distinct × Dim], followed by those from the factorisation machine, if any
+	weight     []float32 // gradient of the field's rows of the weight, [Dim × units], stored strip by strip
+	// For a factorisation machine, terms holds each id's contribution to a logit, and slopes the negated gradient of
+	// its linear weight.
+	terms, slopes []float32 // both are [distinct × K]
 }
 
-// folds reports whether the batch's first layer is folded: where ids repeat enough for the sums to cost
-// less than they save, and an example's embeddings are nothing but rows of the table. A folded layer has factors in
-// float32, whatever the model's precision.
+// folds reports whether the first layer is folded for this batch. That requires ids that repeat often enough for
+// folding to pay off, and embeddings that are plain table rows. A folded layer multiplies in float32, regardless of the
+// model's precision.
 func (s *stepper) folds() bool {
 	d := s.plan.Deep
 	if d == nil || d.Table < 0 || s.plan.Cross != nil {
@@ -55,7 +56,7 @@ func (s *stepper) folds() bool {
 func (s *stepper) planFolds(d *engine.Deep) {
 	layer, width := d.Layers[0], s.plan.Shape.Width
 	s.folded = make([]foldedField, len(d.Fields))
-	s.doLayFirst = func(ln *lane, task int) { s.layFirst(ln, d, task) }
+	s.doPackFirst = func(ln *lane, task int) { s.packFirst(ln, d, task) }
 	s.doUnfold = func(_ *lane, at int) { s.unfoldField(d, at) }
 	s.doDistinct = func(ln *lane, at int) { s.distinct(ln, d, at) }
 	if fm := s.plan.FM; fm != nil {
@@ -64,11 +65,11 @@ func (s *stepper) planFolds(d *engine.Deep) {
 	for unit := 0; unit < layer.Out; unit += stripUnits {
 		s.products = append(s.products, func(ln *lane) { s.multiplyStrip(ln, d, unit) })
 	}
-	each := (len(d.Fields) + s.crew.cores.N() - 1) / s.crew.cores.N() // fields of a task
+	each := (len(d.Fields) + s.runner.cores.N() - 1) / s.runner.cores.N() // number of fields per task
 	for first := 0; first < len(d.Fields); first += each {
 		last := min(first+each, len(d.Fields))
 		s.grads = append(s.grads, func(ln *lane) {
-			for unit := 0; s.deep.folding && unit < len(s.deep.living[1].units); unit += stripUnits {
+			for unit := 0; s.deep.folding && unit < len(s.deep.active[1].units); unit += stripUnits {
 				for at := first; at < last; at++ {
 					s.foldStrip(ln, d, at, unit)
 				}
@@ -79,20 +80,20 @@ func (s *stepper) planFolds(d *engine.Deep) {
 		for first := 0; first < len(d.Fields); first += each {
 			last := min(first+each, len(d.Fields))
 			s.grads = append(s.grads, func(*lane) {
-				for at := first; s.deep.begun && at < last; at++ {
+				for at := first; s.deep.foldedForward && at < last; at++ {
 					s.factorGrads(&s.folded[at], fm)
 				}
 			})
 		}
 		s.grads = append(s.grads, func(ln *lane) {
-			if s.deep.begun {
+			if s.deep.foldedForward {
 				s.numberGrads(ln, fm)
 			}
 		})
 	}
 	s.grads = append(s.grads, func(ln *lane) {
 		if s.deep.folding && width > 0 {
-			units, n := &s.deep.living[1].of, s.block.n()
+			units, n := &s.deep.active[1].of, s.block.n()
 			ln.picked = engine.Sized(ln.picked, width*units.Len())
 			clear(ln.picked)
 			ln.gemm.TN(ln.picked, s.block.all(s.in.Dense, width), s.deep.grads[1][:n*units.Len()], width, units.Len(), n)
@@ -101,17 +102,18 @@ func (s *stepper) planFolds(d *engine.Deep) {
 	})
 }
 
-// fold prepares the block's folded first layer, and computes its product where that is folded too.
+// fold prepares the folded first layer for the current block. If the forward pass is folded too, it computes the
+// layer's product.
 func (s *stepper) fold(alone bool) {
-	s.crew.run(len(s.folded), alone, s.doDistinct)
-	if s.deep.begun {
-		s.crew.run(len(s.products), alone, s.doProducts)
+	s.runner.run(len(s.folded), alone, s.doDistinct)
+	if s.deep.foldedForward {
+		s.runner.run(len(s.products), alone, s.doProducts)
 	}
 	s.deep.chooseFirst(s.block.n())
-	s.crew.run(len(s.folded)+1, alone, s.doLayFirst)
+	s.runner.run(len(s.folded)+1, alone, s.doPackFirst)
 }
 
-// distinct finds the distinct ids of an embedded field in the block, in order of their first examples.
+// distinct finds the distinct ids of an embedded field in the block, in order of first occurrence.
 func (s *stepper) distinct(ln *lane, d *engine.Deep, at int) {
 	f := &s.folded[at]
 	table, index := s.p.Rows[d.Table], s.look[d.Table].Index
@@ -125,7 +127,7 @@ func (s *stepper) distinct(ln *lane, d *engine.Deep, at int) {
 	found, step := int32(0), s.in.Fields
 	index = index[s.block.lo*step+d.Fields[at]:]
 	for i := range of {
-		// Whether an id is new is as good as random, so there is no branch on it.
+		// The CPU cannot predict whether an id is new, so this code avoids branching on it.
 		row := index[i*step]
 		place := places[row]
 		rows[found] = row
@@ -143,13 +145,13 @@ func (s *stepper) distinct(ln *lane, d *engine.Deep, at int) {
 	}
 	f.embeddings = engine.Sized(f.embeddings, len(f.rows)*d.Dim)
 	s.level.GatherRows(f.embeddings, kernel.Rows{V: table[d.Skip:], Index: f.rows, X: s.ones[:len(f.rows)], Stride: stride, Dim: d.Dim})
-	if s.plan.FM != nil && s.deep.begun {
+	if s.plan.FM != nil && s.deep.foldedForward {
 		s.terms(f, s.plan.FM)
 	}
 }
 
-// multiplyStrip computes a strip of the layer's product and bias for the block: that of the numbers by example, that
-// of embeddings by id. Sums are in the order of fields, after the numbers.
+// multiplyStrip computes one strip of the first layer's product and bias for the block. It multiplies dense numbers per
+// example and embeddings per id. Each sum starts with the numbers and continues in field order.
 func (s *stepper) multiplyStrip(ln *lane, d *engine.Deep, unit int) {
 	layer, weight := d.Layers[0], &s.deep.weights[0]
 	n := min(stripUnits, layer.Out-unit)
@@ -177,7 +179,7 @@ func (s *stepper) multiplyStrip(ln *lane, d *engine.Deep, unit int) {
 	if !s.deep.pruned {
 		return
 	}
-	sums := s.deep.living[1].sums[unit : unit+n]
+	sums := s.deep.active[1].sums[unit : unit+n]
 	clear(sums)
 	for i := range s.block.n() {
 		h := out[i*layer.Out:][:n]
@@ -186,8 +188,8 @@ func (s *stepper) multiplyStrip(ln *lane, d *engine.Deep, unit int) {
 	}
 }
 
-// foldStrip computes the gradient of a field's rows of the weight by a strip of living units, and what these contribute
-// to the gradients by its embeddings. Sums are in order of examples, then of distinct ids.
+// foldStrip processes one field and one strip of active units. It computes the weight's gradient, and the strip's
+// contribution to the embedding gradients. Sums run in order of examples, then of distinct ids.
 func (s *stepper) foldStrip(ln *lane, d *engine.Deep, at, unit int) {
 	f, n := &s.folded[at], s.deep.strips[unit/stripUnits].Len()
 	ids, weight := len(f.rows), f.weight[d.Dim*unit:][:d.Dim*n]
@@ -203,22 +205,23 @@ func (s *stepper) foldStrip(ln *lane, d *engine.Deep, at, unit int) {
 			ln.partial = engine.Sized(ln.partial, len(grads))
 			part = ln.partial
 		}
-		ln.gemm.PartNN(part, d.Dim, ln.sums, &f.turned, to-from, kernel.Part{Row: unit, Rows: n, Columns: d.Dim}, nil)
+		ln.gemm.PartNN(part, d.Dim, ln.sums, &f.transposed, to-from, kernel.Part{Row: unit, Rows: n, Columns: d.Dim}, nil)
 		if unit > 0 {
 			s.level.Add(grads, part)
 		}
 	}
 }
 
-// strip is the part of the block's gradients by the first layer's product that begins with a living unit, [B × its units].
+// strip returns the block's gradients of the first layer's product for the strip that starts at the given active unit,
+// [B × units in the strip].
 func (s *stepper) strip(unit int) []float32 {
 	n := s.block.n()
-	return s.strips[unit*n:][:min(stripUnits, len(s.deep.living[1].units)-unit)*n]
+	return s.strips[unit*n:][:min(stripUnits, len(s.deep.active[1].units)-unit)*n]
 }
 
-// putStrips copies a span's gradients g by the first layer's product to its strips.
+// putStrips copies g, a span's gradients of the first layer's product, into the strips.
 func (s *stepper) putStrips(sp span, g []float32) {
-	units := len(s.deep.living[1].units)
+	units := len(s.deep.active[1].units)
 	for unit := 0; unit < units; unit += stripUnits {
 		n := min(stripUnits, units-unit)
 		dst := sp.rows(s.strip(unit), n)
@@ -228,19 +231,19 @@ func (s *stepper) putStrips(sp span, g []float32) {
 	}
 }
 
-// unfold adds what the strips computed to the gradients of the weight and of the table's rows.
+// unfold adds the strips' results to the gradients of the weight and of the table's rows.
 func (s *stepper) unfold(d *engine.Deep, alone bool) {
 	rows := 0
 	for i := range s.folded {
 		rows += len(s.folded[i].rows)
 	}
-	// Fields go side by side if no two of them share an id: if all together have as many as the batch has.
+	// Fields can run in parallel if they share no id, that is, if their distinct ids add up to those of the batch.
 	apart := s.block.n() == s.in.N && len(s.folded) == s.in.Fields && rows == len(s.look[d.Table].Unique)
-	s.crew.run(len(s.folded), alone || !apart, s.doUnfold)
+	s.runner.run(len(s.folded), alone || !apart, s.doUnfold)
 }
 
-// unfoldField is unfold for a field. Strips meet within vectors of the weight's rows, which SpreadColumns writes whole:
-// one goroutine does all of a field's.
+// unfoldField does the work of unfold for one field. One goroutine handles all strips of a field, because SpreadColumns
+// writes whole SIMD vectors, and adjacent strips can share a vector.
 func (s *stepper) unfoldField(d *engine.Deep, at int) {
 	f, layer := &s.folded[at], d.Layers[0]
 	weight := s.res.DenseGrads[layer.Weight][at*d.Dim*layer.Out : (at+1)*d.Dim*layer.Out]
@@ -255,7 +258,7 @@ func (s *stepper) unfoldField(d *engine.Deep, at int) {
 	}
 	rows := kernel.Rows{Index: f.rows, X: s.ones[:len(f.rows)], Stride: stride, Dim: d.Dim}
 	s.level.ScatterRows(grads[d.Skip:], rows, f.grads[:n], d.Dim)
-	if s.plan.FM != nil && s.deep.begun {
+	if s.plan.FM != nil && s.deep.foldedForward {
 		s.addSlopes(grads, stride, f)
 	}
 }

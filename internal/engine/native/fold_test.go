@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// compileDeep is compileAt with a first layer of several strips.
+// compileDeep is like compileAt, with a first layer that is several strips wide.
 func compileDeep(t *testing.T, a tidemill.Architecture, fields, width int, level kernel.Level) engine.Model {
 	t.Helper()
 	shape := engine.Shape{Fields: fields, Width: width, IsCross: make([]bool, fields), FieldNames: make([]string, fields), Outputs: 1}
@@ -28,8 +28,8 @@ func compileDeep(t *testing.T, a tidemill.Architecture, fields, width int, level
 	return m
 }
 
-// Where ids repeat, the first layer's product and gradients are made of what is computed once by id. Examples
-// with values are never folded; with values of 1 they are the same examples.
+// A folded first layer gives the same results as an unfolded one. Batches with explicit values are never folded, so the
+// same batch with values of 1 is the reference.
 func TestFolded(t *testing.T) {
 	for _, level := range kernel.Levels() {
 		for _, a := range []tidemill.Architecture{
@@ -39,7 +39,7 @@ func TestFolded(t *testing.T) {
 		} {
 			for _, n := range []int{64, 512 + 130, 512 + 132} {
 				const fields = 15
-				width := n % 4 // none of 64
+				width := n % 4 // the batch of 64 examples has no dense numbers
 				m := compileDeep(t, a, fields, width, level)
 				in, _, _ := batch(m, n, fields, width)
 				for j := range in.IDs {
@@ -53,10 +53,10 @@ func TestFolded(t *testing.T) {
 				r := rand.New(rand.NewPCG(5, 5))
 				for _, rows := range p.Rows {
 					for i := range rows {
-						rows[i] += float32(0.1 * r.NormFloat64()) // linear weights begin with 0
+						rows[i] += float32(0.1 * r.NormFloat64()) // linear weights would otherwise all be 0
 					}
 				}
-				dead := []int{1, 3, 150}[n%3] // every so many units of each layer are 0 for all examples, with 1 all
+				dead := []int{1, 3, 150}[n%3] // every dead-th unit of each layer is inactive; 1 makes all inactive
 				for i, spec := range m.Tensors() {
 					if !a.LayerNorm && strings.HasPrefix(spec.Name, "hidden") && strings.HasSuffix(spec.Name, "bias") {
 						for u := 0; u < len(p.Dense[i]); u += dead {
@@ -78,7 +78,7 @@ func TestFolded(t *testing.T) {
 						length, distance = length+float64(v)*float64(v), distance+d*d
 					}
 					ok := differ <= 2e-6*most
-					if a.Precision == tidemill.BFloat16 { // of the unfolded layer alone: a few units are rectified otherwise
+					if a.Precision == tidemill.BFloat16 { // only the unfolded layer uses bfloat16, so a few ReLU units switch differently
 						ok = distance <= 0.15*0.15*length
 					}
 					if !ok {
@@ -98,15 +98,14 @@ func TestFolded(t *testing.T) {
 	}
 }
 
-// In which order a batch's distinct ids lie says how the parameters are spread over servers, and changes
-// no bit of a folded gradient.
+// The order of a batch's distinct ids depends on the sharding, and must not change any bit of a folded gradient.
 func TestFoldsIgnoreShards(t *testing.T) {
 	const n, fields, width = 300, 4, 2
 	for _, level := range kernel.Levels() {
 		m := compileDeep(t, tidemill.Architecture{Kind: tidemill.DeepFM}, fields, width, level)
 		in, _, _ := batch(m, n, fields, width)
 		for j := range in.IDs {
-			in.IDs[j] = tidemill.Mix(in.IDs[j] % 50) // fields share ids
+			in.IDs[j] = tidemill.Mix(in.IDs[j] % 50) // make the fields share ids
 		}
 		step := func(shards int) ([]float32, map[uint64][]float32) {
 			scratch := new(engine.Scratch)
@@ -140,10 +139,10 @@ func TestFoldsIgnoreShards(t *testing.T) {
 	}
 }
 
-// Strips end within the vectors that the weight's gradient is written by. Whoever computes them at the same time
-// loses nothing of each other's.
+// Strip boundaries can fall inside the SIMD vectors in which the weight's gradient is written. Concurrent tasks must
+// not overwrite each other's results.
 func TestStripsLoseNothing(t *testing.T) {
-	const n, fields = 1024, 8 // which are one task for each strip: they go side by side
+	const n, fields = 1024, 8 // with this many fields, the strips' tasks run in parallel
 	shape := engine.Shape{Fields: fields, IsCross: make([]bool, fields), FieldNames: make([]string, fields), Outputs: 1}
 	spec := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.MLP, Dim: 4, Hidden: []int{256}}}
 	alone, err := native.Compile(spec, shape, kernel.Best(), nil)

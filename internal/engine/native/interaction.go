@@ -4,8 +4,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// interactForward fills the deep part's input with DLRM's: the bottom layers' output and the
-// dot products of all pairs of it and the embeddings.
+// interactForward fills the deep part's input for DLRM: the bottom layers' output, then the pairwise dot products of
+// that output and the embeddings.
 func (s *stepper) interactForward(ln *lane, sp span, x *engine.Interaction) {
 	width := x.Vectors * x.Dim
 	vectors := sp.rows(s.vectors, width)
@@ -36,8 +36,7 @@ func (s *stepper) interactForward(ln *lane, sp span, x *engine.Interaction) {
 	}
 }
 
-// interactBackward computes the gradients by the vectors and by what the bottom layers put out,
-// from s.deep.grads[0].
+// interactBackward backpropagates s.deep.grads[0] to the interacting vectors, and through the bottom layers.
 func (s *stepper) interactBackward(ln *lane, sp span, x *engine.Interaction) {
 	width := x.Vectors * x.Dim
 	vectors, dvectors, input := sp.rows(s.vectors, width), sp.rows(s.dvectors, width), sp.rows(s.deep.grads[0], x.Out)

@@ -24,8 +24,8 @@ func (s *stepper) predictions(dst []float32, sp span) {
 	}
 }
 
-// losses fills a span of loss and s.dscores, the gradient of Σ wᵢ·lossᵢ / N by the scores, from
-// s.scores and the predictions made of them.
+// losses computes a span's losses from s.scores and the predictions. It also fills s.dscores, the gradient of Σ
+// wᵢ·lossᵢ / N with respect to the scores.
 func (s *stepper) losses(sp span, pred, loss []float32) {
 	in, k := s.in, s.plan.Outputs
 	n := float32(in.N)
@@ -57,8 +57,8 @@ func (s *stepper) losses(sp span, pred, loss []float32) {
 	}
 }
 
-// softmaxLoss returns the loss of example i with class y and fills its dscores with
-// scale·(p - onehot(y)). A label that names no class gives NaN.
+// softmaxLoss returns the loss of example i with class y and fills its dscores with scale·(p - onehot(y)). An invalid
+// class gives NaN.
 func (s *stepper) softmaxLoss(pred []float32, i int, y, scale float32, k int) float32 {
 	d := s.dscores[i*k : (i+1)*k]
 	if !(y >= 0 && y < float32(k)) || y != float32(int(y)) {

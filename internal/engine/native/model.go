@@ -6,9 +6,9 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Compile plans the architecture of s for features of the given shape, to be computed at an
-// instruction level, one of kernel.Levels, by steppers that take those processors of cores, which
-// may be nil, that are idle. It refuses what engine.NewPlan refuses, with tidemill.ErrInvalid.
+// Compile plans the architecture of s for features of the given shape. level is the instruction level to compute with,
+// one of kernel.Levels. Steppers borrow idle cores from cores, which may be nil. Compile returns tidemill.ErrInvalid
+// for specs that engine.NewPlan rejects.
 func Compile(s *tidemill.Spec, shape engine.Shape, level kernel.Level, cores *engine.Cores) (engine.Model, error) {
 	p, err := engine.NewPlan(s, shape)
 	if err != nil {
@@ -29,12 +29,12 @@ func (m *model) Tensors() []tidemill.TensorSpec { return m.plan.Tensors }
 func (m *model) UsesField(t, f int) bool        { return m.plan.Uses[t][f] }
 func (m *model) Outputs() int                   { return m.plan.Outputs }
 
-// Profile is the numeric profile at m's level.
+// Profile returns the numeric profile for m's instruction level.
 func (m *model) Profile() string { return Profile(m.level) }
 
 func (m *model) NewStepper() engine.Stepper {
 	p := m.plan
-	s := &stepper{plan: p, level: m.level, crew: newCrew(m.level, m.cores)}
+	s := &stepper{plan: p, level: m.level, runner: newTaskRunner(m.level, m.cores)}
 	s.res.RowGrads = make([][]float32, len(p.Tables))
 	s.res.DenseGrads = make([][]float32, len(p.Tensors))
 	for k, t := range p.Tensors {

@@ -26,9 +26,9 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// With factors in bfloat16, which have eight significant bits, values pass through up to six
-// products. (Kinds in which a unit has its input so near 0 that it is rectified otherwise are left
-// out: there the gradient is another one, and rightly so.)
+// The tolerances are wider with bfloat16, which has eight significant bits, because values pass through up to six
+// products. The test omits kinds in which rounding flips a ReLU unit whose input is near 0, since their gradients then
+// legitimately differ.
 func TestConformanceBFloat16(t *testing.T) {
 	enginetest.Suite{
 		Compile: func(s *tidemill.Spec, shape engine.Shape) (engine.Model, error) {
@@ -43,8 +43,8 @@ func TestConformanceBFloat16(t *testing.T) {
 
 var kinds = []string{tidemill.Logistic, tidemill.FM, tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN}
 
-// compile returns a model of the given kind over fields sparse fields, the last a cross, and
-// width dense numbers, with default sizes.
+// compile returns a model of the given kind with default sizes. It has width dense numbers and the given number of
+// sparse fields, the last of which is a cross.
 func compile(t testing.TB, kind string, fields, width int) engine.Model {
 	t.Helper()
 	return compileAt(t, kind, fields, width, kernel.Best())
@@ -86,7 +86,7 @@ func batch(m engine.Model, n, fields, width int) (*engine.Inputs, []engine.Looku
 	return in, look, initial(m, look)
 }
 
-// initial returns the parameters that nobody has trained.
+// initial returns the untrained parameters.
 func initial(m engine.Model, look []engine.Lookup) *engine.Params {
 	p := new(engine.Params)
 	for t, spec := range m.Tables() {
@@ -104,14 +104,14 @@ func initial(m engine.Model, look []engine.Lookup) *engine.Params {
 	return p
 }
 
-// A row's prediction has the same bits alone as among others: what the validator scores in
-// batches is what serving answers one by one.
+// A row's prediction has the same bits alone as in a batch, so the judge's batched scores match serving's single
+// predictions.
 func TestRowsAreIndependent(t *testing.T) {
 	for _, level := range kernel.Levels() {
 		for _, kind := range kinds {
 			rowsAreIndependent(t, tidemill.Architecture{Kind: kind}, level)
 		}
-		// Products with one column.
+		// These architectures have products with a single column.
 		rowsAreIndependent(t, tidemill.Architecture{Kind: tidemill.MLP, Hidden: []int{1, 3}}, level)
 		rowsAreIndependent(t, tidemill.Architecture{Kind: tidemill.DCN, Rank: 1}, level)
 		rowsAreIndependent(t, tidemill.Architecture{Kind: tidemill.DLRM, Dim: 1}, level)
@@ -140,7 +140,7 @@ func rowsAreIndependent(t *testing.T, a tidemill.Architecture, level kernel.Leve
 	}
 }
 
-// A step has the same bits on any number of processors, whoever else computes.
+// A step gives the same bits on any number of cores, even while other steppers use them.
 func TestProcessorsChangeNoBits(t *testing.T) {
 	const fields, width = 5, 3
 	for _, level := range kernel.Levels() {
@@ -276,7 +276,7 @@ func TestLevelsAgree(t *testing.T) {
 	}
 }
 
-// What does not fit together panics with a sentence, not with an index.
+// Inconsistent arguments cause a panic with a descriptive message, not an index error.
 func TestMisuse(t *testing.T) {
 	m := compile(t, tidemill.DeepFM, 2, 1)
 	for name, spoil := range map[string]func(in *engine.Inputs, look []engine.Lookup, p *engine.Params){

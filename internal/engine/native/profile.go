@@ -10,17 +10,17 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Profile is what the bits of this engine's results depend on at an instruction level:
-// native/GOARCH/Go version/level. Two processes with equal profiles compute equal bits. The
-// blocking of sums is part of the engine's version, and does not depend on the number of threads.
+// Profile returns this engine's numeric profile at an instruction level: native/GOARCH/Go version/level. Two processes
+// with equal profiles compute equal bits. The way sums are split into blocks is fixed by the engine's version, and does
+// not depend on the number of threads.
 func Profile(level kernel.Level) string { return prefix() + level.String() }
 
 func prefix() string { return Name + "/" + runtime.GOARCH + "/" + runtime.Version() + "/" }
 
-// Name is the engine's in a spec, and begins its numeric profiles.
+// Name is the engine's name in a spec, and the prefix of its numeric profiles.
 const Name = "native"
 
-// Driver is this engine, at the level of the profile that is asked for.
+// Driver returns this engine's driver. It compiles models at the instruction level of the requested profile.
 func Driver() engine.Driver {
 	return engine.Driver{
 		Name: Name, Profiles: Profiles(),
@@ -50,13 +50,13 @@ func Profiles() []string {
 	return out
 }
 
-// LevelOf returns the level of a profile. One that this process cannot offer is refused with
-// tidemill.ErrInvalid.
+// LevelOf returns the instruction level of a profile. It returns tidemill.ErrInvalid if this process does not offer the
+// profile.
 func LevelOf(profile string) (kernel.Level, error) {
 	if name, ok := strings.CutPrefix(profile, prefix()); ok {
 		if l, ok := kernel.ParseLevel(name); ok && l <= kernel.Best() {
 			return l, nil
 		}
 	}
-	return 0, tidemill.Invalid("numeric profile %q, and this process offers %s", "train where that profile is offered", profile, strings.Join(Profiles(), ", "))
+	return 0, tidemill.Invalid("numeric profile %q is not available; this process offers %s", "train on a machine that offers this profile", profile, strings.Join(Profiles(), ", "))
 }

@@ -7,31 +7,30 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// stack is a sequence of rectified layers, with what its gradient needs of a forward pass over a
-// block of B examples.
+// stack is a sequence of ReLU layers. It keeps the activations of a block of B examples for the backward pass.
 type stack struct {
-	layers    []engine.Layer
-	level     kernel.Level
-	precision kernel.Precision
-	folding   bool // in this batch, the gradients of the first weight and by the input are not the stack's to compute
-	begun     bool // and acts[1] has the first layer's product and bias already; there is no acts[0]
-	pruned    bool // and was rectified; gradients are of living units alone
+	layers        []engine.Layer
+	level         kernel.Level
+	precision     kernel.Precision
+	folding       bool // true if, in this batch, fold.go computes the gradients of the first weight and of the input
+	foldedForward bool // true if folding also puts the first layer's product and bias in acts[1]; acts[0] is then unused
+	pruned        bool // true if folding also applies the first ReLU, and gradients cover only the active units
 
-	acts  [][]float32 // the input [B × In], then each layer's output [B × Out]
-	grads [][]float32 // gradients by acts; by layer, in the end, by what the layer's product put out
-	norms [][]float32 // by layer, with layer norm: what was normalised [B × Out]
-	invs  [][]float32 // by layer, with layer norm: 1 / standard deviation [B]
-	outs  [][]float32 // by layer, with layer norm: gradient by what normalise put out [B × Out]
+	acts  [][]float32 // activations: the input [B × In], then each layer's output [B × Out]
+	grads [][]float32 // gradients of acts; backward turns each layer's entry into the gradient of its product
+	norms [][]float32 // normalized values of each layer with layer norm, [B × Out]
+	invs  [][]float32 // 1 / standard deviation for each layer with layer norm, [B]
+	outs  [][]float32 // gradient of the output of each layer norm, [B × Out]
 
-	weights []kernel.Panels // by layer: W
-	turned  []kernel.Panels // by layer: Wᵀ
-	packed  []kernel.Panels // by layer: grads [B × Out], the right operand of the gradient of W
+	weights    []kernel.Panels // packed weight W of each layer
+	transposed []kernel.Panels // packed transposed weight Wᵀ of each layer
+	packed     []kernel.Panels // packed grads [B × Out] of each layer, the right operand for the gradient of W
 
-	// Behind a folded first layer (living.go):
-	living []living         // by act, none of the input
-	strips []kernel.Columns // of the first layer's, stripUnits each
-	head   []float32        // of the last layer's living units [units × K]
-	dense  [][]float32      // by layer: the gradient of W for living units
+	// The following fields are used only after a folded first layer (active.go).
+	active []activeUnits    // active units, indexed like acts; entry 0 is unused
+	strips []kernel.Columns // the first layer's active units, in strips of stripUnits
+	head   []float32        // rows of the head for the last layer's active units, [units × K]
+	dense  [][]float32      // gradient of each layer's W, restricted to the active units
 }
 
 func newStack(layers []engine.Layer, level kernel.Level, precision kernel.Precision) *stack {
@@ -40,22 +39,22 @@ func newStack(layers []engine.Layer, level kernel.Level, precision kernel.Precis
 		layers: layers, level: level, precision: precision,
 		acts: make([][]float32, n+1), grads: make([][]float32, n+1),
 		norms: make([][]float32, n), invs: make([][]float32, n), outs: make([][]float32, n),
-		weights: make([]kernel.Panels, n), turned: make([]kernel.Panels, n), packed: make([]kernel.Panels, n),
-		living: make([]living, n+1), dense: make([][]float32, n),
+		weights: make([]kernel.Panels, n), transposed: make([]kernel.Panels, n), packed: make([]kernel.Panels, n),
+		active: make([]activeUnits, n+1), dense: make([][]float32, n),
 	}
 	for l, layer := range layers {
-		s.living[l+1].sums = make([]float32, layer.Out)
+		s.active[l+1].sums = make([]float32, layer.Out)
 	}
 	return s
 }
 
-// out is the last layer's output.
+// out returns the last layer's output.
 func (s *stack) out() []float32 { return s.acts[len(s.layers)] }
 
-// reserve makes room for blocks of n examples.
+// reserve sizes the buffers for blocks of n examples.
 func (s *stack) reserve(n int) {
 	for l, layer := range s.layers {
-		if l == 0 && !s.begun {
+		if l == 0 && !s.foldedForward {
 			s.acts[0] = engine.Sized(s.acts[0], n*layer.In)
 		}
 		if l == 0 && !s.folding {
@@ -68,14 +67,14 @@ func (s *stack) reserve(n int) {
 	}
 }
 
-// begin prepares for the gradients of a block of n examples.
+// begin prepares the gradient buffers for a block of n examples.
 func (s *stack) begin(n int) {
 	for l, layer := range s.layers {
 		s.packed[l].Reset(s.level, s.precision, layer.Out, n)
 	}
 }
 
-// planTasks adds the stack's tasks to st's; input says whether the gradient by its input is asked for.
+// planTasks adds the stack's tasks to those of st. input is true if the gradient of the stack's input is needed.
 func (s *stack) planTasks(st *stepper, input bool) {
 	for l, layer := range s.layers {
 		st.layouts = append(st.layouts, func(*lane) {
@@ -91,8 +90,8 @@ func (s *stack) planTasks(st *stepper, input bool) {
 		if l > 0 || input {
 			st.layouts = append(st.layouts, func(*lane) {
 				if st.learn && !st.direct && !(l == 0 && s.folding) && !s.pruned {
-					s.turned[l].Reset(s.level, s.precision, layer.In, layer.Out)
-					s.turned[l].PackT(st.p.Dense[layer.Weight])
+					s.transposed[l].Reset(s.level, s.precision, layer.In, layer.Out)
+					s.transposed[l].PackT(st.p.Dense[layer.Weight])
 				}
 			})
 		}
@@ -105,7 +104,7 @@ func (s *stack) planTasks(st *stepper, input bool) {
 		for from := 0; l > 0 && from < layer.In; from += weightRows {
 			st.grads = append(st.grads, func(ln *lane) {
 				if s.pruned {
-					s.livingGrad(st, ln, l, from)
+					s.activeGrad(st, ln, l, from)
 				}
 			})
 		}
@@ -113,8 +112,8 @@ func (s *stack) planTasks(st *stepper, input bool) {
 	}
 }
 
-// addWeightGrad adds the tasks dW += xᵀ·g of a weight [in × out]; x and g [B × in] and [B × out] are
-// known when they run, none if somebody else computes it; packed is g laid out.
+// addWeightGrad adds the tasks that compute dW += xᵀ·g for a weight [in × out]. The tasks call operands to get x [B ×
+// in] and g [B × out], which are nil if other tasks compute this gradient. packed is the packed form of g.
 func (s *stepper) addWeightGrad(weight, in, out int, packed *kernel.Panels, operands func() (x, g []float32)) {
 	for from := 0; from < in; from += weightRows {
 		s.grads = append(s.grads, func(ln *lane) {
@@ -144,7 +143,7 @@ func (s *stack) sumGrads(st *stepper, l int) {
 	layer, n, dense := s.layers[l], st.block.n(), st.res.DenseGrads
 	g := s.grads[l+1][:n*s.units(l+1)]
 	if s.pruned {
-		v := &s.living[l+1]
+		v := &s.active[l+1]
 		sums := v.sums[:len(v.units)]
 		clear(sums)
 		addRows(s.level, sums, g)
@@ -165,17 +164,17 @@ func (s *stack) sumGrads(st *stepper, l int) {
 	}
 }
 
-// forward computes the outputs of all layers from acts[0], a share drop of them 0.
+// forward computes the outputs of all layers from acts[0], with the dropout rate drop.
 func (s *stack) forward(st *stepper, ln *lane, sp span, drop float32) {
 	n := sp.n()
 	for l, layer := range s.layers {
 		h := sp.rows(s.acts[l+1], layer.Out)
 		bias := st.p.Dense[layer.Bias]
 		norm := layer.Gain >= 0
-		begun := l == 0 && s.begun
+		begun := l == 0 && s.foldedForward
 		switch {
 		case begun && s.pruned:
-			s.keep(1, sp)
+			s.compact(1, sp)
 			continue
 		case begun:
 		case st.direct:
@@ -186,7 +185,7 @@ func (s *stack) forward(st *stepper, ln *lane, sp span, drop float32) {
 		default:
 			x := sp.rows(s.acts[l], layer.In)
 			if l == 1 && s.pruned {
-				x = sp.rows(s.living[1].acts, len(s.living[1].units))
+				x = sp.rows(s.active[1].acts, len(s.active[1].units))
 			}
 			ln.gemm.Dense(h, x, &s.weights[l], bias, n, !norm)
 		}
@@ -202,16 +201,16 @@ func (s *stack) forward(st *stepper, ln *lane, sp span, drop float32) {
 	}
 }
 
-// times adds a·W as Dense sums it, with W [k × n] not laid out.
+// times adds a·W to c for an unpacked W [k × n]. It sums in the same order as Gemm.Dense.
 func (ln *lane) times(c, a, w []float32, m, n, k int) {
-	if n == 1 { // of which NN adds a sum that it makes in another order
+	if n == 1 { // for a single column, NN would sum in a different order
 		ln.gemm.NT(c, a, w, m, n, k)
 		return
 	}
 	ln.gemm.NN(c, a, w, m, n, k)
 }
 
-// dropOut clears the units that the examples' keys say, and scales the others.
+// dropOut zeroes the units that the examples' keys select, and scales up the others.
 func dropOut(h []float32, keys []uint64, layer, units int, drop float32) {
 	scale := 1 / (1 - drop)
 	for at := range h {
@@ -223,9 +222,8 @@ func dropOut(h []float32, keys []uint64, layer, units int, drop float32) {
 	}
 }
 
-// normalise brings each row of h to mean 0 and variance 1, kept in norm with 1 / deviation in
-// inv, and writes gain·norm + shift to h. Sums are in float64, so that rows of any width agree
-// with the formula.
+// normalise applies layer norm to each row of h. It stores the values with mean 0 and variance 1 in norm, 1 / standard
+// deviation in inv, and gain·norm + shift in h. It sums in float64, so that it is accurate for rows of any width.
 func normalise(h, norm, inv, gain, shift []float32) {
 	w := len(gain)
 	for i := range inv {
@@ -249,10 +247,10 @@ func normalise(h, norm, inv, gain, shift []float32) {
 	}
 }
 
-// backward computes the gradients by the layers' products from grads[len(layers)], that by the
-// last one's output. With y a layer's output and g the gradient by it, 0 where y is not positive:
-// dx = g·Wᵀ; planTasks adds dW += xᵀ·g, db += Σᵢ gᵢ. The gradient by the stack's input is computed
-// when it is asked for.
+// backward backpropagates grads[len(layers)], the gradient of the last layer's output, to the products of all layers.
+// For a layer with output y, let g be the gradient of y, set to 0 where y is not positive. Then dx = g·Wᵀ, and the
+// tasks of planTasks add dW += xᵀ·g and db += Σᵢ gᵢ. The gradient of the stack's input is computed only if input is
+// true.
 func (s *stack) backward(st *stepper, ln *lane, sp span, drop float32, input bool) {
 	n := sp.n()
 	last := len(s.layers) - 1
@@ -291,12 +289,12 @@ func (s *stack) backward(st *stepper, ln *lane, sp span, drop float32, input boo
 		if l > 0 {
 			y = sp.rows(s.outputs(l), s.units(l))
 		}
-		ln.gemm.Back(dx, g, &s.turned[l], n, y)
+		ln.gemm.Back(dx, g, &s.transposed[l], n, y)
 	}
 }
 
-// normGrad turns g, the gradient by the output of normalise, into that by its input. With
-// q = gain·g: dh = (q - mean(q) - norm·mean(q·norm)) / deviation.
+// normGrad converts g from the gradient of normalise's output to the gradient of its input. With q = gain·g: dh = (q -
+// mean(q) - norm·mean(q·norm)) / deviation.
 func normGrad(g, norm, inv, gain []float32) {
 	w := len(gain)
 	for i, s := range inv {

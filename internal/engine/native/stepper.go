@@ -5,85 +5,87 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// How a batch is cut up. Only blocks of a folded layer (fold.go) change a bit: else a row's results do not depend on the
-// rows beside it, and sums over examples begin with those of the blocks before.
+// Sizes for splitting a batch. Only the block size of a folded layer (fold.go) affects the bits of results. Otherwise a
+// row's results are independent of other rows, and sums over examples continue from one block to the next.
 const (
-	// Examples of a block go forward and backward before those of the next, so that what is kept
-	// of them stays in the cache.
+	// blockRows is the number of examples in a block. A block completes its forward and backward pass before the next
+	// begins, so that its activations stay in the cache.
 	blockRows = 512
-	// Of a folded layer a block is larger: the more examples, the more often an id repeats.
+	// foldedRows is the block size with a folded layer. It is larger, because ids repeat more often among more
+	// examples.
 	foldedRows = 8192
-	// chunkRows of a block are computed at once, by one goroutine. Even, so that pairs of examples
-	// lie in one chunk.
+	// chunkRows is the number of a block's rows that one task computes. It is even, so that no pair of examples spans
+	// two chunks.
 	chunkRows = 64
-	// Below this many rows of a batch, laying weights out costs more than it saves.
+	// panelRows is the batch size below which packing the weights costs more than it saves.
 	panelRows = 24
-	// Below this many, waking another processor does.
-	crewRows = 2 * chunkRows
-	// weightRows of a weight's gradient are a task.
+	// parallelRows is the batch size below which waking another core costs more than it saves.
+	parallelRows = 2 * chunkRows
+	// weightRows is the number of rows of a weight's gradient that one task computes.
 	weightRows = 48
 )
 
-// span is examples lo … hi-1 of the batch; at is their place in their block.
+// span is the range of examples [lo, hi) of the batch. at is the position of example lo within its block.
 type span struct{ lo, hi, at int }
 
 func (sp span) n() int { return sp.hi - sp.lo }
 
-// rows is the span's part of what a block has, width values for each example.
+// rows returns the span's part of a per-block buffer that has width values per example.
 func (sp span) rows(v []float32, width int) []float32 {
 	return v[sp.at*width : (sp.at+sp.n())*width]
 }
 
-// all is the span's part of what the batch has, width values for each example.
+// all returns the span's part of a per-batch buffer that has width values per example.
 func (sp span) all(v []float32, width int) []float32 { return v[sp.lo*width : sp.hi*width] }
 
-// stepper implements engine.Stepper. N is the batch's examples, B those of a block, and K the
-// plan's outputs.
+// stepper implements engine.Stepper. N is the number of examples in the batch, B the number in a block, and K the
+// number of outputs.
 //
-// A step goes over the batch block by block: chunks of rows forward and backward to the
-// gradients of what the layers put out, then, when all are there, the gradients of parameters.
-// Both are lists of tasks for the crew.
+// A step processes the batch block by block. First, each chunk of rows runs forward, and backward as far as the
+// gradients of the layers' outputs. When all chunks are done, the parameter gradients are computed. Both phases are
+// lists of tasks for the taskRunner.
 type stepper struct {
-	plan  *engine.Plan
-	level kernel.Level
-	crew  *crew
+	plan   *engine.Plan
+	level  kernel.Level
+	runner *taskRunner
 
-	// The batch that is computed, and what of it.
+	// The current batch, and the settings for computing it.
 	in       *engine.Inputs
 	look     []engine.Lookup
 	p        *engine.Params
-	dst      []float32 // predictions [N × K]
-	evaluate bool      // losses too
-	learn    bool      // and gradients
-	direct   bool      // weights are not laid out
-	single   bool      // each field of each example has one id
-	ones     []float32 // [Fields] or more
-	counting []int32   // 0, 1 … [Width], or as many as a block has outputs
+	dst      []float32 // destination of the predictions, [N × K]
+	evaluate bool      // true if losses are computed too
+	learn    bool      // true if gradients are computed too
+	direct   bool      // true if weights are used without packing
+	single   bool      // true if each field of each example has exactly one id
+	ones     []float32 // slice of ones that stands in for empty Inputs.Values
+	counting []int32   // the sequence 0, 1, 2, …, at least as long as Width and as a block's number of outputs
 	block    span
 
-	scores  []float32 // [N × K] logits or values
-	dscores []float32 // [N × K] gradient of the batch's loss by scores
+	scores  []float32 // logits or predicted values, [N × K]
+	dscores []float32 // gradient of the batch's loss with respect to scores, [N × K]
 
-	sums []float32 // [B × K·Dim] FM's Σⱼ xⱼ·v, kept for the gradient
-	// Of an FM that is computed by id: what is linear in ids and numbers, and the numbers' squares.
-	linear, squares []float32 // [B × K] and [B × Width]
+	sums []float32 // FM's Σⱼ xⱼ·v, [B × K·Dim], kept for the backward pass
+	// If the FM is computed per id, linear holds the logits' terms that depend on a single id or number, and squares
+	// holds the squared dense numbers.
+	linear, squares []float32 // shapes are [B × K] and [B × Width]
 
-	deep     *stack // nil without Deep
-	bottom   *stack // of Interaction; nil without numbers
+	deep     *stack // hidden layers; nil if the plan has no Deep
+	bottom   *stack // DLRM's bottom layers; nil if there are none
 	vectors  []float32
 	dvectors []float32
 	cross    *crossState
-	folded   []foldedField // by embedded field
-	strips   []float32     // [B × units] gradients by the first layer's product, strip by strip
+	folded   []foldedField // folding buffers of each embedded field
+	strips   []float32     // gradients of the first layer's product, [B × units], stored strip by strip
 
-	dropped []float32 // [N × K] predictions of the pass of training with dropout
-	unused  []float32 // [N] its losses
+	dropped []float32 // predictions of the forward pass with dropout, [N × K]
+	unused  []float32 // losses of the forward pass with dropout, [N]
 
-	layouts  []func(*lane) // lay the weights out, and clear gradients
-	products []func(*lane) // of a folded layer, for a block
-	grads    []func(*lane) // add a block's gradients of parameters
-	// Methods as values, made once.
-	doLayout, doDistinct, doProducts, doLayFirst, doChunk, doLayRest, doBackward, doGrad, doUnfold func(*lane, int)
+	layouts  []func(*lane) // tasks that pack the weights and clear the gradients
+	products []func(*lane) // tasks that compute a folded layer's product for a block
+	grads    []func(*lane) // tasks that add a block's parameter gradients
+	// Task functions, created once to avoid allocations.
+	doLayout, doDistinct, doProducts, doPackFirst, doChunk, doPackRest, doBackward, doGrad, doUnfold func(*lane, int)
 
 	res engine.Result
 }
@@ -112,7 +114,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	return s.compute(in, look, p, true)
 }
 
-// Err implements engine.Stepper: nothing here fails.
+// Err implements engine.Stepper. It always returns nil.
 func (s *stepper) Err() error { return nil }
 
 func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Params, learn bool) *engine.Result {
@@ -137,7 +139,7 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 	return r
 }
 
-// run computes a batch as evaluate, learn and dst say.
+// run computes a batch according to the fields evaluate, learn and dst.
 func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.in, s.look, s.p = in, look, p
 	k := s.plan.Outputs
@@ -149,7 +151,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 	}
 	if s.deep != nil {
 		s.deep.folding = s.folds()
-		s.deep.begun = s.deep.folding && s.plan.Deep.Dropout == 0 // with it a batch goes forward twice
+		s.deep.foldedForward = s.deep.folding && s.plan.Deep.Dropout == 0 // with dropout, a batch needs two forward passes
 		s.deep.pruned = s.deep.prunes()
 	}
 	rows := min(in.N, blockRows)
@@ -157,7 +159,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 		rows = min(in.N, foldedRows)
 	}
 	if len(in.Values) == 0 {
-		most := rows // what folding needs
+		most := rows // folding needs up to one entry per row of a block
 		for i := range in.N {
 			lo, hi := in.Span(i)
 			most = max(most, int(hi-lo))
@@ -170,23 +172,23 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 		s.counting = append(s.counting, int32(len(s.counting)))
 	}
 	s.reserve(rows)
-	alone := in.N < crewRows
-	cores := s.crew.cores
+	alone := in.N < parallelRows
+	cores := s.runner.cores
 	cores.Enter()
 	defer cores.Leave()
-	s.crew.run(len(s.layouts), alone, s.doLayout)
+	s.runner.run(len(s.layouts), alone, s.doLayout)
 	for lo := 0; lo < in.N; lo += rows {
 		s.block = span{lo: lo, hi: min(lo+rows, in.N)}
 		s.begin(s.block.n())
 		if s.deep != nil && s.deep.folding {
 			s.fold(alone)
 		}
-		s.crew.run((s.block.n()+chunkRows-1)/chunkRows, alone, s.doChunk)
+		s.runner.run((s.block.n()+chunkRows-1)/chunkRows, alone, s.doChunk)
 		if s.deep != nil && s.deep.pruned {
-			s.backwardLiving(alone)
+			s.backwardActive(alone)
 		}
 		if s.learn {
-			s.crew.run(len(s.grads), alone, s.doGrad)
+			s.runner.run(len(s.grads), alone, s.doGrad)
 			if s.deep != nil && s.deep.folding {
 				s.unfold(s.plan.Deep, alone)
 			}
@@ -195,7 +197,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 	s.in, s.look, s.p = nil, nil, nil
 }
 
-// reserve makes room for blocks of at most n examples.
+// reserve sizes the buffers for blocks of at most n examples.
 func (s *stepper) reserve(n int) {
 	if f := s.plan.FM; f != nil {
 		s.sums = engine.Sized(s.sums, n*s.plan.Outputs*f.Dim)
@@ -217,7 +219,7 @@ func (s *stepper) reserve(n int) {
 	}
 }
 
-// begin prepares for the gradients of a block of n examples.
+// begin prepares the gradient buffers for a block of n examples.
 func (s *stepper) begin(n int) {
 	if !s.learn || s.direct {
 		return
@@ -233,13 +235,14 @@ func (s *stepper) begin(n int) {
 	}
 }
 
-// chunkAt is a chunk of the block.
+// chunkAt returns the span of the block's chunk with the given task number.
 func (s *stepper) chunkAt(task int) span {
 	at := task * chunkRows
 	return span{lo: s.block.lo + at, hi: min(s.block.lo+at+chunkRows, s.block.hi), at: at}
 }
 
-// chunk computes one chunk of the block, up to the gradients by scores if it is to be known first which units live.
+// chunk runs the forward and backward pass of one chunk. If inactive units are skipped, it stops at the scores'
+// gradients, because the rest needs the whole block's active units.
 func (s *stepper) chunk(ln *lane, task int) {
 	sp := s.chunkAt(task)
 	s.forward(ln, sp, false)
@@ -251,7 +254,7 @@ func (s *stepper) chunk(ln *lane, task int) {
 		return
 	}
 	if d := s.plan.Deep; d != nil && d.Dropout > 0 {
-		// What is reported is of the whole model; what is learned, of the units kept.
+		// Predictions and losses come from the whole model, but gradients from a second pass with dropout.
 		s.forward(ln, sp, true)
 		s.predictions(s.dropped, sp)
 		s.losses(sp, s.dropped, s.unused)
@@ -259,7 +262,7 @@ func (s *stepper) chunk(ln *lane, task int) {
 	s.backward(ln, sp)
 }
 
-// forward computes a span's scores, and keeps what the gradient will need.
+// forward computes a span's scores, and keeps the activations for the backward pass.
 func (s *stepper) forward(ln *lane, sp span, dropping bool) {
 	plan := s.plan
 	scores := sp.all(s.scores, plan.Outputs)
@@ -270,7 +273,7 @@ func (s *stepper) forward(ln *lane, sp span, dropping bool) {
 		s.wideForward(ln, sp, w.Table, w.Dense, plan.Outputs)
 	}
 	if f := plan.FM; f != nil {
-		if s.deep != nil && s.deep.begun {
+		if s.deep != nil && s.deep.foldedForward {
 			s.addFactors(sp, f)
 		} else {
 			s.wideForward(ln, sp, f.Table, f.Dense, plan.Outputs*(1+f.Dim))
@@ -290,7 +293,7 @@ func (s *stepper) forward(ln *lane, sp span, dropping bool) {
 	}
 }
 
-// backward computes a span's gradients by what the layers put out, from s.dscores.
+// backward computes a span's gradients of the layers' outputs from s.dscores.
 func (s *stepper) backward(ln *lane, sp span) {
 	plan := s.plan
 	d := plan.Deep
@@ -298,7 +301,7 @@ func (s *stepper) backward(ln *lane, sp span) {
 		return
 	}
 	s.deepBackward(ln, sp, d)
-	if plan.FM != nil && s.deep.begun {
+	if plan.FM != nil && s.deep.foldedForward {
 		s.scaleFactors(sp, plan.FM)
 	}
 	if plan.Cross != nil {
@@ -309,8 +312,8 @@ func (s *stepper) backward(ln *lane, sp span) {
 	}
 }
 
-// plan the tasks that lay weights out and clear gradients, and those that add a block's gradients
-// of parameters. The longest that cannot be cut comes first.
+// planTasks builds the lists of tasks that pack weights, clear gradients, and add a block's parameter gradients. The
+// longest indivisible task comes first.
 func (s *stepper) planTasks() {
 	plan := s.plan
 	for t := range plan.Tables {
@@ -332,8 +335,8 @@ func (s *stepper) planTasks() {
 	}
 	if f := plan.FM; f != nil {
 		s.grads = append(s.grads, func(ln *lane) {
-			if s.deep == nil || !s.deep.begun {
-				s.fmGrad(ln, f) // and deep's part of the same rows
+			if s.deep == nil || !s.deep.foldedForward {
+				s.fmGrad(ln, f) // also adds the deep part's gradients for the same rows
 			}
 		})
 	}
@@ -375,11 +378,11 @@ func (s *stepper) planTasks() {
 	s.doProducts = func(ln *lane, task int) { s.products[task](ln) }
 	s.doGrad = func(ln *lane, task int) { s.grads[task](ln) }
 	s.doChunk = s.chunk
-	s.doLayRest = s.layRest
+	s.doPackRest = s.packRest
 	s.doBackward = func(ln *lane, task int) { s.backward(ln, s.chunkAt(task)) }
 }
 
-// biasGrad adds the gradient of the bias of the scores.
+// biasGrad adds the block's gradient of the output bias.
 func (s *stepper) biasGrad() {
 	k := s.plan.Outputs
 	bias, d := s.res.DenseGrads[s.plan.Bias], s.block.all(s.dscores, k)
@@ -394,7 +397,7 @@ func (s *stepper) biasGrad() {
 	bias[0] = sum
 }
 
-// values returns those of ids lo … hi-1.
+// values returns the values of ids [lo, hi).
 func (s *stepper) values(lo, hi int32) []float32 {
 	if len(s.in.Values) > 0 {
 		return s.in.Values[lo:hi]

@@ -7,10 +7,11 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Built says whether this program has the engine.
+// Built reports whether this program includes the engine.
 const Built = false
 
-// Driver says that this program was built without TensorFlow, and how to get one with it.
+// Driver returns a driver whose Err explains that this program was built without TensorFlow, and how to build it with
+// TensorFlow.
 func Driver() engine.Driver {
 	return engine.Driver{
 		Name: Name,

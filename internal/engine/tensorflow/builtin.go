@@ -14,14 +14,14 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// kinds are the architectures that have a graph here.
+// kinds lists the architectures for which this package can build a graph.
 var kinds = []string{tidemill.Linear, tidemill.Logistic, tidemill.Softmax, tidemill.FM, tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DCN}
 
 // none marks a feed that a graph does not have.
 const none = -1
 
-// model implements engine.Model for the architectures of engine.Plan. Feeds are numbered; N is the
-// batch's examples and K the plan's outputs.
+// model implements engine.Model for the architectures of engine.Plan. A feed is identified by its index in feeds. N is
+// the number of examples in the batch, and K the number of outputs.
 type model struct {
 	plan    *engine.Plan
 	profile string
@@ -30,25 +30,25 @@ type model struct {
 
 	graph   *tf.Graph
 	feeds   []tf.Output
-	scale   int   // [N, 1] weight / N
-	label   int   // [N, K]: the label; of softmax, 1 at the class
-	dense   int   // [N, Width]
-	linear  int   // [N, K] Σⱼ xⱼ·r[:K] over all ids
-	sums    int   // [N, K·Dim] FM's Σⱼ xⱼ·v
-	squares int   // [N, K·Dim] FM's Σⱼ (xⱼ·v)²
-	input   int   // [N, In] of the deep part
-	masks   []int // by hidden layer, with dropout: [N, Out] 0, or 1/(1-rate)
-	tensors []int // by tensor of the plan
+	scale   int   // feed of each example's weight / N, [N, 1]
+	label   int   // feed of the labels, [N, K]; one-hot for softmax
+	dense   int   // feed of the dense numbers, [N, Width]
+	linear  int   // feed of the linear part's Σⱼ xⱼ·r[:K] over all ids, [N, K]
+	sums    int   // feed of FM's Σⱼ xⱼ·v, [N, K·Dim]
+	squares int   // feed of FM's Σⱼ (xⱼ·v)², [N, K·Dim]
+	input   int   // feed of the deep part's input, [N, In]
+	masks   []int // feeds of each hidden layer's dropout mask, [N, Out], with values 0 or 1/(1-rate)
+	tensors []int // feed of each dense tensor in the plan
 
 	predict, evaluate, step program
-	// by lists the feeds whose gradients step fetches behind predictions and losses.
+	// by lists the feeds whose gradients the program step fetches, after the predictions and losses.
 	by []int
-	// total is the place at which step fetches FM's Σⱼ xⱼ·v over ids and dense numbers, [N, K·Dim];
-	// with it and the gradient by linear the gradient of a row's factors is known.
+	// total is the index at which the program step fetches FM's Σⱼ xⱼ·v over ids and dense numbers, [N, K·Dim]. The
+	// gradients of a row's factors are computed from that sum and the gradient of the feed linear.
 	total int
 }
 
-// compile makes the graph of a spec.
+// compile builds the graph for a spec.
 func compile(s *tidemill.Spec, shape engine.Shape, version string, o engine.Options) (engine.Model, error) {
 	p, err := engine.NewPlan(s, shape)
 	if err != nil {
@@ -58,7 +58,7 @@ func compile(s *tidemill.Spec, shape engine.Shape, version string, o engine.Opti
 		return nil, tidemill.Invalid("the engine tensorflow does not compute attention", "use engine: native")
 	}
 	if !slices.Contains(kinds, p.Kind) {
-		return nil, tidemill.Invalid("the engine tensorflow has no architecture %s", "use engine: native, or export a graph from Keras", p.Kind)
+		return nil, tidemill.Invalid("the engine tensorflow does not support architecture %s", "use engine: native, or export a graph from Keras", p.Kind)
 	}
 	m := &model{
 		plan: p, profile: profile(version), threads: max(1, o.Threads), level: kernel.Best(),
@@ -66,7 +66,7 @@ func compile(s *tidemill.Spec, shape engine.Shape, version string, o engine.Opti
 	}
 	if err := (&builder{model: m, s: op.NewScope()}).build(); err != nil {
 		what, _, _ := strings.Cut(err.Error(), " (Stacktrace")
-		return nil, tidemill.Invalid("the graph of architecture %s: %s", "use engine: native, or the TensorFlow that the project was tested with", p.Kind, what)
+		return nil, tidemill.Invalid("cannot build the graph of architecture %s: %s", "use engine: native, or the TensorFlow that the project was tested with", p.Kind, what)
 	}
 	return m, nil
 }
@@ -83,13 +83,13 @@ func (m *model) NewStepper() engine.Stepper { return newStepper(m) }
 type builder struct {
 	*model
 	s       *op.Scope
-	allSums tf.Output // what total fetches
+	allSums tf.Output // tensor that the program step fetches at index total
 }
 
-// next returns a scope for the next operation, whose names then differ from all others.
+// next returns a new scope, which gives the next operation a unique name.
 func (b *builder) next() *op.Scope { return b.s.SubScope("n") }
 
-// feed adds a placeholder of float32 and returns its number; -1 is any length.
+// feed adds a float32 placeholder and returns its index. A dimension of -1 accepts any length.
 func (b *builder) feed(shape ...int64) int {
 	b.feeds = append(b.feeds, op.Placeholder(b.next(), tf.Float, op.PlaceholderShape(tf.MakeShape(shape...))))
 	return len(b.feeds) - 1
@@ -142,7 +142,7 @@ func (b *builder) build() error {
 		x[i] = b.feeds[f]
 	}
 	if err := b.s.Err(); err != nil {
-		return err // Gradients would not look
+		return err // op.Gradients does not check the scope for errors
 	}
 	gradients := op.Gradients(b.next(), []tf.Output{total}, x)
 	if err := b.s.Err(); err != nil {
@@ -154,7 +154,7 @@ func (b *builder) build() error {
 	}
 	if b.sums != none {
 		b.total = len(b.step.fetches)
-		b.step.fetches = append(b.step.fetches, op.Identity(b.next(), b.allSums)) // what is fed cannot be fetched
+		b.step.fetches = append(b.step.fetches, op.Identity(b.next(), b.allSums)) // a fed tensor cannot be fetched directly
 	}
 	graph, err := b.s.Finalize()
 	b.graph = graph
@@ -179,14 +179,14 @@ func (b *builder) lookups(table, dense int) {
 // tensor returns the feed of tensor k.
 func (b *builder) tensor(k int) tf.Output { return b.feeds[b.tensors[k]] }
 
-// sum adds x up along axes.
+// sum sums x along the given axes.
 func (b *builder) sum(x tf.Output, axes ...int32) tf.Output {
 	return op.Sum(b.next(), x, op.Const(b.next(), axes))
 }
 
 func (b *builder) constant(v float32) tf.Output { return op.Const(b.next(), v) }
 
-// scores returns z [N, K]; dropping, that of the units kept.
+// scores returns the scores z [N, K]. If dropping is true, it applies the dropout masks.
 func (b *builder) scores(dropping bool) tf.Output {
 	p := b.plan
 	var parts []tf.Output
@@ -219,7 +219,7 @@ func (b *builder) scores(dropping bool) tf.Output {
 	return op.BiasAdd(b.next(), z, b.tensor(p.Bias))
 }
 
-// pairs returns FM's ½ Σ_f (S[f]² - Q[f]) of each output.
+// pairs returns FM's ½ Σ_f (S[f]² - Q[f]) for each output.
 func (b *builder) pairs(f *engine.FM) tf.Output {
 	var sums, squares tf.Output
 	if f.Table >= 0 {
@@ -239,7 +239,7 @@ func (b *builder) pairs(f *engine.FM) tf.Output {
 	return op.Mul(b.next(), b.constant(0.5), b.sum(d, 2))
 }
 
-// deep returns h_last·head.
+// deep returns the perceptron's contribution to the scores, h_last·head.
 func (b *builder) deep(d *engine.Deep, dropping bool) tf.Output {
 	h := b.feeds[b.input]
 	for i, l := range d.Layers {
@@ -255,7 +255,7 @@ func (b *builder) deep(d *engine.Deep, dropping bool) tf.Output {
 	return op.MatMul(b.next(), h, b.tensor(d.Head))
 }
 
-// normalised is layer norm: gain·n(h) + shift.
+// normalised applies layer norm to h: gain·n(h) + shift.
 func (b *builder) normalised(h tf.Output, l engine.Layer) tf.Output {
 	axis := op.Const(b.next(), []int32{1})
 	mean := func(x tf.Output) tf.Output { return op.Mean(b.next(), x, axis, op.MeanKeepDims(true)) }
@@ -280,7 +280,7 @@ func (b *builder) cross(c *engine.Cross) tf.Output {
 	return op.MatMul(b.next(), x, b.tensor(c.Head))
 }
 
-// predictions turns scores into probabilities where the loss says so.
+// predictions converts scores to probabilities for logistic and softmax loss, and returns them unchanged otherwise.
 func (b *builder) predictions(z tf.Output) tf.Output {
 	switch b.plan.Loss {
 	case engine.LossLogistic:
@@ -296,15 +296,15 @@ func (b *builder) losses(z tf.Output) tf.Output {
 	y := b.feeds[b.label]
 	switch b.plan.Loss {
 	case engine.LossLogistic:
-		// ln(1+eᶻ) - y·z of y in {0, 1}, without the difference of large numbers, and with the
-		// right derivative at z = 0, where training begins.
+		// This equals ln(1+eᶻ) - y·z for y in {0, 1}. It avoids subtracting large numbers, and has the correct
+		// derivative at z = 0, where training begins.
 		sign := op.Sub(b.next(), b.constant(1), op.Mul(b.next(), b.constant(2), y))
 		return op.Softplus(b.next(), op.Mul(b.next(), sign, z))
 	case engine.LossSoftmax:
 		loss, _ := op.SoftmaxCrossEntropyWithLogits(b.next(), z, y)
 		return op.Reshape(b.next(), loss, op.Const(b.next(), []int32{-1, 1}))
 	case engine.LossHuber:
-		// c·(a - ½c) with a = |r| and c = min(a, δ).
+		// The Huber loss is c·(a - ½c), with a = |r| and c = min(a, δ).
 		a := op.Abs(b.next(), op.Sub(b.next(), z, y))
 		c := op.Minimum(b.next(), a, b.constant(b.plan.HuberDelta))
 		return op.Mul(b.next(), c, op.Sub(b.next(), a, op.Mul(b.next(), b.constant(0.5), c)))

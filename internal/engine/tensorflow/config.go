@@ -4,15 +4,15 @@ package tensorflow
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// Fields of tensorflow.ConfigProto and of the messages in it.
+// Field numbers of tensorflow.ConfigProto and of its nested messages.
 const (
 	configDeviceCount  = 1
-	deviceKind         = 1 // of an entry, whose count is 0 when it is left out
+	deviceKind         = 1 // key of a device_count entry; an omitted count means 0
 	configIntraThreads = 2
 	configInterThreads = 5
 	configGPU          = 6
-	gpuGrows           = 4 // takes memory as it needs it, since slots and children share the device
-	configPerSession   = 9 // threads of its own for each session
+	gpuGrows           = 4 // allocate GPU memory on demand, because worker slots and child processes share the device
+	configPerSession   = 9 // give each session its own threads
 	configGraphOptions = 10
 	graphOptimizer     = 3
 	graphRewrite       = 10
@@ -22,9 +22,9 @@ const (
 	inCallersThread    = -1
 )
 
-// configure returns a serialized ConfigProto for sessions with so many threads on a device. Graphs run as they
-// are written: what the optimizers would fuse depends on what is fetched, and a prediction would
-// then have other bits than the same prediction beside its gradient.
+// configure returns a serialized ConfigProto for sessions with the given number of threads and device. It disables
+// graph optimization. The optimizers fuse operations depending on which tensors are fetched, so Predict and Step would
+// otherwise give different bits.
 func configure(threads int, on string) []byte {
 	varint := func(b []byte, field protowire.Number, v int64) []byte {
 		return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), uint64(v))

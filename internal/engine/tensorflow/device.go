@@ -2,8 +2,8 @@ package tensorflow
 
 import "github.com/tidemill/tidemill/internal/engine"
 
-// DeviceEnvironment names the variable that says what the engine computes on, one of Devices; empty
-// is the first. It holds for a process and for those that it starts, as the numeric profile does.
+// DeviceEnvironment is the environment variable that selects the engine's device, one of Devices. Empty means the CPU.
+// Like the numeric profile, it applies to a process and its children.
 const DeviceEnvironment = engine.DeviceEnvironment
 
 // Values of DeviceEnvironment.
@@ -12,5 +12,5 @@ const (
 	CUDA = "cuda"
 )
 
-// Devices are what there is to compute on.
+// Devices lists the devices that the engine can compute on.
 func Devices() []string { return []string{CPU, CUDA} }

@@ -1,20 +1,19 @@
-// Package tensorflow is the engine on TensorFlow: the architectures of engine.Plan as graphs made
-// here, and graphs exported from elsewhere (internal/graphfile), through the Go binding and
-// libtensorflow. It is built with the tag tensorflow, by make tensorflow, which needs cgo; without
-// the tag the package only says so.
+// Package tensorflow implements an engine on TensorFlow, through the Go binding and libtensorflow. It runs the
+// architectures of engine.Plan as graphs that it builds itself, and also graphs exported by other programs
+// (internal/graphfile). It needs cgo and the build tag tensorflow, which make tensorflow sets. Without the tag, the
+// package only reports that the engine is missing.
 //
-// A Model is one graph; each Stepper has a session of its own, with as many threads as its slot.
-// Rows of tables are looked up outside the graph: what an example's ids add up to is fed, and the
-// gradient by it is fetched and spread over the rows. Dense tensors are fed as well, so that a
-// graph holds no parameter and a session no state.
+// A Model is one graph. Each Stepper has its own session, with as many threads as its worker slot. Table rows are
+// looked up outside the graph: the sums over each example's ids are fed, and their gradients are fetched and scattered
+// to the rows. Dense tensors are fed as well, so a graph holds no parameters and a session no state.
 //
-// Invariant: with one thread, equal batches give equal bits on every machine with the same
-// Profile, on any Stepper, whatever it computed before.
+// Invariant: with one thread, equal batches give equal bits on every machine with the same Profile, on any Stepper,
+// regardless of earlier batches.
 //
-// TensorFlow ends the process on some malformed input. Everything that reaches it is checked
-// before: the shapes of what is fed here, the operations of a graph by internal/graphfile. The
-// library is opened when the engine is first used, so a program with the engine starts without it.
+// TensorFlow aborts the process on some malformed input, so all input is validated first. This package checks the
+// shapes of feeds, and internal/graphfile checks a graph's operations. The library is loaded when the engine is first
+// used, so a program that includes the engine can start without it.
 package tensorflow
 
-// Name is the engine's in a spec, and begins its numeric profiles.
+// Name is the engine's name in a spec, and the prefix of its numeric profiles.
 const Name = "tensorflow"

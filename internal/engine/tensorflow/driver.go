@@ -7,11 +7,11 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Built says whether this program has the engine.
+// Built reports whether this program includes the engine.
 const Built = true
 
-// Driver is this engine; the library is opened by the first call. Where it cannot be, Err says
-// why, and what to do.
+// Driver returns this engine's driver. The first call loads the library. If that fails, Err gives the reason and a
+// remedy.
 func Driver() engine.Driver {
 	d := engine.Driver{Name: Name}
 	version, err := load()
@@ -23,7 +23,7 @@ func Driver() engine.Driver {
 	d.Version, d.Profiles = version, []string{own}
 	d.Compile = func(s *tidemill.Spec, shape engine.Shape, o engine.Options) (engine.Model, error) {
 		if o.Profile != "" && o.Profile != own {
-			return nil, tidemill.Invalid("numeric profile %q, and the engine tensorflow offers %s here", "train where that profile is offered", o.Profile, own)
+			return nil, tidemill.Invalid("numeric profile %q is not available; the engine tensorflow offers %s on this machine", "train on a machine that offers this profile", o.Profile, own)
 		}
 		if s.Architecture.Kind == tidemill.Graph {
 			return compileGraph(s, shape, version, o)

@@ -15,8 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// imported is a model whose graph came in a file. Its inputs are feeds 0, 1, …, its parameters
-// those behind them.
+// imported is a model whose graph was loaded from a file. Its feeds are the graph's inputs, followed by its parameters.
 type imported struct {
 	file    *graphfile.File
 	bind    *graphfile.Binding
@@ -29,14 +28,14 @@ type imported struct {
 	graph                   *tf.Graph
 	feeds                   []tf.Output
 	predict, evaluate, step program
-	moving                  []bool // by parameter
-	keyed                   bool   // a step needs examples' keys
+	moving                  []bool // true for each parameter that is a moving statistic
+	keyed                   bool   // true if a step needs the examples' keys
 }
 
-// compileGraph makes a model of the graph file in o, which has to fit the features of s.
+// compileGraph builds a model from the graph file in o, which must match the features of s.
 func compileGraph(s *tidemill.Spec, shape engine.Shape, version string, o engine.Options) (engine.Model, error) {
 	if len(o.Graph) == 0 {
-		return nil, tidemill.Invalid("the graph file %q of the job is not there", "submit the job with the file", s.Architecture.File)
+		return nil, tidemill.Invalid("the job's graph file %q is missing", "submit the job with the file", s.Architecture.File)
 	}
 	f, err := graphfile.Decode(o.Graph, s.Architecture.File)
 	if err != nil {
@@ -54,12 +53,12 @@ func compileGraph(s *tidemill.Spec, shape engine.Shape, version string, o engine
 		m.tables[i].MaxRows = s.Train.MaxRows
 	}
 	if err := m.graph.Import(f.GraphDef, ""); err != nil {
-		return nil, tidemill.Invalid("graph file %s: TensorFlow %s refuses it: %v", "export it again with a TensorFlow of this version or an older one", s.Architecture.File, version, err)
+		return nil, tidemill.Invalid("graph file %s: TensorFlow %s rejects it: %v", "export it again with a TensorFlow of this version or an older one", s.Architecture.File, version, err)
 	}
 	return m, m.join()
 }
 
-// join finds the tensors that the manifest names and makes the programs.
+// join finds the tensors that the manifest names, and builds the programs for predicting, evaluating and training.
 func (m *imported) join() error {
 	man := &m.file.Manifest
 	var failed error
@@ -115,8 +114,8 @@ func (m *imported) join() error {
 	return failed
 }
 
-// find returns a tensor of the graph. Where both TensorFlow and shape, unless it is empty, know a size, they
-// have to agree; -1 is unknown.
+// find returns the named tensor of the graph. Unless shape is empty, each dimension that is known in both the graph and
+// shape must agree; -1 means unknown.
 func (m *imported) find(name string, shape []int64) (tf.Output, error) {
 	node, at, _ := strings.Cut(name, ":")
 	k, err := strconv.Atoi(at)

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/graphfile"
 )
 
-// ratings is a graph exported from Keras: two tables, batch norm, dropout and regularisation.
+// ratings returns a graph exported from Keras, with two tables, batch norm, dropout and regularisation.
 func ratings(t testing.TB) []byte {
 	t.Helper()
 	data, err := os.ReadFile("../../graphfile/testdata/ratings.graph")
@@ -45,7 +45,7 @@ func compileRatings(t testing.TB) engine.Model {
 	return m
 }
 
-// examples returns n random rows for ratings, and what each table begins with.
+// examples returns n random rows for the ratings graph, and initial parameters.
 func examples(m engine.Model, n int, seed uint64) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	in := new(engine.Inputs)
@@ -94,7 +94,7 @@ func all(r *engine.Result) []uint32 {
 	return bits(slices.Concat([][]float32{r.Predictions, r.Losses}, r.RowGrads, r.DenseGrads)...)
 }
 
-// A graph's step has the same bits on any stepper; Predict and Evaluate have those of the step.
+// A graph's Step gives the same bits on any stepper, and Predict and Evaluate agree with it.
 func TestGraphIsDeterministic(t *testing.T) {
 	m := compileRatings(t)
 	in, look, p := examples(m, 37, 1)
@@ -126,12 +126,12 @@ func TestGraphIsDeterministic(t *testing.T) {
 	}
 }
 
-// Training as the parameter servers do it lowers the loss, and moves statistics towards the data.
+// Training with the parameter servers' rules lowers the loss, and moves the moving statistics towards the data.
 func TestGraphLearns(t *testing.T) {
 	m := compileRatings(t)
 	x := m.(engine.Exported)
 	in, look, p := examples(m, 256, 3)
-	for i := range in.Labels { // something to be learned
+	for i := range in.Labels { // make the labels learnable
 		in.Labels[i] = 0
 		if in.Dense[2*i] > 0 {
 			in.Labels[i] = 1
@@ -178,8 +178,8 @@ func TestGraphLearns(t *testing.T) {
 	}
 }
 
-// A gradient of rows that an example shares is the sum over its uses: a batch of one row, twice,
-// gives the rows the same gradient as once.
+// The gradient of a shared row is the sum over its uses. A batch with the same example twice therefore gives the same
+// mean gradient as that example alone.
 func TestGraphSharesRows(t *testing.T) {
 	m := compileRatings(t)
 	one, look, p := examples(m, 1, 4)
@@ -211,7 +211,7 @@ func TestGraphRefusals(t *testing.T) {
 		shape func(*engine.Shape)
 		want  string
 	}{
-		"no file":   {want: "is not there"},
+		"no file":   {want: "is missing"},
 		"no graph":  {graph: []byte("not a graph"), want: "ratings.graph"},
 		"a feature": {graph: ratings(t), shape: func(s *engine.Shape) { s.FieldNames = []string{"usr", "item"} }, want: `"user"`},
 		"the label": {graph: ratings(t), spec: func(s *tidemill.Spec) { s.Label.Type = tidemill.Regression }, want: "label"},

@@ -64,7 +64,7 @@ func (s *graphStepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.P
 	s.dst = append(s.dst[:0], r.Predictions, r.Losses)
 	for i := range s.m.file.Manifest.Inputs {
 		if s.m.file.Manifest.Inputs[i].Kind == graphfile.Rows {
-			s.dst = append(s.dst, nil) // spread looks at it
+			s.dst = append(s.dst, nil) // not copied, because spread reads this gradient in place
 		}
 	}
 	s.dst = append(s.dst, r.DenseGrads...)
@@ -74,7 +74,7 @@ func (s *graphStepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.P
 	return r
 }
 
-// begin feeds what Evaluate and Step need; it reports whether there is anything to compute.
+// begin feeds the inputs that Evaluate and Step need. It reports whether there is anything to compute.
 func (s *graphStepper) begin(prog *program, in *engine.Inputs, look []engine.Lookup, p *engine.Params) bool {
 	s.check(in, look, p)
 	if len(in.Labels) != in.N {
@@ -88,7 +88,7 @@ func (s *graphStepper) begin(prog *program, in *engine.Inputs, look []engine.Loo
 	return true
 }
 
-// check panics when what the caller joined does not fit together.
+// check panics if the shapes of its arguments do not match the model and each other.
 func (s *graphStepper) check(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	m := s.m
 	if len(look) != len(m.tables) || len(p.Rows) != len(m.tables) || len(p.Dense) != len(m.tensors) {
@@ -101,15 +101,15 @@ func (s *graphStepper) check(in *engine.Inputs, look []engine.Lookup, p *engine.
 	}
 	for k, t := range m.tensors {
 		if len(p.Dense[k]) != t.Len() {
-			panic("tensorflow: tensor " + t.Name + " does not have its length")
+			panic("tensorflow: tensor " + t.Name + " has the wrong length")
 		}
 	}
 	if len(in.Dense) != in.N*in.Width {
-		panic("tensorflow: inputs have another number of dense numbers than they say")
+		panic("tensorflow: the length of Inputs.Dense is not N × Width")
 	}
 }
 
-// feed fills what a program takes.
+// feed fills all feeds that a program needs.
 func (s *graphStepper) feed(prog *program, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	inputs := s.m.file.Manifest.Inputs
 	for _, i := range prog.feeds {
@@ -149,7 +149,8 @@ func (s *graphStepper) numbers(v []float32, i int, in *engine.Inputs) {
 	}
 }
 
-// positions returns the ids of example n that input i has room for, and that room.
+// positions returns the range of example n's ids that fit in input i, and the maximum number of ids that the input
+// takes.
 func (s *graphStepper) positions(i, n int, in *engine.Inputs) (lo, hi int32, room int) {
 	room, _ = s.m.file.Manifest.Inputs[i].Positions()
 	at := n*in.Fields + s.m.bind.Field[i]
@@ -191,8 +192,7 @@ func weights(v []float32, in *engine.Inputs) {
 	}
 }
 
-// spread adds the gradients by gathered rows to those of the rows, in order of input, example and
-// position.
+// spread adds the gradients of the gathered rows to the table's row gradients, in order of input, example and position.
 func (s *graphStepper) spread(in *engine.Inputs, look []engine.Lookup) error {
 	at := len(s.m.evaluate.fetches)
 	for i := range s.m.file.Manifest.Inputs {

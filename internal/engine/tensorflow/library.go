@@ -25,14 +25,14 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Environment names the variable with the folder of libtensorflow_cc.so.2; without it the folder
-// is the one that the program was built for.
+// Environment is the environment variable that names the directory of libtensorflow_cc.so.2. The default is the
+// directory that was configured when the program was built.
 const Environment = "LIBTENSORFLOW"
 
-// oldest is the first minor version of TensorFlow 2 whose C API and tensor layout fit.
+// oldest is the first minor version of TensorFlow 2 with a compatible C API and tensor layout.
 const oldest = 4
 
-// load opens the library, once in a process: it cannot be closed again. It returns its version.
+// load opens the library and returns its version. It runs once per process, because the library cannot be closed.
 var load = sync.OnceValues(func() (version string, err error) {
 	remedy := "give the folder of libtensorflow_cc.so.2 with " + Environment + ", or build with `make tensorflow` on this machine"
 	dir := os.Getenv(Environment)
@@ -46,20 +46,21 @@ var load = sync.OnceValues(func() (version string, err error) {
 	switch C.tm_tensorflow_load(cdir, why, room) {
 	case 0:
 	case 1:
-		// The loader's message begins with the file's path, which says more about a machine than about the fault.
+		// Strip the directory from the loader's message, because it is specific to the machine and does not explain the
+		// fault.
 		return "", tidemill.Invalid("libtensorflow does not load: %s", remedy, strings.ReplaceAll(C.GoString(why), dir+string(filepath.Separator), ""))
 	default:
 		return "", tidemill.Invalid("libtensorflow lacks %s", remedy, C.GoString(why))
 	}
 	version = tf.Version()
 	if !supported(version) {
-		return "", tidemill.Invalid("libtensorflow is version %s, and the engine needs 2.%d or a later 2", remedy, version, oldest)
+		return "", tidemill.Invalid("libtensorflow is version %s, but the engine needs 2.%d or a later 2.x", remedy, version, oldest)
 	}
-	// Handles are taken out of the binding's values (handle); the binding is one release that does
-	// not change, so this fails with another one at the first use rather than at a wild pointer.
+	// The function handle reads C pointers out of the binding's structs. The binding's version is pinned. Check the
+	// layout anyway, so that another version fails here instead of causing a wild pointer.
 	for _, v := range []any{tf.Session{}, tf.Operation{}} {
 		if t := reflect.TypeOf(v); t.NumField() == 0 || t.Field(0).Name != "c" || t.Field(0).Type.Kind() != reflect.Pointer {
-			return "", tidemill.Invalid("the TensorFlow binding has another layout of %s", "build with the version in go.mod", t)
+			return "", tidemill.Invalid("the TensorFlow binding has an unexpected layout of %s", "build with the version in go.mod", t)
 		}
 	}
 	on, err := device()
@@ -78,9 +79,9 @@ func supported(version string) bool {
 	return err == nil && minor >= oldest
 }
 
-// profile is what the bits of this engine's results depend on: the library's version and, since
-// it chooses its code by the processor, and rows are added up here, the instruction level; and where it is
-// not the processor, the device.
+// profile returns this engine's numeric profile. It includes the library's version, and the device if that is not the
+// CPU. It also includes the instruction level, because the library selects code by CPU, and this package sums rows with
+// its own kernels.
 func profile(version string) string {
 	parts := []string{Name, runtime.GOARCH, runtime.Version(), kernel.Best().String(), version}
 	if on, _ := device(); on != CPU {

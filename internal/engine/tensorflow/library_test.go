@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/tensorflow"
 )
 
-// asksForLibrary has the test program say what keeps the engine from being used, and end: a process opens the
-// library once.
+// asksForLibrary is an environment variable that makes the test binary print the driver's error and exit. A child
+// process is needed, because a process loads the library only once.
 const asksForLibrary = "TIDEMILL_TEST_LIBRARY"
 
 func TestMain(m *testing.M) {
@@ -25,8 +25,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// A library that is missing, is none, lacks functions or has another version is an error with the way out, and
-// the process goes on.
+// A library that is missing, invalid, incomplete or of the wrong version gives an error with a remedy, and does not
+// crash the process.
 func TestOtherLibraries(t *testing.T) {
 	dir := t.TempDir()
 	build := func(name, source string) {
@@ -78,7 +78,7 @@ func TestOtherLibraries(t *testing.T) {
 	}
 }
 
-// A node that is told to compute on a GPU and has none says so when it starts, and not by computing elsewhere.
+// A node that is configured for a GPU but has none reports an error at startup, instead of silently using the CPU.
 func TestNoGPU(t *testing.T) {
 	if _, err := os.Stat("/dev/nvidiactl"); err == nil {
 		t.Skip("there is a GPU, and nobody has tried what follows on one")

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// forward feeds everything that predictions are made of.
+// forward fills all feeds that predictions depend on.
 func (s *stepper) forward(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	m := s.m
 	plan, k := m.plan, m.plan.Outputs
@@ -38,7 +38,7 @@ func (s *stepper) forward(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 	}
 }
 
-// linearTable is the table whose rows begin with linear weights, of a model that has one.
+// linearTable returns the table whose rows begin with linear weights. The model must have such a table.
 func (s *stepper) linearTable() int {
 	if s.m.plan.Wide != nil {
 		return s.m.plan.Wide.Table
@@ -46,8 +46,8 @@ func (s *stepper) linearTable() int {
 	return s.m.plan.FM.Table
 }
 
-// embedsFactors reports whether the deep part's input begins with the factors of the batch's ids, in
-// their order: it embeds the same factors of every field, and every field has one id.
+// embedsFactors reports whether the deep part's input begins with the factors of each example's ids, in order. That is
+// the case if it embeds the FM's factors for every field, and every field has exactly one id.
 func (s *stepper) embedsFactors(in *engine.Inputs) bool {
 	d, f := s.m.plan.Deep, s.m.plan.FM
 	if d == nil || f == nil || f.Table < 0 || d.Table != f.Table || d.Skip != s.m.plan.Outputs || d.Dim != s.m.plan.Outputs*f.Dim ||
@@ -62,7 +62,7 @@ func (s *stepper) embedsFactors(in *engine.Inputs) bool {
 	return true
 }
 
-// values returns those of the ids lo to hi.
+// values returns the values of ids [lo, hi).
 func (s *stepper) values(in *engine.Inputs, lo, hi int32) []float32 {
 	if len(in.Values) > 0 {
 		return in.Values[lo:hi]
@@ -73,7 +73,7 @@ func (s *stepper) values(in *engine.Inputs, lo, hi int32) []float32 {
 	return s.ones[:hi-lo]
 }
 
-// addUp computes linear: each example's Σⱼ xⱼ·r[:K], over all its ids.
+// addUp writes each example's Σⱼ xⱼ·r[:K], summed over all its ids, to linear.
 func (s *stepper) addUp(linear []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	table := s.linearTable()
 	k, dim := s.m.plan.Outputs, s.m.plan.Tables[table].Dim
@@ -96,7 +96,7 @@ func (s *stepper) addUp(linear []float32, in *engine.Inputs, look []engine.Looku
 	}
 }
 
-// factors are those of an example's ids in v, which lies as the table's rows.
+// factors returns the factors of example i's ids in v, which has the layout of the table's rows.
 func (s *stepper) factors(f *engine.FM, i int, v []float32, in *engine.Inputs, look []engine.Lookup) kernel.Rows {
 	k := s.m.plan.Outputs
 	lo, hi := in.Span(i)
@@ -107,8 +107,8 @@ func (s *stepper) factors(f *engine.FM, i int, v []float32, in *engine.Inputs, l
 	return r
 }
 
-// addFactors computes sums and squares over all ids of each example, and the deep part's input beside,
-// where that is given.
+// addFactors computes the sums and the sums of squares of each example's factors. If deep is not nil, it also copies
+// the factors into the deep part's input.
 func (s *stepper) addFactors(sums, squares, deep []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	f := s.m.plan.FM
 	width := s.m.plan.Outputs * f.Dim
@@ -123,8 +123,8 @@ func (s *stepper) addFactors(sums, squares, deep []float32, in *engine.Inputs, l
 	}
 }
 
-// embed computes the deep part's input: for each field Σⱼ xⱼ·embedding, unless it is there, then the
-// dense numbers.
+// embed computes the deep part's input: Σⱼ xⱼ·embedding for each field, then the dense numbers. If embedded is true,
+// the embeddings are already in place.
 func (s *stepper) embed(deep []float32, embedded bool, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	d := s.m.plan.Deep
 	at := len(d.Fields) * d.Dim
@@ -146,8 +146,7 @@ func (s *stepper) embed(deep []float32, embedded bool, in *engine.Inputs, look [
 	}
 }
 
-// spread adds to the gradients of the rows what the last step's gradients by the feeds say, example
-// by example.
+// spread backpropagates the last step's feed gradients to the gradients of the table rows, example by example.
 func (s *stepper) spread(in *engine.Inputs, look []engine.Lookup, p *engine.Params) error {
 	m, plan, k := s.m, s.m.plan, s.m.plan.Outputs
 	var dz, sums, dh []float32
@@ -200,7 +199,7 @@ func (s *stepper) spreadDeep(dh []float32, in *engine.Inputs, look []engine.Look
 	}
 }
 
-// spreadLinear adds xⱼ·dz to dr[:K].
+// spreadLinear adds xⱼ·dz to the gradient of each row's linear weights.
 func (s *stepper) spreadLinear(dz []float32, in *engine.Inputs, look []engine.Lookup) {
 	table := s.linearTable()
 	k, dim := s.m.plan.Outputs, s.m.plan.Tables[table].Dim
@@ -220,8 +219,8 @@ func (s *stepper) spreadLinear(dz []float32, in *engine.Inputs, look []engine.Lo
 	}
 }
 
-// spreadFactors adds to dv, with x an id's value and S the example's sums, dz[c]·x·(S - x·v), and where dh is
-// given, the gradient by the deep part's input, x·dh.
+// spreadFactors adds dz[c]·x·(S - x·v) to the gradient of each id's factors v, where x is the id's value and S the
+// example's sums. If dh, the gradient of the deep part's input, is not nil, it also adds x·dh.
 func (s *stepper) spreadFactors(dz, sums, dh []float32, in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	f, k := s.m.plan.FM, s.m.plan.Outputs
 	width := k * f.Dim

@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// archive is a graph file taken apart, entry by entry.
+// archive holds the entries of a graph file by name.
 type archive map[string][]byte
 
 func unpack(t testing.TB, data []byte) archive {
@@ -46,7 +46,7 @@ func unpack(t testing.TB, data []byte) archive {
 	return a
 }
 
-// pack puts an archive together, with sums that are right where its manifest can be read.
+// pack builds a graph file from an archive. If the manifest is readable, it corrects the checksums.
 func (a archive) pack(t testing.TB) []byte {
 	t.Helper()
 	var m map[string]any
@@ -80,7 +80,7 @@ func (a archive) pack(t testing.TB) []byte {
 	return out.Bytes()
 }
 
-// spoil changes a graph file somewhere.
+// spoil applies a random corruption to a graph file.
 func spoil(t testing.TB, r *rand.Rand, good archive) []byte {
 	a := archive{}
 	for name, b := range good {
@@ -91,7 +91,7 @@ func spoil(t testing.TB, r *rand.Rand, good archive) []byte {
 			b[r.IntN(len(b))] ^= 1 << r.IntN(8)
 		}
 	}
-	// What occurs in the file somewhere, put elsewhere, is more likely to get past the first checks.
+	// Values that occur elsewhere in the file are more likely to pass the first checks.
 	numbers := []byte{0, 1, 2, 3, 4, 7, 8, 9, 0x7f}
 	switch r.IntN(5) {
 	case 0:
@@ -101,7 +101,7 @@ func spoil(t testing.TB, r *rand.Rand, good archive) []byte {
 		for range 1 + r.IntN(3) {
 			b[r.IntN(len(b))] = numbers[r.IntN(len(numbers))]
 		}
-	case 2: // two names of the same length change places: other edges, other ops
+	case 2: // swap two names of the same length, which changes edges or operations
 		names := bytes.FieldsFunc(a["graph.pb"], func(c rune) bool { return c < '0' || c > 'z' })
 		x, y := names[r.IntN(len(names))], names[r.IntN(len(names))]
 		if len(x) == len(y) {
@@ -130,7 +130,7 @@ func spoil(t testing.TB, r *rand.Rand, good archive) []byte {
 	return a.pack(t)
 }
 
-// attempts is how many malformed graphs and feeds are tried; TIDEMILL_TENSORFLOW_ATTEMPTS is another number.
+// attempts returns the number of malformed graphs and feeds to try. TIDEMILL_TENSORFLOW_ATTEMPTS overrides it.
 func attempts() int {
 	if n, err := strconv.Atoi(os.Getenv("TIDEMILL_TENSORFLOW_ATTEMPTS")); err == nil {
 		return n
@@ -141,7 +141,7 @@ func attempts() int {
 	return 1000
 }
 
-// A graph file changed at random is refused, or computes something or fails; the process lives.
+// A randomly corrupted graph file may be rejected, compute a result or fail, but never crashes the process.
 func TestMalformedGraphs(t *testing.T) {
 	const seed = 17
 	t.Logf("seed %d", seed)
@@ -151,7 +151,7 @@ func TestMalformedGraphs(t *testing.T) {
 	refused, failed, ran := 0, 0, 0
 	for i := range attempts() {
 		data := spoil(t, r, good)
-		if dir := os.Getenv("TIDEMILL_TENSORFLOW_KEEP"); dir != "" { // what ends the process is then the last one there
+		if dir := os.Getenv("TIDEMILL_TENSORFLOW_KEEP"); dir != "" { // after a crash, the saved file is the one that caused it
 			if err := os.WriteFile(filepath.Join(dir, "attempt.graph"), data, 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -180,8 +180,8 @@ func TestMalformedGraphs(t *testing.T) {
 	}
 }
 
-// Inputs changed at random are refused by their check or by the stepper, before TensorFlow sees
-// them, or computed.
+// Randomly corrupted inputs are either computed, or rejected by Inputs.Check or the stepper before they reach
+// TensorFlow.
 func TestMalformedFeeds(t *testing.T) {
 	const seed = 18
 	t.Logf("seed %d", seed)
@@ -220,7 +220,7 @@ func TestMalformedFeeds(t *testing.T) {
 			continue
 		}
 		if rows := engine.Lookups(nil, new(engine.Scratch), in, m); !slices.EqualFunc(rows, look, func(a, b engine.Lookup) bool { return slices.Equal(a.Index, b.Index) }) {
-			// Offsets that are in order make other inputs, with other rows.
+			// Changed offsets that are still valid describe different inputs, which need different rows.
 			look = rows
 			for t, s := range m.Tables() {
 				p.Rows[t] = make([]float32, len(look[t].Unique)*s.Dim)

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// device returns what this process computes on.
+// device returns the device that this process computes on.
 func device() (string, error) {
 	switch d := os.Getenv(DeviceEnvironment); d {
 	case "", CPU:
@@ -25,7 +25,7 @@ func device() (string, error) {
 	}
 }
 
-// Fields of tensorflow.RunOptions, RunMetadata, GraphDef and NodeDef.
+// Field numbers of tensorflow.RunOptions, RunMetadata, GraphDef and NodeDef.
 const (
 	optionsPartitionGraphs  = 5
 	metadataPartitionGraphs = 3
@@ -35,15 +35,15 @@ const (
 	nodeDevice              = 4
 )
 
-// sayPlacement is a serialized RunOptions: the run says which operations it ran where.
+// sayPlacement is a serialized RunOptions that makes a run report the device of each operation.
 var sayPlacement = protowire.AppendVarint(protowire.AppendTag(nil, optionsPartitionGraphs, protowire.VarintType), 1)
 
-// heavy are the operations that a device is there for. Others may be elsewhere: feeds, fetches and what
-// only has to do with shapes.
+// heavy lists the expensive operations, which must run on the requested device. Feeds, fetches and shape operations may
+// run elsewhere.
 var heavy = []string{"MatMul", "BatchMatMul", "Conv", "Einsum"}
 
-// checkPlacement reports whether a run's metadata have all heavy operations on devices of a kind, "CPU"
-// or "GPU".
+// checkPlacement returns an error unless a run's metadata show that all heavy operations ran on the device kind want,
+// "CPU" or "GPU".
 func checkPlacement(metadata []byte, want string) error {
 	return each(metadata, metadataPartitionGraphs, func(graph []byte) error {
 		return each(graph, graphNode, func(node []byte) error {
@@ -55,7 +55,7 @@ func checkPlacement(metadata []byte, want string) error {
 			}
 			for _, h := range heavy {
 				if strings.Contains(kind, h) && !strings.Contains(strings.ToUpper(at), "DEVICE:"+want) {
-					return tidemill.Invalid("TensorFlow computes %s (%q) on %s, and not on a %s", "leave --device out, or give a library that has this operation for the device with "+Environment, kind, name, at, want)
+					return tidemill.Invalid("TensorFlow computes %s (%q) on %s, and not on a %s", "omit --device, or name a library that supports this operation on the device in "+Environment, kind, name, at, want)
 				}
 			}
 			return nil
@@ -63,7 +63,7 @@ func checkPlacement(metadata []byte, want string) error {
 	})
 }
 
-// each calls f with the bytes of every field of a number in a serialized message.
+// each calls f with the bytes of every field that has the given number in a serialized message.
 func each(message []byte, number protowire.Number, f func([]byte) error) error {
 	for len(message) > 0 {
 		n, kind, size := protowire.ConsumeTag(message)
@@ -85,7 +85,7 @@ func each(message []byte, number protowire.Number, f func([]byte) error) error {
 	return nil
 }
 
-// checkCUDA reports whether TensorFlow has a GPU here, and computes on it when it is asked to.
+// checkCUDA returns an error unless TensorFlow finds a GPU and runs a test product on it.
 func checkCUDA() error {
 	s := op.NewScope()
 	x := op.Placeholder(s.SubScope("x"), tf.Float, op.PlaceholderShape(tf.MakeShape(2, 2)))
@@ -107,8 +107,8 @@ func checkCUDA() error {
 		found = found || d.Type == "GPU"
 	}
 	if !found {
-		return tidemill.Invalid("TensorFlow finds no GPU for --device cuda: its library here is one for the CPU, or there is no driver or no device",
-			"leave --device out, or install NVIDIA's driver and give the folder of a GPU wheel's libtensorflow_cc.so.2 with "+Environment)
+		return tidemill.Invalid("TensorFlow finds no GPU for --device cuda: the library supports only the CPU, or the driver or the device is missing",
+			"omit --device, or install NVIDIA's driver and name the directory of a GPU wheel's libtensorflow_cc.so.2 in "+Environment)
 	}
 	fill(run, 0, float32s, []float32{1, 2, 3, 4}, 2, 2)
 	return run.run(&program{feeds: []int{0}, fetches: []tf.Output{product}}, [][]float32{make([]float32, 4)})

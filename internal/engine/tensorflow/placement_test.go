@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// What TensorFlow says of a run is read: a product on the processor is one for who asks for that, and an
-// error with its name for who asks for a GPU.
+// checkPlacement parses real run metadata. A product on the CPU passes if the CPU is wanted, and gives an error that
+// names the operation if a GPU is wanted.
 func TestPlacement(t *testing.T) {
 	if _, err := load(); err != nil {
 		t.Fatal(err)

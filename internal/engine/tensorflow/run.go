@@ -16,33 +16,32 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// session runs one graph for one goroutine. It calls the C API itself, and not through the
-// binding's Session.Run: that one feeds in the order of a map, of which TensorFlow keeps every one
-// it has seen, and leaves what it fetched to the garbage collector, which does not see its size.
-// The tensors that are fed are kept and filled again.
+// session runs one graph for one goroutine. It calls the C API directly, because the binding's Session.Run wastes
+// memory in two ways. It passes feeds in map order, and TensorFlow caches every order that it sees. It also leaves
+// fetched tensors to the garbage collector, which does not know their size. A session reuses its feed tensors.
 type session struct {
-	graph  *tf.Graph // kept as long as the session
+	graph  *tf.Graph // keeps the graph alive as long as the session
 	s      *tf.Session
 	c      *C.TF_Session
 	status *C.TF_Status
 	feeds  []C.TF_Output
-	fed    []*C.TF_Tensor // by feed; nil until filled
-	dims   [][]C.int64_t  // of fed
+	fed    []*C.TF_Tensor // tensor of each feed; nil until it is first filled
+	dims   [][]C.int64_t  // shape of each tensor in fed
 
-	out []*C.TF_Tensor // of the last run
-	// prove is the kind of device that the next run has to say it was on; "": none.
+	out []*C.TF_Tensor // tensors fetched by the last run
+	// prove is the device kind on which the next run is checked to have run. "" disables the check.
 	prove string
 
-	// Of the run under way, reused.
+	// Reused argument buffers for the current run.
 	at      []C.TF_Output
 	tensors []*C.TF_Tensor
 	wanted  []C.TF_Output
 }
 
-// kind is a type of tensor.
+// kind is the element type of a tensor.
 type kind = C.TF_DataType
 
-// Kinds that are fed and fetched.
+// Element types of the tensors that are fed and fetched.
 const (
 	float32s kind = C.TF_FLOAT
 	uint64s  kind = C.TF_UINT64
@@ -76,7 +75,7 @@ func newSession(g *tf.Graph, threads int, feeds []tf.Output) (*session, error) {
 	return r, nil
 }
 
-// free gives back what the garbage collector does not know of; the binding closes the session.
+// free releases the C memory that the garbage collector does not manage. The binding closes the session itself.
 func (r *session) free() {
 	r.forget()
 	for _, t := range r.fed {
@@ -87,9 +86,8 @@ func (r *session) free() {
 	C.TF_DeleteStatus(r.status)
 }
 
-// room returns the values of feed i, row-major in shape, for the caller to fill in; what it held is
-// unspecified. They are fed by the runs that follow, and belong to the session again with the next call
-// for the same feed.
+// room returns the buffer of feed i, row-major with the given shape, for the caller to fill. Its previous contents are
+// unspecified. Subsequent runs feed these values. The buffer is valid until the next call for the same feed.
 func room[T float32 | uint64](r *session, i int, k kind, shape ...int) []T {
 	n := 1
 	for _, d := range shape {
@@ -114,21 +112,21 @@ func room[T float32 | uint64](r *session, i int, k kind, shape ...int) []T {
 	return unsafe.Slice((*T)(C.TF_TensorData(r.fed[i])), n)
 }
 
-// fill makes data, row-major in shape, what feed i is in the runs that follow.
+// fill sets feed i to data, row-major with the given shape, for subsequent runs.
 func fill[T float32 | uint64](r *session, i int, k kind, data []T, shape ...int) {
 	if to := room[T](r, i, k, shape...); copy(to, data) != len(to) || len(data) != len(to) {
-		panic("tensorflow: a tensor that is fed does not have the values of its shape")
+		panic("tensorflow: the length of a feed does not match its shape")
 	}
 }
 
-// program is what one run computes: which feeds it needs and what it fetches.
+// program lists the feeds and fetches of one kind of run.
 type program struct {
 	feeds   []int
 	fetches []tf.Output
 }
 
-// run runs p and copies what was fetched, float32 values, to dst, slice by slice; each has to have
-// as many values as its slice. What has a nil slice can be looked at by fetched until the next run.
+// run executes p and copies each fetched float32 tensor to the corresponding slice of dst, which must have the same
+// length. If a slice is nil, the tensor is not copied, and the method fetched can read it until the next run.
 func (r *session) run(p *program, dst [][]float32) error {
 	r.forget()
 	r.at, r.tensors = r.at[:0], r.tensors[:0]
@@ -172,8 +170,8 @@ func (r *session) run(p *program, dst [][]float32) error {
 	return nil
 }
 
-// fetched returns what the last run, of p, fetched at place i: n values, which are the session's and end with
-// its next run.
+// fetched returns the n values that the last run, of program p, fetched at index i. The session owns them, and they are
+// valid until its next run.
 func (r *session) fetched(p *program, i, n int) ([]float32, error) {
 	t := r.out[i]
 	if C.TF_TensorType(t) != C.TF_FLOAT || C.TF_TensorByteSize(t) != C.size_t(4*n) {
@@ -183,7 +181,7 @@ func (r *session) fetched(p *program, i, n int) ([]float32, error) {
 	return unsafe.Slice((*float32)(C.TF_TensorData(t)), n), nil
 }
 
-// forget gives back what the last run fetched.
+// forget releases the tensors that the last run fetched.
 func (r *session) forget() {
 	for _, t := range r.out {
 		if t != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// resident returns the process's memory in bytes.
+// resident returns the process's resident memory in bytes.
 func resident(t *testing.T) int64 {
 	t.Helper()
 	runtime.GC()
@@ -34,7 +34,7 @@ func resident(t *testing.T) int64 {
 	return pages * int64(os.Getpagesize())
 }
 
-// Steps of changing size leave no memory behind. TIDEMILL_TENSORFLOW_RUNS=100000 is the long form.
+// Steps of varying size do not leak memory. Set TIDEMILL_TENSORFLOW_RUNS=100000 for the long form.
 func TestRunsDoNotLeak(t *testing.T) {
 	runs := 3000
 	if s := os.Getenv("TIDEMILL_TENSORFLOW_RUNS"); s != "" {
@@ -66,15 +66,15 @@ func TestRunsDoNotLeak(t *testing.T) {
 	}
 	grown := resident(t) - before
 	t.Logf("%d steps and predictions: %+.1f MiB", runs, float64(grown)/(1<<20))
-	// A run feeds and fetches at least 10 kB on average: a leak of one in a hundred shows in the
-	// short form, of a few bytes a run in the long one.
+	// A run feeds and fetches at least 10 kB on average. The short form thus detects a leak of 1 % of that, and the
+	// long form a leak of a few bytes per run.
 	if most := int64(24<<20) + 64*int64(runs); grown > most {
 		t.Errorf("the process grew by %d bytes in %d runs", grown, runs)
 	}
 }
 
-// DeepFM by TensorFlow and by the native engine, trained on the same batches by the same rules:
-// the loss of each of 200 batches agrees within 0.1 %.
+// TensorFlow and the native engine train DeepFM on the same 200 batches with the same rules. Their losses agree within
+// 0.1 % on every batch.
 func TestLossCurves(t *testing.T) {
 	const batches, n, fields, width = 200, 128, 6, 3
 	shape := engine.Shape{Fields: fields, Width: width, IsCross: make([]bool, fields), FieldNames: make([]string, fields), Outputs: 1}
@@ -100,7 +100,7 @@ func TestLossCurves(t *testing.T) {
 	}
 }
 
-// train returns the mean loss of each batch, computed before it was learned from.
+// train trains m and returns each batch's mean loss, computed before the batch's update.
 func train(t *testing.T, m engine.Model, shape engine.Shape, batches, n int) []float64 {
 	r := rand.New(rand.NewPCG(5, 5))
 	sparse := optim.Adagrad{LR: 0.05, Initial: 0.1, Epsilon: 1e-10}
@@ -179,7 +179,7 @@ func train(t *testing.T, m engine.Model, shape engine.Shape, batches, n int) []f
 	return curve
 }
 
-// BenchmarkStep shows what threads bring and cost: go test -tags tensorflow -bench Step.
+// BenchmarkStep measures the benefit and cost of threads. Run it with go test -tags tensorflow -bench Step.
 func BenchmarkStep(b *testing.B) {
 	const n, fields, width = 2048, 26, 13
 	shape := engine.Shape{Fields: fields, Width: width, IsCross: make([]bool, fields), FieldNames: make([]string, fields), Outputs: 1}

@@ -9,14 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// stepper implements engine.Stepper for the graphs made here.
+// stepper implements engine.Stepper for the graphs that this package builds.
 type stepper struct {
 	m   *model
 	run *session
 	err error
 
 	ones []float32
-	dst  [][]float32 // what a step fetches
+	dst  [][]float32 // destinations of a step's fetches
 
 	res engine.Result
 }
@@ -84,7 +84,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	s.keep(in)
 	s.dst = append(s.dst[:0], r.Predictions, r.Losses)
 	for _, f := range m.by {
-		var to []float32 // of what is no tensor, spread looks at what was fetched
+		var to []float32 // stays nil unless the feed is a dense tensor; spread reads the other gradients in place
 		if k := slices.Index(m.tensors, f); k >= 0 {
 			to = r.DenseGrads[k]
 		}
@@ -96,8 +96,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	return r
 }
 
-// begin fills in what Evaluate and Step have in common; it reports whether there is anything to
-// compute.
+// begin fills the feeds that Evaluate and Step have in common. It reports whether there is anything to compute.
 func (s *stepper) begin(in *engine.Inputs, look []engine.Lookup, p *engine.Params) bool {
 	s.m.plan.MustFit("tensorflow", in, look, p)
 	if len(in.Labels) != in.N {
@@ -118,7 +117,7 @@ func (s *stepper) begin(in *engine.Inputs, look []engine.Lookup, p *engine.Param
 	return true
 }
 
-// oneHot writes 1 at each label's class; a label that names none becomes NaN.
+// oneHot writes the one-hot encoding of labels to dst. An invalid class gives a row of NaN.
 func oneHot(dst, labels []float32, k int) {
 	clear(dst)
 	for i, y := range labels {
@@ -132,7 +131,7 @@ func oneHot(dst, labels []float32, k int) {
 	}
 }
 
-// keep feeds which units dropout keeps.
+// keep fills the feeds of the dropout masks.
 func (s *stepper) keep(in *engine.Inputs) {
 	for l, f := range s.m.masks {
 		d := s.m.plan.Deep
@@ -148,7 +147,7 @@ func (s *stepper) keep(in *engine.Inputs) {
 	}
 }
 
-// zeros returns n zeros in the memory of s where it is large enough.
+// zeros returns n zeros, reusing s if its capacity suffices.
 func zeros(s []float32, n int) []float32 {
 	s = engine.Sized(s, n)
 	clear(s)

@@ -1,12 +1,12 @@
-// Check runs on a machine with an NVIDIA GPU what no other can: the engine's tests on the device, NVIDIA's compute-sanitizer over
-// them, its speed, and a job over clicks beside the same job on the processor. It writes one JSON file, to be attached to an
-// issue.
+// Check runs the checks that need a real NVIDIA GPU: the engine's tests on the device, the same tests under NVIDIA's
+// compute-sanitizer, a speed measurement, and a click-prediction job compared with the same job on the CPU. It writes
+// one JSON file that can be attached to a bug report.
 //
 //	go run ./internal/engine/cuda/check [-out cuda-check.json] [-rows 1000000]
 //
-// make cuda-check-bundle puts it into a folder with the engine's tests, for machines without Go.
+// For machines without Go, make cuda-check-bundle builds a directory with this program and the engine's tests.
 //
-// compute-sanitizer comes with the CUDA toolkit; without it that part is left out, and the file says so.
+// compute-sanitizer is part of the CUDA toolkit. If it is missing, that check is skipped, and the file records this.
 package main
 
 import (
@@ -30,24 +30,24 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
 )
 
-// part is one of the checks.
+// part is the result of one check.
 type part struct {
 	Name    string  `json:"name"`
 	Passed  bool    `json:"passed"`
-	Skipped string  `json:"skipped,omitempty"` // why it was left out
+	Skipped string  `json:"skipped,omitempty"` // reason why the check was skipped
 	Seconds float64 `json:"seconds"`
-	Output  string  `json:"output,omitempty"` // the end of what it said, where it failed
+	Output  string  `json:"output,omitempty"` // end of the check's output, if it failed
 }
 
-// result is the file.
+// result is the content of the output file.
 type result struct {
 	Devices []string             `json:"devices"`
-	CUDA    string               `json:"cuda"` // that the driver is for
+	CUDA    string               `json:"cuda"` // CUDA version that the driver supports
 	Numeric []string             `json:"profiles"`
 	Machine report.Machine       `json:"machine"`
 	Parts   []part               `json:"parts"`
 	Speed   *report.Report       `json:"speed,omitempty"`
-	Jobs    []*bench.TrainResult `json:"jobs,omitempty"` // on the GPU, then on processors
+	Jobs    []*bench.TrainResult `json:"jobs,omitempty"` // results of the job on the GPU, then on the CPU
 }
 
 func main() {
@@ -62,9 +62,9 @@ func main() {
 func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("check", flag.ContinueOnError)
 	file := flags.String("out", "cuda-check.json", "file to write")
-	rows := flags.Int64("rows", 1_000_000, "of the job over clicks")
-	batch := flags.Int("batch", 8192, "rows of a batch whose speed is measured")
-	built := flags.String("tests", "", "the engine's tests as a program (default: they are built, which needs Go)")
+	rows := flags.Int64("rows", 1_000_000, "number of rows for the click-prediction job")
+	batch := flags.Int("batch", 8192, "batch size for the speed measurement")
+	built := flags.String("tests", "", "compiled test binary of the engine (default: build it, which needs Go)")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		switch {
 		case errors.As(err, &left):
 			p.Skipped = string(left)
-			fmt.Fprintf(out, "%-10s left out: %s\n", name, p.Skipped)
+			fmt.Fprintf(out, "%-10s skipped: %s\n", name, p.Skipped)
 		case err != nil:
 			p.Output = err.Error()
 			fmt.Fprintf(out, "%-10s FAILED after %.0f s\n%s\n", name, p.Seconds, p.Output)
@@ -109,10 +109,10 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	})
 	do("sanitizer", func() error {
 		if _, err := exec.LookPath("compute-sanitizer"); err != nil {
-			return skipped("there is no compute-sanitizer, which comes with the CUDA toolkit")
+			return skipped("compute-sanitizer, which is part of the CUDA toolkit, is not installed")
 		}
 		for _, tool := range []string{"memcheck", "racecheck", "initcheck", "synccheck"} {
-			// The driver is in a process that the tests start.
+			// The driver runs in a child process of the tests.
 			if err := command(ctx, "compute-sanitizer", "--tool", tool, "--target-processes", "all", "--error-exitcode", "1", tests, "-test.run", "TestAgreesWithNative", "-test.timeout=30m"); err != nil {
 				return fmt.Errorf("%s: %w", tool, err)
 			}
@@ -140,7 +140,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return nil
 }
 
-// clicks trains DeepFM on the GPU and on the processor, whose AUC may differ by a thousandth.
+// clicks trains DeepFM on the GPU and on the CPU, and checks that the AUCs differ by at most 0.001.
 func clicks(ctx context.Context, res *result, dir string, rows int64) error {
 	for _, device := range []string{"cuda", "cpu"} {
 		job, err := bench.ClicksJob(bench.ClicksJobConfig{Model: "deepfm", Batch: 2048, Device: device})
@@ -155,20 +155,20 @@ func clicks(ctx context.Context, res *result, dir string, rows int64) error {
 	}
 	const most = 0.001
 	if a, b := res.Jobs[0].AUC, res.Jobs[1].AUC; a-b > most || b-a > most {
-		return fmt.Errorf("the AUC is %.4f, and %.4f on the processor", a, b)
+		return fmt.Errorf("the AUC is %.4f on the GPU, but %.4f on the CPU", a, b)
 	}
 	return nil
 }
 
-// skipped is why a check was left out.
+// skipped is an error that gives the reason why a check was skipped.
 type skipped string
 
 func (s skipped) Error() string { return string(s) }
 
-// command runs a program on the device, and returns the end of what it says where it fails.
+// command runs a program with the real GPU enabled. If the program fails, the error includes the end of its output.
 func command(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env = append(os.Environ(), cudatest.RealEnvironment+"=1", "TIDEMILL_TEST_LONG=1") // all cases of the tests
+	cmd.Env = append(os.Environ(), cudatest.RealEnvironment+"=1", "TIDEMILL_TEST_LONG=1") // the long run includes all test cases
 	if sources := filepath.Join("internal", "engine", "cuda"); filepath.Base(name) != "go" {
 		if _, err := os.Stat(sources); err == nil {
 			cmd.Dir = sources

@@ -23,10 +23,10 @@ import (
 //go:embed standin
 var source embed.FS
 
-// built names the stand-in's library, and that of AddressSanitizer if it needs one.
+// built holds the paths of the stand-in's library and, if it needs one, of the AddressSanitizer runtime.
 type built struct{ library, sanitizer string }
 
-// build compiles the stand-in. The error wraps errors.ErrUnsupported if this machine cannot.
+// build compiles the stand-in driver. The error wraps errors.ErrUnsupported if this machine cannot build it.
 var build = sync.OnceValues(func() (built, error) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		return built{}, fmt.Errorf("%w: the stand-in for a GPU's driver runs only on linux/amd64", errors.ErrUnsupported)
@@ -52,7 +52,7 @@ var build = sync.OnceValues(func() (built, error) {
 // fromSource builds the stand-in with kernels.cu, and with AddressSanitizer if the compiler has it.
 func fromSource() (b built, err error) {
 	args := []string{"-O2", "-g1", "-shared"}
-	// A compiler that lacks the file prints the bare name.
+	// If the compiler lacks libasan.so, it prints the bare name instead of a path.
 	if out, err := exec.Command("g++", "-print-file-name=libasan.so").Output(); err == nil && filepath.IsAbs(strings.TrimSpace(string(out))) {
 		if b.sanitizer, err = filepath.EvalSymlinks(strings.TrimSpace(string(out))); err == nil {
 			args = append(args, "-fsanitize=address", "--param", "asan-stack=0")
@@ -62,7 +62,8 @@ func fromSource() (b built, err error) {
 	return b, err
 }
 
-// fromPTX builds the stand-in with a translated module. Each kernel is an object of its own, so a change to one compiles only that.
+// fromPTX builds the stand-in from PTX translated to C++. Each kernel is a separate object file, so changing one kernel
+// recompiles only that one.
 func fromPTX(ptx []byte) (built, error) {
 	parts := kernels.Split(ptx)
 	objects := make([]string, len(parts)+1)

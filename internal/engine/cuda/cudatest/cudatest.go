@@ -1,6 +1,6 @@
-// Package cudatest lets tests run the GPU engine on a machine without a GPU. It builds a library that stands in for NVIDIA's driver and runs the
-// kernels on the processor, either from their source or from their PTX (standin/standin.cpp says how strictly). It cannot show speed,
-// or races between threads that really run at the same time.
+// Package cudatest lets tests run the GPU engine on a machine without a GPU. It builds a library that stands in for
+// NVIDIA's driver and runs the kernels on the CPU, either from their source or from their PTX. standin/standin.cpp
+// lists the errors that it detects. It cannot measure speed, or find races that need truly parallel threads.
 package cudatest
 
 import (
@@ -12,21 +12,22 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda"
 )
 
-// RealEnvironment names the variable that, set to anything, has tests run on this machine's GPU and not on the stand-in.
-// Those that inject faults are skipped.
+// RealEnvironment is the environment variable that, if not empty, makes tests use this machine's GPU instead of the
+// stand-in. Tests that inject faults are then skipped.
 const RealEnvironment = "TIDEMILL_TEST_GPU"
 
-// PTXEnvironment names the variable that has the stand-in run PTX instead of the kernels' source. Its value is 1 for the PTX that the
-// program carries, or else the path of a file.
+// PTXEnvironment is the environment variable that makes the stand-in run PTX instead of the kernels' source. Its value
+// is 1 for the embedded PTX, or else the path of a PTX file.
 const PTXEnvironment = "TIDEMILL_TEST_PTX"
 
-// Use has the engine find the stand-in for as long as a test runs, and returns its file. Faults are lists of
-// "function:call:code" (standin/standin.cpp). On a machine that cannot build it the test is skipped, unless PTX was asked for.
+// Use makes the engine load the stand-in driver for the duration of a test, and returns the library's path. Each fault
+// has the form "function:call:code" (see standin/standin.cpp). If this machine cannot build the stand-in, the test is
+// skipped, unless PTXEnvironment is set.
 func Use(t testing.TB, faults ...string) string {
 	t.Helper()
 	if os.Getenv(RealEnvironment) != "" {
 		if len(faults) > 0 {
-			t.Skip("faults are injected into the stand-in alone")
+			t.Skip("faults can be injected only into the stand-in")
 		}
 		if err := cuda.Driver().Err; err != nil {
 			t.Fatal(err)
@@ -42,7 +43,8 @@ func Use(t testing.TB, faults ...string) string {
 	t.Setenv(cuda.LibraryEnvironment, b.library)
 	t.Setenv("STANDIN_FAULT", strings.Join(faults, ","))
 	if b.sanitizer != "" {
-		// Only the driver's process is started with it; the sanitizer has to come before all other libraries.
+		// The sanitizer must be loaded before all other libraries. The setting affects only the driver's process, which
+		// starts later.
 		t.Setenv("LD_PRELOAD", b.sanitizer)
 		t.Setenv("ASAN_OPTIONS", "detect_leaks=0:quarantine_size_mb=16:exitcode=72")
 	}

@@ -8,11 +8,13 @@ import (
 	"strings"
 )
 
-// This file translates PTX to C++, one statement for each instruction, so that the stand-in can run the text that a real driver gets.
-// It knows only the instructions that the kernels use, and refuses others. standin/ptx.h has the functions that the C++ calls.
+// This file translates PTX to C++, one statement per instruction, so that the stand-in can run the same text that a
+// real driver receives. It supports only the instructions that the kernels use, and rejects others. standin/ptx.h
+// defines the functions that the C++ calls.
 
-// expressions has the value of each instruction that sets one register. The key is the whole opcode, or the opcode without its last
-// part, which is its type. $N is operand N in that type, #N the same unsigned, @N a u32, and ?N a predicate.
+// expressions maps each instruction that sets one register to a C++ expression for its value. The key is the whole
+// opcode, or the opcode without its type suffix. $N is operand N in that type, #N is the same operand as unsigned, @N
+// is a u32, and ?N is a predicate.
 var expressions = map[string]string{
 	"mov": "$1", "cvta.to.global": "$1", "selp": "?3 ? $1 : $2",
 
@@ -28,7 +30,7 @@ var expressions = map[string]string{
 	"fma.rm.f32": "rounded(FE_DOWNWARD, $1, $2, $3)", "add.rz.f32": "rounded(FE_TOWARDZERO, $1, 1, $2)", "ex2.approx.ftz.f32": "std::exp2($1)",
 
 	"setp.eq": "$1 == $2", "setp.ne": "$1 < $2 || $1 > $2", "setp.lt": "$1 < $2", "setp.le": "$1 <= $2", "setp.gt": "$1 > $2", "setp.ge": "$1 >= $2",
-	"setp.ltu": "!($1 >= $2)", "setp.leu": "!($1 > $2)", "setp.geu": "!($1 < $2)", // true for NaN
+	"setp.ltu": "!($1 >= $2)", "setp.leu": "!($1 > $2)", "setp.geu": "!($1 < $2)", // these comparisons are true if an operand is NaN
 
 	"cvt.u32": "$1", "cvt.u64": "$1", "cvt.s64": "$1", "cvt.f64": "$1", "cvt.rn.f32": "$1", "cvt.rn.f64": "$1",
 	"cvt.rzi.s64": "to_s64($1)", "cvt.rmi.f32.f32": "floorf($1)", "cvt.sat.f32.f32": "$1 > 0 ? fminf($1, 1) : 0",
@@ -49,7 +51,7 @@ var (
 	registersLine   = regexp.MustCompile(`^\.reg \.(\w+)\s+%(\w+)<(\d+)>;$`)
 	ignoredLine     = regexp.MustCompile(`^($|\)$|\.(version|target|address_size|extern \.shared|minnctapersm|pragma) )`)
 	instructionLine = regexp.MustCompile(`^(?:@(!?)%(\w+)\s+)?([\w.]+)\s*(.*);$`)
-	operandText     = regexp.MustCompile(`[^\s,{}]+`) // the registers of a vector count one by one
+	operandText     = regexp.MustCompile(`[^\s,{}]+`) // each register of a vector counts as a separate operand
 	placeholder     = regexp.MustCompile(`[$#@?]\d`)
 	memoryOpcode    = regexp.MustCompile(`^(ld|st)\.(param|global|shared)(\.v4)?\.[fsu](32|64)$`)
 )

@@ -20,8 +20,8 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// sharedRoom is how much memory both processes see. It takes nothing until it is written to.
-const sharedRoom = 16 << 30
+// sharedSize is the size of the memory that both processes map. Pages use no physical memory until they are written.
+const sharedSize = 16 << 30
 
 // bridge is the process that calls the library.
 type bridge struct {
@@ -29,25 +29,25 @@ type bridge struct {
 	stdin  io.Closer
 	shared *os.File
 	memory []byte
-	base   uint64 // where the bridge has memory
+	base   uint64 // address of the shared memory in the bridge process
 	said   tail
 	gone   atomic.Bool
-	ended  chan struct{} // closed after gone
+	ended  chan struct{} // closed after gone is set
 	ending sync.Once
 
-	start, dlopen, dlsym, dlerror uint64 // functions there
+	start, dlopen, dlsym, dlerror uint64 // addresses of these functions in the bridge process
 
 	mu   sync.Mutex
 	next int64
-	free map[int64][]int64 // by size
+	free map[int64][]int64 // offsets of free blocks, keyed by block size
 }
 
 func newBridge() (*bridge, error) {
 	fd, err := unix.MemfdCreate("tidemill-gpu", unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("%w: no memory can be shared with its driver: %w", ErrBusy, err)
+		return nil, fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrBusy, err)
 	}
-	b := &bridge{shared: os.NewFile(uintptr(fd), "shared memory"), next: laneRoom, ended: make(chan struct{}), free: map[int64][]int64{}}
+	b := &bridge{shared: os.NewFile(uintptr(fd), "shared memory"), next: laneSize, ended: make(chan struct{}), free: map[int64][]int64{}}
 	if err := b.begin(); err != nil {
 		b.close()
 		return nil, err
@@ -56,22 +56,23 @@ func newBridge() (*bridge, error) {
 }
 
 func (b *bridge) begin() (err error) {
-	if err = b.shared.Truncate(sharedRoom); err == nil {
-		b.memory, err = unix.Mmap(int(b.shared.Fd()), 0, sharedRoom, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_NORESERVE)
+	if err = b.shared.Truncate(sharedSize); err == nil {
+		b.memory, err = unix.Mmap(int(b.shared.Fd()), 0, sharedSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_NORESERVE)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: no memory can be shared with its driver: %w", ErrBusy, err)
+		return fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrBusy, err)
 	}
 	program, remove, err := unpack()
 	if err != nil {
-		return fmt.Errorf("%w: the program that calls its driver cannot be written: %w", ErrBusy, patherr.Cause(err))
+		return fmt.Errorf("%w: cannot write the GPU driver's helper program: %w", ErrBusy, patherr.Cause(err))
 	}
 	defer remove()
 	b.cmd = exec.Command(program)
 	b.cmd.Args = []string{"tidemill-gpu"}
 	b.cmd.ExtraFiles = []*os.File{b.shared}
 	b.cmd.Stderr = &b.said
-	// A signal from the terminal is for the program, which then ends the bridge.
+	// A separate process group keeps terminal signals away from the bridge. The main program handles them and ends the
+	// bridge.
 	b.cmd.SysProcAttr = &unix.SysProcAttr{Setpgid: true}
 	if b.stdin, err = b.cmd.StdinPipe(); err != nil {
 		return err
@@ -81,7 +82,7 @@ func (b *bridge) begin() (err error) {
 		return err
 	}
 	if err := b.cmd.Start(); err != nil {
-		return fmt.Errorf("%w: the program that calls its driver does not start, which needs glibc: %w", ErrMissing, patherr.Cause(err))
+		return fmt.Errorf("%w: cannot start the GPU driver's helper program, which needs glibc: %w", ErrMissing, patherr.Cause(err))
 	}
 	var hello [40]byte
 	_, err = io.ReadFull(stdout, hello[:])
@@ -93,7 +94,7 @@ func (b *bridge) begin() (err error) {
 		close(b.ended)
 	}()
 	if err != nil {
-		return fmt.Errorf("%w: the program that calls its driver does not run here: %s", ErrMissing, b.said.String())
+		return fmt.Errorf("%w: the GPU driver's helper program does not run on this machine: %s", ErrMissing, b.said.String())
 	}
 	for i, to := range []*uint64{&b.base, &b.start, &b.dlopen, &b.dlsym, &b.dlerror} {
 		*to = binary.LittleEndian.Uint64(hello[8*i:])
@@ -101,7 +102,8 @@ func (b *bridge) begin() (err error) {
 	return nil
 }
 
-// unpack writes the bridge's program to memory, or where that cannot be run to a file, and returns its path.
+// unpack writes the bridge's executable to an in-memory file, or to a temporary file if that cannot be executed. It
+// returns the path and a cleanup function.
 func unpack() (string, func(), error) {
 	if fd, err := unix.MemfdCreate("tidemill-gpu", unix.MFD_CLOEXEC); err == nil {
 		f := os.NewFile(uintptr(fd), "program")
@@ -120,7 +122,8 @@ func unpack() (string, func(), error) {
 	return f.Name(), func() { os.Remove(f.Name()) }, err
 }
 
-// close ends the process. Shared memory stays mapped, since others may still look at it, and is empty from then on.
+// close ends the process. The shared memory stays mapped, because other goroutines may still read it, but then contains
+// only zeros.
 func (b *bridge) close() {
 	b.ending.Do(func() {
 		if b.stdin != nil {
@@ -135,7 +138,7 @@ func (b *bridge) close() {
 		} else {
 			b.gone.Store(true)
 		}
-		_ = unix.Fallocate(int(b.shared.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, sharedRoom)
+		_ = unix.Fallocate(int(b.shared.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, sharedSize)
 		b.shared.Close()
 	})
 }
@@ -143,13 +146,13 @@ func (b *bridge) close() {
 // over reports whether the process has ended.
 func (b *bridge) over() bool { return b.gone.Load() }
 
-// sizeOf is how much is reserved for so many bytes: a power of two, so that it can be used again.
+// sizeOf returns the block size for n bytes. It is a power of two, so that freed blocks can be reused.
 func sizeOf(n int64) int64 {
 	const least = 4 << 10
 	return max(least, int64(1)<<bits.Len64(uint64(n-1)))
 }
 
-// take reserves shared memory and returns where it is.
+// take reserves n bytes of shared memory and returns their offset.
 func (b *bridge) take(n int64) (int64, error) {
 	n = sizeOf(n)
 	b.mu.Lock()
@@ -159,15 +162,15 @@ func (b *bridge) take(n int64) (int64, error) {
 		b.free[n] = list[:len(list)-1]
 		return at, nil
 	}
-	if b.next+n > sharedRoom {
-		return 0, fmt.Errorf("%w: more than %d GiB are shared with it", ErrMemory, sharedRoom>>30)
+	if b.next+n > sharedSize {
+		return 0, fmt.Errorf("%w: more than %d GiB of host memory are shared with the GPU", ErrMemory, sharedSize>>30)
 	}
 	at := b.next
 	b.next += n
 	return at, nil
 }
 
-// give returns what take reserved.
+// give frees a block that take reserved.
 func (b *bridge) give(at, n int64) {
 	n = sizeOf(n)
 	b.mu.Lock()
@@ -175,7 +178,7 @@ func (b *bridge) give(at, n int64) {
 	b.free[n] = append(b.free[n], at)
 }
 
-// Operations of a futex.
+// Operation codes of the futex system call.
 const (
 	futexWait = 0
 	futexWake = 1
@@ -195,12 +198,12 @@ func (b *bridge) await(word *uint32, value uint32) error {
 			return nil
 		}
 		if b.over() {
-			return b.fate()
+			return b.exitError()
 		}
 		if began.IsZero() {
 			began = time.Now()
-		} else if time.Since(began) > patience {
-			return fmt.Errorf("%w: its driver has not answered for %v", ErrLost, patience)
+		} else if time.Since(began) > callTimeout {
+			return fmt.Errorf("%w: its driver has not responded for %v", ErrLost, callTimeout)
 		}
 		_, _, _ = unix.Syscall6(unix.SYS_FUTEX, uintptr(unsafe.Pointer(word)), futexWait, uintptr(now), uintptr(unsafe.Pointer(&short)), 0, 0)
 	}

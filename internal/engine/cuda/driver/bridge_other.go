@@ -7,7 +7,7 @@ import (
 	"runtime"
 )
 
-// bridge is of systems that have no driver for it.
+// bridge is a stub for platforms without GPU support.
 type bridge struct {
 	memory                              []byte
 	base, start, dlopen, dlsym, dlerror uint64
@@ -15,7 +15,7 @@ type bridge struct {
 }
 
 func newBridge() (*bridge, error) {
-	return nil, fmt.Errorf("%w: GPUs are used on Linux, and this is %s/%s", ErrMissing, runtime.GOOS, runtime.GOARCH)
+	return nil, fmt.Errorf("%w: GPUs are supported only on Linux (amd64 and arm64), and this is %s/%s", ErrMissing, runtime.GOOS, runtime.GOARCH)
 }
 
 func (b *bridge) close()                      {}

@@ -1,14 +1,14 @@
-// Package driver talks to NVIDIA's driver library, libcuda.so.1, without cgo and without linking to anything.
+// Package driver calls NVIDIA's driver library, libcuda.so.1, without cgo and without linking to it.
 //
-// The library lives in a process of its own, a bridge of 5 kB that this package carries (bridge/bridge.c). So the program
-// stays one static file that runs with any C library or none, a driver that fails takes nobody with it, and a context that
-// an error has spoilt, which only the end of its process cures, is replaced by opening another Driver.
+// The library runs in a separate process, a 5 kB bridge program that this package embeds (bridge/bridge.c). The main
+// program thus remains one static file that works with any C library or none, and survives a crash of the driver. Some
+// errors corrupt a CUDA context until its process ends; opening another Driver recovers from them.
 //
-// A Driver is the process and what it found: the library's version and the devices. A Lane is a thread there with a
-// device's context, for one goroutine at a time. Its methods note calls, and Do has them carried out in order, all in one
-// turn: what a batch takes, copies, kernels and the wait for them, costs a few microseconds to hand over. Host memory that
-// the device copies from and to is shared by both processes (Pinned).
+// A Driver represents the bridge process, with the library's version and the devices. A Lane is a thread in that
+// process that has a device's context; one goroutine at a time may use it. Its methods queue calls, and Do executes
+// them in order, in one round trip. Handing over a whole batch of copies, kernel launches and the final wait thus costs
+// a few microseconds. The host memory for device copies is shared by both processes (see Pinned).
 //
-// An error of the library is an *Error, and wraps the kind that says what can be done: ErrMissing, ErrOld, ErrBusy,
-// ErrMemory, ErrLost. After ErrLost nothing more can be done with the Driver.
+// An error from the library is an *Error. It wraps one of the kinds ErrMissing, ErrOld, ErrSetup, ErrBusy, ErrMemory
+// and ErrLost, which indicate the remedy. After ErrLost the Driver is unusable.
 package driver

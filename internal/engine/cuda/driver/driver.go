@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// Library is the driver's file, which the system's loader finds.
+// Library is the file name of the driver library, which the system's loader resolves.
 const Library = "libcuda.so.1"
 
-// oldest is the first version whose driver compiles the PTX of this program: CUDA 11.0, of 2020.
+// oldest is the first driver version that can compile this program's PTX: CUDA 11.0, from 2020.
 const oldest = 11000
 
 // Device is a GPU.
@@ -21,29 +21,29 @@ type Device struct {
 	Name         string
 	Major, Minor int // compute capability
 	Memory       int64
-	Processors   int // streaming multiprocessors
+	Processors   int // number of streaming multiprocessors
 }
 
 // Capability returns the compute capability as one number, 75 for 7.5.
 func (d Device) Capability() int { return 10*d.Major + d.Minor }
 
-// Driver is a process with the library in it.
+// Driver is a connection to a process that has loaded the driver library.
 type Driver struct {
-	// Version is 13000 for CUDA 13.0.
+	// Version is the CUDA version that the driver supports, such as 13000 for CUDA 13.0.
 	Version int
 	Devices []Device
 
 	bridge    *bridge
 	addresses [functions]uint64
 
-	mu       sync.Mutex // guards what follows, and calls on control
-	control  *Lane      // of no device
+	mu       sync.Mutex // guards the fields below, and calls on control
+	control  *Lane      // lane without a device context, used for setup calls
 	contexts map[int]uint64
 	lost     error
 }
 
-// Open starts a process with a driver library, "" for the system's. Where that has no GPU to offer it returns ErrMissing,
-// ErrOld, ErrSetup or ErrBusy.
+// Open starts a process that loads the given driver library, or the system's if library is "". If no GPU is usable, it
+// returns ErrMissing, ErrOld, ErrSetup or ErrBusy.
 func Open(library string) (*Driver, error) {
 	if library == "" {
 		library = Library
@@ -63,7 +63,7 @@ func Open(library string) (*Driver, error) {
 	return d, nil
 }
 
-// Close ends the process. Everything that was made with the Driver is gone; memory that was shared reads as zeros.
+// Close ends the process. All resources created with the Driver are released, and shared memory reads as zeros.
 func (d *Driver) Close() {
 	d.mu.Lock()
 	if d.lost == nil {
@@ -73,14 +73,14 @@ func (d *Driver) Close() {
 	d.bridge.close()
 }
 
-// Lost returns why nothing can be done any more, or nil.
+// Lost returns the error that made the Driver unusable, or nil.
 func (d *Driver) Lost() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.lost
 }
 
-// lose notes that the process is of no use any more, and ends it.
+// lose marks the Driver as unusable and ends its process. It returns the first such error.
 func (d *Driver) lose(err error) error {
 	d.mu.Lock()
 	if d.lost == nil {
@@ -92,7 +92,7 @@ func (d *Driver) lose(err error) error {
 	return err
 }
 
-// load opens the library and asks it for its functions and devices.
+// load opens the library, resolves its functions and lists the devices.
 func (d *Driver) load(library string) error {
 	l, err := d.newLane(0)
 	if err != nil {
@@ -109,14 +109,14 @@ func (d *Driver) load(library string) error {
 		return err
 	}
 	if handle == 0 {
-		return fmt.Errorf("%w: the driver's library does not load: %s", ErrMissing, d.why())
+		return fmt.Errorf("%w: the driver's library does not load: %s", ErrMissing, d.loaderError())
 	}
 	for f, name := range names {
 		if d.addresses[f], err = l.plain(d.bridge.dlsym, handle, l.text(name)); err != nil {
 			return err
 		}
 		if d.addresses[f] == 0 {
-			return fmt.Errorf("%w: its library has no %s", ErrOld, name)
+			return fmt.Errorf("%w: the driver's library has no function %s", ErrOld, name)
 		}
 	}
 	l.call(cuInit, 0)
@@ -128,7 +128,7 @@ func (d *Driver) load(library string) error {
 		return err
 	}
 	if d.Version = int(int32(version.value())); d.Version < oldest {
-		return fmt.Errorf("%w: it is for CUDA %d.%d, and %d.%d is needed", ErrOld, d.Version/1000, d.Version%1000/10, oldest/1000, oldest%1000/10)
+		return fmt.Errorf("%w: the driver supports CUDA %d.%d, but %d.%d is needed", ErrOld, d.Version/1000, d.Version%1000/10, oldest/1000, oldest%1000/10)
 	}
 	for i := range int(int32(count.value())) {
 		device, err := l.device(i)
@@ -138,28 +138,28 @@ func (d *Driver) load(library string) error {
 		d.Devices = append(d.Devices, device)
 	}
 	if len(d.Devices) == 0 {
-		return fmt.Errorf("%w: the driver lists none", ErrMissing)
+		return fmt.Errorf("%w: the driver lists no devices", ErrMissing)
 	}
 	return nil
 }
 
-// why returns what the loader says of its last failure.
-func (d *Driver) why() string {
+// loaderError returns the dynamic loader's message for its last failure.
+func (d *Driver) loaderError() string {
 	l := d.control
 	at, err := l.plain(d.bridge.dlerror)
 	if err != nil || at == 0 {
 		return "no reason is given"
 	}
 	l.clearText()
-	if _, err := l.plain(d.addresses[strncpy], l.textAt(), at, textRoom-1); err != nil {
+	if _, err := l.plain(d.addresses[strncpy], l.textAt(), at, textSize-1); err != nil {
 		return err.Error()
 	}
 	return l.readText()
 }
 
-// device asks for what is known of one.
+// device queries the properties of device i.
 func (l *Lane) device(i int) (Device, error) {
-	const processors, major, minor = 16, 75, 76 // CU_DEVICE_ATTRIBUTE_…
+	const processors, major, minor = 16, 75, 76 // values of the CU_DEVICE_ATTRIBUTE_… constants
 	handle := l.slot()
 	l.call(cuDeviceGet, handle.at, uint64(i))
 	if err := l.Do(); err != nil {
@@ -167,7 +167,7 @@ func (l *Lane) device(i int) (Device, error) {
 	}
 	of := uint64(uint32(handle.value()))
 	l.clearText()
-	l.call(cuDeviceGetName, l.textAt(), textRoom-1, of)
+	l.call(cuDeviceGetName, l.textAt(), textSize-1, of)
 	memory := l.slot()
 	l.call(cuDeviceTotalMem, memory.at, of)
 	var values [3]slot
@@ -182,10 +182,10 @@ func (l *Lane) device(i int) (Device, error) {
 	return Device{Name: l.readText(), Memory: int64(memory.value()), Processors: whole(values[0]), Major: whole(values[1]), Minor: whole(values[2])}, nil
 }
 
-// NewLane starts a thread with the context of a device, by its place in Devices.
+// NewLane starts a thread with the context of a device. device is an index into Devices.
 func (d *Driver) NewLane(device int) (*Lane, error) {
 	if device < 0 || device >= len(d.Devices) {
-		return nil, fmt.Errorf("%w: there is no device %d, there are %d", ErrMissing, device, len(d.Devices))
+		return nil, fmt.Errorf("%w: device %d does not exist (number of GPUs: %d)", ErrMissing, device, len(d.Devices))
 	}
 	context, err := d.context(device)
 	if err != nil {
@@ -203,7 +203,7 @@ func (d *Driver) NewLane(device int) (*Lane, error) {
 	return l, nil
 }
 
-// context returns that of a device, which all lanes share.
+// context returns a device's primary context, which all lanes share.
 func (d *Driver) context(device int) (uint64, error) {
 	d.mu.Lock()
 	c, ok := d.contexts[device]
@@ -212,7 +212,7 @@ func (d *Driver) context(device int) (uint64, error) {
 		d.mu.Unlock()
 		return c, lost
 	}
-	// Waiting threads sleep: the processor has batches to make.
+	// Waiting threads sleep instead of spinning, because the CPU is needed to prepare batches.
 	const blocking = 4 // CU_CTX_SCHED_BLOCKING_SYNC
 	var context slot
 	handle := l.slot()
@@ -230,12 +230,12 @@ func (d *Driver) context(device int) (uint64, error) {
 		d.contexts[device] = c
 	}
 	d.mu.Unlock()
-	return c, l.judge(code, err)
+	return c, l.classify(code, err)
 }
 
-// startLane has the bridge start another thread.
+// startLane starts another thread in the bridge process.
 func (d *Driver) startLane() (*Lane, error) {
-	at, err := d.bridge.take(laneRoom)
+	at, err := d.bridge.take(laneSize)
 	if err != nil {
 		return nil, err
 	}
@@ -254,14 +254,14 @@ func (d *Driver) startLane() (*Lane, error) {
 		return nil, d.lose(err)
 	}
 	if int32(failed) != 0 {
-		d.bridge.give(at, laneRoom)
+		d.bridge.give(at, laneSize)
 		return nil, fmt.Errorf("%w: the driver's process cannot start another thread (%d)", ErrBusy, int32(failed))
 	}
 	return l, nil
 }
 
-// fate is the error that the bridge's process is gone, with the last that it said.
-func (b *bridge) fate() error {
+// exitError returns the error for a bridge process that has ended, including the end of its stderr.
+func (b *bridge) exitError() error {
 	said := strings.TrimSpace(b.said.String())
 	if said == "" {
 		return fmt.Errorf("%w: the driver's process ended", ErrLost)
@@ -269,19 +269,19 @@ func (b *bridge) fate() error {
 	return fmt.Errorf("%w: the driver's process ended: %s", ErrLost, said)
 }
 
-// tail keeps the last of what is written to it.
+// tail is a writer that keeps only the last bytes written.
 type tail struct {
 	mu   sync.Mutex
 	last []byte
 }
 
-const tailRoom = 4 << 10
+const tailSize = 4 << 10
 
 func (t *tail) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.last = append(t.last, p...)
-	if n := len(t.last) - tailRoom; n > 0 {
+	if n := len(t.last) - tailSize; n > 0 {
 		t.last = append(t.last[:0], t.last[n:]...)
 	}
 	return len(p), nil
@@ -293,8 +293,9 @@ func (t *tail) String() string {
 	return string(bytes.ToValidUTF8(t.last, []byte("?")))
 }
 
-// attached reports whether the kernel knows of an NVIDIA GPU. It saves machines without one from starting a process. The driver makes its
-// devices when a program first asks for them, so that a machine may have the driver and none of them.
+// attached reports whether the OS kernel has an NVIDIA device or driver. The check avoids starting a process on
+// machines without a GPU. The driver creates its device files on first use, so a machine may have the driver but no
+// device files.
 func attached() bool {
 	for _, name := range []string{"/dev/nvidiactl", "/dev/nvidia0", "/dev/dxg", "/proc/driver/nvidia/version", "/sys/module/nvidia"} {
 		if _, err := os.Stat(name); !errors.Is(err, os.ErrNotExist) {
@@ -304,5 +305,5 @@ func attached() bool {
 	return false
 }
 
-// patience is how long one list of calls may take. Compiling the kernels for a new GPU takes seconds.
-const patience = 2 * time.Minute
+// callTimeout is the time limit for one list of calls. Compiling the kernels for a new GPU takes seconds.
+const callTimeout = 2 * time.Minute

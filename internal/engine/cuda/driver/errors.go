@@ -15,11 +15,11 @@ var (
 	ErrLost    = errors.New("the GPU is lost") // the driver's process has to be replaced
 )
 
-// Error is what a call of the library returned.
+// Error is an error code returned by a call of the library.
 type Error struct {
-	Call string // such as cuMemAlloc_v2
+	Call string // function name, such as cuMemAlloc_v2
 	Code int
-	Name string // such as CUDA_ERROR_OUT_OF_MEMORY
+	Name string // name of the code, such as CUDA_ERROR_OUT_OF_MEMORY
 	kind error
 }
 

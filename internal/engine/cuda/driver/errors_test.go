@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// Each code has the name that cuda.h gives it, and each code after which cuda.h demands a new process is ErrLost.
+// Each code has the name that cuda.h gives it. Each code for which cuda.h requires a new process is classified as
+// ErrLost.
 func TestCodesMatchTheHeader(t *testing.T) {
 	toolkit := os.Getenv("TIDEMILL_TEST_CUDA")
 	if toolkit == "" {

@@ -1,6 +1,6 @@
 package driver
 
-// function is one of the library's that are called here, by its place in names.
+// function identifies a library function by its index in names.
 type function int
 
 const (
@@ -34,12 +34,13 @@ const (
 	cuModuleGetFunction
 	cuLaunchKernel
 	cuGetErrorName
-	strncpy // the C library's
+	strncpy // the only function from the C library instead of the driver
 
 	functions
 )
 
-// names are those of the oldest release with these signatures, which every newer one keeps.
+// names holds the functions' symbol names from the oldest release that has these signatures. Every newer release keeps
+// them.
 var names = [functions]string{
 	"cuInit", "cuDriverGetVersion", "cuDeviceGetCount", "cuDeviceGet", "cuDeviceGetName", "cuDeviceGetAttribute", "cuDeviceTotalMem_v2",
 	"cuDevicePrimaryCtxSetFlags_v2", "cuDevicePrimaryCtxRetain", "cuCtxSetCurrent", "cuMemGetInfo_v2", "cuMemAlloc_v2", "cuMemFree_v2",

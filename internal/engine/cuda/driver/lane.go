@@ -6,49 +6,51 @@ import (
 	"unsafe"
 )
 
-// Memory that a lane has: a head, the list of its calls, what their arguments point to, and a text.
+// Layout of a lane's shared memory: a header, the list of calls, the words that their arguments point to, and a text
+// buffer.
 const (
-	headRoom  = 64
-	mostCalls = 512
-	callSize  = 128
-	words     = 24 << 10
-	textRoom  = 512
-	laneRoom  = 512 << 10
+	headerSize = 64
+	mostCalls  = 512
+	callSize   = 128
+	words      = 24 << 10
+	textSize   = 512
+	laneSize   = 512 << 10
 )
 
-// callAt is a call as the bridge reads it (bridge.c).
-type callAt struct {
+// sharedCall is the memory layout of a call, as bridge.c reads it.
+type sharedCall struct {
 	function, check, result uint64
 	argument                [13]uint64
 }
 
-// headAt is what a lane's two sides tell each other.
-type headAt struct {
-	asked, done          uint32
+// laneHeader is the shared header through which the program and the lane's thread synchronize.
+type laneHeader struct {
+	requested, done      uint32
 	count, failed, calls uint64
 }
 
-// Lane is a thread of the driver's process, for one goroutine at a time. Methods without an error note a call for the next
-// Do.
+// Lane is a thread in the driver's process. One goroutine at a time may use it. Methods that return no error only queue
+// a call for the next Do.
 type Lane struct {
 	d     *Driver
-	at    int64 // of its memory
-	head  *headAt
-	calls []callAt
+	at    int64 // offset of the lane's region in the shared memory
+	head  *laneHeader
+	calls []sharedCall
 	words []uint64
 	chars []byte
-	base  uint64 // where the bridge has words
+	base  uint64 // address of words in the bridge process
 
-	noted []function // of the calls so far
-	used  int        // of words
-	made  []made
-	// What failed before Do, when the calls had no more room and were carried out; nothing is noted after it.
+	queued  []function // function of each queued call
+	used    int        // number of entries of words in use
+	results []pendingResult
+	// failed and broken hold the errors of calls that ran before Do because the queue was full. No further calls are
+	// queued after an error.
 	failed *Error
 	broken error
 }
 
-// made is where the value of a slot goes after Do.
-type made struct {
+// pendingResult names the destination to which Do copies a slot's value.
+type pendingResult struct {
 	to   *uint64
 	slot slot
 }
@@ -64,31 +66,32 @@ type (
 )
 
 func (d *Driver) newLane(at int64) (*Lane, error) {
-	memory := d.bridge.memory[at : at+laneRoom]
-	clear(memory[:headRoom])
-	const wordsAt = headRoom + mostCalls*callSize
+	memory := d.bridge.memory[at : at+laneSize]
+	clear(memory[:headerSize])
+	const wordsAt = headerSize + mostCalls*callSize
 	const textAt = wordsAt + 8*words
 	l := &Lane{
-		d: d, at: at, head: (*headAt)(unsafe.Pointer(&memory[0])),
-		calls: unsafe.Slice((*callAt)(unsafe.Pointer(&memory[headRoom])), mostCalls),
+		d: d, at: at, head: (*laneHeader)(unsafe.Pointer(&memory[0])),
+		calls: unsafe.Slice((*sharedCall)(unsafe.Pointer(&memory[headerSize])), mostCalls),
 		words: unsafe.Slice((*uint64)(unsafe.Pointer(&memory[wordsAt])), words),
-		chars: memory[textAt : textAt+textRoom],
+		chars: memory[textAt : textAt+textSize],
 		base:  d.bridge.base + uint64(at) + wordsAt,
 	}
-	l.head.calls = d.bridge.base + uint64(at) + headRoom
+	l.head.calls = d.bridge.base + uint64(at) + headerSize
 	return l, nil
 }
 
-// Close ends the thread. What was made on the lane stays until it is freed on another, or the Driver is closed.
+// Close ends the thread. Resources created on the lane remain until another lane frees them or the Driver is closed.
 func (l *Lane) Close() {
-	l.noted = l.noted[:0]
+	l.queued = l.queued[:0]
 	l.head.count = 0
-	atomic.AddUint32(&l.head.asked, 1)
-	l.d.bridge.wake(&l.head.asked)
-	// The thread still looks at the head when it wakes: the memory is not used again.
+	atomic.AddUint32(&l.head.requested, 1)
+	l.d.bridge.wake(&l.head.requested)
+	// The thread still reads the header when it wakes up, so the lane's memory is never reused.
 }
 
-// slot is a word that a function writes its result to. It serves the next Do only: later calls get the same words again.
+// slot is a word of shared memory to which a function writes its result. It is valid only for the next Do, because
+// later calls reuse the words.
 type slot struct {
 	at   uint64
 	word *uint64
@@ -103,24 +106,24 @@ func (l *Lane) slot() slot {
 	return s
 }
 
-// call notes a call whose result must be 0.
+// call queues a call whose result must be 0.
 func (l *Lane) call(f function, arguments ...uint64) {
-	if len(l.noted) == mostCalls {
+	if len(l.queued) == mostCalls {
 		l.perform()
 	}
 	if l.failed != nil || l.broken != nil {
 		return
 	}
-	c := &l.calls[len(l.noted)]
+	c := &l.calls[len(l.queued)]
 	c.function, c.check = l.d.addresses[f], 1
 	copy(c.argument[:], arguments)
-	l.noted = append(l.noted, f)
+	l.queued = append(l.queued, f)
 }
 
-// Do carries out what was noted, up to the first call that fails.
-func (l *Lane) Do() error { return l.judge(l.do()) }
+// Do executes the queued calls, and stops at the first that fails.
+func (l *Lane) Do() error { return l.classify(l.do()) }
 
-// do is Do without a word on what a failure means.
+// do is like Do, but returns the errors without classifying them.
 func (l *Lane) do() (*Error, error) {
 	l.perform()
 	l.deliver()
@@ -129,32 +132,33 @@ func (l *Lane) do() (*Error, error) {
 	return failed, broken
 }
 
-// perform carries out the calls so far, unless one before them has failed. What their arguments point to stays.
+// perform executes the queued calls, unless an earlier call has failed. The words that their arguments point to stay
+// valid.
 func (l *Lane) perform() {
-	n := len(l.noted)
+	n := len(l.queued)
 	if n == 0 || l.failed != nil || l.broken != nil {
 		return
 	}
-	if l.broken = l.turn(n); l.broken == nil {
+	if l.broken = l.roundTrip(n); l.broken == nil {
 		if at := int(l.head.failed); at != n {
-			l.failed = &Error{Call: names[l.noted[at]], Code: int(int32(l.calls[at].result))}
+			l.failed = &Error{Call: names[l.queued[at]], Code: int(int32(l.calls[at].result))}
 		}
 	}
-	l.noted = l.noted[:0]
+	l.queued = l.queued[:0]
 }
 
-// deliver hands out the results of the calls that were carried out, and makes room for new arguments.
+// deliver copies the results of the executed calls to their destinations, and frees the words for new arguments.
 func (l *Lane) deliver() {
-	for _, m := range l.made {
+	for _, m := range l.results {
 		if l.broken == nil {
 			*m.to = m.slot.value()
 		}
 	}
-	l.used, l.made = 0, l.made[:0]
+	l.used, l.results = 0, l.results[:0]
 }
 
-// judge names an error of the library. What nothing can be done after ends the driver's process.
-func (l *Lane) judge(e *Error, err error) error {
+// classify adds the name and kind to a library error. If the error is unrecoverable, it ends the driver's process.
+func (l *Lane) classify(e *Error, err error) error {
 	if err != nil {
 		return l.d.lose(err)
 	}
@@ -166,7 +170,7 @@ func (l *Lane) judge(e *Error, err error) error {
 	slot := l.slot()
 	if code, err := l.run(l.d.addresses[cuGetErrorName], uint64(e.Code), slot.at); err == nil && int32(code) == 0 && slot.value() != 0 {
 		l.clearText()
-		if _, err := l.run(l.d.addresses[strncpy], l.textAt(), slot.value(), textRoom-1); err == nil {
+		if _, err := l.run(l.d.addresses[strncpy], l.textAt(), slot.value(), textSize-1); err == nil {
 			e.Name = l.readText()
 		}
 	}
@@ -182,11 +186,11 @@ func (l *Lane) run(function uint64, arguments ...uint64) (uint64, error) {
 	c := &l.calls[0]
 	c.function, c.check = function, 0
 	copy(c.argument[:], arguments)
-	err := l.turn(1)
+	err := l.roundTrip(1)
 	return c.result, err
 }
 
-// plain is run for functions of the C library.
+// plain is like run, for functions of the C library. It marks the Driver as lost if the call cannot be made.
 func (l *Lane) plain(function uint64, arguments ...uint64) (uint64, error) {
 	result, err := l.run(function, arguments...)
 	if err != nil {
@@ -195,26 +199,26 @@ func (l *Lane) plain(function uint64, arguments ...uint64) (uint64, error) {
 	return result, nil
 }
 
-// turn has the bridge carry out the first n calls.
-func (l *Lane) turn(n int) error {
+// roundTrip makes the bridge execute the first n calls, and waits for it.
+func (l *Lane) roundTrip(n int) error {
 	if l.d.bridge.over() {
-		return l.d.bridge.fate()
+		return l.d.bridge.exitError()
 	}
 	l.head.count = uint64(n)
-	asked := atomic.AddUint32(&l.head.asked, 1)
-	l.d.bridge.wake(&l.head.asked)
+	asked := atomic.AddUint32(&l.head.requested, 1)
+	l.d.bridge.wake(&l.head.requested)
 	return l.d.bridge.await(&l.head.done, asked)
 }
 
-// The lane's text is one at a time.
+// textAt returns the bridge's address of the lane's text buffer, which holds one string at a time.
 func (l *Lane) textAt() uint64 { return l.base + 8*words }
 
 func (l *Lane) clearText() { clear(l.chars) }
 
-// text writes s and returns where the bridge has it.
+// text writes s to the text buffer and returns its address in the bridge process.
 func (l *Lane) text(s string) uint64 {
 	l.clearText()
-	copy(l.chars[:textRoom-1], s)
+	copy(l.chars[:textSize-1], s)
 	return l.textAt()
 }
 
@@ -227,35 +231,35 @@ func (l *Lane) readText() string {
 	return string(l.chars)
 }
 
-// result notes that *to is to receive what a function writes to the slot that is returned.
+// result returns the address of a new slot, whose value the next Do copies to *to.
 func (l *Lane) result(to *uint64) uint64 {
 	s := l.slot()
-	l.made = append(l.made, made{to, s})
+	l.results = append(l.results, pendingResult{to, s})
 	return s.at
 }
 
-// Alloc reserves device memory, whose address is in *to after Do, 0 where that failed before.
+// Alloc allocates device memory. After Do, *to holds its address, or 0 if this or an earlier call failed.
 func (l *Lane) Alloc(to *Memory, bytes int64) {
 	l.call(cuMemAlloc, l.result((*uint64)(to)), uint64(bytes))
 }
 
-// Free gives device memory back; 0 is none.
+// Free releases device memory. It ignores the address 0.
 func (l *Lane) Free(m Memory) {
 	if m != 0 {
 		l.call(cuMemFree, uint64(m))
 	}
 }
 
-// Stream makes one: what is noted for it happens in order, and beside that of others.
+// Stream creates a stream. Operations on one stream run in order, and concurrently with those on other streams.
 func (l *Lane) Stream(to *Stream) {
 	const nonBlocking = 1
 	l.call(cuStreamCreate, l.result((*uint64)(to)), nonBlocking)
 }
 
-// Event makes one that measures time.
+// Event creates an event with timing enabled.
 func (l *Lane) Event(to *Event) { l.call(cuEventCreate, l.result((*uint64)(to)), 0) }
 
-// DropStream and DropEvent give them back; 0 is none.
+// DropStream destroys a stream. It ignores the handle 0.
 func (l *Lane) DropStream(s Stream) {
 	if s != 0 {
 		l.call(cuStreamDestroy, uint64(s))
@@ -268,14 +272,16 @@ func (l *Lane) DropEvent(e Event) {
 	}
 }
 
-// Record has e happen when all that was noted for s so far has, and Wait has s go on only then.
+// Record records event e on stream s. The event completes when all earlier operations on s have completed. Wait makes a
+// stream wait for an event.
 func (l *Lane) Record(e Event, s Stream) { l.call(cuEventRecord, uint64(e), uint64(s)) }
 func (l *Lane) Wait(s Stream, e Event)   { l.call(cuStreamWaitEvent, uint64(s), uint64(e), 0) }
 
-// Sync waits until all that was noted for s has happened.
+// Sync waits until all operations queued on s have completed.
 func (l *Lane) Sync(s Stream) { l.call(cuStreamSynchronize, uint64(s)) }
 
-// Upload copies bytes from pinned memory, which must not change until they have been, and Download to it.
+// Upload copies bytes from pinned memory to the device. The source must not change until the copy has completed.
+// Download copies in the other direction.
 func (l *Lane) Upload(to Memory, from *Pinned, offset, bytes int64, s Stream) {
 	if bytes > 0 {
 		l.call(cuMemcpyHtoDAsync, uint64(to), from.at+uint64(offset), uint64(bytes), uint64(s))
@@ -288,24 +294,24 @@ func (l *Lane) Download(to *Pinned, offset int64, from Memory, bytes int64, s St
 	}
 }
 
-// Fill sets n words of 32 bits.
+// Fill sets n 32-bit words of device memory to word.
 func (l *Lane) Fill(to Memory, word uint32, n int64, s Stream) {
 	if n > 0 {
 		l.call(cuMemsetD32Async, uint64(to), uint64(word), uint64(n), uint64(s))
 	}
 }
 
-// Grid says how a kernel is started.
+// Grid is the launch configuration of a kernel.
 type Grid struct {
-	X, Y, Z int // blocks; 0 is 1
-	Threads int // of a block
-	Shared  int // bytes of a block
+	X, Y, Z int // number of thread blocks in each dimension; 0 means 1
+	Threads int // threads per block
+	Shared  int // bytes of shared memory per block
 }
 
-// parameters is how many words the parameter of a kernel may have.
+// parameters is the maximum size of a kernel's parameter struct, in words.
 const parameters = 32
 
-// Launch starts a kernel whose one parameter is a struct of these words.
+// Launch starts a kernel whose only parameter is a struct that consists of the given words.
 func (l *Lane) Launch(f Function, s Stream, g Grid, words ...uint64) {
 	if len(words) > parameters {
 		panic("driver: a kernel's parameter has too many words")
@@ -314,7 +320,7 @@ func (l *Lane) Launch(f Function, s Stream, g Grid, words ...uint64) {
 		l.perform()
 		l.deliver()
 	}
-	// What the library takes is a list of pointers to parameters.
+	// cuLaunchKernel takes a list of pointers to the parameters.
 	list := l.used
 	l.words[list] = l.base + 8*uint64(list+1)
 	copy(l.words[list+1:], words)
@@ -323,7 +329,7 @@ func (l *Lane) Launch(f Function, s Stream, g Grid, words ...uint64) {
 		l.base+8*uint64(list), 0)
 }
 
-// Elapsed returns the milliseconds between two events that have happened.
+// Elapsed returns the time between two completed events, in milliseconds.
 func (l *Lane) Elapsed(from, to Event) (float32, error) {
 	var bits uint64
 	l.call(cuEventElapsedTime, l.result(&bits), uint64(from), uint64(to))
@@ -334,7 +340,7 @@ func (l *Lane) Elapsed(from, to Event) (float32, error) {
 	return *(*float32)(unsafe.Pointer(&low)), nil
 }
 
-// FreeMemory returns how many bytes of the device nobody has.
+// FreeMemory returns the number of free bytes on the device.
 func (l *Lane) FreeMemory() (int64, error) {
 	var free, total uint64
 	l.call(cuMemGetInfo, l.result(&free), l.result(&total))
@@ -371,9 +377,9 @@ func (l *Lane) Load(ptx []byte, names []string) (map[string]Function, error) {
 // Pinned is host memory that the device copies from and to.
 type Pinned struct {
 	Bytes []byte
-	at    uint64 // where the bridge has it
+	at    uint64 // address of Bytes in the bridge process
 	from  int64
-	room  int64
+	size  int64
 }
 
 // Pin reserves pinned memory.
@@ -382,7 +388,7 @@ func (l *Lane) Pin(bytes int64) (*Pinned, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Pinned{Bytes: l.d.bridge.memory[at : at+bytes : at+bytes], at: l.d.bridge.base + uint64(at), from: at, room: bytes}
+	p := &Pinned{Bytes: l.d.bridge.memory[at : at+bytes : at+bytes], at: l.d.bridge.base + uint64(at), from: at, size: bytes}
 	const portable = 1
 	l.call(cuMemHostRegister, p.at, uint64(sizeOf(bytes)), portable)
 	if err := l.Do(); err != nil {
@@ -392,13 +398,13 @@ func (l *Lane) Pin(bytes int64) (*Pinned, error) {
 	return p, nil
 }
 
-// Unpin gives pinned memory back; nil is none.
+// Unpin releases pinned memory. It ignores nil.
 func (l *Lane) Unpin(p *Pinned) error {
 	if p == nil {
 		return nil
 	}
 	l.call(cuMemHostUnregister, p.at)
 	err := l.Do()
-	l.d.bridge.give(p.from, p.room)
+	l.d.bridge.give(p.from, p.size)
 	return err
 }

@@ -1,5 +1,5 @@
-// Package kernels carries the engine's kernels: their source in CUDA C, for tests that run it on the processor, and the PTX
-// that build.sh compiles of it, for GPUs.
+// Package kernels embeds the engine's GPU kernels in two forms: the CUDA C source, for tests that run it on the CPU,
+// and the PTX that build.sh compiles from it, for GPUs.
 package kernels
 
 import (
@@ -17,7 +17,7 @@ import (
 //go:embed kernels.ptx.gz
 var packed []byte
 
-// Source has kernels.cu and device.h.
+// Source contains kernels.cu and device.h.
 //
 //go:embed kernels.cu device.h
 var Source embed.FS
@@ -26,16 +26,16 @@ var Source embed.FS
 var PTX = sync.OnceValues(func() ([]byte, error) {
 	r, err := gzip.NewReader(bytes.NewReader(packed))
 	if err != nil {
-		return nil, fmt.Errorf("the program's kernels: %w", err)
+		return nil, fmt.Errorf("read the embedded GPU kernels: %w", err)
 	}
 	return io.ReadAll(r)
 })
 
 // Compute capabilities, written as 75 for 7.5.
 const (
-	// Oldest is the lowest that the kernels run on, that of the T4.
+	// Oldest is the lowest compute capability that the kernels support, that of the T4.
 	Oldest = 75
-	// TensorCores is the lowest that has the instructions for tf32 and bfloat16 products.
+	// TensorCores is the lowest compute capability with instructions for tf32 and bfloat16 products.
 	TensorCores = 80
 )
 
@@ -62,7 +62,7 @@ func Split(ptx []byte) [][]byte {
 	return parts[:len(parts)-1]
 }
 
-// Version names the kernels: others may compute other bits.
+// Version returns a hash of the kernels. Kernels with a different hash may compute different bits.
 var Version = sync.OnceValue(func() string {
 	ptx, err := PTX()
 	if err != nil {

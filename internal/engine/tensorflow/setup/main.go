@@ -1,12 +1,12 @@
-// Command setup prepares a build of the TensorFlow engine: it finds libtensorflow, or fetches the
-// wheel that has it, builds the shim between it and the Go binding, checks that both fit, and
-// writes the settings that the go command needs to a file, whose name it prints:
+// Command setup prepares a build of the TensorFlow engine. It finds libtensorflow or downloads the wheel that contains
+// it, builds the shim between the library and the Go binding, and checks that they are compatible. It then writes the
+// settings for the go command to a file, and prints the file's name:
 //
 //	set -a; . "$(go run ./internal/engine/tensorflow/setup)"; go build -tags tensorflow ./cmd/tidemill
 //
-// LIBTENSORFLOW names a folder with the libraries (of a GPU wheel, or of one's own build); without
-// it they come from the tensorflow-cpu wheel, by pip as it is configured, into the user's cache.
-// TIDEMILL_CACHE is another place for that. Needs cc, ar and, to fetch, Python with pip.
+// LIBTENSORFLOW names a directory with the libraries, from a GPU wheel or a custom build. If it is not set, pip
+// downloads the tensorflow-cpu wheel, and the libraries go to the user's cache directory. TIDEMILL_CACHE overrides that
+// directory. The command needs cc and ar, and Python with pip for the download.
 package main
 
 import (
@@ -31,7 +31,7 @@ func main() {
 // binding is the module whose headers the engine is compiled with.
 const binding = "github.com/tensorflow/tensorflow"
 
-// oldest is the first minor version of TensorFlow 2 whose C API and tensor layout fit.
+// oldest is the first minor version of TensorFlow 2 with a compatible C API and tensor layout.
 const oldest = 4
 
 type setup struct {
@@ -43,7 +43,7 @@ func run() error {
 	if s.cache == "" {
 		dir, err := os.UserCacheDir()
 		if err != nil {
-			return fmt.Errorf("%w: name a folder with TIDEMILL_CACHE", err)
+			return fmt.Errorf("%w: set TIDEMILL_CACHE to a directory", err)
 		}
 		s.cache = filepath.Join(dir, "tidemill", "tensorflow")
 	}
@@ -60,7 +60,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	if err := fits(version); err != nil {
+	if err := checkVersion(version); err != nil {
 		return err
 	}
 	s.took("build and check the shim", began)
@@ -73,9 +73,9 @@ func run() error {
 		return err
 	}
 	env := filepath.Join(dir, "env")
-	// Not CGO_CFLAGS and CGO_LDFLAGS: the go command would build the standard library's packages anew for
-	// them, and with those nearly everything else.
-	text := fmt.Sprintf("# TensorFlow %s\nCGO_ENABLED=1\nCPATH='%s'\nLIBRARY_PATH='%s'\n", version, beside(include, "CPATH"), beside(dir, "LIBRARY_PATH"))
+	// Use CPATH and LIBRARY_PATH instead of CGO_CFLAGS and CGO_LDFLAGS. Changing the latter makes the go command
+	// rebuild the standard library, and with it nearly everything else.
+	text := fmt.Sprintf("# TensorFlow %s\nCGO_ENABLED=1\nCPATH='%s'\nLIBRARY_PATH='%s'\n", version, prependPath(include, "CPATH"), prependPath(dir, "LIBRARY_PATH"))
 	if err := os.WriteFile(env, []byte(text), 0o644); err != nil {
 		return err
 	}
@@ -84,37 +84,36 @@ func run() error {
 	return nil
 }
 
-// beside puts a folder before those that a variable has already.
-func beside(dir, variable string) string {
+// prependPath returns the path list in an environment variable with dir added at the front.
+func prependPath(dir, variable string) string {
 	if was := os.Getenv(variable); was != "" {
 		return dir + string(os.PathListSeparator) + was
 	}
 	return dir
 }
 
-// fits refuses a version of the library that the engine cannot run on.
-func fits(version string) error {
+// checkVersion returns an error if the engine does not support this version of the library.
+func checkVersion(version string) error {
 	parts := strings.SplitN(version, ".", 3)
 	if len(parts) >= 2 && parts[0] == "2" {
 		if minor, err := strconv.Atoi(parts[1]); err == nil && minor >= oldest {
 			return nil
 		}
 	}
-	return fmt.Errorf("the library is TensorFlow %s; the engine needs 2.%d or a later 2: leave LIBTENSORFLOW out, or give another", version, oldest)
+	return fmt.Errorf("the library is TensorFlow %s, but the engine needs 2.%d or a later 2.x: unset LIBTENSORFLOW, or point it to a supported version", version, oldest)
 }
 
-// field returns a text field of a JSON object that the go command printed, one field a line.
+// field returns a string field of a JSON object that the go command printed with one field per line.
 func field(text, name string) (string, error) {
 	for line := range strings.Lines(text) {
 		if v, ok := strings.CutPrefix(strings.TrimSpace(line), strconv.Quote(name)+": "); ok {
 			return strconv.Unquote(strings.TrimSuffix(v, ","))
 		}
 	}
-	return "", fmt.Errorf("go mod download says no %s", name)
+	return "", fmt.Errorf("the output of go mod download has no field %s", name)
 }
 
-// command runs a program and returns its standard output. The error has what it wrote to the
-// standard error.
+// command runs a program and returns its standard output. If the program fails, the error contains its standard error.
 func (s *setup) command(name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
 	var out, problems bytes.Buffer

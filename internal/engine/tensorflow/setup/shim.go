@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// entry is the machine code of one function of the shim: a jump through its slot.
+// entry returns the assembly code of the shim's function i, which jumps through slot i of the function table.
 func entry(i int) string {
 	if runtime.GOARCH == "arm64" {
 		return fmt.Sprintf(`adrp x16, tm_tensorflow_slots+%d\nldr x16, [x16, :lo12:tm_tensorflow_slots+%d]\nbr x16\n`, 8*i, 8*i)
@@ -18,9 +18,9 @@ func entry(i int) string {
 	return fmt.Sprintf(`jmp *tm_tensorflow_slots+%d(%%rip)\n`, 8*i)
 }
 
-// shimSource is the shim in C, for a library in dir by default: all functions of symbols without
-// the library itself, which is opened when it is asked for. So a program that has the engine
-// starts, and says what is wrong, where the library is missing.
+// shimSource returns the C source of the shim. The shim defines all functions in symbols, and opens the real library on
+// demand, by default from dir. A program with the engine can therefore start without the library and report the
+// problem.
 func shimSource(dir string) string {
 	var b strings.Builder
 	n := len(symbols)
@@ -40,8 +40,7 @@ func shimSource(dir string) string {
 	return b.String()
 }
 
-// buildShim writes libtensorflow.a to dir, for the library in lib, and returns what the library
-// says its version is.
+// buildShim writes libtensorflow.a to dir, for the library in lib. It returns the library's version.
 func (s *setup) buildShim(dir, lib string) (version string, err error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
@@ -71,7 +70,7 @@ func (s *setup) buildShim(dir, lib string) (version string, err error) {
 	}
 	out, err := s.command(file("check"), lib)
 	if err != nil {
-		return "", fmt.Errorf("the library in %s does not load: %w (give the folder of another with LIBTENSORFLOW, or leave that out)", lib, err)
+		return "", fmt.Errorf("the library in %s does not load: %w (set LIBTENSORFLOW to another library's directory, or unset it)", lib, err)
 	}
 	return strings.TrimSpace(out), nil
 }

@@ -1,7 +1,7 @@
 package main
 
-// symbols are the functions of TensorFlow's C API that the binding and the engine call. The shim
-// has an entry for each, which jumps to where the library has it.
+// symbols lists the functions of TensorFlow's C API that the binding and the engine call. The shim has an entry for
+// each, which jumps to the function in the library.
 var symbols = []string{
 	"TFE_ContextListDevices", "TFE_ContextOptionsSetAsync", "TFE_ContextOptionsSetConfig", "TFE_DeleteContext",
 	"TFE_DeleteContextOptions", "TFE_DeleteTensorHandle", "TFE_NewContext", "TFE_NewContextOptions", "TFE_NewTensorHandle",
@@ -28,8 +28,8 @@ var symbols = []string{
 	"TF_SetTarget", "TF_TensorByteSize", "TF_TensorData", "TF_TensorType", "TF_Version",
 }
 
-// gone are functions that the binding calls and no library since TensorFlow 2.4 has, when string
-// tensors changed their layout. The shim's refuse with TF_UNIMPLEMENTED, which is 12.
+// gone is C code for functions that the binding calls, but that TensorFlow 2.4 removed when it changed the layout of
+// string tensors. These replacements fail with TF_UNIMPLEMENTED (code 12).
 const gone = `
 typedef struct TF_Status TF_Status;
 extern void TF_SetStatus(TF_Status *, int, const char *);
@@ -47,7 +47,7 @@ size_t TF_StringDecode(const char *src, size_t n, const char **dst, size_t *len,
 size_t TF_StringEncodedSize(size_t n) { return n; }
 `
 
-// loader opens the library and fills the table that the entries jump through.
+// loader is C code that opens the library and fills the shim's function table.
 const loader = `
 #include <dlfcn.h>
 #include <stdio.h>

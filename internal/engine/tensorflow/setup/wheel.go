@@ -16,20 +16,20 @@ import (
 	"time"
 )
 
-// release is the TensorFlow that is fetched, and the one that the tests are run with.
+// release is the TensorFlow version that setup downloads and that the tests use.
 const release = "2.21.0"
 
-// A platform's wheel: pip's name of the platform, and the file's sum.
+// wheels maps each platform to pip's platform tag and the wheel's SHA-256 checksum.
 var wheels = map[string]struct{ platform, sum string }{
 	"linux/amd64": {"manylinux_2_27_x86_64", "2b847d217b02ee7731ed91431daf3250daa0196c3c94614d23be27232e6e5b6c"},
-	"linux/arm64": {"manylinux_2_27_aarch64", ""}, // no sum noted: pip alone checks it
+	"linux/arm64": {"manylinux_2_27_aarch64", ""}, // no checksum is pinned, so only pip verifies the file
 }
 
-// libraries are what is taken out of the wheel.
+// libraries lists the files that are extracted from the wheel.
 var libraries = []string{"libtensorflow_cc.so.2", "libtensorflow_framework.so.2"}
 
-// libtensorflow returns the folder with TensorFlow's libraries: LIBTENSORFLOW, or the one in the cache,
-// filled from the wheel of the project's release where it is empty.
+// libtensorflow returns the directory with TensorFlow's libraries: LIBTENSORFLOW if it is set, or else the cache. It
+// fills an empty cache from the wheel of the pinned release.
 func (s *setup) libtensorflow() (string, error) {
 	if dir := os.Getenv("LIBTENSORFLOW"); dir != "" {
 		return filepath.Abs(dir)
@@ -40,9 +40,9 @@ func (s *setup) libtensorflow() (string, error) {
 	}
 	w, ok := wheels[runtime.GOOS+"/"+runtime.GOARCH]
 	if !ok {
-		return "", fmt.Errorf("there is no wheel for %s/%s: give the folder of libtensorflow_cc.so.2 with LIBTENSORFLOW", runtime.GOOS, runtime.GOARCH)
+		return "", fmt.Errorf("there is no TensorFlow wheel for %s/%s: set LIBTENSORFLOW to the directory of libtensorflow_cc.so.2", runtime.GOOS, runtime.GOARCH)
 	}
-	// In a folder of its own, so that what is interrupted is not taken for whole.
+	// Work in a temporary directory, so that an interrupted download is not mistaken for a complete one.
 	if err := os.MkdirAll(s.cache, 0o755); err != nil {
 		return "", err
 	}
@@ -76,15 +76,15 @@ func complete(dir string) bool {
 	})
 }
 
-// fetch downloads the wheel by pip, as it is configured, and checks its sum.
+// fetch downloads the wheel with pip, using pip's configuration, and verifies its checksum.
 func (s *setup) fetch(dir, platform, sum string) (string, error) {
 	began := time.Now()
 	python := cmp.Or(os.Getenv("TIDEMILL_PYTHON"), "python3")
-	// Of any Python's wheels: only the libraries are wanted, and they are the same.
+	// The Python version is arbitrary, because only the libraries are needed, and they are the same in all wheels.
 	if _, err := s.command(python, "-m", "pip", "download", "--quiet", "--disable-pip-version-check", "--no-deps", "--only-binary=:all:",
 		"--implementation", "cp", "--python-version", "311", "--abi", "cp311", "--platform", platform,
 		"--dest", dir, "tensorflow-cpu=="+release); err != nil {
-		return "", fmt.Errorf("fetch tensorflow-cpu %s: %w (pip is needed; or give the folder of libtensorflow_cc.so.2 with LIBTENSORFLOW)", release, err)
+		return "", fmt.Errorf("fetch tensorflow-cpu %s: %w (install pip, or set LIBTENSORFLOW to the directory of libtensorflow_cc.so.2)", release, err)
 	}
 	found, err := filepath.Glob(filepath.Join(dir, "*.whl"))
 	if err != nil || len(found) != 1 {
@@ -109,7 +109,7 @@ func (s *setup) fetch(dir, platform, sum string) (string, error) {
 	return found[0], nil
 }
 
-// unpack writes the libraries in a wheel to dir.
+// unpack extracts the libraries from a wheel into dir.
 func unpack(wheel, dir string) error {
 	z, err := zip.OpenReader(wheel)
 	if err != nil {
@@ -131,7 +131,7 @@ func unpack(wheel, dir string) error {
 		missing = slices.DeleteFunc(missing, func(m string) bool { return m == name })
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("it lacks %v", missing)
+		return fmt.Errorf("the wheel lacks %v", missing)
 	}
 	return nil
 }

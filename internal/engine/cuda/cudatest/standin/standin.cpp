@@ -1,16 +1,16 @@
 // A library that stands in for libcuda.so.1 and runs the kernels, from their source or their PTX, on the processor. It is stricter than a GPU:
 //
-//   - Threads of a block run in a shuffled order between barriers, blocks and streams too. What only happens to be in order
-//     on a device is not here.
-//   - A barrier that a thread misses, or that another one ends before, is an error.
-//   - Device memory begins as a NaN of its own, and a copy to the host that has one of these in it is an error: somebody
-//     used what nobody had written. Writes beside an allocation are found when it is freed or a stream is waited for. With
-//     AddressSanitizer, which cudatest compiles in where it is there, every read and write beside it, or after it was
-//     freed, ends the process with the kernel's line.
+//   - Threads of a block run in a shuffled order between barriers, and so do blocks and streams. Code that depends on
+//     an accidental order on a device fails here.
+//   - It is an error if a thread skips a barrier, or exits while others wait at one.
+//   - Device memory is initialized to a special NaN. Copying that NaN to the host is an error, because a kernel has used
+//     uninitialized memory. Writes outside an allocation are detected when it is freed or a stream is synchronized. With
+//     AddressSanitizer, which cudatest enables if it is available, any access out of bounds or after a free ends the
+//     process and reports the kernel's source line.
 //
-// STANDIN_FAULT=cuMemAlloc_v2:3:2,cuLaunchKernel:10:719 has the third call of one function return 2, and the tenth of another
-// 719. The code exit ends the process there, and skip has the call succeed without effect. STANDIN_VERSION and STANDIN_MEMORY
-// say what it pretends to be, and STANDIN_GPUS lists the compute capability of each GPU, such as 90,75.
+// STANDIN_FAULT=cuMemAlloc_v2:3:2,cuLaunchKernel:10:719 makes the third call of one function return 2, and the tenth of another
+// 719. The code exit ends the process at that call, and skip makes it succeed without effect. STANDIN_VERSION and STANDIN_MEMORY
+// set the reported driver version and memory size, and STANDIN_GPUS lists the compute capability of each GPU, such as 90,75.
 
 #include <dlfcn.h>
 #include <sys/mman.h>
@@ -44,7 +44,7 @@ static void fail(const char *what, const char *of = "") {
 	_exit(70);
 }
 
-// chance is xorshift; its seed is fixed, so that a failure repeats.
+// chance is a xorshift generator. Its seed is fixed, so that failures are reproducible.
 static uint64_t chance() {
 	static uint64_t x = 88172645463325252ull;
 	x ^= x << 13;
@@ -52,13 +52,13 @@ static uint64_t chance() {
 	return x ^= x << 17;
 }
 
-// parameter has the most words that a kernel's can have. What a function takes by value lies behind its return address,
-// so that one which takes less finds it there too.
+// parameter has the maximum size of a kernel's parameter struct. A struct passed by value follows the return address on the stack,
+// so a kernel with a smaller struct finds its words at the same place.
 struct parameter {
 	uint64_t words[32];
 };
 
-// Fibers. What switches between them is not checked: it is most of what there is to do.
+// Fibers. The sanitizer does not check the code that switches between them, because that code dominates the run time.
 
 #define PLAIN __attribute__((no_sanitize_address, noinline))
 
@@ -135,7 +135,7 @@ PLAIN static void resume(fiber *f) {
 		}
 		f->stack = stacks.back();
 		stacks.pop_back();
-		void **top = (void **)(f->stack + stack) - 3; // what enter would return to, which is 8 bytes off as after a call
+		void **top = (void **)(f->stack + stack) - 3; // slot for enter's return address, which offsets the stack by 8 bytes as a call does
 		*--top = (void *)enter;
 		top -= 6;
 		f->sp = top;
@@ -194,7 +194,7 @@ PLAIN static void run(unsigned n, const char *name) {
 // Device memory.
 
 static const uint32_t unwritten = 0x7fc0dead, beside = 0x7fc0beef;
-static const size_t guard = 64; // words on each side
+static const size_t guard = 64; // guard words on each side of an allocation
 
 struct allocation {
 	size_t bytes;
@@ -210,7 +210,7 @@ static void check(const allocation &a, const char *when) {
 			fail("a kernel wrote beside an allocation, which was seen ", when);
 }
 
-// within reports whether bytes from an address on are one allocation's.
+// within reports whether a byte range lies inside a single allocation.
 static bool within(uintptr_t at, size_t bytes) {
 	auto next = memory.upper_bound(at);
 	if (next == memory.begin())
@@ -219,7 +219,7 @@ static bool within(uintptr_t at, size_t bytes) {
 	return at + bytes <= a->first + a->second.bytes;
 }
 
-// Streams: what is asked for happens when somebody waits, in the order of each stream and in no order among them.
+// Streams. Queued operations run only when the host synchronizes: in order within a stream, and in any order across streams.
 
 struct event {
 	uint64_t recorded = 0, reached = 0;
@@ -236,7 +236,7 @@ struct stream {
 };
 static std::vector<stream *> streams;
 static std::mutex lock;
-static int broken; // code that every call returns from now on
+static int broken; // error code that all later calls return
 
 static double seconds() {
 	timespec t;

@@ -1,4 +1,4 @@
-// What CUDA C means where the stand-in runs it: every thread of a block is a fiber, and so are its barriers exact.
+// Definitions that let the stand-in run CUDA C on the CPU. Every thread of a block is a fiber, so barriers are exact.
 #pragma once
 #define TIDEMILL_STANDIN 1
 
@@ -16,11 +16,11 @@ struct dim3 {
 };
 
 namespace standin {
-// thread is what one of a block knows of itself.
+// thread holds the state of one thread of a block.
 struct thread {
 	dim3 index;
 	unsigned lane;
-	unsigned turn; // of its exchanges with the warp, whose places are used by turns
+	unsigned turn; // counts the thread's warp exchanges, which alternate between buffers
 	struct warp *warp;
 };
 struct warp {
@@ -33,7 +33,7 @@ extern unsigned shared_bytes;
 void meet_block();
 void meet_warp();
 
-// exchange lays n words down for the other lanes, and returns theirs.
+// exchange publishes n words to the warp's other lanes, and returns their words.
 inline uint64_t (*exchange(const uint64_t *words, int n))[8] {
 	thread *t = now;
 	unsigned turn = t->turn++ & 1;

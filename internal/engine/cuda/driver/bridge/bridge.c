@@ -1,8 +1,8 @@
 // bridge calls functions of C libraries for a program that has no C library itself.
 //
-// It is started with shared memory as file 3, maps it, and writes where, and what it takes to load a library, to its
-// output. From then on a lane, a thread of its own, does what is written in the memory: a list of calls, each the address
-// of a function and up to 13 whole numbers. It ends when its input ends, which is when the program does.
+// It maps the shared memory passed as file descriptor 3, and writes its address and those of the loader's functions to
+// stdout. Each lane is then a thread that executes lists of calls from that memory. A call is the address of a function
+// and up to 13 integer arguments. The bridge exits when its stdin is closed, which happens when the program exits.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -17,14 +17,14 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-// call is one of a list. Where check is set, a result other than 0 ends the list.
+// call is one entry of a list of calls. If check is set, a non-zero result ends the list.
 struct call {
 	uint64_t function, check, result;
 	uint64_t argument[13];
 };
 
-// lane is what a thread and the program tell each other. The program counts asked up when calls are ready, the thread done
-// when it is through with them; failed is then the call that ended the list, or how many there were.
+// lane is the header that a thread shares with the program. The program increments asked when calls are ready, and the thread
+// updates done when it has finished them. failed is then the index of the call that failed, or the number of calls.
 struct lane {
 	_Atomic uint32_t asked, done;
 	uint64_t count, failed, calls;

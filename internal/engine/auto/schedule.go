@@ -1,0 +1,170 @@
+package auto
+
+import "slices"
+
+// Trees are first built at firstTrees rows, and again whenever the row count has grown by the factor everyStep, the
+// fourth root of 2. Once the row buffer is full, the factor is the square root of 2. Builds alternate between growing
+// new trees and refitting their leaves.
+const (
+	firstTrees = 200
+	everyStep  = 1.189207115002721
+)
+
+// mostSeen bounds the row counts in a decoded state, so that arithmetic on them cannot overflow.
+const mostSeen = 1 << 56
+
+// treeSchedule decides when trees are built, and holds their training rows. Snapshots include this part of the state;
+// versions do not.
+type treeSchedule struct {
+	lastRows
+	due   int64 // value of seen at which the next build starts
+	steps int64 // number of builds so far
+	begun int64 // value of seen when the pending build started; 0 if no build is pending
+	made  int64 // value of seen when the active trees' build started; 0 if unknown
+	ended int64 // number of partitions whose last batch was merged
+
+	// value of seen from which the job's age is measured; after a warm start it differs from learned.born, as seen
+	// differs from rows
+	born int64
+	paid int64 // value of seen up to which the renewal budget is spent
+	rise rise
+
+	correlations []autocorrelation // autocorrelation of the trees' residuals, indexed by class
+	growth       *growth           // pending build; nil if none has been started
+}
+
+func newTreeSchedule(p *plan) treeSchedule {
+	return treeSchedule{lastRows: *newLastRows(p), due: firstTrees, correlations: make([]autocorrelation, p.classes)}
+}
+
+func (s *treeSchedule) walk(c *codec) {
+	c.int64(&s.due)
+	c.int64(&s.steps)
+	c.int64(&s.begun)
+	c.int64(&s.made)
+	c.int64(&s.ended)
+	if c.aged {
+		c.int64(&s.born)
+		c.int64(&s.paid)
+		s.rise.walk(c)
+	}
+	for k := range s.correlations {
+		s.correlations[k].walk(c)
+	}
+	s.lastRows.walk(c)
+	if c.err == nil && (s.due > mostSeen || s.seen > mostSeen) {
+		c.err = corrupt("the row count is out of range")
+	}
+	if c.err == nil && (s.born < 0 || s.born > s.seen || s.due <= s.born || s.begun > 0 && s.begun <= s.born || s.paid > 2*mostSeen || s.rise.rows < 0 || s.rise.blocks < 0) {
+		c.err = corrupt("the job's age is out of range")
+	}
+	if c.err == nil && (s.begun < 0 || s.begun > s.seen || s.begun > 0 && s.seen-s.begun > int64(s.lag()) || s.made < 0 || s.made > s.seen || s.steps < 0 || s.due <= 0) {
+		c.err = corrupt("the tree schedule refers to rows that are not stored")
+	}
+}
+
+// lag returns the number of rows between the start of a build and the activation of its trees. It depends only on row
+// counts, not on the time that the build takes.
+func (s *treeSchedule) lag() int { return int(min(s.begun-s.born, int64(s.window()))) / 8 }
+
+// startDueTrees starts building trees in the background if a build is due.
+func (l *learned) startDueTrees() {
+	s := &l.schedule
+	if s.begun == 0 && s.seen >= s.due {
+		s.begun = s.seen
+	}
+	if s.begun == 0 || s.growth != nil {
+		return
+	}
+	g := l.newGrowth(s.begun, s.window(), l.plan.periodicEffort)
+	g.anew, g.done = s.steps%2 == 0, make(chan struct{})
+	s.growth = g
+	go func() {
+		defer close(g.done)
+		g.run()
+	}()
+}
+
+// newGrowth prepares a build of new trees from up to most rows before row next.
+func (l *learned) newGrowth(next int64, most int, by func(rows int) effort) *growth {
+	n := min(next-l.schedule.born, int64(most))
+	g := &growth{lastRows: l.schedule.lastRows, first: next - n, next: next, anew: true, effort: by(int(n)), old: l.grown.forests}
+	if made := l.schedule.made; made > 0 {
+		g.unseen = int(min(n, next-made))
+	}
+	if g.old == nil {
+		g.old = make([]forest, l.plan.classes)
+	}
+	for k := range l.heads {
+		g.offs = append(g.offs, l.heads[k].off)
+	}
+	return g
+}
+
+// adopt makes forests the active trees. If relearn is true, it also raises the variances of the ensembles' weights.
+func (l *learned) adopt(forests []forest, relearn bool) {
+	for k := range forests {
+		if len(forests[k].leaves) == 0 {
+			continue
+		}
+		if first := l.grown.of(k) == nil; first || relearn {
+			l.heads[k].now.prepareForTrees(first, boosted+1)
+			l.classes[k].served.prepareForTrees(first, boosted)
+		}
+	}
+	if slices.ContainsFunc(forests, func(f forest) bool { return len(f.leaves) > 0 }) {
+		l.grown.set(l.plan, forests)
+	}
+}
+
+// adoptDueTrees waits for the pending trees and activates them, if adding the given number of rows would pass their
+// activation point.
+func (l *learned) adoptDueTrees(rows int) {
+	s := &l.schedule
+	if s.begun == 0 || s.seen+int64(rows) <= s.begun+int64(s.lag()) {
+		return
+	}
+	l.startDueTrees()
+	<-s.growth.done
+	l.adopt(s.growth.forests, s.steps%4 == 0)
+	s.growth, s.begun, s.made = nil, 0, s.begun
+	s.steps++
+	s.setNextDue()
+}
+
+// setNextDue sets the row at which the next build starts.
+func (s *treeSchedule) setNextDue() {
+	by := everyStep
+	if s.seen-s.born > int64(s.window()) {
+		by *= everyStep
+	}
+	for s.due <= s.seen {
+		next := s.born + int64(float64(s.due-s.born)*by) + 1
+		if s.plan.renews {
+			next = min(next, s.seen+maxTreeInterval)
+		}
+		s.due = next
+	}
+}
+
+// prepareForTrees prepares an ensemble for new trees, whose score is input at. The first trees get half of the total
+// weight. The covariance is multiplied by up to 4, so that the weights adapt quickly to the new trees.
+func (s *solver) prepareForTrees(first bool, at int) {
+	n, most := len(s.w), 0.0
+	if first {
+		for i := range s.w[1:] {
+			s.w[1+i] /= 2
+		}
+		s.w[at] = 0.5
+	}
+	for i := range n {
+		most = max(most, s.p[i*n+i])
+	}
+	by := 4.0
+	if most > 0 {
+		by = min(by, mixVariance/most)
+	}
+	for i := range s.p {
+		s.p[i] *= by
+	}
+}

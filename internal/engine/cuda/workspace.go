@@ -1,0 +1,185 @@
+package cuda
+
+import (
+	"errors"
+	"runtime"
+	"slices"
+	"time"
+	"unsafe"
+
+	"github.com/tidemill/tidemill/internal/engine/cuda/driver"
+)
+
+// buffer is a growable allocation of device memory.
+type buffer struct {
+	at   driver.Memory
+	size int64
+}
+
+// workspace holds a stepper's driver resources: its lane, stream and buffers. It is freed after the stepper has been
+// garbage-collected.
+type workspace struct {
+	gpu    *gpu
+	lane   *driver.Lane
+	stream driver.Stream
+
+	all     []*buffer
+	growing []growing
+
+	in, params, grads         buffer // the batch, the dense parameters, and their gradients
+	base, scores, dscores     buffer // scores without the hidden layers' contribution, complete scores, and their gradients
+	sums                      buffer // FM's per-example sums of factors
+	predictions, losses       buffer
+	dropped, unused           buffer // predictions and losses of the pass with dropout, which are not reported
+	parts                     buffer // partial sums written by several thread blocks
+	rows                      []buffer
+	deep, bottom              layers
+	vectors, dvectors         buffer
+	crossX, crossT, crossU    []buffer
+	crossDT, crossDU, crossDX buffer
+	up, down, staged          *driver.Pinned
+	marks                     []driver.Event // timing events for Timed: before upload, before computation, before download, and at the end
+}
+
+type growing struct {
+	buffer *buffer
+	bytes  int64
+}
+
+// layers holds the device buffers of a stack of ReLU layers.
+type layers struct {
+	acts, grads []buffer // acts holds the input and then each layer's output; grads holds their gradients
+	norms, invs []buffer // layer norm's normalized values and inverse standard deviations
+	before      []buffer // gradients with respect to layer norm's input
+}
+
+func newLayers(n int) layers {
+	return layers{make([]buffer, n+1), make([]buffer, n+1), make([]buffer, n), make([]buffer, n), make([]buffer, n)}
+}
+
+// open acquires a lane and a stream on the GPU with the given number.
+func (d *workspace) open(number int) error {
+	g, err := local.gpu(number)
+	if err != nil {
+		return err
+	}
+	l, err := g.lane()
+	if err != nil {
+		return err
+	}
+	l.Stream(&d.stream)
+	if err := l.Do(); err != nil {
+		g.releaseLane(l)
+		return err
+	}
+	d.gpu, d.lane = g, l
+	return nil
+}
+
+// need requests that r holds the given number of floats. The next call of grow allocates the memory.
+func (d *workspace) need(r *buffer, floats int) {
+	if bytes := 4 * int64(max(1, floats)); bytes > r.size {
+		d.growing = append(d.growing, growing{r, bytes + bytes/4})
+	}
+}
+
+// grow reallocates the buffers that need found too small.
+func (d *workspace) grow() error {
+	if len(d.growing) == 0 {
+		return nil
+	}
+	defer func() { d.growing = d.growing[:0] }()
+	err := d.reallocate()
+	if errors.Is(err, driver.ErrMemory) {
+		// Unreachable steppers may still hold device memory, which a garbage collection releases.
+		runtime.GC()
+		<-time.After(cleanupDelay)
+		err = d.reallocate()
+	}
+	return err
+}
+
+// cleanupDelay is the time allowed for cleanups to free device memory after a garbage collection.
+const cleanupDelay = 100 * time.Millisecond
+
+// reallocate frees the buffers in d.growing and allocates them at their new sizes.
+func (d *workspace) reallocate() error {
+	for _, g := range d.growing {
+		if g.buffer.at != 0 {
+			d.lane.Free(g.buffer.at)
+		} else if !slices.Contains(d.all, g.buffer) {
+			d.all = append(d.all, g.buffer)
+		}
+	}
+	if err := d.lane.Do(); err != nil {
+		return err
+	}
+	for _, g := range d.growing {
+		g.buffer.at, g.buffer.size = 0, 0
+	}
+	for _, g := range d.growing {
+		d.lane.Alloc(&g.buffer.at, g.bytes)
+	}
+	err := d.lane.Do()
+	for _, g := range d.growing {
+		if g.buffer.at != 0 {
+			g.buffer.size = g.bytes
+		}
+	}
+	return err
+}
+
+// pin ensures that *p is pinned memory of at least the given size.
+func (d *workspace) pin(p **driver.Pinned, bytes int64) error {
+	if *p != nil && int64(len((*p).Bytes)) >= bytes {
+		return nil
+	}
+	if err := d.lane.Unpin(*p); err != nil {
+		return err
+	}
+	var err error
+	*p, err = d.lane.Pin(bytes + bytes/4)
+	return err
+}
+
+// free releases all resources. If the driver is lost, they are already gone.
+func (d *workspace) free() {
+	if d.lane == nil {
+		return
+	}
+	for _, r := range d.all {
+		d.lane.Free(r.at)
+	}
+	d.lane.DropStream(d.stream)
+	for _, e := range d.marks {
+		d.lane.DropEvent(e)
+	}
+	err := d.lane.Do()
+	for _, p := range []*driver.Pinned{d.up, d.down, d.staged} {
+		if err == nil {
+			err = d.lane.Unpin(p)
+		}
+	}
+	if err == nil {
+		d.gpu.releaseLane(d.lane)
+	}
+	d.lane = nil
+}
+
+// floats reinterprets b as float32 values.
+func floats(b []byte) []float32 { return as[float32](b) }
+
+func as[T any](b []byte) []T {
+	var v T
+	if len(b) == 0 {
+		return nil
+	}
+	return unsafe.Slice((*T)(unsafe.Pointer(&b[0])), len(b)/int(unsafe.Sizeof(v)))
+}
+
+func bytesOf(v []float32) []byte {
+	if len(v) == 0 {
+		return nil
+	}
+	return unsafe.Slice((*byte)(unsafe.Pointer(&v[0])), 4*len(v))
+}

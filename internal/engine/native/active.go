@@ -1,0 +1,182 @@
+package native
+
+import (
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/kernel"
+)
+
+// Many units of a ReLU layer are 0 for every example of a block. In a DeepFM on click data, that holds for a third of
+// the first layer and half of the second. Their gradients and all products with them are 0 too. After a folded first
+// layer these inactive units are skipped, which changes no sum. The forward pass of a block determines the active
+// units, and the backward pass computes gradients only for them.
+
+// activeUnits lists the units of a layer that are not skipped, and holds their compacted outputs.
+type activeUnits struct {
+	units []int32        // indexes of the active units, in ascending order
+	of    kernel.Columns // the same units as a column selection
+	acts  []float32      // outputs of the active units, [B × units]
+	sums  []float32      // each unit's sum of non-negative outputs over the block, [Out]; later reused as scratch
+}
+
+// choose selects the units of acts[l] whose sum over the n examples is not 0. It adds inactive units until their number
+// fills whole panels.
+func (s *stack) choose(l, n int) {
+	panel := 16
+	if s.level == kernel.AVX512 {
+		panel = 32
+	}
+	v, alive := &s.active[l], 0
+	for _, sum := range v.sums {
+		if sum != 0 {
+			alive++
+		}
+	}
+	spare := (max(alive, 1)+panel-1)/panel*panel - alive
+	v.units = v.units[:0]
+	for u, sum := range v.sums {
+		if sum == 0 {
+			if spare == 0 {
+				continue
+			}
+			spare--
+		}
+		v.units = append(v.units, int32(u))
+	}
+	v.of.Choose(v.units, len(v.sums))
+	if s.pruned {
+		v.acts = engine.Sized(v.acts, n*len(v.units))
+	}
+}
+
+// prunes reports whether inactive units are skipped. With layer norm they cannot be, because they have gradients.
+func (s *stack) prunes() bool {
+	for _, layer := range s.layers {
+		if layer.Gain >= 0 {
+			return false
+		}
+	}
+	return s.foldedForward
+}
+
+// units returns the number of values per example in outputs(l) and in grads[l].
+func (s *stack) units(l int) int {
+	switch {
+	case l == 0:
+		return s.layers[0].In
+	case s.pruned:
+		return len(s.active[l].units)
+	}
+	return s.layers[l-1].Out
+}
+
+// outputs returns the values of acts[l] that the backward pass needs, [B × units(l)].
+func (s *stack) outputs(l int) []float32 {
+	if s.pruned && l > 0 {
+		return s.active[l].acts
+	}
+	return s.acts[l]
+}
+
+// compact copies a span's outputs of the active units out of acts[l].
+func (s *stack) compact(l int, sp span) {
+	v := &s.active[l]
+	s.level.PickColumns(sp.rows(v.acts, len(v.units)), sp.rows(s.acts[l], len(v.sums)), &v.of)
+}
+
+// chooseFirst selects the first layer's active units for a block of n examples. If the stack prunes, the units' sums
+// must already be computed; otherwise all units are selected.
+func (s *stack) chooseFirst(n int) {
+	v := &s.active[1]
+	if !s.pruned {
+		for u := range v.sums {
+			v.sums[u] = 1
+		}
+	}
+	s.choose(1, n)
+	s.strips = engine.Sized(s.strips, (len(v.units)+stripUnits-1)/stripUnits)
+	for i := range s.strips {
+		s.strips[i].Choose(v.units[i*stripUnits:min((i+1)*stripUnits, len(v.units))], len(v.sums))
+	}
+}
+
+// packFirst is a task that runs once the first layer's active units are known. There is one task per embedded field,
+// which prepares that field's backward pass, and a last task that packs the second layer's weight.
+func (s *stepper) packFirst(ln *lane, d *engine.Deep, task int) {
+	first, layer := &s.deep.active[1], d.Layers[0]
+	if task == len(s.folded) {
+		if s.deep.pruned && len(d.Layers) > 1 {
+			next := d.Layers[1]
+			w := &s.deep.weights[1]
+			w.Reset(s.level, s.plan.Precision, next.Out, len(first.units))
+			w.Pack(ln.rows(s.p.Dense[next.Weight], first.units, next.Out))
+		}
+		return
+	}
+	f := &s.folded[task]
+	ln.picked = engine.Sized(ln.picked, d.Dim*len(first.units))
+	s.level.PickColumns(ln.picked, s.p.Dense[layer.Weight][task*d.Dim*layer.Out:(task+1)*d.Dim*layer.Out], &first.of)
+	f.transposed.Reset(s.level, kernel.Float32, d.Dim, len(first.units))
+	f.transposed.PackT(ln.picked)
+	parts := 1
+	if s.plan.FM != nil && s.deep.foldedForward {
+		parts++
+	}
+	f.grads = engine.Sized(f.grads, parts*len(f.embeddings))
+	f.weight = engine.Sized(f.weight, d.Dim*len(first.units))
+}
+
+// rows returns a copy of the rows of v that units lists, each with width values. The result is valid until the next
+// call.
+func (ln *lane) rows(v []float32, units []int32, width int) []float32 {
+	ln.picked = engine.Sized(ln.picked, len(units)*width)
+	for i, u := range units {
+		copy(ln.picked[i*width:(i+1)*width], v[int(u)*width:])
+	}
+	return ln.picked
+}
+
+// backwardActive runs after a block's forward pass. It selects the active units of the remaining layers, and computes
+// the gradients of the layers' products.
+func (s *stepper) backwardActive(alone bool) {
+	n, d, last := s.block.n(), s.deep, len(s.deep.layers)
+	for l := 2; l <= last; l++ {
+		sums := d.active[l].sums
+		clear(sums)
+		addRows(s.level, sums, d.acts[l][:n*len(sums)])
+		d.choose(l, n)
+	}
+	s.runner.run(last, alone, s.doPackRest)
+	s.runner.run((n+chunkRows-1)/chunkRows, alone, s.doBackward)
+}
+
+// packRest packs the weights that the backward pass of layer l needs, restricted to the active units. Task 0 does this
+// for the head.
+func (s *stepper) packRest(ln *lane, l int) {
+	d, k := s.deep, s.plan.Outputs
+	if l == 0 {
+		units := d.active[len(d.layers)].units
+		d.head = append(d.head[:0], ln.rows(s.p.Dense[s.plan.Deep.Head], units, k)...)
+		return
+	}
+	from, to := d.active[l].units, &d.active[l+1].of
+	d.dense[l] = engine.Sized(d.dense[l], len(from)*to.Len())
+	s.level.PickColumns(d.dense[l], ln.rows(s.p.Dense[d.layers[l].Weight], from, d.layers[l].Out), to)
+	d.transposed[l].Reset(s.level, d.precision, len(from), to.Len())
+	d.transposed[l].PackT(d.dense[l])
+	d.packed[l].Reset(s.level, d.precision, to.Len(), s.block.n())
+}
+
+// activeGrad adds the gradient of layer l's weight for up to weightRows active input units, starting at from.
+func (s *stack) activeGrad(st *stepper, ln *lane, l, from int) {
+	layer, rows, columns := s.layers[l], s.active[l].units, &s.active[l+1].of
+	if from >= len(rows) {
+		return
+	}
+	to, n, dw := min(from+weightRows, len(rows)), columns.Len(), st.res.DenseGrads[layer.Weight]
+	part := s.dense[l][from*n : to*n]
+	clear(part)
+	ln.gemm.WeightGrad(s.dense[l], s.active[l].acts[:st.block.n()*len(rows)], &s.packed[l], len(rows), from, to)
+	for i, u := range rows[from:to] {
+		s.level.SpreadColumns(dw[int(u)*layer.Out:(int(u)+1)*layer.Out], part[i*n:(i+1)*n], columns)
+	}
+}
