@@ -1,23 +1,24 @@
 package kernel
 
-// Columns are some columns of matrices that all have the same width. The zero value has none.
+// Columns is a selection of columns in matrices of a given width. The zero value selects no columns.
 type Columns struct {
-	of    []int32 // ascending
+	of    []int32 // indexes of the selected columns, in ascending order
 	width int
-	// The same for vectors of eight, from the one with the first column to that with the last: none where
-	// the width is not whole vectors.
+	// vectors describes the same selection in SIMD vectors of eight columns, from the first selected column to the
+	// last. It is empty if the width is not a multiple of eight.
 	vectors []eight
-	first   int // column that they begin with
+	first   int // column at which the first vector starts
 }
 
-// eight says how columns that lie beside each other are chosen.
+// eight describes the selection within eight adjacent columns.
 type eight struct {
-	pick   [8]int32 // which are, then any
-	spread [8]int32 // for each its place among these; negative where it is not chosen
-	at     int64    // how many bytes the chosen ones before them take
+	pick   [8]int32 // lanes of the selected columns; the remaining entries are arbitrary
+	spread [8]int32 // each lane's position among the selected columns; negative if it is not selected
+	at     int64    // size in bytes of the selected columns in earlier vectors
 }
 
-// Choose makes c the columns of, ascending, of matrices of a width. It keeps of.
+// Choose selects the columns listed in of, in matrices of the given width. The list must be ascending, and c retains
+// it.
 func (c *Columns) Choose(of []int32, width int) {
 	c.of, c.width, c.vectors = of, width, c.vectors[:0]
 	if len(of) == 0 || width%8 != 0 {
@@ -42,7 +43,7 @@ func (c *Columns) Choose(of []int32, width int) {
 // Len returns the number of columns.
 func (c *Columns) Len() int { return len(c.of) }
 
-// rows returns how many rows chosen and whole have, which are to fit c.
+// rows returns the number of rows in chosen and whole. It panics if their lengths do not match c.
 func (c *Columns) rows(op string, chosen, whole []float32) int {
 	if len(c.of) == 0 {
 		checkLen(op, len(chosen), 0)
@@ -54,14 +55,14 @@ func (c *Columns) rows(op string, chosen, whole []float32) int {
 	return rows
 }
 
-// beyond is how many rows the seven values take that vectors may touch behind a row of chosen columns. Where they are
-// written, the next row's then come.
-func (c *Columns) beyond() int { return (6 + max(1, len(c.of))) / max(1, len(c.of)) }
+// overrunRows returns the number of rows covered by the seven values that a vector may access past the end of a row of
+// selected columns. Values written there are overwritten by the following rows.
+func (c *Columns) overrunRows() int { return (6 + max(1, len(c.of))) / max(1, len(c.of)) }
 
-// PickColumns copies columns of src [rows × width] to dst [rows × c.Len()].
+// PickColumns copies the selected columns of src [rows × width] to dst [rows × c.Len()].
 func (l Level) PickColumns(dst, src []float32, c *Columns) {
 	rows, n := c.rows("PickColumns", dst, src), len(c.of)
-	if whole := rows - c.beyond(); l != Generic && whole > 0 && len(c.vectors) > 0 {
+	if whole := rows - c.overrunRows(); l != Generic && whole > 0 && len(c.vectors) > 0 {
 		pickColumnsAt(dst, src, c, whole)
 		dst, src = dst[whole*n:], src[whole*c.width:]
 	}
@@ -73,12 +74,12 @@ func (l Level) PickColumns(dst, src []float32, c *Columns) {
 	}
 }
 
-// SpreadColumns adds src [rows × c.Len()] to columns of dst [rows × width]. Others beside them may be written too, with what they
-// were: nobody else may change these rows meanwhile.
+// SpreadColumns adds src [rows × c.Len()] to the selected columns of dst [rows × width]. It may rewrite neighbouring
+// columns with their old values, so no other goroutine may modify these rows at the same time.
 func (l Level) SpreadColumns(dst, src []float32, c *Columns) {
 	whole, n := c.rows("SpreadColumns", src, dst), len(c.of)
 	if cap(src)-len(src) < 7 {
-		whole -= c.beyond()
+		whole -= c.overrunRows()
 	}
 	if l != Generic && whole > 0 && len(c.vectors) > 0 {
 		spreadColumnsAt(dst, src, c, whole)

@@ -21,7 +21,7 @@ func Exp(x float64) float64 {
 	}
 	// x = k·ln 2 + r with |r| ≤ ½ ln 2, and eʳ by its series up to r¹³ in Estrin's order.
 	k := math.Floor(float64(x*log2e) + 0.5)
-	// (The conversion of x itself matters where a caller's product is inlined.)
+	// Converting x itself prevents fusion with a caller's product after inlining.
 	r := (float64(x) - float64(k*ln2Hi)) - float64(k*ln2Lo)
 	r2 := float64(r * r)
 	r4 := float64(r2 * r2)
@@ -40,7 +40,7 @@ func Exp(x float64) float64 {
 	hi := ef + float64(r4*g)
 	y := lo + float64(r8*hi)
 	n := int(k)
-	if n < -1021 || n > 1023 { // in two steps where 2ᵏ itself has no normal float64
+	if n < -1021 || n > 1023 { // scale in two steps if 2ᵏ itself is not a normal float64
 		h := n / 2
 		return y * pow2(h) * pow2(n-h)
 	}
@@ -73,7 +73,7 @@ func Log(x float64) float64 {
 // Log1p returns ln(1+x) for 0 ≤ x ≤ 1 within a few units in the last place, exact in the
 // limit of small x; NaN for NaN. Its bits are the same on every processor.
 func Log1p(x float64) float64 {
-	if x > 0.42 { // where 1+x ≥ √2 is reduced further; the sum's rounding is harmless here
+	if x > 0.42 { // 1+x exceeds √2, so Log must reduce the range; rounding the sum is harmless here
 		return Log(1 + x)
 	}
 	return atanh2(x / (2 + x))
@@ -99,8 +99,8 @@ func atanh2(s float64) float64 {
 func CosPi(t float64) float64 {
 	u := math.Pi * (0.5 - t) // cos(πt) = sin(u), |u| ≤ π/2
 	z := float64(u * u)
-	// Taylor's series of sin(u)/u up to u²⁰, innermost term first, without the divisions that
-	// would be most of the time of drawing a normal number.
+	// Taylor series of sin(u)/u up to u²⁰, innermost term first. It avoids divisions, which would dominate the time to
+	// draw a normal random number.
 	p := 1. / 51090942171709440000
 	p = float64(z*p) - 1./121645100408832000
 	p = float64(z*p) + 1./355687428096000
@@ -115,8 +115,8 @@ func CosPi(t float64) float64 {
 	return float64(u * p)
 }
 
-// Softmax32 replaces scores by exp(score) / Σ exp(score), and returns ln Σ exp(score). There is at least one score. The weights are within
-// about 1e-6 of their values, and have the same bits on every processor.
+// Softmax32 replaces each score by exp(score) / Σ exp(score), and returns ln Σ exp(score). scores must not be empty.
+// The results are accurate to about 1e-6, and have the same bits on every processor.
 func Softmax32(scores []float32) float64 {
 	top := scores[0]
 	for _, s := range scores {
@@ -127,7 +127,7 @@ func Softmax32(scores []float32) float64 {
 	var total float32
 	for j, s := range scores {
 		x := s - top
-		if x < -60 { // no weight may become denormal, because those are slow
+		if x < -60 { // avoid denormal weights, which are slow
 			scores[j] = 0
 			continue
 		}

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// ulps returns how many float64 lie between two values of equal sign.
+// ulps returns the distance between two values of equal sign, in units in the last place.
 func ulps(a, b float64) float64 {
 	if a == b {
 		return 0
@@ -36,11 +36,11 @@ func TestExpAndLog(t *testing.T) {
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		x := rapid.Float64Range(-745, 709).Draw(t, "x") // above, math.Exp is +Inf too soon on amd64
+		x := rapid.Float64Range(-745, 709).Draw(t, "x") // above 709, math.Exp overflows too early on amd64
 		if u := ulps(Exp(x), math.Exp(x)); u > 4 {
 			t.Errorf("Exp(%v) = %v, %v ulp from %v", x, Exp(x), u, math.Exp(x))
 		}
-		y := rapid.Float64Range(0x1p-1022, math.MaxFloat64).Draw(t, "y") // below, math.Log is off on amd64
+		y := rapid.Float64Range(0x1p-1022, math.MaxFloat64).Draw(t, "y") // math.Log is inaccurate for denormal values on amd64
 		if got, want := Log(y), math.Log(y); !(math.Abs(got-want) <= 1e-15*math.Abs(want)) {
 			t.Errorf("Log(%v) = %v, want %v", y, got, want)
 		}

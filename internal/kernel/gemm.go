@@ -1,25 +1,24 @@
 package kernel
 
-// Gemm multiplies matrices at one level. It keeps the memory into which it packs parts of
-// them, so it is for one goroutine at a time.
+// Gemm multiplies matrices at one instruction level. It owns buffers for packing operands, so only one goroutine at a
+// time may use it.
 //
-// The three products of a dense layer y = x·W with W [in × out]: forward is NN(y, x, W), the
-// gradient of W is TN(dW, x, dy), that of x is NT(dx, dy, W).
+// A dense layer y = x·W with W [in × out] needs three products: NN(y, x, W) for the forward pass, TN(dW, x, dy) for the
+// gradient of W, and NT(dx, dy, W) for the gradient of x.
 //
-// All matrices are row-major and contiguous. Each element of C is summed with the index l of
-// the shared dimension ascending, beginning with what C held; AVX2 and AVX512 fuse each
-// multiplication with its addition, and have the same bits. Where C is one column of a
-// product NN, they add Dot's sum to it instead. A row of C therefore has the same bits in a
-// batch of one and of a thousand.
+// All matrices are row-major and contiguous. Each element of C starts from its old value and is summed in ascending
+// order of l, the index of the shared dimension. AVX2 and AVX512 fuse each multiplication with its addition, and give
+// the same bits. The exception is NN with a single column, where they add the result of Dot. A row of C therefore has
+// the same bits in a batch of any size.
 type Gemm struct {
 	level Level
-	b     []float32 // panels of B
-	a     []float32 // a tile of Aᵀ
-	half  []float32 // rows of A as bfloat16 has them
-	zeros []float32 // a row of C to begin with
+	b     []float32 // packed panels of B
+	a     []float32 // packed tile of Aᵀ
+	half  []float32 // rows of A, rounded to bfloat16
+	zeros []float32 // row of zeros, the initial value of C if there is no bias
 }
 
-// NewGemm returns the products at a level, which must be one of Levels.
+// NewGemm returns a Gemm for an instruction level, which must be one of Levels.
 func NewGemm(l Level) *Gemm { return &Gemm{level: l} }
 
 // matrix is an operand: element (i, j) is at v[i·rs + j·cs].
@@ -30,11 +29,11 @@ type matrix struct {
 
 func checkGemm(op string, m, n, k, c, a, b int) {
 	if m < 0 || n < 0 || k < 0 || c != m*n || a != m*k || b != k*n {
-		panic("kernel: " + op + ": slices do not have the lengths of their shapes")
+		panic("kernel: " + op + ": slice lengths do not match the shapes")
 	}
 }
 
-// plain reports whether a product is for the plain loops: at their level, or empty.
+// plain reports whether a product uses the plain Go loops: if the level is Generic, or the product is empty.
 func (g *Gemm) plain(m, n, k int) bool {
 	return g.level == Generic || m == 0 || n == 0 || k == 0
 }
@@ -59,7 +58,7 @@ func (g *Gemm) TN(c, a, b []float32, m, n, k int) {
 	case g.plain(m, n, k):
 		gemmTN(c, a, b, m, n, k)
 	case n == 1:
-		g.multiply(c, matrix{b, k, 1}, matrix{a, m, 1}, 1, m, k) // Cᵀ = Bᵀ·A, the same sums
+		g.multiply(c, matrix{b, k, 1}, matrix{a, m, 1}, 1, m, k) // compute Cᵀ = Bᵀ·A, which has the same sums
 	default:
 		g.multiply(c, matrix{a, 1, m}, matrix{b, n, 1}, m, n, k)
 	}
@@ -84,7 +83,7 @@ func (g *Gemm) NT(c, a, b []float32, m, n, k int) {
 
 // gemmNN is Gemm.NN in plain Go: C[i,j] += Σₗ A[i,l]·B[l,j], with C [m × n], A [m × k], B [k × n].
 func gemmNN(c, a, b []float32, m, n, k int) {
-	if n == 1 { // a column vector, one dependent sum per row
+	if n == 1 { // B is a column vector, so each row is one sequential sum
 		for i := range m {
 			row := a[i*k : (i+1)*k]
 			s := c[i]
@@ -167,8 +166,7 @@ func gemmNT(c, a, b []float32, m, n, k int) {
 	}
 }
 
-// grow returns a slice of length n, s itself where it is large enough. Its contents are
-// unspecified.
+// grow returns a slice of length n, reusing s if its capacity suffices. The contents are unspecified.
 func grow[T any](s []T, n int) []T {
 	if cap(s) < n {
 		return make([]T, n)

@@ -4,24 +4,24 @@ package kernel
 
 import "unsafe"
 
-// How a product is cut up. None of it changes a bit: whatever the tile, an element's sum runs
-// over the same l in the same order.
+// Blocking parameters of a product. They do not affect the result's bits, because each element is summed in the same
+// order in any tile.
 const (
-	// At most this many columns of B are packed at once, into panels one tile wide.
+	// breadth is the maximum number of columns of B that are packed at once, into panels one tile wide.
 	breadth = 512
-	// Below this many rows of A, packing B costs more than it saves.
+	// packRows is the number of rows of A below which packing B costs more than it saves.
 	packRows = 24
 )
 
-// tiling is the shape of a level's micro-kernels: at most rows × width, vectors of lanes.
+// tiling describes a level's micro-kernels. A tile has at most rows × width elements, and a vector has lanes elements.
 type tiling struct {
 	level              Level
 	rows, width, lanes int
-	// Up to tallest rows may instead be wide columns wide.
+	// A tile with at most tallest rows may instead have wide columns.
 	tallest, wide int
 
-	half  bool // A and B hold pairs of bfloat16
-	flush bool // AVX512: denormal values are taken as zeros
+	half  bool // true if A and B hold pairs of bfloat16
+	flush bool // true if denormal values are treated as zero; AVX512 only
 }
 
 func (l Level) tiling() tiling {
@@ -31,16 +31,16 @@ func (l Level) tiling() tiling {
 	return tiling{level: l, rows: 6, width: 16, lanes: 8, tallest: 2, wide: 32}
 }
 
-// multiply adds A·B to C, with A [m × k], B [k × n], C [m × n] contiguous; none is empty.
+// multiply adds A·B to C, with A [m × k], B [k × n] and a contiguous C [m × n]. No matrix may be empty.
 func (g *Gemm) multiply(c []float32, a, b matrix, m, n, k int) {
 	t := g.level.tiling()
 	if b.cs == 1 && m < packRows {
 		step := k
 		if m > t.tallest {
-			step = max(blockValues/n, 64) // rows of B that the next row of tiles finds in the cache
+			step = max(blockValues/n, 64) // use only as many rows of B as stay in the cache for the next row of tiles
 		}
-		// Tiles go down B by columns, which no processor foresees; with few rows of A it soon has several of B's
-		// in hand by itself.
+		// Tiles read B column by column, which hardware prefetchers do not predict. With few rows of A, the processor
+		// overlaps several loads of B without help.
 		ahead := m > t.tallest && (t.level == AVX2 || t.highest(m) > 7)
 		for l := 0; l < k; l += step {
 			s := tile{n: n, k: min(step, k-l), ldc: n, ras: a.rs, cas: a.cs, ldb: b.rs, step: 1}
@@ -57,10 +57,10 @@ func (g *Gemm) multiply(c []float32, a, b matrix, m, n, k int) {
 	g.multiplyPacked(c, a, b, m, n, k)
 }
 
-// turnedRow adds a·Bᵀ to the one row c, with B [n × k], by turning blocks of B in registers: packing all
-// of it would cost more than the product.
+// turnedRow adds a·Bᵀ to the single row c, with B [n × k]. It transposes blocks of B in registers, because packing
+// all of B would cost more than the product.
 func (g *Gemm) turnedRow(c, a, b []float32, n, k int) {
-	const high = 16 // rows of a block
+	const high = 16 // number of rows in a block
 	wide, dot := 16, turnedDot512x16
 	if g.level == AVX2 {
 		wide, dot = 8, turnedDot256
@@ -71,7 +71,8 @@ func (g *Gemm) turnedRow(c, a, b []float32, n, k int) {
 	}
 	g.a = grow(g.a, high*wide+wide+high)
 	block, last, end := g.a[:high*wide], g.a[high*wide:][:wide], g.a[high*wide+wide:][:high]
-	// each calls do for blocks of rows from j on and their sums. The last block begins where it ends with B.
+	// each calls do for every block of rows from j on, with a pointer to the block's sums. The last block is shifted
+	// back so that it ends at B's last row.
 	each := func(j int, do func(j int, sums *float32)) {
 		for ; j+high <= n; j += high {
 			do(j, &c[j])
@@ -87,14 +88,14 @@ func (g *Gemm) turnedRow(c, a, b []float32, n, k int) {
 	if blocks := k / wide; blocks > 0 {
 		j := 0
 		if g.level == AVX512 {
-			for ; j+2*high <= n; j += 2 * high { // one block's sums wait for each other, those of two do not
+			for ; j+2*high <= n; j += 2 * high { // two blocks at a time hide the latency of the dependent additions
 				turnedDot512x32(&c[j], &a[0], &b[j*k], blocks, 4*k)
 			}
 		}
 		each(j, func(j int, sums *float32) { dot(sums, &a[0], &b[j*k], blocks, 4*k) })
 	}
 	if rest := k % wide; rest > 0 {
-		// Beyond k, products of 0 and -0 change no sum.
+		// Pad beyond k with products of 0 and -0, which change no sum.
 		clear(last[copy(last, a[k-rest:k]):])
 		each(0, func(j int, sums *float32) {
 			for i := range high {
@@ -108,13 +109,13 @@ func (g *Gemm) turnedRow(c, a, b []float32, n, k int) {
 	}
 }
 
-// highest is how many rows the first tile of rowTiles has.
+// highest returns the number of rows in the first, and tallest, tile of rowTiles.
 func (t tiling) highest(m int) int {
 	count := (m + t.rows - 1) / t.rows
 	return (m + count - 1) / count
 }
 
-// rowTiles cuts m rows into as few tiles as possible, of sizes as equal as possible.
+// rowTiles divides m rows into as few tiles as possible, with nearly equal sizes, and calls do for each.
 func (t tiling) rowTiles(m int, do func(i, rows int)) {
 	count := (m + t.rows - 1) / t.rows
 	base, extra := m/count, m%count
@@ -128,8 +129,8 @@ func (t tiling) rowTiles(m int, do func(i, rows int)) {
 	}
 }
 
-// tile says how a row of tiles lies in memory. Lengths and strides count values; B's column
-// j begins at step·j where j is a multiple of the tile's width.
+// tile describes the memory layout of a row of tiles. Lengths and strides count values. If j is a multiple of the tile
+// width, column j of B begins at step·j.
 type tile struct {
 	rows, n, k         int
 	ldc, ras, cas, ldb int
@@ -171,7 +172,7 @@ func (t tiling) pass(c, a, b []float32, s tile) {
 // masks256[8-n:] selects the first n of 8 lanes.
 var masks256 = [16]int32{-1, -1, -1, -1, -1, -1, -1, -1}
 
-// packB copies rows l… and columns j… of B into panels of a tile's width, zeros beyond.
+// packB copies the kb × nb block of B at row l and column j into panels of one tile's width, padded with zeros.
 func (g *Gemm) packB(b matrix, l, j, kb, nb int) {
 	t := g.level.tiling()
 	g.b = grow(g.b, (nb+t.width-1)/t.width*t.width*kb)
@@ -187,14 +188,14 @@ func (g *Gemm) packB(b matrix, l, j, kb, nb int) {
 	}
 }
 
-// packTransposed writes panel[l·stride + i] = src[i·rs + l] for i below width, zeros beyond.
+// packTransposed writes panel[l·stride + i] = src[i·rs + l] for i < width, and pads with zeros.
 func packTransposed(panel, src []float32, rs, stride, width, kb int) {
 	blocks := kb / 8
 	i := 0
 	for ; i+8 <= width && blocks > 0; i += 8 {
 		transpose8(&panel[i], &src[i*rs], blocks, 4*stride, 4*rs)
 	}
-	done := i // columns whose first 8·blocks rows are there
+	done := i // number of columns whose first 8·blocks rows are already packed
 	for i := range width {
 		from := 0
 		if i < done {

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// product is one of the three, with how it addresses A and B.
+// product describes one of NN, NT and TN, and how it indexes A and B.
 type product struct {
 	name string
 	gemm func(g *Gemm, c, a, b []float32, m, n, k int)
@@ -29,7 +29,7 @@ var products = []product{
 		func(b []float32, l, j, n, k int) float32 { return b[j*k+l] }},
 }
 
-// checkProduct compares with float64, and bit for bit with the order that the comment states.
+// checkProduct compares a product with a float64 result, and bit for bit with the documented order of summation.
 func checkProduct(t interface{ Fatalf(string, ...any) }, p product, g *Gemm, r *rand.Rand, m, n, k int) (intact func(*testing.T)) {
 	a, _ := guarded(r, m*k)
 	b, _ := guarded(r, k*n)
@@ -61,8 +61,8 @@ func checkProduct(t interface{ Fatalf(string, ...any) }, p product, g *Gemm, r *
 	return intact
 }
 
-// fma returns x·y + z rounded once: the product is exact in float64, and a sum rounded to odd
-// there rounds to float32 as the exact one does (Boldo, Melquiond, 2008).
+// fma returns x·y + z with a single rounding. The product is exact in float64, and a float64 sum rounded to odd rounds
+// to the same float32 as the exact sum (Boldo, Melquiond, 2008).
 func fma(x, y, z float32) float32 {
 	p := float64(x) * float64(y)
 	s := p + float64(z)
@@ -88,7 +88,7 @@ func TestGemmEveryLength(t *testing.T) {
 					checkProduct(t, p, g, r, s[0], s[1], s[2])(t)
 				}
 			}
-			// Beyond one block, wide tiles, and a last panel of each kind.
+			// These shapes cover several blocks, wide tiles, and each kind of last panel.
 			for _, s := range [][3]int{{25, 33, 801}, {25, 601, 9}, {2, 300, 11}, {1, 141, 3}, {50, 17, 390}, {13, 530, 2}} {
 				checkProduct(t, p, g, r, s[0], s[1], s[2])(t)
 			}
@@ -110,7 +110,7 @@ func TestGemmProperty(t *testing.T) {
 	}
 }
 
-// A column's element is Dot's, whatever the rows beside it.
+// In a product with one column, each element equals the result of Dot, regardless of the other rows.
 func TestGemmOfOneColumnIsDot(t *testing.T) {
 	for _, level := range Levels()[1:] {
 		r := rand.New(rand.NewPCG(4, 4))
@@ -129,8 +129,7 @@ func TestGemmOfOneColumnIsDot(t *testing.T) {
 	}
 }
 
-// A row of C has the same bits whatever the rows beside it, and the same product the same
-// bits whoever computed before with the same memory.
+// A row of C has the same bits regardless of the other rows, and regardless of earlier products by the same Gemm.
 func TestGemmOfPartsOfABatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		level := rapid.SampledFrom(Levels()).Draw(t, "level")
@@ -156,15 +155,15 @@ func TestGemmOfPartsOfABatch(t *testing.T) {
 	})
 }
 
-// The shapes of a DeepFM over 26 fields of 16 and 13 numbers, layers 256 and 128, and of a
-// DLRM's bottom layers.
+// BenchmarkGemm uses the shapes of a DLRM's bottom layers, and of a DeepFM with 26 embeddings of length 16, 13 numbers,
+// and layers of 256 and 128 units.
 func BenchmarkGemm(b *testing.B) {
 	r := rand.New(rand.NewPCG(3, 3))
 	for _, level := range Levels() {
 		g := NewGemm(level)
 		for _, s := range [][3]int{{512, 256, 429}, {2048, 256, 429}, {2048, 128, 256}, {512, 64, 160}, {2048, 512, 13}, {2048, 1, 128}, {1, 256, 429}} {
 			for _, p := range products {
-				m, n, k := s[0], s[1], s[2] // of the forward product
+				m, n, k := s[0], s[1], s[2] // dimensions of the forward product
 				switch p.name {
 				case "TN":
 					m, k = k, m

@@ -2,13 +2,12 @@ package kernel
 
 import "fmt"
 
-// Level is an instruction level. Its methods are the package's inner loops at that level; the
-// zero Level is Generic. Bits are equal within a level, and between levels the results agree
-// within the rounding of their sums: AVX2 and AVX512 fuse the multiplication with the
-// addition, and Dot uses more partial sums the wider the vectors are.
+// Level is an instruction level. Its methods are the package's inner loops at that level; the zero Level is Generic.
+// Results are bit-identical within a level. Between levels they differ only by rounding: AVX2 and AVX512 fuse
+// multiplication and addition, and Dot uses more partial sums with wider vectors.
 type Level uint8
 
-// Levels. A build with the tag noasm, or for another processor than amd64, has Generic alone.
+// The instruction levels. A build with the tag noasm, or for an architecture other than amd64, has only Generic.
 const (
 	Generic Level = iota // plain Go
 	AVX2                 // AVX2 and FMA
@@ -17,7 +16,7 @@ const (
 
 var levelNames = [...]string{"generic", "avx2", "avx512"}
 
-// String is the level's name in a numeric profile.
+// String returns the level's name as used in a numeric profile.
 func (l Level) String() string {
 	if int(l) < len(levelNames) {
 		return levelNames[l]
@@ -25,7 +24,7 @@ func (l Level) String() string {
 	return fmt.Sprintf("level %d", uint8(l))
 }
 
-// ParseLevel is the inverse of String; ok is false for another name.
+// ParseLevel is the inverse of String. ok is false if the name is unknown.
 func ParseLevel(name string) (l Level, ok bool) {
 	for l, s := range levelNames {
 		if s == name {
@@ -35,8 +34,7 @@ func ParseLevel(name string) (l Level, ok bool) {
 	return Generic, false
 }
 
-// Best is the highest level that this machine and build have. Each level below it is there
-// too.
+// Best returns the highest level that this machine and build support. All lower levels are supported too.
 func Best() Level { return best() }
 
 // Levels lists the levels of this machine and build, ascending, Generic first.

@@ -4,7 +4,7 @@ package kernel
 
 func best() Level { return Generic }
 
-const absent = "kernel: this build has the generic level alone"
+const absent = "kernel: this build has only the generic level"
 
 func dotAt(Level, []float32, []float32) float32                             { panic(absent) }
 func squaresAt(Level, []float32, []float32)                                 { panic(absent) }

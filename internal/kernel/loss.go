@@ -25,9 +25,8 @@ func Softplus(x float32) float32 {
 	return float32(max(v, 0) + Log1p(Exp(-math.Abs(v))))
 }
 
-// LogLoss returns the negative log-likelihood of label y in [0,1] under the logit x:
-// ln(1+eˣ) - y·x. It is finite for finite x, and for y of 0 and 1 it keeps full relative
-// precision however small it is.
+// LogLoss returns the negative log-likelihood of label y in [0,1] under the logit x: ln(1+eˣ) - y·x. It is finite for
+// finite x. If y is 0 or 1, it keeps full relative precision even for tiny losses.
 func LogLoss(x, y float32) float32 {
 	switch y {
 	case 0:
@@ -68,7 +67,7 @@ func SoftmaxLoss(x []float32, y int) float32 {
 	return float32(Log(sum) + (m - float64(x[y])))
 }
 
-// maxOf returns the largest of x; a NaN may be passed over, and shows in what is subtracted
+// maxOf returns the largest element of x. It may skip a NaN, which still propagates when callers subtract the maximum
 // from it.
 func maxOf(x []float32) float64 {
 	m := x[0]

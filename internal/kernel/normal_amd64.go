@@ -2,7 +2,7 @@
 
 package kernel
 
-// normalsAt writes the first numbers, as many as it returns.
+// normalsAt writes the leading numbers that fill whole vectors, and returns their count.
 func normalsAt(l Level, dst []float32, bits []uint64, scale float32) int {
 	done := 0
 	if n := len(dst) / 16; l == AVX512 && n > 0 {

@@ -13,7 +13,7 @@ func TestNormalsAgreeBitForBit(t *testing.T) {
 	for i := range bits {
 		bits[i] = r.Uint64()
 	}
-	// The ends of both ranges, powers of two, and where a number's logarithm is reduced otherwise.
+	// Edge cases: the ends of both ranges, powers of two, and the boundaries of the logarithm's range reduction.
 	edges := []uint64{0, 1, 1<<32 - 1, 1 << 31, 1<<31 - 1, 1 << 30, 3 << 30, 0xb504f333, 0xb504f334, 0x5a827999, 0x5a82799a}
 	for i, hi := range edges {
 		for j, lo := range edges {

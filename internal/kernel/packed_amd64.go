@@ -4,43 +4,43 @@ package kernel
 
 import "math"
 
-// Large products go by tiles of C, of a level's tiling. The rows of A that a tile needs are packed as they
-// are read one step of l after the other, as many values for each as a whole tile has rows: rows that lie
-// a power of two apart would share a set of the first-level cache.
+// Large products are computed in tiles of C, as given by the level's tiling. The rows of A for a tile are packed in the
+// order in which they are read: for each l, one value per row of a full tile. Without packing, rows that are a power of
+// two apart would map to the same set of the L1 cache.
 const (
-	// A block of B of this many values stays in the second-level cache while tiles pass over it.
+	// blockValues is the size of a block of B, in values, that stays in the L2 cache while the tiles pass over it.
 	blockValues = 1 << 16
-	// Packing writes up to this many values beyond a tile.
+	// tileSlack is the maximum number of values that packing writes past the end of a tile.
 	tileSlack = 15 * 12
 )
 
 // tileMasks[16-n:] selects the first n of 16 lanes.
 var tileMasks = [32]int32{-1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1, -1}
 
-// tiled is how a row of tiles of C ends: with relu max(0, sums), with y 0 where that is not positive.
-// Where start is not nil, sums begin with its values in place of those of C.
-type tiled struct {
+// tileOptions controls the start and end of the sums in a row of tiles. If start is not nil, sums begin with its values
+// instead of those of C. If relu is true, the result is max(0, sum). If y is not nil, the result is 0 wherever y ≤ 0.
+type tileOptions struct {
 	start, y []float32
 	relu     bool
 }
 
-// blockDepth cuts k into equal parts, so that such a block of B with n columns stays in the cache.
+// blockDepth divides k into equal parts and returns their size, so that a block of B with that many rows and n columns
+// stays in the cache.
 func blockDepth(n, k int) int {
 	most := min(max(blockValues/n, 64), maxDepth)
 	parts := max(1, (k+most-1)/most)
 	return ((k+parts-1)/parts + 3) &^ 3
 }
 
-// inPlace reports whether rows of A that are rs values apart are read where they are, for a product with n columns:
-// packing takes longer than it saves, unless rows of a tile share sets of the first-level cache, or at AVX-512 there
-// are many columns.
+// inPlace reports whether a product with n columns reads the rows of A, which are rs values apart, without packing
+// them. Packing pays off only if a tile's rows map to the same L1 cache sets, or at AVX-512 if there are many columns.
 func (t tiling) inPlace(rs, n int) bool {
 	return rs%512 != 0 && (t.level == AVX2 || n <= 8*t.width)
 }
 
-// rowOfTiles adds to the first n columns of rows of c, ldc apart, the product of a packed tile, or of rows of A
-// that are ras apart, and panels of B, which are step values apart.
-func (t tiling) rowOfTiles(c, a, b []float32, rows, n, k, ras, ldc, step int, end tiled) {
+// rowOfTiles adds A·B to the first n columns of the rows of c, which are ldc values apart. A is a packed tile if ras is
+// 0, and otherwise has rows that are ras values apart. The panels of B are step values apart.
+func (t tiling) rowOfTiles(c, a, b []float32, rows, n, k, ras, ldc, step int, end tileOptions) {
 	var start, y *float32
 	if end.start != nil {
 		start = &end.start[0]
@@ -93,8 +93,8 @@ func (t tiling) rowOfTiles(c, a, b []float32, rows, n, k, ras, ldc, step int, en
 	kernel(&c[0], &a[0], &b[0], k, 4*ldc, panels, 4*step, mask, start, y, relu)
 }
 
-// rowOfColumns is pass for columns of A that lie side by side and a B that is not packed. At AVX2 its columns are a
-// multiple of the tile's width.
+// rowOfColumns is like pass, for a column-major A and an unpacked B. At AVX2, the number of columns must be a multiple
+// of the tile width.
 func (t tiling) rowOfColumns(c, a, b []float32, s tile) {
 	panels := (s.n + t.width - 1) / t.width
 	if t.level == AVX2 {
@@ -115,7 +115,7 @@ func (t tiling) rowOfColumns(c, a, b []float32, s tile) {
 	kernel(&c[0], &a[0], &b[0], s.k, 4*s.cas, 4*s.ldb, 4*s.ldc, panels, 4*t.width, nil, nil, mask, 0)
 }
 
-// packTile packs kb values of each of rows of A, rs apart.
+// packTile packs kb values from each of the given rows of A, which are rs values apart.
 func (t tiling) packTile(tile, src []float32, rs, rows, kb int) {
 	if t.level == AVX512 {
 		interleave512(&tile[0], &src[0], kb, 4*rs, rows)
@@ -132,7 +132,8 @@ func (t tiling) packTile(tile, src []float32, rs, rows, kb int) {
 	}
 }
 
-// packTileT packs the first rows columns of kb rows of Aᵀ, rs apart.
+// packTileT packs a tile from Aᵀ. It takes the first rows values from each of kb source rows, which are rs values
+// apart.
 func (t tiling) packTileT(tile, src []float32, rs, rows, kb int) {
 	if t.level == AVX512 {
 		pack512(&tile[0], &src[0], kb, 4*t.rows, 4*rs, 1<<rows-1, 0)
@@ -140,7 +141,7 @@ func (t tiling) packTileT(tile, src []float32, rs, rows, kb int) {
 	}
 	at := 0
 	if kb > 1 && rs >= 8 {
-		// Eight values are copied for each l, the next l's over the last two.
+		// Eight values are copied for each l. The copy for the next l overwrites the last two.
 		at = kb - 1
 		pack256(&tile[0], &src[0], at, 4*t.rows, 4*rs)
 	}
@@ -149,14 +150,14 @@ func (t tiling) packTileT(tile, src []float32, rs, rows, kb int) {
 	}
 }
 
-// multiplyPacked is multiply where packing pays.
+// multiplyPacked implements multiply for products that are large enough for packing to pay off.
 func (g *Gemm) multiplyPacked(c []float32, a, b matrix, m, n, k int) {
 	t := g.level.tiling()
-	// Rows of C whose tiles of Aᵀ are packed one after the other, since these share cache lines.
+	// group is the number of rows of C whose tiles of Aᵀ are packed together, because those tiles share cache lines.
 	group := 8 * t.rows
 	for j := 0; j < n; j += breadth {
 		nb := min(n-j, breadth)
-		step := max(blockDepth(nb, k), 256) // else C is read and written too often for what B costs
+		step := max(blockDepth(nb, k), 256) // smaller steps would read and write C too often
 		for l := 0; l < k; l += step {
 			kb := min(k-l, step)
 			g.packB(b, l, j, kb, nb)
@@ -165,7 +166,7 @@ func (g *Gemm) multiplyPacked(c []float32, a, b matrix, m, n, k int) {
 				count := min(group, m-from)
 				if a.cs == 1 && t.inPlace(a.rs, nb) {
 					t.rowTiles(count, func(i, rows int) {
-						t.rowOfTiles(c[(from+i)*n+j:], a.v[(from+i)*a.rs+l:], g.b, rows, nb, kb, a.rs, n, t.width*kb, tiled{})
+						t.rowOfTiles(c[(from+i)*n+j:], a.v[(from+i)*a.rs+l:], g.b, rows, nb, kb, a.rs, n, t.width*kb, tileOptions{})
 					})
 					continue
 				}
@@ -181,7 +182,7 @@ func (g *Gemm) multiplyPacked(c []float32, a, b matrix, m, n, k int) {
 				})
 				at = g.a
 				t.rowTiles(count, func(i, rows int) {
-					t.rowOfTiles(c[(from+i)*n+j:], at, g.b, rows, nb, kb, 0, n, t.width*kb, tiled{})
+					t.rowOfTiles(c[(from+i)*n+j:], at, g.b, rows, nb, kb, 0, n, t.width*kb, tileOptions{})
 					at = at[kb*t.rows:]
 				})
 			}
@@ -189,7 +190,7 @@ func (g *Gemm) multiplyPacked(c []float32, a, b matrix, m, n, k int) {
 	}
 }
 
-// noBias returns n zeros or more.
+// noBias returns a slice of at least n zeros.
 func (g *Gemm) noBias(n int) []float32 {
 	for len(g.zeros) < n {
 		g.zeros = append(g.zeros, 0)
@@ -197,7 +198,7 @@ func (g *Gemm) noBias(n int) []float32 {
 	return g.zeros
 }
 
-// multiplyPanels is product at a level of vectors.
+// multiplyPanels implements Gemm.product for the vector levels.
 func (g *Gemm) multiplyPanels(c, a []float32, b *Panels, m int, bias []float32, relu bool, y []float32) {
 	if b.paired {
 		g.multiplyPairs(c, a, b, m, bias, relu, y)
@@ -227,7 +228,7 @@ func (g *Gemm) multiplyPanels(c, a []float32, b *Panels, m int, bias []float32, 
 	for l := 0; l < k; l += step {
 		kb := min(k-l, step)
 		t.rowTiles(m, func(i, rows int) {
-			var end tiled
+			var end tileOptions
 			if l == 0 {
 				end.start = bias
 			}
@@ -246,7 +247,7 @@ func (g *Gemm) multiplyPanels(c, a []float32, b *Panels, m int, bias []float32, 
 	}
 }
 
-// transposedPanels is WeightGrad at a level of vectors.
+// transposedPanels implements WeightGrad for the vector levels.
 func (g *Gemm) transposedPanels(c, a []float32, b *Panels, m, from, to int) {
 	if b.paired {
 		g.transposedPairs(c, a, b, m, from, to)
@@ -270,18 +271,18 @@ func (g *Gemm) transposedPanels(c, a []float32, b *Panels, m, from, to int) {
 		})
 		at = g.a
 		t.rowTiles(to-from, func(i, rows int) {
-			t.rowOfTiles(c[(from+i)*n:], at, b.v[l*t.width:], rows, n, kb, 0, n, t.width*k, tiled{})
+			t.rowOfTiles(c[(from+i)*n:], at, b.v[l*t.width:], rows, n, kb, 0, n, t.width*k, tileOptions{})
 			at = at[kb*t.rows:]
 		})
 	}
 }
 
-// swapTileT is packTileT of units l… of A [k × m], whose columns it begins at i, for bfloat16.
+// swapTileT is the bfloat16 form of packTileT. It packs kb rows of A [k × m] from row l on, starting at column i.
 func (t tiling) swapTileT(tile, a []float32, m, i, rows, l, kb, k int) {
-	whole := 0 // units that vectors do
+	whole := 0 // number of rows that the vector code handles
 	if l&1 == 0 && m >= 8 {
-		// As in packTileT the next unit's values come over the last ones, and nothing beyond a tile or A is
-		// touched. Of a tile of more than eight rows the upper ones go first.
+		// As in packTileT, each copy overwrites the excess values of the previous one, and nothing outside the tile or
+		// A is accessed. In a tile of more than eight rows, the higher rows are therefore copied first.
 		if pairs := min(kb, k-l)/2 - 1; pairs > 0 {
 			whole = 2 * pairs
 			for r := (rows - 1) &^ 7; r >= 0; r -= 8 {

@@ -2,13 +2,14 @@
 
 package kernel
 
-// Products by the bfloat16 instructions of AVX-512, which take two steps of l at once. Rows of A stay as
-// they lie, rounded; whether packing them by tiles as for float32 pays has not been measured.
+// This file computes products with the bfloat16 instructions of AVX-512, which process two steps of l at once. Rows of
+// A are rounded but keep their layout. Whether packing them into tiles pays off, as it does for float32, has not been
+// measured.
 
-// A copied tile of Aᵀ has rows of one 512-bit vector.
+// tileStride is the row length of a copied tile of Aᵀ: one 512-bit vector.
 const tileStride = 16
 
-// depthOf cuts k into equal parts of at most maxDepth.
+// depthOf divides k into equal parts of at most maxDepth, and returns their size.
 func depthOf(k int) int {
 	parts := max(1, (k+maxDepth-1)/maxDepth)
 	return (k + parts - 1) / parts
@@ -57,7 +58,8 @@ func (g *Gemm) transposedPairs(c, a []float32, b *Panels, m, from, to int) {
 	}
 }
 
-// pairTileT copies columns i… of units l… of A [k × m] to g.a, tileStride apart.
+// pairTileT copies a tile of A [k × m] to g.a as bfloat16 pairs, tileStride values apart. The tile starts at column i
+// and at the pair of rows l.
 func (g *Gemm) pairTileT(a []float32, b *Panels, m, i, rows, l, kb int) {
 	g.a = grow(g.a, kb*tileStride)
 	count := min(2*kb, b.k-2*l)

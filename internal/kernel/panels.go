@@ -5,41 +5,42 @@ import (
 	"math"
 )
 
-// Precision is that of the factors of products; sums are float32 at either.
+// Precision is the precision of a product's operands. Sums are always float32.
 type Precision uint8
 
-// Precisions.
+// The supported precisions.
 const (
 	Float32 Precision = iota
-	// BFloat16 rounds both factors to bfloat16, the upper half of a float32, ties to even, denormal
-	// values to 0. The index l of a sum runs 1, 0, 3, 2, 5, 4 …, and a shared dimension of odd length
-	// is followed by a product of zeros. Products of bfloat16 are exact in float32, so fused or not
-	// makes no difference, and levels differ only where a sum is denormal: AVX512 alone takes that
-	// for 0. It uses VDPBF16PS where the processor has it, with the same bits as where not.
+	// BFloat16 rounds both operands to bfloat16, the upper half of a float32. Ties round to even, and denormal values
+	// become 0. The index l of a sum runs 1, 0, 3, 2, 5, 4 …, and a shared dimension of odd length is padded with a
+	// product of zeros.
+	//
+	// Products of bfloat16 values are exact in float32, so fusing makes no difference. Levels differ only if a sum is
+	// denormal, which AVX512 alone treats as 0. AVX512 uses VDPBF16PS if the processor has it, and gives the same bits
+	// without it.
 	BFloat16
 )
 
-// Panels is the right operand B [k × n] of products, laid out once for many of them. It belongs
-// to whoever fills it; products only read it, and may do so at the same time. The zero value is
-// ready for Reset.
+// Panels is the right operand B [k × n] of matrix products, packed once for use in many. The code that fills it owns
+// it. Products only read it, and may do so concurrently. The zero value is ready for Reset.
 type Panels struct {
-	level     Level
-	precision Precision
-	n, k      int
-	units     int  // rows of v: k, or at BFloat16 half as many pairs or k rounded up to even
-	paired    bool // v holds pairs of bfloat16
-	turned    bool // at Generic, v is Bᵀ [n × units]
-	v         []float32
-	row       []float32 // scratch of PackT
+	level      Level
+	precision  Precision
+	n, k       int
+	units      int  // number of rows of v: k, or at BFloat16 k rounded up to even, halved if paired
+	paired     bool // true if v holds pairs of bfloat16
+	transposed bool // true if v holds Bᵀ [n × units]; Generic only
+	v          []float32
+	row        []float32 // scratch buffer of PackT
 }
 
-// Reset makes p the panels of a B of k × n at a level and a precision, its contents unspecified.
+// Reset sizes p for a k × n matrix B at the given level and precision. Its contents are unspecified.
 func (p *Panels) Reset(level Level, precision Precision, n, k int) {
 	p.reset(level, precision, n, k, level == AVX512 && precision == BFloat16 && hasPairs())
 }
 
 func (p *Panels) reset(level Level, precision Precision, n, k int, paired bool) {
-	p.level, p.precision, p.n, p.k, p.units, p.paired, p.turned = level, precision, n, k, k, paired, false
+	p.level, p.precision, p.n, p.k, p.units, p.paired, p.transposed = level, precision, n, k, k, paired, false
 	if precision == BFloat16 {
 		p.units = (k + 1) &^ 1
 		if paired {
@@ -49,7 +50,7 @@ func (p *Panels) reset(level Level, precision Precision, n, k int, paired bool) 
 	p.v = grow(p.v, level.padded(n)*p.units)
 }
 
-// padded is n rounded up to whole panels.
+// padded returns n rounded up to a multiple of the panel width.
 func (l Level) padded(n int) int {
 	if l == Generic {
 		return n
@@ -58,7 +59,7 @@ func (l Level) padded(n int) int {
 	return (n + w - 1) / w * w
 }
 
-// width is the number of columns of a panel.
+// width returns the number of columns in a panel.
 func (l Level) width() int {
 	if l == AVX512 {
 		return 32
@@ -75,13 +76,13 @@ func (p *Panels) Pack(b []float32) {
 	if len(b) != p.k*p.n {
 		panic("kernel: Pack: the slice is not " + p.String())
 	}
-	p.turned = false
+	p.transposed = false
 	p.PutRows(0, b)
 }
 
-// PutRows fills rows at… of B from consecutive rows of n values. At BFloat16, at is even, and so
-// is the number of rows unless they are the last. Different rows may be put at the same time.
-// Panels that PackT filled need a Reset first.
+// PutRows fills B from row at on, with consecutive rows of n values. At BFloat16, at must be even, and so must the
+// number of rows unless they are the last ones. Different rows may be filled concurrently. Panels that PackT has filled
+// need a Reset first.
 func (p *Panels) PutRows(at int, rows []float32) {
 	if p.n == 0 || p.k == 0 {
 		return
@@ -119,7 +120,7 @@ func (p *Panels) PackT(b []float32) {
 		p.turnPanels(b)
 		return
 	}
-	p.turned = true
+	p.transposed = true
 	if p.precision == Float32 {
 		copy(p.v, b)
 		return
@@ -129,8 +130,8 @@ func (p *Panels) PackT(b []float32) {
 	}
 }
 
-// swapRows writes rows rounded to bfloat16, each two of them in the order of sums; a last single
-// one after zeros. Rows of dst are stride apart.
+// swapRows writes rows rounded to bfloat16, with each pair of rows swapped into summation order. An odd last row is
+// preceded by a row of zeros. The rows of dst are stride values apart.
 func swapRows(dst, rows []float32, count, n, stride int) {
 	for l := range (count + 1) &^ 1 {
 		d := dst[(l^1)*stride:][:n]
@@ -144,8 +145,8 @@ func swapRows(dst, rows []float32, count, n, stride int) {
 	}
 }
 
-// swapPairs writes src rounded to bfloat16 in the order of sums; dst has an even length, and ends
-// with src's last value and a zero before it where that has an odd one.
+// swapPairs writes src rounded to bfloat16, with each pair of values swapped into summation order. dst has an even
+// length. If src has an odd length, dst ends with a zero and then src's last value.
 func swapPairs(dst, src []float32) {
 	for l := range dst {
 		v := float32(0)
@@ -156,8 +157,7 @@ func swapPairs(dst, src []float32) {
 	}
 }
 
-// toBFloat16 rounds to a value of bfloat16, ties to even. Denormal values become 0 of their sign,
-// NaN stays NaN.
+// toBFloat16 rounds x to bfloat16, with ties to even. A denormal value becomes 0 with the same sign, and NaN stays NaN.
 func toBFloat16(x float32) float32 {
 	b := math.Float32bits(x)
 	switch {
@@ -180,8 +180,9 @@ func (g *Gemm) checkPanels(op string, b *Panels, m, c, a int) {
 	}
 }
 
-// Dense is a layer: C = bias + A·B, and with relu max(0, that), NaN for NaN. C is [m × n], A
-// [m × k], bias [n] or nil for zeros. Elements are summed as those of NT, beginning with the bias.
+// Dense computes a layer: C = bias + A·B. If relu is true, it then applies max(0, ·), which keeps NaN. C is [m × n], A
+// is [m × k], and bias is [n], or nil for zeros. Elements are summed in the same order as in NT, starting with the
+// bias.
 func (g *Gemm) Dense(c, a []float32, b *Panels, bias []float32, m int, relu bool) {
 	g.checkPanels("Dense", b, m, len(c), len(a))
 	if bias != nil && len(bias) != b.n {
@@ -190,9 +191,9 @@ func (g *Gemm) Dense(c, a []float32, b *Panels, bias []float32, m int, relu bool
 	g.product(c, a, b, m, bias, relu, nil)
 }
 
-// Back is the gradient by a layer's input: C = A·B, and with y, the output of a rectified layer
-// before, 0 where y ≤ 0. C is [m × n], A [m × k], y [m × n] or nil. Elements are summed as those
-// of NT, beginning with 0.
+// Back computes the gradient of a layer's input: C = A·B. If y, the output of the preceding ReLU layer, is not nil, C
+// is 0 wherever y ≤ 0. C and y are [m × n], and A is [m × k]. Elements are summed in the same order as in NT, starting
+// with 0.
 func (g *Gemm) Back(c, a []float32, b *Panels, m int, y []float32) {
 	g.checkPanels("Back", b, m, len(c), len(a))
 	if y != nil && len(y) != len(c) {
@@ -221,7 +222,7 @@ func (g *Gemm) product(c, a []float32, b *Panels, m int, bias []float32, relu bo
 	}
 	switch {
 	case b.units == 0:
-	case b.turned:
+	case b.transposed:
 		gemmNT(c, a, b.v, m, b.n, b.units)
 	default:
 		gemmNN(c, a, b.v, m, b.n, b.units)
@@ -229,7 +230,7 @@ func (g *Gemm) product(c, a []float32, b *Panels, m int, bias []float32, relu bo
 	g.level.finish(c, relu, y)
 }
 
-// start writes what a row of sums begins with.
+// start initializes a row of sums with bias, or with zeros if bias is nil.
 func (l Level) start(c, bias []float32) {
 	if bias == nil {
 		clear(c)
@@ -238,7 +239,7 @@ func (l Level) start(c, bias []float32) {
 	}
 }
 
-// finish applies what follows on sums.
+// finish applies the optional ReLU and the optional mask y to the sums c.
 func (l Level) finish(c []float32, relu bool, y []float32) {
 	if relu {
 		l.ReLU(c, c)
@@ -248,9 +249,8 @@ func (l Level) finish(c []float32, relu bool, y []float32) {
 	}
 }
 
-// WeightGrad adds rows from … to-1 of a product: C[i,j] += Σₗ A[l,i]·B[l,j] for from ≤ i < to, with
-// C [m × n] and A [k × m]. Different rows may be computed at the same time, by a Gemm each.
-// Elements are summed as those of TN.
+// WeightGrad adds rows [from, to) of a product: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n] and A [k × m]. Different
+// rows may be computed concurrently, each goroutine with its own Gemm. Elements are summed in the same order as in TN.
 func (g *Gemm) WeightGrad(c, a []float32, b *Panels, m, from, to int) {
 	if g.level != b.level {
 		panic("kernel: WeightGrad: panels of another level")

@@ -6,8 +6,7 @@ import "golang.org/x/sys/cpu"
 
 func hasPairs() bool { return cpu.X86.HasAVX512BF16 && cpu.X86.HasAVX512BW }
 
-// maxDepth bounds the rows of B, and columns of A, that a pass goes over: a tile of A stays in
-// the first-level cache.
+// maxDepth bounds the rows of B, and thus the columns of A, in one pass, so that a tile of A stays in the L1 cache.
 const maxDepth = 512
 
 func (p *Panels) putPanels(at int, rows []float32, count int) {
@@ -31,13 +30,13 @@ func (p *Panels) putPanels(at int, rows []float32, count int) {
 	}
 }
 
-// swapPanels is putPanels for bfloat16 without its instructions.
+// swapPanels implements putPanels for bfloat16 on processors without bfloat16 instructions.
 func (p *Panels) swapPanels(at int, rows []float32, count int) {
 	w := p.level.width()
 	for j := 0; j < p.n; j += w {
 		panel := p.v[j*p.units+at*w : (j+w)*p.units]
 		width := min(p.n-j, w)
-		whole := 0 // rows that vectors do
+		whole := 0 // number of rows that the vector code handles
 		if width == w && count > 1 {
 			whole = count &^ 1
 			for i := 0; i < w; i += 8 {
@@ -56,7 +55,7 @@ func (p *Panels) swapPanels(at int, rows []float32, count int) {
 	}
 }
 
-// swapVectors is swapPairs, by vectors.
+// swapVectors is the vectorized form of swapPairs.
 func swapVectors(dst, src []float32) {
 	whole := len(src) &^ 7
 	if whole > 0 {
@@ -65,12 +64,12 @@ func swapVectors(dst, src []float32) {
 	swapPairs(dst[whole:], src[whole:])
 }
 
-// packRowsInto copies count rows of width values, rs apart, to rows of a panel, zeros beyond.
+// packRowsInto copies count rows of width values, rs apart, into a panel, and pads each row with zeros.
 func packRowsInto(level Level, panel, src []float32, count, rs, width int) {
 	w := level.width()
 	if level == AVX512 {
 		pack512(&panel[0], &src[0], count, 4*w, 4*rs, 1<<min(width, 16)-1, 1<<max(width-16, 0)-1)
-		if width <= 16 { // pack512 then leaves the second vector alone
+		if width <= 16 { // pack512 does not write the second vector in this case
 			for r := range count {
 				clear(panel[r*w+16 : (r+1)*w])
 			}
@@ -87,7 +86,7 @@ func packRowsInto(level Level, panel, src []float32, count, rs, width int) {
 	}
 }
 
-// pairPanel joins each two of count rows to pairs, a last single one with zeros.
+// pairPanel interleaves each two of count rows into bfloat16 pairs. An odd last row is paired with zeros.
 func pairPanel(panel, src []float32, pairs, count, rs, width int) {
 	const w = 32
 	m0, m1 := uint32(1<<min(width, 16)-1), uint32(1<<max(width-16, 0)-1)
@@ -128,14 +127,14 @@ func (p *Panels) turnPanels(b []float32) {
 	}
 }
 
-// tiling is that of products with p.
+// tiling returns the tiling for products with p.
 func (p *Panels) tiling() tiling {
 	t := p.level.tiling()
 	t.half, t.flush = p.paired, t.level == AVX512 && p.precision == BFloat16 && !p.paired
 	return t
 }
 
-// passes runs the micro-kernels of one row of tiles over panels, rows l… of them.
+// passes runs the micro-kernels for one row of tiles over the panels b, starting at their row l.
 func (t tiling) passes(c, a []float32, b *Panels, l int, s tile) {
 	s.ldb, s.step = t.width, b.units
 	t.pass(c, a, b.v[l*t.width:], s)
@@ -143,7 +142,7 @@ func (t tiling) passes(c, a []float32, b *Panels, l int, s tile) {
 
 func (g *Gemm) columnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 	t := g.level.tiling()
-	run := t.pass // which knows when columns pay at AVX2
+	run := t.pass // at AVX2, pass decides whether the column kernels pay off
 	if t.level == AVX512 {
 		run = t.rowOfColumns
 	}
@@ -160,7 +159,7 @@ func (g *Gemm) partNN(c []float32, ldc int, a []float32, b *Panels, m int, part 
 	v := b.v[part.Column*b.units+part.Row*t.width:]
 	if m < t.rows || n%t.width != 0 {
 		t.rowTiles(m, func(i, rows int) {
-			t.rowOfTiles(c[i*ldc:], a[i*k:], v, rows, n, k, k, ldc, step, tiled{start: start})
+			t.rowOfTiles(c[i*ldc:], a[i*k:], v, rows, n, k, k, ldc, step, tileOptions{start: start})
 		})
 		return
 	}

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestRoundingByVectors compares what vectors round with toBFloat16, for each upper half that a value can
-// have and the lower halves where rounding turns.
+// TestRoundingByVectors compares the vectorized rounding with toBFloat16, for every upper half of a float32 and the
+// lower halves at which rounding changes direction.
 func TestRoundingByVectors(t *testing.T) {
 	if Best() < AVX2 {
 		t.Skip("this processor lacks AVX2")

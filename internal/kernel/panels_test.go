@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// form is how panels compute: a level, a precision, and whether by bfloat16 instructions.
+// form is one configuration of Panels: a level, a precision, and whether bfloat16 instructions are used.
 type form struct {
 	level     Level
 	precision Precision
@@ -24,7 +24,7 @@ func (f form) panels(n, k int) *Panels {
 	return p
 }
 
-// forms lists those of this machine and build.
+// forms lists the configurations that this machine and build support.
 func forms() []form {
 	var all []form
 	for _, l := range Levels() {
@@ -36,7 +36,7 @@ func forms() []form {
 	return all
 }
 
-// sum is one element in the order that the comments state, beginning with s.
+// sum computes one element in the documented order of summation, starting with s.
 func (f form) sum(s float32, k int, a, b func(l int) float32) float32 {
 	n := k
 	if f.precision == BFloat16 {
@@ -62,7 +62,7 @@ func (f form) sum(s float32, k int, a, b func(l int) float32) float32 {
 	return s
 }
 
-// checkPanels compares the three products bit for bit with the orders that are stated.
+// checkPanels compares the three products bit for bit with their documented orders of summation.
 func checkPanels(t interface{ Fatalf(string, ...any) }, f form, r *rand.Rand, m, n, k int) []func(*testing.T) {
 	g := NewGemm(f.level)
 	a, _ := guarded(r, m*k)
@@ -96,7 +96,7 @@ func checkPanels(t interface{ Fatalf(string, ...any) }, f form, r *rand.Rand, m,
 	g.Dense(c, a, p, nil, m, true)
 	verify("Dense with ReLU", func(i, j int) float32 { return max(0, element(0, i, j)) })
 	p.reset(f.level, f.precision, n, k, f.paired)
-	for at := 0; at < k; at += 6 { // in pieces
+	for at := 0; at < k; at += 6 { // fill the panels a few rows at a time
 		p.PutRows(at, b[at*n:min(at+6, k)*n])
 	}
 	g.Back(c, a, p, m, y)
@@ -138,8 +138,7 @@ func TestPanelsEveryLength(t *testing.T) {
 	}
 }
 
-// What is no number passes a rectifier, and a gradient is kept where the output is none, in whole and
-// in partly filled panels of all levels.
+// NaN passes through ReLU, and a NaN output keeps its gradient. This holds for full and partial panels at all levels.
 func TestPanelsPassNaN(t *testing.T) {
 	nan := float32(math.NaN())
 	const m, n, k = 7, 37, 5
@@ -189,8 +188,8 @@ func TestPanelsProperty(t *testing.T) {
 	})
 }
 
-// Values at the ends of the range, and what is no number, have the same bits with and without the
-// instructions: a job's bits do not depend on whether a processor has them.
+// Extreme values and NaN give the same bits with and without the bfloat16 instructions, so a job's results do not
+// depend on whether a processor has them.
 func TestPairsAreEmulated(t *testing.T) {
 	if Best() != AVX512 || !hasPairs() {
 		t.Skip("this processor has no bfloat16 instructions")
@@ -227,7 +226,7 @@ func TestPairsAreEmulated(t *testing.T) {
 	})
 }
 
-// Rounding is to the nearest value with eight significant bits, ties to even.
+// toBFloat16 rounds to the nearest value with eight significant bits, with ties to even.
 func TestToBFloat16(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x := rapid.Float32().Draw(t, "x")

@@ -1,13 +1,14 @@
 package kernel
 
-// Products that lie within larger matrices. They are for few rows or columns: nothing is laid out for them.
+// This file computes products on parts of larger matrices. They are meant for few rows or columns, so they do not pack
+// their operands.
 
-// ColumnsTN adds a product to n columns of a matrix whose rows are ldc values apart, of which c is the first
-// one's part on: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n], A [k × m], B [k × n]. Elements are summed as
-// those of TN.
+// ColumnsTN adds a product to n columns of a larger matrix: C[i,j] += Σₗ A[l,i]·B[l,j], with C [m × n], A [k × m] and B
+// [k × n]. c starts at the first element of C, and its rows are ldc values apart. Elements are summed in the same order
+// as in TN.
 func (g *Gemm) ColumnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 	if m < 0 || n < 0 || k < 0 || ldc < n || m > 0 && len(c) < (m-1)*ldc+n || len(a) != k*m || len(b) != k*n {
-		panic("kernel: ColumnsTN: slices do not have the lengths of their shapes")
+		panic("kernel: ColumnsTN: slice lengths do not match the shapes")
 	}
 	if !g.plain(m, n, k) {
 		g.columnsTN(c, ldc, a, b, m, n, k)
@@ -20,12 +21,13 @@ func (g *Gemm) ColumnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 	}
 }
 
-// Part is some rows and columns of a matrix. Column is a multiple of 32, where panels begin.
+// Part is a rectangular block of a matrix. Column must be a multiple of 32, so that the block starts at a panel
+// boundary.
 type Part struct{ Row, Rows, Column, Columns int }
 
-// PartNN is the product of A with a part of B: C[i,j] = start[j] + Σₗ A[i,l]·B[Row+l,Column+j], with C [m × Columns],
-// whose rows are ldc values apart, A [m × Rows], start [Columns] or nil for zeros, and float32 as B's precision.
-// Elements are summed as those of NT, beginning with start.
+// PartNN multiplies A with a block of B: C[i,j] = start[j] + Σₗ A[i,l]·B[Row+l,Column+j]. C is [m × Columns] with rows
+// ldc values apart, A is [m × Rows], and start is [Columns], or nil for zeros. B must have the precision Float32.
+// Elements are summed in the same order as in NT, beginning with start.
 func (g *Gemm) PartNN(c []float32, ldc int, a []float32, b *Panels, m int, part Part, start []float32) {
 	k, n := part.Rows, part.Columns
 	if g.level != b.level || b.precision != Float32 {
@@ -35,7 +37,7 @@ func (g *Gemm) PartNN(c []float32, ldc int, a []float32, b *Panels, m int, part 
 		panic("kernel: PartNN: no such part of panels of " + b.String())
 	}
 	if m < 0 || ldc < n || m > 0 && len(c) < (m-1)*ldc+n || len(a) != m*k || start != nil && len(start) != n {
-		panic("kernel: PartNN: slices do not have the lengths of their shapes")
+		panic("kernel: PartNN: slice lengths do not match the shapes")
 	}
 	if !g.plain(m, n, k) {
 		g.partNN(c, ldc, a, b, m, part, start)
@@ -46,7 +48,7 @@ func (g *Gemm) PartNN(c []float32, ldc int, a []float32, b *Panels, m int, part 
 		g.level.start(row, start)
 		for l, v := range a[i*k : (i+1)*k] {
 			at := part.Row + l
-			if !b.turned {
+			if !b.transposed {
 				g.level.Axpy(row, v, b.v[at*b.n+part.Column:][:n])
 				continue
 			}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Parts of products have the bits of whole ones.
+// Products on parts of matrices give the same bits as whole products.
 func TestPartsOfProducts(t *testing.T) {
 	for _, level := range Levels() {
 		r := rand.New(rand.NewPCG(8, 8))
@@ -15,7 +15,7 @@ func TestPartsOfProducts(t *testing.T) {
 			for _, s := range [][3]int{{16, n, 9}, {n, 16, 64}, {5, 7, n}} {
 				m, n, k := s[0], s[1], s[2]
 
-				// Columns of a wider matrix, and what lies beside them.
+				// Test columns within a wider matrix, and check the neighbouring columns.
 				const beside = 3
 				ldc := n + beside
 				a, aGuard := guarded(r, k*m)
@@ -36,7 +36,7 @@ func TestPartsOfProducts(t *testing.T) {
 					sameBits(t, level, "what lies beside them", wide[i*ldc+n:(i+1)*ldc], was[i*ldc+n:(i+1)*ldc])
 				}
 
-				// Some rows of B, packed either way.
+				// Test a range of B's rows, packed by both Pack and PackT.
 				const before, after = 2, 1
 				whole, wholeGuard := guarded(r, (before+k+after)*n)
 				turned := make([]float32, len(whole))
@@ -66,7 +66,7 @@ func TestPartsOfProducts(t *testing.T) {
 	}
 }
 
-// A part of B gives what the whole one does there, and nothing beside it changes.
+// A product with a block of B matches that block of the whole product, and changes nothing outside it.
 func TestPartNN(t *testing.T) {
 	for _, level := range Levels() {
 		r := rand.New(rand.NewPCG(9, 9))
@@ -106,7 +106,7 @@ func TestPartNN(t *testing.T) {
 	}
 }
 
-// ordered adds a product to c, [m × n], with l ascending, as the level does.
+// ordered adds a product to c [m × n] in ascending order of l, with the level's rounding.
 func ordered(level Level, c []float32, m, n, k int, a, b func(i, j int) float32) {
 	for i := range m {
 		for j := range n {
@@ -123,7 +123,7 @@ func ordered(level Level, c []float32, m, n, k int, a, b func(i, j int) float32)
 	}
 }
 
-// The shapes of a folded first layer: strips of 64 units, 48 ids, embeddings of 16.
+// BenchmarkParts uses the shapes of a folded first layer: strips of 64 units, 48 ids, and embeddings of length 16.
 func BenchmarkParts(b *testing.B) {
 	const ids, units, dim, width = 48, 64, 16, 256
 	r := rand.New(rand.NewPCG(5, 5))

@@ -2,13 +2,12 @@ package kernel
 
 import "unsafe"
 
-// LineBytes is the size of a cache line that Prefetch counts in.
+// LineBytes is the cache line size that Prefetch assumes.
 const LineBytes = 64
 
-// Prefetch asks the processor to bring lines cache lines, at least 1, from each address on into
-// its caches, and waits for none of them: whoever then works through the addresses in order finds
-// most of them there. It reads nothing and changes no bit; addresses need not be valid. Where
-// there is no such instruction (another processor than amd64, or the tag noasm) it does nothing.
+// Prefetch starts loading the given number of cache lines from each address, and does not wait for them. Code that then
+// visits the addresses in order finds most of them cached. Prefetch does not access the memory, so the addresses need
+// not be valid. It does nothing on architectures other than amd64, or with the tag noasm.
 func Prefetch(at []unsafe.Pointer, lines int) {
 	if len(at) > 0 && lines > 0 {
 		prefetch(&at[0], len(at), lines)

@@ -5,8 +5,8 @@ import (
 	"unsafe"
 )
 
-// TestPrefetchTouchesNothing: neither the memory nor the list of addresses changes, any number of
-// addresses will do, and lines beyond the end of what was allocated do no harm.
+// TestPrefetchTouchesNothing checks that Prefetch changes neither the memory nor the list of addresses, accepts any
+// number of addresses, and tolerates lines past the end of an allocation.
 func TestPrefetchTouchesNothing(t *testing.T) {
 	memory := make([]uint64, 1<<12)
 	for i := range memory {

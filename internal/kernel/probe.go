@@ -5,23 +5,25 @@ import (
 	"unsafe"
 )
 
-// What follows are the steps in which a hash table of rows looks up a block of ids. Each asks the processor for the memory
-// that the next one reads, so that a block waits for it once a step and not once an id. They read where they are told
-// to: their callers own the layout, and see to it that addresses are valid. The garbage collector does not see the pointers
-// that they write, so lists of lines and weights lie on a caller's stack, and a table holds what they point to.
+// This file implements the steps by which a hash table of rows looks up a block of ids. Each step prefetches the memory
+// that the next one reads, so a block stalls once per step instead of once per id.
+//
+// The functions do not validate addresses: callers own the layout and must pass valid ones. The garbage collector does
+// not see the pointers that they write. The lists of lines and weights must therefore be on the caller's stack, and the
+// table must keep their targets alive.
 
-// LineSlots is how many rows a Line has room for.
+// LineSlots is the number of rows that a Line can hold.
 const LineSlots = 12
 
-// Line is one cache line of an index of rows by the hashes of their ids. Tags[0] holds the tags of rows 0 to 7, a byte each
-// from the lowest on; the lower half of Tags[1] those of rows 8 to 11. Tag 0 is a free place. The upper half of Tags[1] is
-// the caller's.
+// Line is one cache line of a hash index of rows. Tags[0] holds the one-byte tags of slots 0 to 7, lowest byte first.
+// The lower half of Tags[1] holds those of slots 8 to 11. Tag 0 marks a free slot. The upper half of Tags[1] is
+// reserved for the caller.
 type Line struct {
 	Tags [2]uint64
 	Rows [LineSlots]uint32
 }
 
-// Lines are N lines from First on; Number is the caller's.
+// Lines is an array of N lines that starts at First. Number is reserved for the caller.
 type Lines struct {
 	First     *Line
 	N, Number uint32
@@ -33,15 +35,16 @@ func TagOf(hash uint64) uint8 {
 	return t + uint8((uint16(t)-1)>>15)
 }
 
-// StartOf returns which of n lines a hash is looked up in first, by its lower half.
+// StartOf returns the index, among n lines, at which the lookup of a hash starts. It uses the hash's lower half.
 func StartOf(hash uint64, n int) int { return int(uint64(uint32(hash)) * uint64(n) >> 32) }
 
-// At returns the line where a hash is looked up first.
+// At returns the line at which the lookup of a hash starts.
 func (l *Lines) At(hash uint64) *Line {
 	return (*Line)(unsafe.Add(unsafe.Pointer(l.First), StartOf(hash, int(l.N))*LineBytes))
 }
 
-// ProbeLines finds for each hash the line that dir, a power of two of Lines chosen by its lowest bits, has for it.
+// ProbeLines finds the first line to search for each hash. The hash's lowest bits select an entry of dir, whose length
+// must be a power of two.
 func ProbeLines(lines []*Line, dir []Lines, hashes []uint64) {
 	checkLen("ProbeLines", len(lines), len(hashes))
 	if len(hashes) > 0 {
@@ -49,7 +52,7 @@ func ProbeLines(lines []*Line, dir []Lines, hashes []uint64) {
 	}
 }
 
-// ProbeRows finds for each hash the first row in its line that has its tag, or -1.
+// ProbeRows finds, for each hash, the first row in its line with a matching tag, or -1.
 func ProbeRows(rows []int32, lines []*Line, hashes []uint64) {
 	checkLen("ProbeRows", len(rows), len(hashes))
 	checkLen("ProbeRows", len(lines), len(hashes))
@@ -58,21 +61,21 @@ func ProbeRows(rows []int32, lines []*Line, hashes []uint64) {
 	}
 }
 
-// Cells are the places of rows: Chunks of 1<<Shift cells, of Bytes each.
+// Cells is the storage of rows. Each chunk holds 1<<Shift cells, and each cell has the size Bytes.
 type Cells struct {
 	Chunks []unsafe.Pointer
-	Shift  uint // less than 64
+	Shift  uint // log2 of the cells per chunk; must be less than 64
 	Bytes  int
 }
 
-// At returns where a row lies.
+// At returns the address of a row's cell.
 func (c *Cells) At(row int) unsafe.Pointer {
-	shift := c.Shift & 63 // as the compiler cannot know
+	shift := c.Shift & 63 // masking lets the compiler omit its check for large shifts
 	return unsafe.Add(c.Chunks[row>>shift], (row&(1<<shift-1))*c.Bytes)
 }
 
-// ProbeCells finds the weights of rows, in cells that begin with the row's id, of which size bytes each will be read; nil
-// for a row below 0.
+// ProbeCells finds the address of each row's weights, or nil for a negative row. A cell holds the row's id followed by
+// its weights. size is the number of bytes to prefetch from each cell.
 func ProbeCells(weights []*float32, c *Cells, rows []int32, size int) {
 	checkLen("ProbeCells", len(weights), len(rows))
 	if len(rows) > 0 {
@@ -80,14 +83,14 @@ func ProbeCells(weights []*float32, c *Cells, rows []int32, size int) {
 	}
 }
 
-// IDOf returns the id before the weights of a cell.
+// IDOf returns the id that precedes the weights in a cell.
 func IDOf(weights *float32) uint64 {
 	id := (*[2]uint32)(unsafe.Add(unsafe.Pointer(weights), -8))
 	return uint64(id[0]) | uint64(id[1])<<32
 }
 
-// ProbeWeights copies weights [dim] to dst [len(ids) × dim], up to the first that are nil or another id's, and returns
-// of how many ids those are.
+// ProbeWeights copies each id's dim weights to dst [len(ids) × dim]. It stops at the first weights pointer that is nil
+// or belongs to another id, and returns the number of ids copied.
 func ProbeWeights(dst []float32, dim int, weights []*float32, ids []uint64) int {
 	checkLen("ProbeWeights", len(weights), len(ids))
 	checkLen("ProbeWeights", len(dst), len(ids)*dim)
@@ -97,8 +100,8 @@ func ProbeWeights(dst []float32, dim int, weights []*float32, ids []uint64) int 
 	return probeWeightsAt(dst, dim, weights, ids)
 }
 
-// ProbeMarked returns how many ids there are before the first whose weights are nil or another id's, or whose row is not
-// in the set marks, a bit for each row from the lowest on.
+// ProbeMarked returns the number of leading ids that were found and are marked. It stops at the first id whose weights
+// are nil or belong to another id, or whose row is not set in the bitmap marks (lowest bit first).
 func ProbeMarked(weights []*float32, ids []uint64, rows []int32, marks []uint64) int {
 	checkLen("ProbeMarked", len(weights), len(ids))
 	checkLen("ProbeMarked", len(rows), len(ids))
@@ -114,11 +117,13 @@ const (
 	half  = 1<<32 - 1
 )
 
-// Match returns the rows of l with the given tag, as a set of bits: bit 8·i+7 of lo is row i, bit 8·i+7 of hi row 8+i.
+// Match returns the slots of l that have the given tag, as a bit set. Bit 8·i+7 of lo stands for slot i, and bit 8·i+7
+// of hi for slot 8+i.
 func (l *Line) Match(tag uint8) (lo, hi uint64) {
 	b := uint64(tag) * every
 	lo, hi = l.Tags[0]^b, l.Tags[1]^b|^uint64(half)
-	// A byte of x is 0 exactly where neither it nor the sum of its lower bits has the top bit.
+	// A byte is 0 exactly if its top bit is clear and adding 0x7f to its lower seven bits does not carry into the top
+	// bit.
 	return ^((lo&low7 + low7) | lo | low7), ^((hi&low7 + low7) | hi | low7)
 }
 

@@ -4,7 +4,7 @@ package kernel
 
 import "unsafe"
 
-// The lists are not empty.
+// The functions in this file require non-empty slices.
 
 func probeLinesAt(lines []*Line, dir []Lines, hashes []uint64) {
 	probeLinesSSE((**byte)(unsafe.Pointer(&lines[0])), (*byte)(unsafe.Pointer(&dir[0])), len(dir)-1, &hashes[0], len(hashes))

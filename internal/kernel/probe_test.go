@@ -9,14 +9,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestProbes compares each step of a look-up with its plain loop, over a table with rows that are there, are not, and are
-// taken for others by their tags.
+// TestProbes compares each lookup step with its plain Go loop. The ids include present rows, missing rows and tag
+// collisions.
 func TestProbes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))
 		dim, n := rapid.IntRange(1, 35).Draw(t, "dim"), rapid.IntRange(0, 70).Draw(t, "ids")
 		shift := rapid.UintRange(0, 5).Draw(t, "shift")
-		words := 2 + dim + rng.IntN(4) // id, weights, and what follows them
+		words := 2 + dim + rng.IntN(4) // a cell holds the id, the weights and some extra words
 		cells := Cells{Shift: shift, Bytes: 4 * words}
 		const rows = 100
 		ids := make([]uint64, rows)
@@ -44,7 +44,7 @@ func TestProbes(t *testing.T) {
 		}
 		hashes := make([]uint64, n)
 		for i := range hashes {
-			hashes[i] = rng.Uint64() &^ (0xff << 32 * uint64(rng.IntN(2))) // tag 0 stands for 1
+			hashes[i] = rng.Uint64() &^ (0xff << 32 * uint64(rng.IntN(2))) // also test a tag byte of 0, which maps to tag 1
 		}
 
 		lines, wantLines := make([]*Line, n), make([]*Line, n)
@@ -59,7 +59,7 @@ func TestProbes(t *testing.T) {
 		if !slices.Equal(found, wantFound) {
 			t.Fatalf("rows %v, want %v", found, wantFound)
 		}
-		for i := range found { // most of them there
+		for i := range found { // make most of the rows present
 			if rng.IntN(20) > 0 {
 				found[i] = int32(rng.IntN(rows))
 			}

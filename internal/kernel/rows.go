@@ -2,16 +2,16 @@ package kernel
 
 import "math"
 
-// Rows are rows of a table with a factor each: row j is X[j]·V[Index[j]·Stride:][:Dim]. V begins at
-// the first row's first value that matters. Nothing but the loops over them keeps its slices.
+// Rows is a selection of table rows, each with a multiplier: row j is X[j]·V[Index[j]·Stride:][:Dim]. V starts at the
+// first relevant value of the table's first row. Functions that take Rows do not retain its slices.
 type Rows struct {
 	V           []float32
 	Index       []int32
-	X           []float32 // len(Index)
+	X           []float32 // one multiplier per entry of Index
 	Stride, Dim int
 }
 
-// check panics where rows lie beyond V, or for destinations of another length.
+// check panics if X and Index differ in length, or if a row lies outside V.
 func (r *Rows) check(op string) {
 	if len(r.X) != len(r.Index) || r.Dim < 0 || r.Stride < 0 {
 		panic("kernel: " + op + ": a factor is missing")
@@ -30,7 +30,7 @@ func (r *Rows) check(op string) {
 
 func (r *Rows) row(j int) []float32 { return r.V[int(r.Index[j])*r.Stride:][:r.Dim] }
 
-// GatherRows copies rows to dst, one after the other: dst[j·Dim+i] = 0 + X[j]·v[i].
+// GatherRows writes the scaled rows consecutively to dst: dst[j·Dim+i] = 0 + X[j]·v[i].
 func (l Level) GatherRows(dst []float32, r Rows) {
 	r.check("GatherRows")
 	checkLen("GatherRows", len(dst), len(r.Index)*r.Dim)
@@ -48,7 +48,7 @@ func (l Level) GatherRows(dst []float32, r Rows) {
 	}
 }
 
-// SumFactors is AxpySquares of each row in turn, and with dst GatherRows too.
+// SumFactors applies AxpySquares to each row in turn. If dst is not nil, it also does the work of GatherRows.
 func (l Level) SumFactors(sum, squares, dst []float32, r Rows) {
 	r.check("SumFactors")
 	checkLen("SumFactors", len(sum), r.Dim)
@@ -90,8 +90,8 @@ func (l Level) DotRows(dst, q []float32, r Rows) {
 	}
 }
 
-// ScatterRows adds to rows of grads, which lie as those of r: grad[i] += X[j]·d[j·stride+i].
-// r.V is not used.
+// ScatterRows adds to the rows of grads that r selects: grad[i] += X[j]·d[j·stride+i]. grads has the layout of r.V,
+// which itself is not used.
 func (l Level) ScatterRows(grads []float32, r Rows, d []float32, stride int) {
 	r.V = grads
 	r.check("ScatterRows")
@@ -114,9 +114,9 @@ func (r *Rows) checkStrided(op string, d []float32, stride int) {
 	}
 }
 
-// ScatterFactors adds a factorisation machine's gradient to rows of grads, which lie as those of
-// r: FactorGrad of each row in turn with scale·X[j] and X[j], and where d is not nil ScatterRows's
-// term after it. grads may not overlap r.V.
+// ScatterFactors adds a factorisation machine's gradient to the rows of grads that r selects. For each row in turn, it
+// applies FactorGrad with scale·X[j] and X[j], and then adds the term of ScatterRows if d is not nil. grads has the
+// layout of r.V and must not overlap it.
 func (l Level) ScatterFactors(grads []float32, r Rows, sum []float32, scale float32, d []float32, stride int) {
 	r.check("ScatterFactors")
 	checkLen("ScatterFactors", len(grads), len(r.V))
@@ -140,33 +140,33 @@ func (l Level) ScatterFactors(grads []float32, r Rows, sum []float32, scale floa
 	}
 }
 
-// Groups says which rows of a matrix belong together. The zero value has none.
+// Groups partitions the rows of a matrix into groups. The zero value has no rows.
 type Groups struct {
-	of   []int32 // by row, its group
-	ends []int32 // by group, where its rows end in rows
-	rows []int32 // the rows of each group in turn, the last r of each as ^r; none before Finish
+	of   []int32 // group of each row
+	ends []int32 // end of each group's entries in rows
+	rows []int32 // row indexes ordered by group, with each group's last row r stored as ^r; empty until Finish
 }
 
-// Reset begins groups of n rows, in the memory that g has. The caller fills in each row's group in of, from 0 on
-// without gaps, and then calls Finish.
+// Reset prepares g for n rows, reusing its memory. The caller stores each row's group in of, and then calls Finish.
+// Groups must be numbered from 0 without gaps.
 func (g *Groups) Reset(n int) (of []int32) {
 	g.of, g.ends, g.rows = grow(g.of, n), g.ends[:0], g.rows[:0]
 	return g.of
 }
 
-// Finish takes the groups that were filled in, of which there are as many as given.
+// Finish completes the grouping after the caller has assigned the rows. groups is the number of groups.
 func (g *Groups) Finish(groups int) {
 	g.ends = grow(g.ends, len(g.of))[:groups]
 	clear(g.ends)
 	for _, k := range g.of {
-		g.ends[k]++ // how many rows it has
+		g.ends[k]++ // first count the rows of each group
 	}
 	at := int32(0)
 	for k, n := range g.ends {
 		if n == 0 {
 			panic("kernel: Finish: a group has no rows")
 		}
-		g.ends[k] = at // where the next of them goes
+		g.ends[k] = at // now the position for the group's next row
 		at += n
 	}
 	g.rows = grow(g.rows, len(g.of))
@@ -182,8 +182,8 @@ func (g *Groups) Finish(groups int) {
 // Len returns the number of groups.
 func (g *Groups) Len() int { return len(g.ends) }
 
-// SumGroups writes the sums of the rows of groups from … to-1 to dst [to-from × width], in the order of rows.
-// src is of all rows, each of width values.
+// SumGroups sums the rows of each group in [from, to), in row order, and writes the sums to dst [to-from × width]. src
+// holds all rows, each with width values.
 func (l Level) SumGroups(dst, src []float32, g *Groups, from, to, width int) {
 	checkLen("SumGroups", len(dst), (to-from)*width)
 	checkLen("SumGroups", len(src), len(g.rows)*width)
@@ -220,37 +220,38 @@ func (l Level) SumGroups(dst, src []float32, g *Groups, from, to, width int) {
 	}
 }
 
-// negativeZero is what a sum begins with so that it has the bits of its first addend.
+// negativeZero is the initial value of a sum. Adding a value to it preserves that value's bits, including the sign of a
+// zero.
 var negativeZero = math.Float32frombits(1 << 31)
 
-// sumValues is SumGroups for rows of one value, of which a vector holds too little to pay.
+// sumValues implements SumGroups for rows of one value, where vector instructions do not pay off.
 func sumValues(dst, src []float32, rows []int32) {
 	for k := range dst {
 		dst[k] = negativeZero
 	}
 	k := 0
 	for _, i := range rows {
-		last := i >> 31 // all ones or 0, because where a group ends is as good as random
+		last := i >> 31 // all ones at the end of a group, otherwise 0; avoids an unpredictable branch
 		dst[k] += src[i^last]
 		k -= int(last)
 	}
 }
 
-// Shared is a matrix with a row for each group, which the group's rows have in common.
+// Shared is a matrix with one row per group, which all members of the group share.
 type Shared struct {
-	V  []float32 // [groups × width]
+	V  []float32 // one row per group, [groups × width]
 	Of *Groups
 }
 
-// AddShared adds to each row of dst what the matrices have for its group, in their order: dst[i·ldc+j] += V[group of i, j].
-// All groups are of the same rows, and dst has as many, of width values.
+// AddShared adds to each row of dst its group's row from each matrix, in order: dst[i·ldc+j] += V[group of i, j]. All
+// Groups must cover the same number of rows, and dst must have that many rows of width values.
 func (l Level) AddShared(dst []float32, ldc, width int, from []Shared) {
 	if len(from) == 0 || width == 0 {
 		return
 	}
 	n := len(from[0].Of.rows)
 	if width < 0 || ldc < width || n > 0 && len(dst) < (n-1)*ldc+width {
-		panic("kernel: AddShared: the destination does not have its length")
+		panic("kernel: AddShared: the destination is too short")
 	}
 	for _, s := range from {
 		checkLen("AddShared", len(s.V), s.Of.Len()*width)

@@ -2,9 +2,10 @@
 
 package kernel
 
-// What these are given has at least one row of at least one value.
+// The functions in this file require at least one row, with at least one value.
 
-// tails is how the last values of a row are selected: 512-bit vectors by bits, 256-bit ones by lanes.
+// tails returns the masks for a row's last, partial vector: a bit mask for 512-bit vectors, and a lane mask for 256-bit
+// vectors.
 func tails(dim int) (bits uint32, lanes *int32) {
 	return 1<<(dim%16) - 1, &masks256[8-dim%8]
 }

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Loops over rows have the bits of the loops over one row that their comments name, at each level.
+// At each level, the functions over several rows give the same bits as the single-row functions that their comments
+// name.
 func TestRowsAreTheirParts(t *testing.T) {
 	for _, level := range Levels() {
 		r := rand.New(rand.NewPCG(5, 5))
@@ -18,7 +19,7 @@ func TestRowsAreTheirParts(t *testing.T) {
 				grads, gGuard := guarded(r, len(v))
 				rows := Rows{V: v, Stride: stride, Dim: dim}
 				for range n {
-					rows.Index = append(rows.Index, int32(r.IntN(table))) // some twice
+					rows.Index = append(rows.Index, int32(r.IntN(table))) // some rows occur twice
 					rows.X = append(rows.X, float32(r.NormFloat64()))
 				}
 				dst, dGuard := guarded(r, n*dim)
@@ -119,7 +120,7 @@ func TestRowsAreChecked(t *testing.T) {
 	}
 }
 
-// Sums of groups have the bits of additions in the order of rows.
+// SumGroups gives the same bits as adding the rows in order.
 func TestGroups(t *testing.T) {
 	for _, level := range Levels() {
 		r := rand.New(rand.NewPCG(6, 6))
@@ -167,7 +168,7 @@ func TestGroups(t *testing.T) {
 	}
 }
 
-// What groups share is added to their rows, matrix by matrix.
+// AddShared adds each group's shared row to its members, one matrix after another.
 func TestShared(t *testing.T) {
 	for _, level := range Levels() {
 		r := rand.New(rand.NewPCG(4, 4))
@@ -214,7 +215,7 @@ func TestShared(t *testing.T) {
 	}
 }
 
-// refused wants f to panic.
+// refused fails the test unless f panics.
 func refused(t *testing.T, level Level, what string, f func()) {
 	t.Helper()
 	defer func() {

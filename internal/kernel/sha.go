@@ -1,19 +1,18 @@
 package kernel
 
-// HasSHA256 reports whether this machine and build have SHA256.
+// HasSHA256 reports whether this machine and build support the function SHA256.
 func HasSHA256() bool { return hasSHA256() }
 
-// SHA256 adds the next blocks, of 64 bytes each, of eight messages to their SHA-256 states (FIPS 180-4).
-// state[w][m] is word w of the state of message m, messages[m] where its blocks begin. It takes hardly
-// longer than one message alone: processors without instructions for SHA-256 spend their time on
-// rotations, which wide vectors do for all eight.
+// SHA256 updates the SHA-256 states (FIPS 180-4) of eight messages with their next 64-byte blocks. state[w][m] is word
+// w of the state of message m, and messages[m] points to its blocks. Without SHA instructions, hashing time is
+// dominated by rotations. Vectors rotate eight words at once, so eight messages take little longer than one.
 func SHA256(state *[8][8]uint32, messages *[8]*byte, blocks int) {
 	if blocks > 0 {
 		sha256At(state, messages, blocks)
 	}
 }
 
-// sha256Constants are K of FIPS 180-4, 4.2.2.
+// sha256Constants holds the round constants K of FIPS 180-4, 4.2.2.
 var sha256Constants = [64]uint32{
 	0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
 	0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,

@@ -6,7 +6,7 @@ import "golang.org/x/sys/cpu"
 
 func hasSHA256() bool { return cpu.X86.HasAVX512VL && cpu.X86.HasAVX512BW }
 
-// bigEndian reverses the bytes of each of eight words.
+// bigEndian is the shuffle pattern that reverses the bytes of each of eight words.
 var bigEndian = [32]byte{
 	3, 2, 1, 0, 7, 6, 5, 4, 11, 10, 9, 8, 15, 14, 13, 12,
 	3, 2, 1, 0, 7, 6, 5, 4, 11, 10, 9, 8, 15, 14, 13, 12,

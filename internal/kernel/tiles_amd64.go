@@ -2,7 +2,7 @@
 
 package kernel
 
-// kernel512 runs the micro-kernel of an mr × 16·nv tile; mask is of its last vector.
+// kernel512 runs the micro-kernel for an mr × 16·nv tile. mask selects the lanes of the last vector.
 func kernel512(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
 	switch nv<<4 | mr {
 	case 1<<4 | 1:
@@ -64,7 +64,7 @@ func kernel512(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uin
 	}
 }
 
-// kernel512h runs that on pairs of bfloat16, k of them; mask is of its last vector.
+// kernel512h is like kernel512, for k pairs of bfloat16 values.
 func kernel512h(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
 	switch nv<<4 | mr {
 	case 1<<4 | 1:
@@ -126,8 +126,7 @@ func kernel512h(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask ui
 	}
 }
 
-// kernel256 runs the micro-kernel of an mr × 8·nv tile; mask is of its last vector, nil when
-// that is whole.
+// kernel256 runs the micro-kernel for an mr × 8·nv tile. mask selects the lanes of the last vector; nil selects all.
 func kernel256(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask *int32) {
 	at := nv<<4 | mr
 	if mask != nil {

@@ -6,9 +6,9 @@ func checkLen(op string, dst, src int) {
 	}
 }
 
-// Dot returns Σᵢ a[i]·b[i], 0 for empty vectors. Four sums run over i mod 4 and are joined as
-// (s₀+s₁)+(s₂+s₃); the up to three elements beyond the last multiple of 4 are then added in
-// order. The other levels do the same with four vectors of sums in place of four sums.
+// Dot returns Σᵢ a[i]·b[i], or 0 for empty vectors. It keeps four partial sums by i mod 4 and combines them as
+// (s₀+s₁)+(s₂+s₃). It then adds the remaining elements, at most three, in order. The vector levels do the same with
+// four vectors of partial sums.
 func (l Level) Dot(a, b []float32) float32 {
 	checkLen("Dot", len(a), len(b))
 	if l != Generic && len(a) > 0 {
@@ -29,7 +29,7 @@ func (l Level) Dot(a, b []float32) float32 {
 	return s
 }
 
-// Squares writes each row's Dot with itself to dst. x has len(dst) rows, one after the other.
+// Squares writes the dot product of each row of x with itself to dst. x holds len(dst) contiguous rows.
 func (l Level) Squares(dst, x []float32) {
 	if len(dst) == 0 {
 		checkLen("Squares", len(x), 0)
@@ -48,7 +48,7 @@ func (l Level) Squares(dst, x []float32) {
 	}
 }
 
-// Axpy adds: dst[i] += alpha·x[i].
+// Axpy computes dst[i] += alpha·x[i].
 func (l Level) Axpy(dst []float32, alpha float32, x []float32) {
 	checkLen("Axpy", len(dst), len(x))
 	if l != Generic && len(x) > 0 {
@@ -84,7 +84,7 @@ func (l Level) AxpySquares(sum, squares []float32, alpha float32, x []float32) {
 	}
 }
 
-// Add adds: dst[i] += x[i].
+// Add computes dst[i] += x[i].
 func (l Level) Add(dst, x []float32) {
 	checkLen("Add", len(dst), len(x))
 	if l != Generic && len(x) > 0 {
@@ -97,7 +97,7 @@ func (l Level) Add(dst, x []float32) {
 	}
 }
 
-// Scale multiplies: dst[i] *= alpha, with the same bits at every level.
+// Scale computes dst[i] *= alpha, with the same bits at every level.
 func (l Level) Scale(dst []float32, alpha float32) {
 	if l != Generic && len(dst) > 0 {
 		scaleAt(l, dst, alpha)
@@ -108,7 +108,7 @@ func (l Level) Scale(dst []float32, alpha float32) {
 	}
 }
 
-// ReLU rectifies: dst[i] = max(0, x[i]), NaN for NaN. dst may be x.
+// ReLU computes dst[i] = max(0, x[i]), and keeps NaN. dst may be x.
 func (l Level) ReLU(dst, x []float32) {
 	checkLen("ReLU", len(dst), len(x))
 	if l != Generic && len(x) > 0 {
@@ -124,8 +124,8 @@ func (l Level) ReLU(dst, x []float32) {
 	}
 }
 
-// ReLUGrad masks a gradient by what ReLU put out: grad[i] = 0 where y[i] ≤ 0. A NaN output
-// leaves its gradient as it is.
+// ReLUGrad masks a gradient with the output y of ReLU: grad[i] = 0 where y[i] ≤ 0. A NaN output leaves its gradient
+// unchanged.
 func (l Level) ReLUGrad(grad, y []float32) {
 	checkLen("ReLUGrad", len(grad), len(y))
 	if l != Generic && len(y) > 0 {
@@ -140,8 +140,8 @@ func (l Level) ReLUGrad(grad, y []float32) {
 	}
 }
 
-// FactorGrad adds a factorisation machine's gradient by one feature's factors v:
-// grad[i] += scale·(sum[i] − x·v[i]).
+// FactorGrad adds the gradient of one feature's factors v in a factorisation machine: grad[i] += scale·(sum[i] −
+// x·v[i]).
 func (l Level) FactorGrad(grad, v, sum []float32, scale, x float32) {
 	checkLen("FactorGrad", len(grad), len(v))
 	checkLen("FactorGrad", len(sum), len(v))

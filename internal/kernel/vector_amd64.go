@@ -2,7 +2,7 @@
 
 package kernel
 
-// The slices of one call have the same length, at least 1.
+// The functions in this file require non-empty slices of matching lengths.
 
 func dotAt(l Level, a, b []float32) float32 {
 	if l == AVX512 {
@@ -75,7 +75,7 @@ func reluGradAt(l Level, grad, y []float32) {
 	reluGrad256(&grad[0], &y[0], len(y))
 }
 
-// dotsAt adds the dot product of each row of a, as long as b, to c.
+// dotsAt adds the dot product of each row of a with b to c. The rows have length len(b).
 func dotsAt(l Level, c, a, b []float32) {
 	if l == AVX512 {
 		dots512(&c[0], &a[0], &b[0], len(c), len(b))

@@ -8,7 +8,7 @@ import (
 
 const guard = 1234.5
 
-// guarded returns n random values between guard values that padding checks.
+// guarded returns n random values surrounded by guard values, and a function that checks that the guards are intact.
 func guarded(r *rand.Rand, n int) (v []float32, intact func(t *testing.T)) {
 	const pad = 5
 	all := make([]float32, n+2*pad)

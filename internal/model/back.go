@@ -9,11 +9,12 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// clockRows is how many rows tell what time it is at a place in the log.
+// clockRows is the number of rows whose median event time estimates the time at a position in the log.
 const clockRows = 255
 
-// WindowBack returns an offset from which on rows of a partition have to be read for those from another one on to see their whole windows,
-// at least first. slack is how late rows may come, in milliseconds. It goes by the rows' own times: those of files may have been appended at any.
+// WindowBack returns the offset from which partition p must be read so that the rows from offset on have complete
+// windows. The result is at least first. slack is the allowed lateness of rows, in milliseconds. The search uses event
+// times, because rows from files may have been appended at any time.
 func WindowBack(ctx context.Context, topic source.Topic, p int, first, offset int64, plan *windowed.Plan, slack int64) (int64, error) {
 	clock := func(from int64) (int64, bool, error) {
 		r, err := topic.Reader(ctx, p, from)
@@ -47,7 +48,8 @@ func WindowBack(ctx context.Context, topic source.Topic, p int, first, offset in
 	if err != nil || !known {
 		return first, err
 	}
-	// Rows to come may be late, and so may those that they look back at; a window has up to a tile more.
+	// Both future rows and the rows in their windows may be late, so slack counts twice. A window can also extend up to
+	// one tile beyond its length.
 	least := now - 2*slack - plan.Longest().Milliseconds()*5/4
 	for back := max(4*clockRows, plan.RowsBack()); ; back *= 2 {
 		from := max(first, offset-back)

@@ -5,7 +5,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// CheckClasses returns why the model's architecture could not have n classes, or nil. The error wraps tidemill.ErrInvalid.
+// CheckClasses returns an error if the model's architecture cannot have n classes. The error wraps tidemill.ErrInvalid.
 func (m *Model) CheckClasses(n int) error {
 	shape := m.Plan.Shape()
 	shape.Outputs = n

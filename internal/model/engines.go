@@ -14,8 +14,8 @@ import (
 // drivers are the engines that a spec can name.
 var drivers = map[string]func() engine.Driver{native.Name: native.Driver, tensorflow.Name: tensorflow.Driver}
 
-// Engines lists what this program computes with, and of what cannot be used here the reason. A library that one has is
-// opened by this.
+// Engines returns the drivers of all engines, including unavailable ones, whose Err gives the reason. It loads the
+// engines' libraries.
 func Engines() []engine.Driver {
 	var all []engine.Driver
 	for _, name := range engine.Names() {
@@ -24,10 +24,11 @@ func Engines() []engine.Driver {
 	return append(all, cuda.Driver())
 }
 
-// Profiles lists the numeric profiles that this process can offer, GPUs' first and each engine's fastest first.
+// Profiles lists the numeric profiles that this process can offer. GPU profiles come first, and each engine's profiles
+// are ordered fastest first.
 func Profiles() []string { return append(cuda.Driver().Profiles, EngineProfiles()...) }
 
-// EngineProfiles lists those of them that are not of GPUs, whose driver is not opened.
+// EngineProfiles is like Profiles, but omits GPU profiles and does not load the GPU driver.
 func EngineProfiles() []string {
 	var all []string
 	for _, name := range engine.Names() {
@@ -39,10 +40,10 @@ func EngineProfiles() []string {
 // CountGPUs returns how many GPUs this machine has.
 func CountGPUs() int { return len(cuda.Driver().Devices) }
 
-// FindGPUs looks for GPUs anew where there were none or they failed, and reports whether there are some.
+// FindGPUs searches for GPUs again if none were found or they failed, and reports whether any are available.
 func FindGPUs() bool { return cuda.Again() }
 
-// EngineOf names the engine that a spec asks for.
+// EngineOf returns the name of the engine that a spec uses.
 func EngineOf(s *tidemill.Spec) string {
 	if a, ok := engine.AbilityOf(s.Engine); ok {
 		return a.Name
@@ -50,15 +51,15 @@ func EngineOf(s *tidemill.Spec) string {
 	return s.Engine
 }
 
-// Isolated reports whether the engine that a spec asks for runs code which may end its process:
-// what must not end with it computes in a process of its own. It opens no library.
+// Isolated reports whether the spec's engine runs code that may crash its process. A role that must survive such a
+// crash runs the engine in a separate process. Isolated loads no library.
 func Isolated(s *tidemill.Spec) bool {
 	a, _ := engine.AbilityOf(s.Engine)
 	return a.Isolated
 }
 
-// Driver returns the engine that a spec asks for. Where it cannot be used here, the error says
-// why and how it could, and wraps tidemill.ErrInvalid.
+// Driver returns the driver of the spec's engine. If the engine is unavailable here, the error gives the reason and a
+// remedy, and wraps tidemill.ErrInvalid.
 func Driver(s *tidemill.Spec) (engine.Driver, error) {
 	name := EngineOf(s)
 	open, ok := drivers[name]
@@ -74,15 +75,15 @@ func Driver(s *tidemill.Spec) (engine.Driver, error) {
 	return d, d.Err
 }
 
-// accelerated returns what computes the gradients of s in place of its engine, and whether something does. A profile says
-// what a job is pinned to; without one GPUs are taken where they are there, or where the spec wants nothing else: then a
-// Stepper says what is missing.
+// accelerated returns the GPU driver, and reports whether it computes the gradients of s instead of the spec's engine.
+// A profile in o pins the job to GPUs or CPUs. Without a profile, GPUs are used if they are available or if the spec
+// requires them. If they are required but missing, the Stepper returns the error.
 func accelerated(s *tidemill.Spec, o *engine.Options) (engine.Driver, bool) {
 	may, must := engine.GPUs(s)
 	pinned := strings.HasPrefix(o.Profile, tidemill.OnGPUs)
 	if !o.Gradients || !may {
 		if pinned {
-			o.Profile = "" // it is for who computes the gradients
+			o.Profile = "" // a GPU profile applies only to computing gradients
 		}
 		return engine.Driver{}, false
 	}

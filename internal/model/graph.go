@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// CompileIn is CompileFor for a spec whose files, if it names some, are in a store.
+// CompileIn is like CompileFor, but first reads the files that the spec refers to from the object store.
 func CompileIn(ctx context.Context, b *blob.Bucket, spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
 	if sum := spec.Architecture.Graph; sum != "" {
 		var err error
@@ -35,7 +35,8 @@ func (m *Model) Keyed() bool {
 	return m.Spec.Architecture.Dropout > 0
 }
 
-// TensorRule returns the rule of a dense tensor: that of Dense, or of a moving statistic.
+// TensorRule returns the update rule of a dense tensor: the learner's rule, the rule for a moving statistic, or
+// otherwise m.Dense.
 func (m *Model) TensorRule(tensor int) optim.Rule {
 	if l := m.learner(); l != nil {
 		return l.TensorRule(tensor)
@@ -48,8 +49,7 @@ func (m *Model) TensorRule(tensor int) optim.Rule {
 	return m.Dense.Rule
 }
 
-// Begin writes to dst the values, from a position on, that a dense tensor has before anything is
-// trained.
+// Begin writes the initial values of a dense tensor to dst, starting at position from.
 func (m *Model) Begin(tensor, from int, dst []float32) {
 	if x, ok := m.Engine.(engine.Exported); ok {
 		copy(dst, x.Begin()[tensor][from:])

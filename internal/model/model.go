@@ -1,6 +1,5 @@
-// Package model compiles a spec and a schema into what every role needs of a model: the
-// feature transforms, the computation, and the layout of its parameters. All roles compile
-// the same spec to the same layout.
+// Package model compiles a spec and a schema into the parts of a model that every role needs: the feature transforms,
+// the computation and the parameter layout. All roles compile the same spec to the same layout.
 package model
 
 import (
@@ -23,21 +22,22 @@ import (
 // Model is a compiled spec: immutable, safe for concurrent use.
 type Model struct {
 	Spec   *tidemill.Spec
-	Schema *arrow.Schema // of the topic
-	// Memory makes the columns that remember, which rows have before Plan sees them; nil: there are none.
+	Schema *arrow.Schema // schema of the topic
+	// Memory computes the windowed aggregates, which are added to rows before Plan transforms them. It is nil if the
+	// spec has none.
 	Memory *windowed.Plan
 	Plan   *feature.Plan
 	Engine engine.Model
 	Layout snapshot.Layout
-	// Sparse holds the rule and the schedule of each table; Dense those of all tensors.
+	// Sparse holds the optimizer of each table. Dense is the optimizer that all tensors share.
 	Sparse []Optimizer
 	Dense  Optimizer
 
 	spare func() (engine.Model, error)
 }
 
-// Spare returns a model of the same parameters that the processor computes, for when the device of Engine fails; nil where
-// the job may not go on there, or not with other bits.
+// Spare returns a CPU model with the same parameters, as a fallback if the device of Engine fails. It returns nil if
+// the job requires its device, or is pinned to a numeric profile.
 func (m *Model) Spare() (engine.Model, error) {
 	if m.spare == nil {
 		return nil, nil
@@ -45,20 +45,20 @@ func (m *Model) Spare() (engine.Model, error) {
 	return m.spare()
 }
 
-// Learns reports whether the model learns more than parameters: then its home shard has an engine.Learned, and what rows
-// become depends on it.
+// Learns reports whether the model has learned state besides its parameters. If so, its home shard keeps an
+// engine.Learned, and the transformation of rows depends on that state.
 func (m *Model) Learns() bool { return m.learner() != nil || m.Plan.Learns() }
 
-// Solves reports whether that is the engine's, not of feature transforms.
+// Solves reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
 func (m *Model) Solves() bool { return m.learner() != nil }
 
-// learner returns the engine where it is what learns, and nil where it is not.
+// learner returns the engine as an engine.Learner, or nil if it is not one.
 func (m *Model) learner() engine.Learner {
 	l, _ := m.Engine.(engine.Learner)
 	return l
 }
 
-// NewLearned returns that state before any row; that of a model that does not learn any is empty.
+// NewLearned returns the initial learned state. The state is empty if the model learns only parameters.
 func (m *Model) NewLearned() engine.Learned {
 	if l := m.learner(); l != nil {
 		return l.NewLearned()
@@ -66,7 +66,7 @@ func (m *Model) NewLearned() engine.Learned {
 	return m.Plan.NewState()
 }
 
-// LoadLearned reads what its AppendBinary wrote, or returns an error that wraps tidemill.ErrCorrupt.
+// LoadLearned decodes the output of Learned.AppendBinary, or returns an error that wraps tidemill.ErrCorrupt.
 func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 	if l := m.learner(); l != nil {
 		return l.LoadLearned(data)
@@ -74,7 +74,7 @@ func (m *Model) LoadLearned(data []byte) (engine.Learned, error) {
 	return m.Plan.LoadState(data)
 }
 
-// Optimizer is a rule with the schedule of its rate.
+// Optimizer is an update rule with its learning rate schedule.
 type Optimizer struct {
 	optim.Rule
 	Schedule *tidemill.Schedule
@@ -88,20 +88,20 @@ func optimizer(path string, c tidemill.OptimizerChoice) (Optimizer, error) {
 	return Optimizer{r, c.Schedule}, nil
 }
 
-// Compile compiles spec for rows of schema. It returns ErrInvalid errors for a spec that does
-// not fit the schema or names what its engine does not offer.
+// Compile compiles spec for rows of schema. It returns an ErrInvalid error if the spec does not fit the schema, or uses
+// settings that its engine does not support.
 func Compile(spec *tidemill.Spec, schema *arrow.Schema) (*Model, error) {
 	return CompileFor(spec, schema, engine.Options{})
 }
 
-// CompileFor is Compile for computing with the bits of a numeric profile, and with so many
-// threads. A profile that this process does not offer is refused with tidemill.ErrInvalid.
+// CompileFor is like Compile, but takes options such as the numeric profile and the number of threads. It rejects a
+// profile that this process does not offer with tidemill.ErrInvalid.
 func CompileFor(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
 	isolated := o.Isolator != nil && Isolated(spec)
 	driver := engine.Driver{}
 	plain := o
 	gpu, onGPU := accelerated(spec, &o)
-	if !isolated { // else this process need not open the engine's library
+	if !isolated { // an isolated engine's library is not loaded in this process
 		var err error
 		if driver, err = Driver(spec); err != nil {
 			return nil, err
@@ -134,14 +134,15 @@ func CompileFor(spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*M
 	if err != nil {
 		return nil, err
 	}
-	if err := m.choose(); err != nil {
+	if err := m.chooseRules(); err != nil {
 		m.Close()
 		return nil, err
 	}
 	return m, nil
 }
 
-// Plans returns what makes inputs of rows, and what gives these their columns that remember first; nil: all are the topic's own.
+// Plans compiles the feature transforms of a spec, and the windowed aggregates that are added to rows before those
+// transforms. The second plan is nil if the spec uses only the topic's own columns.
 func Plans(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.Plan, error) {
 	var memory *windowed.Plan
 	if windowed.Needed(spec) && schema != nil {
@@ -157,15 +158,15 @@ func Plans(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.
 	return plan, memory, err
 }
 
-// Close gives back what an isolated engine holds.
+// Close releases the resources of an isolated engine.
 func (m *Model) Close() {
 	if c, ok := m.Engine.(io.Closer); ok {
 		_ = c.Close()
 	}
 }
 
-// choose fills in the rules of tables and tensors, and the layout that follows from them.
-func (m *Model) choose() (err error) {
+// chooseRules sets the update rules of tables and tensors, and the parameter layout that these rules require.
+func (m *Model) chooseRules() (err error) {
 	spec, eng := m.Spec, m.Engine
 	learner := m.learner()
 	if learner == nil {
@@ -173,7 +174,7 @@ func (m *Model) choose() (err error) {
 			return err
 		}
 	} else if m.Dense.Rule = learner.TensorRule(0); m.Plan.Learns() {
-		return tidemill.Invalid("architecture %s scales and buckets columns by itself", "leave standardize, quantiles and learn_rows out of the features", spec.Architecture.Kind)
+		return tidemill.Invalid("architecture %s scales and buckets columns by itself", "remove standardize, quantiles and learn_rows from the features", spec.Architecture.Kind)
 	}
 	average := spec.Optimizer.Average != nil
 	rows := average && !spec.Optimizer.Average.Dense
@@ -199,10 +200,10 @@ func (m *Model) choose() (err error) {
 		m.Layout.Tables = append(m.Layout.Tables, snapshot.TableLayout{TableSpec: t, State: rule.StateLen(t.Dim), Average: rows, Uses: t.Expire.Every > 0})
 	}
 	if named < len(spec.Optimizer.Tables) {
-		return tidemill.Invalid("optimizer.tables names a table that the model does not have", "it has those that inspect shows")
+		return tidemill.Invalid("optimizer.tables names a table that the model does not have", "correct the table's name, or remove the entry")
 	}
 	if chosen < len(spec.Tables) {
-		return tidemill.Invalid("tables names a table that the model does not have", "it has those that inspect shows")
+		return tidemill.Invalid("tables names a table that the model does not have", "correct the table's name, or remove the entry")
 	}
 	if m.Memory != nil {
 		for _, t := range m.Memory.Tables() {
@@ -219,7 +220,7 @@ func (m *Model) choose() (err error) {
 	return m.Layout.Validate()
 }
 
-// Decay returns the decay of averaged weights, 0 when weights are not averaged.
+// Decay returns the decay of the weight averages, or 0 if weights are not averaged.
 func (m *Model) Decay() float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0
@@ -227,7 +228,7 @@ func (m *Model) Decay() float64 {
 	return m.Spec.Optimizer.Average.Decay
 }
 
-// DecayAt is Decay for a push of blocks that so many examples came before.
+// DecayAt returns the decay for a push of dense blocks, given the number of examples trained before that push.
 func (m *Model) DecayAt(before int64) float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0
@@ -245,5 +246,5 @@ func EncodeSchema(schema *arrow.Schema) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// DecodeSchema reads what EncodeSchema wrote, or returns ErrCorrupt.
+// DecodeSchema decodes the output of EncodeSchema, or returns ErrCorrupt.
 func DecodeSchema(data []byte) (*arrow.Schema, error) { return rows.DecodeSchema(data) }

@@ -12,18 +12,18 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Past is what a job remembers at a cut, by the partitions of its topic.
+// Past is the state of a job's windowed aggregates at a cut.
 type Past struct {
 	Cut   tidemill.Cut
-	Pages []*windowed.Pages // one set of pages for all partitions
+	Pages []*windowed.Pages // one set of pages per partition, or a single set if the job reads a merged log
 }
 
-// mostPages is how many pages of a length are kept of a partition where the job has no bound.
+// mostPages is the maximum number of pages of each length that are kept per partition, if the job sets no limit.
 const mostPages = 1 << 26
 
-// ReadPast reads what a job remembered at the newest of its snapshots that does not lie behind a cut of its topic (nil: at the newest) and
-// has all that plan remembers: a job that was submitted again may have other columns. It returns nil where there is none any more.
-// merged asks for the pages of the merged log instead of each partition's pages.
+// ReadPast reads a job's windowed aggregates from its newest snapshot that is not past the cut until and has all
+// aggregates of plan. (A resubmitted job may have different columns.) A nil until means no limit. ReadPast returns nil
+// if no such snapshot remains. merged selects the pages of the merged log instead of each partition's pages.
 func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, merged bool, until tidemill.Cut) (*Past, error) {
 	if snapshot.CheckName("job", job) != nil {
 		return nil, nil
@@ -36,7 +36,7 @@ func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Pl
 	for err == nil && m != nil {
 		cut := m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins)
 		fits := len(cut) == 1 || merged == (m.Spec.Train.Lanes > 0)
-		if fits && (until == nil || slices.Equal(until, until.Max(cut))) && remembers(m, plan) {
+		if fits && (until == nil || slices.Equal(until, until.Max(cut))) && hasAggregates(m, plan) {
 			past, perr := pastOf(ctx, b, m, cut, plan)
 			if perr == nil || !gone(perr) {
 				return past, perr
@@ -53,8 +53,8 @@ func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Pl
 	return nil, err
 }
 
-// remembers reports whether a snapshot has all that a plan remembers.
-func remembers(m *snapshot.Manifest, plan *windowed.Plan) bool {
+// hasAggregates reports whether a snapshot contains all windowed aggregates of plan.
+func hasAggregates(m *snapshot.Manifest, plan *windowed.Plan) bool {
 	schema, err := DecodeSchema(m.Schema)
 	if err != nil {
 		return false
@@ -67,7 +67,7 @@ func remembers(m *snapshot.Manifest, plan *windowed.Plan) bool {
 	return len(lacks) == 0
 }
 
-// gone reports whether what was to be read was collected or is damaged.
+// gone reports whether err means that a snapshot was garbage-collected or is damaged.
 func gone(err error) bool {
 	return errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrCorrupt)
 }
@@ -98,11 +98,11 @@ func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidem
 	return r.past, snapshot.ReadParts(ctx, b, parts, m.Layout, nil, &r)
 }
 
-// pastReader takes the pages out of a snapshot.
+// pastReader is a snapshot.Sink that extracts the pages of windowed aggregates.
 type pastReader struct {
 	m      *snapshot.Manifest
 	past   *Past
-	tables []int // of the plan, by those of the layout; -1: no pages
+	tables []int // maps each table of the snapshot's layout to a table of the plan; -1 if it holds no pages
 }
 
 // Rows implements snapshot.Sink.

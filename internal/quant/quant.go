@@ -1,7 +1,7 @@
-// Package quant keeps weights in fewer bits than a float32 has. A Format rounds weights to
-// values that it can represent, Round at random and Nearest to the nearest, and packs such values
-// without loss: what Unpack returns has the bits of what Pack was given, so whoever sees only
-// unpacked rows (snapshots, digests, handovers) need not know of it.
+// Package quant stores weights in fewer than 32 bits. A Format rounds weights to values that it can represent, either
+// stochastically (Round) or to the nearest value (Nearest), and packs such values without loss. Unpack returns exactly
+// the bits that Pack received, so code that sees only unpacked rows (snapshots, digests, handovers) can ignore
+// quantization.
 package quant
 
 import (
@@ -10,10 +10,10 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Format is how weights are kept. The zero value keeps them as they are.
+// Format is a storage format for weights. The zero value is float32, which leaves them unchanged.
 type Format uint8
 
-// Formats.
+// The supported formats.
 const (
 	Float32  Format = iota
 	BFloat16        // 8 bits of significand, the range of a float32
@@ -23,7 +23,7 @@ const (
 
 var names = [...]string{tidemill.ValuesFloat32, tidemill.ValuesBFloat16, tidemill.ValuesFloat16, tidemill.ValuesInt8}
 
-// Parse returns the format with a name in a spec; "" is Float32. ok is false for another name.
+// Parse returns the format that has the given name in a spec; "" means Float32. ok is false if the name is unknown.
 func Parse(name string) (f Format, ok bool) {
 	if name == "" {
 		return Float32, true
@@ -39,7 +39,7 @@ func Parse(name string) (f Format, ok bool) {
 // Names lists the names of all formats.
 func Names() []string { return names[:] }
 
-// Words returns how many words of 32 bits n packed weights take.
+// Words returns the number of 32-bit words that n packed weights occupy.
 func (f Format) Words(n int) int {
 	switch f {
 	case BFloat16, Float16:
@@ -50,10 +50,9 @@ func (f Format) Words(n int) int {
 	return n
 }
 
-// Round rounds each weight to one of the two values that enclose it, to the nearer one with the
-// greater probability, such that its expectation is the weight: small steps are not lost, which
-// rounding to the nearest would do to them for good. The bits are a function of the arguments.
-// What is too large becomes the largest value; NaN stays NaN.
+// Round rounds each weight stochastically to one of the two neighbouring representable values, so that the expected
+// result equals the weight. This preserves small updates, which rounding to the nearest value would lose. The result
+// depends only on the arguments. Weights out of range become the largest value; NaN stays NaN.
 func (f Format) Round(w []float32, key uint64) {
 	if f == Float32 {
 		return
@@ -83,8 +82,8 @@ func (f Format) Round(w []float32, key uint64) {
 	}
 }
 
-// Nearest rounds each weight to the nearest value, halfway ones away from zero. Weights that
-// Round or Nearest has made stay what they are.
+// Nearest rounds each weight to the nearest representable value, with ties away from zero. It does not change weights
+// that are already rounded.
 func (f Format) Nearest(w []float32) {
 	scale := int8Scale(f, w)
 	for i, x := range w {
@@ -99,12 +98,13 @@ func (f Format) Nearest(w []float32) {
 	}
 }
 
-// The functions below round x towards zero after adding u/2^16 of the distance between two values.
+// The functions below round x towards zero after adding u/2^16 of the distance between neighbouring values. These
+// constants are float32 bit patterns that they use.
 
 const (
 	sign             = 1 << 31
 	infinite         = 0x7f800000
-	largestBFloat16  = 0x7f7fffff // as the bits of a float32, what rounding discards all ones
+	largestBFloat16  = 0x7f7fffff // float32 bits of the largest value, with all discarded bits set
 	largestFloat16   = 0x477fffff
 	smallestNormal16 = 0x38800000
 )
@@ -130,9 +130,9 @@ func float16(x float32, u uint32) float32 {
 	return multiple(x, 0x1p-24, 1<<10, u)
 }
 
-// multiple rounds to a multiple of step, a power of two, and at most most times it. In an Int8 row
-// step is 0 if all weights are, and NaN if one is, and so are all of them then. Zero has no sign:
-// an integer has none to keep.
+// multiple rounds x to a multiple of step, a power of two, with a magnitude of at most most·step. In an Int8 row, step
+// is 0 if all weights are 0, and NaN if any weight is NaN; the result is then step itself. The result is never -0,
+// which an integer cannot store.
 func multiple(x, step float32, most float64, u uint32) float32 {
 	if step == 0 || step != step {
 		return step
@@ -141,9 +141,9 @@ func multiple(x, step float32, most float64, u uint32) float32 {
 	return float32(int32(n+math.Copysign(float64(u)*0x1p-16, n))) * step
 }
 
-// int8Scale returns the smallest power of two of which every weight of an Int8 row is at most 127
-// times, 0 when all are zero, and NaN when one of them is; weights beyond 127 times the largest scale
-// become that.
+// int8Scale returns the smallest power of two such that no weight of an Int8 row exceeds 127 times that scale. It
+// returns 0 if all weights are 0, and NaN if any is NaN. The scale has an upper limit; weights beyond 127 times that
+// limit are clamped.
 func int8Scale(f Format, w []float32) float32 {
 	if f != Int8 {
 		return 0
@@ -166,7 +166,8 @@ func int8Scale(f Format, w []float32) float32 {
 	return math.Float32frombits(uint32(min(248, max(e, 1))) << 23)
 }
 
-// Pack writes the packed weights to dst [Words(len(w))]. Round or Nearest has made the weights.
+// Pack writes the packed weights to dst, which has length Words(len(w)). The weights must have been rounded by Round or
+// Nearest.
 func (f Format) Pack(dst, w []float32) {
 	switch f {
 	case Float32:
@@ -234,7 +235,7 @@ func (f Format) Unpack(w, src []float32) {
 	}
 }
 
-// half returns the bits of x, which has a value of 16 bits or is NaN.
+// half returns the float16 bits of x, which must be representable as a float16 or be NaN.
 func half(x float32) uint32 {
 	b := math.Float32bits(x)
 	s, m := b>>16&0x8000, b&^sign

@@ -26,7 +26,7 @@ func weights(rng *rand.Rand, n int) []float32 {
 		case 0:
 			w[i] = float32(math.Copysign(0, rng.NormFloat64()))
 		case 1:
-			w[i] = math.Float32frombits(rng.Uint32() & 0xbfffffff) // up to 2
+			w[i] = math.Float32frombits(rng.Uint32() & 0xbfffffff) // magnitudes below 2
 		case 2:
 			w[i] = math.Float32frombits(rng.Uint32())
 			if w[i] != w[i] {
@@ -41,7 +41,7 @@ func weights(rng *rand.Rand, n int) []float32 {
 	return w
 }
 
-// step is the distance of two neighbouring values of f about x, in a row whose scale is given.
+// step returns the distance between neighbouring values of format f near x, in a row with the given scale.
 func step(f Format, x, scale float32) float64 {
 	_, e := math.Frexp(float64(x)) // |x| in [2^(e-1), 2^e)
 	switch f {
@@ -55,8 +55,8 @@ func step(f Format, x, scale float32) float64 {
 	return 0
 }
 
-// TestPackedIsRounded: rounding moves a weight by less than a step, rounding again and packing
-// change nothing, and words are as many as stated.
+// TestPackedIsRounded checks that rounding moves a weight by less than one step, that rounding again and packing change
+// nothing, and that Words returns the packed size.
 func TestPackedIsRounded(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1))
@@ -96,8 +96,8 @@ func TestPackedIsRounded(t *testing.T) {
 	})
 }
 
-// TestRoundIsFair: the mean over many keys is the weight, to within what chance allows, and the
-// bits depend on the key alone.
+// TestRoundIsFair checks that the mean rounded value over many keys equals the weight, within sampling error, and that
+// the same key gives the same bits.
 func TestRoundIsFair(t *testing.T) {
 	w := []float32{0.3001, -0.7003, 1.0009, 3e-6, -0.11}
 	const n = 20_000
@@ -116,7 +116,8 @@ func TestRoundIsFair(t *testing.T) {
 		}
 		for i, s := range sum {
 			d := step(f, w[i], int8Scale(f, w))
-			// One draw deviates by at most half a step in the mean square, and 2^-16 of a step is lost.
+			// The standard deviation of one draw is at most half a step, and the 16 random bits add a bias of up to
+			// 2^-16 steps.
 			if off := math.Abs(s/n - float64(w[i])); off > d*(6*0.5/math.Sqrt(n)+0x1p-15) {
 				t.Errorf("%d: the mean of %v is %v, off by %v steps", f, w[i], s/n, off/d)
 			}
@@ -124,7 +125,7 @@ func TestRoundIsFair(t *testing.T) {
 	}
 }
 
-// TestNaN: a weight that is no number stays none.
+// TestNaN checks that a NaN weight stays NaN.
 func TestNaN(t *testing.T) {
 	for _, f := range all {
 		w := []float32{1, float32(math.NaN()), 2}

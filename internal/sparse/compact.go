@@ -35,8 +35,9 @@ func layersToMerge(entries []int64, current int64) int {
 		}
 		return all
 	}
-	// A merge leaves each layer larger than all newer ones together, as in Bigtable, so a row is rewritten only a few times. Small layers
-	// wait until there are too many. A large one is merged at once and with a margin, or a small version would later pay for it.
+	// A merge leaves each layer larger than all newer ones together, as in Bigtable, so a row is rewritten only a few
+	// times. Small layers are merged only when there are too many. A large layer is merged at once and with a margin,
+	// so that a later small version does not trigger a large rewrite.
 	large := entries[all-1] >= current/largeShare
 	for i, n := range entries {
 		if total -= n; large && n <= 2*total || all > MaxLayers && n <= total {
@@ -49,5 +50,5 @@ func layersToMerge(entries []int64, current int64) int {
 	return 0
 }
 
-// largeShare is the share of a table's rows, as a divisor, from which a layer is large.
+// largeShare defines a large layer: one that has at least 1/largeShare of the table's rows.
 const largeShare = 32

@@ -7,8 +7,9 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// index finds an id among ascending ids. Ids are hashes, so each prefix begins about the same number of them. Unlike a hash table, the
-// index is built in one sequential pass. If ids are not hashes, the search within a prefix takes longer.
+// index finds an id in a sorted list by the id's leading bits, its prefix. Ids are hashes, so each prefix has about the
+// same number of ids. Unlike a hash table, the index is built in one sequential pass. If ids are not hashes, the search
+// within a prefix takes longer.
 type index struct {
 	ids   []uint64
 	begin []uint32 // the position of each prefix in ids, and then len(ids)
@@ -21,10 +22,10 @@ func newIndex(ids []uint64, mem Memory) (x index, ascending bool) {
 	if n == 0 {
 		return x, true
 	}
-	for 4*prefixes < n { // two to four ids each, which lie in one or two cache lines
+	for 4*prefixes < n { // two to four ids per prefix, which fit in one or two cache lines
 		prefixes, log = 2*prefixes, log+1
 	}
-	// The median id gives the length of ids, whatever a few outliers are.
+	// The bit length of ids is estimated from the median id, so a few outliers do not affect it.
 	x = index{ids: ids, shift: uint(max(0, min(64, bits.Len64(ids[n/2])+1)-log))}
 	x.begin = cast[uint32](mem.Words(prefixes/2 + 1))[:prefixes+1]
 	clear(x.begin)
@@ -38,7 +39,7 @@ func newIndex(ids []uint64, mem Memory) (x index, ascending bool) {
 			mem.Rest()
 		}
 	}
-	for i := range ends { // prefixes without ids
+	for i := range ends { // fill in the prefixes that have no ids
 		ends[i] = max(ends[i], x.begin[i])
 		if i%(4*restRows) == 0 {
 			mem.Rest()
@@ -76,7 +77,7 @@ func (x *index) find(id uint64) int {
 	return -1
 }
 
-// cachedIDs is the size of an index that stays in the processor's caches.
+// cachedIDs is the number of ids up to which an index fits in the CPU caches and needs no prefetching.
 const cachedIDs = 1 << 12
 
 // prefetch loads the memory that find will read for those ids whose bit is set in open. Their cache misses then overlap.

@@ -12,9 +12,9 @@ import (
 // Rows are the contents of one layer.
 type Rows struct {
 	Dim    int
-	Format quant.Format // the packing of Values
-	IDs    []uint64     // ascending
-	Values []float32    // Words() for each id
+	Format quant.Format // format in which Values are packed
+	IDs    []uint64     // row ids in ascending order
+	Values []float32    // packed rows, Words() words per id
 	Gone   []uint64     // the deleted ids, ascending; none of them is in IDs
 }
 
@@ -40,7 +40,8 @@ func (r Rows) Unpacked() Rows {
 	return r
 }
 
-// Packed returns r, which is unpacked, in format f. It returns r itself if f saves no memory, or would change a bit of any weight.
+// Packed converts the unpacked rows r to format f. It returns r itself if f saves no memory, or would change a bit of
+// any weight.
 func (r Rows) Packed(f quant.Format) Rows {
 	words := f.Words(r.Dim)
 	if words >= r.Dim {
@@ -58,8 +59,8 @@ func (r Rows) Packed(f quant.Format) Rows {
 	return r
 }
 
-// Differing returns r without the rows that t has with the same bits, and without the deletions of ids that t lacks. It shares the
-// memory of r if all rows differ.
+// Differing returns r without the rows that are identical in t, and without the deletions of ids that t lacks. It
+// shares the memory of r if all rows differ.
 func (r Rows) Differing(t *Table) Rows {
 	out := Rows{Dim: r.Dim, Format: r.Format}
 	old, own := make([]float32, Batch*r.Dim), make([]float32, r.Dim)
@@ -93,7 +94,7 @@ func sameBits(a, b []float32) bool {
 
 // Memory provides the memory of large arrays, and paces the work on them.
 type Memory interface {
-	// Words returns n words of any content.
+	// Words returns n words with unspecified contents.
 	Words(n int) []uint64
 	// Rest is called after about a tenth of a millisecond of work, and may sleep.
 	Rest()
@@ -102,7 +103,7 @@ type Memory interface {
 // Heap allocates from Go's heap. Its Rest calls Pause, unless that is nil.
 type Heap struct{ Pause func() }
 
-// hugeWords is the least size of an array that is worth large pages.
+// hugeWords is the minimum array size, in words, for which huge pages are requested.
 const hugeWords = 1 << 20
 
 // Words implements Memory.
@@ -124,7 +125,7 @@ func (h Heap) Rest() {
 // restRows is the number of rows between two calls of Memory.Rest.
 const restRows = 1 << 14
 
-// NewRows returns n rows of any content.
+// NewRows allocates n rows with unspecified contents.
 func NewRows(dim int, f quant.Format, n int, mem Memory) Rows {
 	r := Rows{Dim: dim, Format: f}
 	if n > 0 {
@@ -133,8 +134,8 @@ func NewRows(dim int, f quant.Format, n int, mem Memory) Rows {
 	return r
 }
 
-// Merge returns the runs as one. Where several mention an id, the last run decides. If their formats differ, the result is unpacked.
-// It may share the memory of a single run.
+// Merge merges sorted runs into one. If several runs contain an id, the last run wins. If their formats differ, the
+// result is unpacked. It may share the memory of a single run.
 func Merge(dim int, runs []Rows, mem Memory) Rows {
 	runs = slices.DeleteFunc(slices.Clone(runs), func(r Rows) bool { return len(r.IDs)+len(r.Gone) == 0 })
 	if len(runs) == 1 {
@@ -170,7 +171,7 @@ func Merge(dim int, runs []Rows, mem Memory) Rows {
 		}
 		c := heap[0]
 		end := c.at + 1
-		if !started || c.id != last { // otherwise a later run has decided on this id
+		if !started || c.id != last { // otherwise a later run has already supplied this id
 			next := heap.second()
 			if len(waiting) > 0 {
 				next = min(next, waiting[0].id)
@@ -231,7 +232,7 @@ func (h cursors) push(c *cursor) cursors {
 	return h
 }
 
-// second returns the least id of all cursors but the first.
+// second returns the smallest id among all cursors except the first.
 func (h cursors) second() uint64 {
 	id := uint64(math.MaxUint64)
 	for _, c := range h[1:min(3, len(h))] {
@@ -240,7 +241,7 @@ func (h cursors) second() uint64 {
 	return id
 }
 
-// advance moves the first cursor to a position, and removes it at its end.
+// advance moves the first cursor to position to, and removes it from the heap if it is exhausted.
 func (h cursors) advance(to int) cursors {
 	if c := h[0]; to < len(c.ids) {
 		c.at, c.id = to, c.ids[to]

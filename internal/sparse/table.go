@@ -20,7 +20,7 @@ type Table struct {
 	below *Table
 
 	counting sync.Mutex
-	counts   map[int][]int64 // the results of count, by the number of shards
+	counts   map[int][]int64 // cached results of ShardRows, keyed by the number of shards
 }
 
 // layer is the part of a Table that does not depend on the layers below.
@@ -35,13 +35,13 @@ type layer struct {
 // ErrOrder means that the ids of a layer are not strictly ascending.
 var ErrOrder = errors.New("ids are not ascending")
 
-// Push returns t with a further layer, which keeps the memory of r.
+// Push returns t with r as a new top layer. The layer retains the memory of r.
 func (t *Table) Push(r Rows, mem Memory) (*Table, error) {
 	if n := max(len(r.IDs), len(r.Gone)); n > math.MaxUint32 {
-		return nil, tidemill.Invalid("it has %d rows", "at most 4294967295 can be served; bound it with train.max_rows", n)
+		return nil, tidemill.Invalid("a layer has %d rows", "at most 4294967295 can be served; bound it with train.max_rows", n)
 	}
 	if len(r.Values) != len(r.IDs)*r.Words() {
-		return nil, tidemill.Invalid("it has %d ids and %d weights", "each id has as many weights as the table has dimensions", len(r.IDs), len(r.Values))
+		return nil, tidemill.Invalid("a layer has %d ids and %d weights", "each id needs one weight per table dimension", len(r.IDs), len(r.Values))
 	}
 	ids, ascending := newIndex(r.IDs, mem)
 	gone, goneAscending := newIndex(r.Gone, mem)
@@ -112,7 +112,7 @@ func (t *Table) Flat(dim int) Rows {
 	return r
 }
 
-// Batch is the most ids that Lookup takes.
+// Batch is the maximum number of ids in one call of Lookup.
 const Batch = 64
 
 // Lookup writes the weights of ids[i] to row i of dst. If t has no row for ids[i], it sets bit i of the result instead.

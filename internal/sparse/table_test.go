@@ -46,7 +46,7 @@ func testID(i int) uint64 {
 	return tidemill.Mix(uint64(i - testShards))
 }
 
-// However layers are pushed and merged, a table answers as a map with the same changes does.
+// After any sequence of pushes and merges, a table returns the same rows as a map with the same changes.
 func TestTableIsAMap(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 1))

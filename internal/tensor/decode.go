@@ -14,8 +14,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Decode reads n elements that Encode wrote, nulls being what Nulls said of them. The caller releases the column. Bytes that are no such
-// tensor wrap tidemill.ErrCorrupt.
+// Decode builds a column from n elements written by Encode and the null positions written by Nulls. The caller releases
+// the column. Malformed input yields an error that wraps tidemill.ErrCorrupt.
 func Decode(datatype string, raw []byte, nulls string, n int) (arrow.Array, error) {
 	valid, err := present(nulls, n)
 	if err != nil {
@@ -29,40 +29,41 @@ func Decode(datatype string, raw []byte, nulls string, n int) (arrow.Array, erro
 	}
 	switch datatype {
 	case "INT64":
-		return fixed(array.NewInt64Builder(memory.DefaultAllocator), valid, sized(8), func(i int) int64 { return int64(binary.LittleEndian.Uint64(raw[8*i:])) })
+		return buildColumn(array.NewInt64Builder(memory.DefaultAllocator), valid, sized(8), func(i int) int64 { return int64(binary.LittleEndian.Uint64(raw[8*i:])) })
 	case "UINT64":
-		return fixed(array.NewUint64Builder(memory.DefaultAllocator), valid, sized(8), func(i int) uint64 { return binary.LittleEndian.Uint64(raw[8*i:]) })
+		return buildColumn(array.NewUint64Builder(memory.DefaultAllocator), valid, sized(8), func(i int) uint64 { return binary.LittleEndian.Uint64(raw[8*i:]) })
 	case "FP64":
-		return fixed(array.NewFloat64Builder(memory.DefaultAllocator), valid, sized(8), func(i int) float64 { return math.Float64frombits(binary.LittleEndian.Uint64(raw[8*i:])) })
+		return buildColumn(array.NewFloat64Builder(memory.DefaultAllocator), valid, sized(8), func(i int) float64 { return math.Float64frombits(binary.LittleEndian.Uint64(raw[8*i:])) })
 	case "FP32":
-		return fixed(array.NewFloat32Builder(memory.DefaultAllocator), valid, sized(4), func(i int) float32 { return math.Float32frombits(binary.LittleEndian.Uint32(raw[4*i:])) })
+		return buildColumn(array.NewFloat32Builder(memory.DefaultAllocator), valid, sized(4), func(i int) float32 { return math.Float32frombits(binary.LittleEndian.Uint32(raw[4*i:])) })
 	case "BOOL":
-		return fixed(array.NewBooleanBuilder(memory.DefaultAllocator), valid, sized(1), func(i int) bool { return raw[i] != 0 })
+		return buildColumn(array.NewBooleanBuilder(memory.DefaultAllocator), valid, sized(1), func(i int) bool { return raw[i] != 0 })
 	case "BYTES":
 		texts := make([]string, n)
 		for i := range texts {
 			if len(raw) < 4 || uint64(binary.LittleEndian.Uint32(raw)) > uint64(len(raw)-4) {
-				return nil, fmt.Errorf("element %d of %s is cut off: %w", i, datatype, tidemill.ErrCorrupt)
+				return nil, fmt.Errorf("element %d of %s is truncated: %w", i, datatype, tidemill.ErrCorrupt)
 			}
 			size := binary.LittleEndian.Uint32(raw)
 			texts[i], raw = string(raw[4:4+size]), raw[4+size:]
 		}
 		if len(raw) > 0 {
-			return nil, fmt.Errorf("%d bytes behind the last element of %s: %w", len(raw), datatype, tidemill.ErrCorrupt)
+			return nil, fmt.Errorf("%d extra bytes after the last element of %s: %w", len(raw), datatype, tidemill.ErrCorrupt)
 		}
-		return fixed(array.NewStringBuilder(memory.DefaultAllocator), valid, nil, func(i int) string { return texts[i] })
+		return buildColumn(array.NewStringBuilder(memory.DefaultAllocator), valid, nil, func(i int) string { return texts[i] })
 	}
 	return nil, fmt.Errorf("datatype %q: %w", datatype, tidemill.ErrCorrupt)
 }
 
-// builder is what fixed needs of Arrow's.
+// builder is the part of an Arrow array builder that buildColumn uses.
 type builder[T any] interface {
 	array.Builder
 	Append(T)
 }
 
-// fixed makes a column of the elements that are there, unless err says that there are none.
-func fixed[T any, B builder[T]](b B, valid []bool, err error, value func(i int) T) (arrow.Array, error) {
+// buildColumn builds a column with value(i) at each valid position and nulls elsewhere, and releases b. If err is not
+// nil, it returns err instead.
+func buildColumn[T any, B builder[T]](b B, valid []bool, err error, value func(i int) T) (arrow.Array, error) {
 	defer b.Release()
 	if err != nil {
 		return nil, err
@@ -78,7 +79,7 @@ func fixed[T any, B builder[T]](b B, valid []bool, err error, value func(i int) 
 	return b.NewArray(), nil
 }
 
-// present says which of n elements have a value.
+// present parses a list of null positions and returns, for each of n elements, whether it has a value.
 func present(nulls string, n int) ([]bool, error) {
 	valid := make([]bool, n)
 	for i := range valid {
@@ -90,7 +91,7 @@ func present(nulls string, n int) ([]bool, error) {
 	for at := range strings.SplitSeq(nulls, ",") {
 		i, err := strconv.Atoi(at)
 		if err != nil || i < 0 || i >= n {
-			return nil, fmt.Errorf("%q is no position among %d elements: %w", at, n, tidemill.ErrCorrupt)
+			return nil, fmt.Errorf("null position %q is not valid for %d elements: %w", at, n, tidemill.ErrCorrupt)
 		}
 		valid[i] = false
 	}

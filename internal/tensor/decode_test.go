@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// What was written is read again, with what is missing.
+// Decoding an encoded column returns the same values and nulls.
 func TestDecode(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		of := rapid.SampledFrom([]arrow.DataType{

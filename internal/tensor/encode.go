@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Nulls lists the elements without a value: their positions, with commas between them.
+// Nulls returns the positions of a column's null elements as a comma-separated list.
 func Nulls(col arrow.Array) string {
 	if col.NullN() == 0 {
 		return ""
@@ -27,25 +27,26 @@ func Nulls(col arrow.Array) string {
 	return strings.Join(at, ",")
 }
 
-// Encode returns a column's datatype and its elements, row-major and little-endian, with anything where a value is missing. Times are text.
+// Encode returns a column's datatype and its elements, row-major and little-endian. The bytes of null elements are
+// unspecified. Times are encoded as text.
 func Encode(col arrow.Array) (datatype string, raw []byte, err error) {
 	switch a := col.(type) {
 	case *array.Int64:
-		return "INT64", whole(a), nil
+		return "INT64", int64s(a), nil
 	case *array.Int32:
-		return "INT64", whole(a), nil
+		return "INT64", int64s(a), nil
 	case *array.Int16:
-		return "INT64", whole(a), nil
+		return "INT64", int64s(a), nil
 	case *array.Int8:
-		return "INT64", whole(a), nil
+		return "INT64", int64s(a), nil
 	case *array.Uint64:
-		return "UINT64", whole(a), nil
+		return "UINT64", int64s(a), nil
 	case *array.Uint32:
-		return "INT64", whole(a), nil
+		return "INT64", int64s(a), nil
 	case *array.Uint16:
-		return "INT64", whole(a), nil
+		return "INT64", int64s(a), nil
 	case *array.Uint8:
-		return "INT64", whole(a), nil
+		return "INT64", int64s(a), nil
 	case *array.Float64:
 		b := make([]byte, 0, 8*a.Len())
 		for i := range a.Len() {
@@ -81,8 +82,8 @@ func Encode(col arrow.Array) (datatype string, raw []byte, err error) {
 	return "BYTES", b, nil
 }
 
-// whole returns integers as 64 bits each.
-func whole[T int8 | int16 | int32 | int64 | uint8 | uint16 | uint32 | uint64](a interface {
+// int64s encodes integers as 64 bits each.
+func int64s[T int8 | int16 | int32 | int64 | uint8 | uint16 | uint32 | uint64](a interface {
 	Len() int
 	Value(i int) T
 }) []byte {
@@ -101,8 +102,8 @@ func float32s(n int, value func(i int) float32) []byte {
 	return b
 }
 
-// textOf returns how to read a column's values as text, nil if they are none. Times are text too: a number would be one of
-// the model's column's unit, which is not known here.
+// textOf returns a function that reads a column's values as text, or nil if the type has no text form. Times are
+// converted to text, because a number would be interpreted in the unit of the model's column, which is unknown here.
 func textOf(col arrow.Array) func(i int) string {
 	when := func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 	switch a := col.(type) {

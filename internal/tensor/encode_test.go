@@ -11,7 +11,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// A time is the same whatever unit the rows have it in: serving's column may have another.
+// The encoding of a time does not depend on the column's unit, because the serving model's column may have a different
+// unit.
 func TestTimesAreText(t *testing.T) {
 	at := time.Date(2026, 3, 1, 12, 30, 15, 250_000_000, time.UTC)
 	for _, unit := range []arrow.TimeUnit{arrow.Second, arrow.Millisecond, arrow.Microsecond, arrow.Nanosecond} {
@@ -35,7 +36,7 @@ func TestTimesAreText(t *testing.T) {
 	}
 }
 
-// Columns of files come with whatever type the file has.
+// Encode accepts the various column types that input files can have.
 func TestTypes(t *testing.T) {
 	words := &arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int8, ValueType: arrow.BinaryTypes.String}
 	i64, f32, text, day := []byte{7, 0, 0, 0, 0, 0, 0, 0}, []byte{0, 0, 0xe0, 0x40}, []byte("\x01\x00\x00\x007"), []byte("\x14\x00\x00\x001970-01-08T00:00:00Z")

@@ -7,7 +7,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// Pad returns the elements of lists row by row, each row filled with nulls to the greatest length. The caller releases them.
+// Pad flattens lists row by row, padding each row with nulls to the length of the longest. The caller releases the
+// elements.
 func Pad(lists array.ListLike) (elements arrow.Array, width int64, err error) {
 	bounds := func(i int) (from, to int64) {
 		if lists.IsNull(i) {

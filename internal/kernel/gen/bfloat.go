@@ -14,19 +14,19 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// The bfloat16 instructions, which neither avo nor the Go assembler knows. Each is written as
-// another of the same operands that nothing here needs, and spell replaces that by its bytes.
+// Neither avo nor the Go assembler supports the bfloat16 instructions. Each is emitted as an otherwise unused
+// placeholder instruction with the same operands, which spell then replaces with the encoded bytes.
 
-// dotPairs adds to each lane of acc the product of the odd bfloat16 of x and y, then that of the
-// even ones, each by a fused multiply-add: VDPBF16PS.
+// dotPairs emits VDPBF16PS. For each lane, it adds to acc the product of the odd bfloat16 values of x and y, then that
+// of the even ones, each by a fused multiply-add.
 func dotPairs(x, y, acc VecVirtual) { VFNMSUB231PS(x, y, acc) }
 
-// toHalf rounds low to the lower 16 lanes of dst, high to the upper 16: VCVTNE2PS2BF16.
+// toHalf emits VCVTNE2PS2BF16, which rounds low into the lower 16 lanes of dst, and high into the upper 16.
 func toHalf(low, high, dst VecVirtual) { VSCALEFPS(low, high, dst) }
 
 var stands = regexp.MustCompile(`(?m)^\t(VFNMSUB231PS|VSCALEFPS) +Z(\d+), Z(\d+), Z(\d+)$`)
 
-// spell replaces what stands for bfloat16 instructions in the file of flag -out.
+// spell replaces the placeholders of bfloat16 instructions in the file that the flag -out names.
 func spell() error {
 	path, err := outFlag()
 	if err != nil {
@@ -47,9 +47,9 @@ func spell() error {
 		for i := range r {
 			r[i], _ = strconv.Atoi(m[i+2])
 		}
-		name, opcode, prefix := "VDPBF16PS", 0x52, 2 // prefix F3
+		name, opcode, prefix := "VDPBF16PS", 0x52, 2 // 2 encodes the opcode prefix F3
 		if m[1] == "VSCALEFPS" {
-			name, opcode, prefix = "VCVTNE2PS2BF16", 0x72, 3 // prefix F2
+			name, opcode, prefix = "VCVTNE2PS2BF16", 0x72, 3 // 3 encodes the opcode prefix F2
 		}
 		var b strings.Builder
 		fmt.Fprintf(&b, "\t// %s Z%d, Z%d, Z%d\n\t", name, r[0], r[1], r[2])
@@ -78,7 +78,7 @@ func evex(opcode, prefix, reg, vvvv, rm int) []int {
 	}
 }
 
-// outFlag is the value of -out, which avo does not tell.
+// outFlag returns the value of the flag -out, which avo does not expose.
 func outFlag() (string, error) {
 	path := ""
 	set := flag.NewFlagSet("spell", flag.ContinueOnError)
@@ -92,8 +92,8 @@ func outFlag() (string, error) {
 	return path, nil
 }
 
-// pairRows512 rounds two rows to bfloat16 and joins them value by value: the first row's in the
-// lower half of each 32 bits. Up to 32 columns, as the masks say; zeros beyond.
+// pairRows512 emits a function that rounds two rows to bfloat16 and interleaves them, with the first row's value in the
+// lower half of each 32 bits. The masks select up to 32 columns, and the rest become zero.
 func pairRows512() {
 	TEXT("pairRows512", NOSPLIT, "func(dst, src *float32, pairs, dstStride, srcStride int, mask0, mask1 uint32)")
 	Pragma("noescape")
@@ -140,7 +140,7 @@ func pairRows512() {
 	}
 }
 
-// zipped is the order that joins lanes 0…15 with lanes 16…31.
+// zipped returns the permutation that interleaves lanes 0…15 with lanes 16…31.
 func zipped() Mem {
 	m := GLOBL("zipped", RODATA|NOPTR)
 	for i := range 16 {
@@ -149,7 +149,7 @@ func zipped() Mem {
 	return m
 }
 
-// halve512 rounds values to bfloat16, two by two in place of one value each.
+// halve512 emits a function that rounds values to bfloat16 and stores two per 32-bit word.
 func halve512() {
 	TEXT("halve512", NOSPLIT, "func(dst, src *float32, n int)")
 	Pragma("noescape")
@@ -172,7 +172,7 @@ func halve512() {
 	Label("tail")
 	TESTQ(n, n)
 	JZ(LabelRef("done"))
-	// Bits below n of 32, then those of the pairs.
+	// Build the masks for the remaining n of 32 values, and then for their pairs.
 	ones, low := GP64(), GP64()
 	MOVQ(I32(-1), ones)
 	BZHIQ(n, ones, low)
@@ -193,11 +193,11 @@ func halve512() {
 	RET()
 }
 
-// rounding returns code that rounds 8 values to bfloat16, which stay float32, as toBFloat16 does.
+// rounding returns an emitter of code that rounds 8 values like toBFloat16. The values stay in float32 format.
 func rounding() func(x VecVirtual) {
 	ones := YMM()
 	VPCMPEQD(ones, ones, ones)
-	constant := func(right, left uint8) VecVirtual { // of the bits that are left of ones
+	constant := func(right, left uint8) VecVirtual { // builds a bit mask by shifting all ones right and then left
 		v := YMM()
 		VPSRLD(U8(right), ones, v)
 		if left > 0 {
@@ -216,20 +216,20 @@ func rounding() func(x VecVirtual) {
 		VPADDD(almostHalf, r, r)
 		VPADDD(x, r, r)
 		VPAND(upper, r, r)
-		// NaN keeps its upper half and is quiet.
+		// A NaN keeps its upper half and becomes a quiet NaN.
 		VCMPPS(U8(3), x, x, not)
 		VPAND(exponent, x, small)
 		VPAND(upper, x, x)
 		VPOR(quiet, x, x)
 		VBLENDVPS(not, x, r, x)
-		// Of what has the exponent of a denormal value the sign is left.
+		// A denormal value keeps only its sign.
 		VPCMPEQD(zero, small, small)
 		VPAND(magnitude, small, small)
 		VPANDN(x, small, x)
 	}
 }
 
-// swapHalves256 is swapPairs.
+// swapHalves256 emits the vectorized form of swapPairs.
 func swapHalves256() {
 	TEXT("swapHalves256", NOSPLIT, "func(dst, src *float32, blocks int)")
 	Pragma("noescape")
@@ -252,7 +252,7 @@ func swapHalves256() {
 	RET()
 }
 
-// swapRows256 is what swapRows does with eight columns.
+// swapRows256 emits the vectorized form of swapRows, for eight columns.
 func swapRows256() {
 	TEXT("swapRows256", NOSPLIT, "func(dst, src *float32, pairs, dstStride, srcStride int)")
 	Pragma("noescape")

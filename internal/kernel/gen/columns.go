@@ -6,7 +6,7 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// Places in kernel.eight.
+// Field offsets and size of kernel.eight, in bytes.
 const (
 	eightPick   = 0
 	eightSpread = 32
@@ -14,7 +14,8 @@ const (
 	eightBytes  = 72
 )
 
-// columns are loops over rows, and over the vectors of eight columns that some of these are in.
+// columns emits the loops of PickColumns and SpreadColumns. They iterate over rows, and over the vectors of eight
+// columns that cover the selection.
 func columns() {
 	eachVector := func(name, doc string, each func(dst, src, chosen GPVirtual, at Mem), step func(dst, src GPVirtual)) {
 		TEXT(name, NOSPLIT, "func(dst, src *float32, vectors *int32, n, rows, dstStride, srcStride int)")
@@ -56,7 +57,7 @@ func columns() {
 			which, values, nothing := YMM(), YMM(), YMM()
 			VMOVDQU(v.Offset(eightSpread), which)
 			VPERMPS(Mem{Base: src, Index: chosen, Scale: 1}, which, values)
-			VPSLLD(Imm(31), which, nothing) // -0 where no column is chosen
+			VPSLLD(Imm(31), which, nothing) // yields -0 in lanes whose column is not selected
 			VBLENDVPS(which, nothing, values, values)
 			VADDPS(Mem{Base: dst}, values, values)
 			VMOVUPS(values, Mem{Base: dst})

@@ -8,13 +8,12 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// A micro-kernel adds to an mr × n tile of C, n being nv vectors wide, the product of mr rows
-// of A and k rows of B. It reads the tile, adds a[i,l]·b[l,j] by a fused multiply-add for l
-// ascending, and writes it back, so each element has the same bits in whatever tile it lies.
-// Strides are in bytes: A has element (i,l) at i·ras + l·cas. The last vector of each row of B
-// and C is masked.
+// A micro-kernel adds the product of mr rows of A and k rows of B to an mr × n tile of C, where n is nv vectors wide.
+// It reads the tile, adds a[i,l]·b[l,j] by fused multiply-adds in ascending order of l, and writes the tile back. Each
+// element therefore has the same bits in any tile. Strides are in bytes: element (i,l) of A is at i·ras + l·cas. The
+// last vector of each row of B and C is masked.
 
-// rows addresses mr rows at a common stride with a pointer for each three of them.
+// rows addresses rows with a common stride, using one pointer register per three rows.
 type rows struct {
 	at     []Register
 	stride Register
@@ -45,7 +44,8 @@ func (r rows) advance(by Register) {
 	}
 }
 
-// With half, the values of A and B are pairs of bfloat16 (bfloat.go), and k counts pairs.
+// gemm512 emits an AVX-512 micro-kernel. If half is true, the values of A and B are pairs of bfloat16 (bfloat.go), and
+// k counts pairs.
 func gemm512(mr, nv int, half bool) {
 	name, of := fmt.Sprintf("gemm512x%dx%d", mr, nv), ""
 	madd := func(x, y, acc VecVirtual) { VFMADD231PS(x, y, acc) }
@@ -101,7 +101,7 @@ func gemm512(mr, nv int, half bool) {
 		VBROADCASTSS(ar.row(i), t)
 		return t
 	}
-	if mr <= nv { // the smaller side stays in registers
+	if mr <= nv { // keep the operand with fewer vectors in registers
 		t := make([]VecVirtual, mr)
 		for i := range t {
 			t[i] = broadcast(i)
@@ -227,7 +227,7 @@ func gemm256(mr, nv int, masked bool) {
 	RET()
 }
 
-// pack512 copies rows of up to 32 numbers to rows of a panel, zeros beyond.
+// pack512 emits a function that copies rows of up to 32 values into a panel, padded with zeros.
 func pack512() {
 	TEXT("pack512", NOSPLIT, "func(dst, src *float32, rows, dstStride, srcStride int, mask0, mask1 uint32)")
 	Pragma("noescape")
@@ -268,7 +268,7 @@ func pack512() {
 	RET()
 }
 
-// pack256 copies rows of 8 values.
+// pack256 emits a function that copies rows of 8 values.
 func pack256() {
 	TEXT("pack256", NOSPLIT, "func(dst, src *float32, rows, dstStride, srcStride int)")
 	Pragma("noescape")
@@ -290,7 +290,7 @@ func pack256() {
 	RET()
 }
 
-// transpose8 turns 8 rows of 8·blocks values into 8·blocks rows of 8.
+// transpose8 emits a function that transposes 8 rows of 8·blocks values into 8·blocks rows of 8.
 func transpose8() {
 	TEXT("transpose8", NOSPLIT, "func(dst, src *float32, blocks, dstStride, srcStride int)")
 	Pragma("noescape")
@@ -317,10 +317,10 @@ func transpose8() {
 	RET()
 }
 
-// turn8x4 reads values l to l+3 of each of 8 rows and returns the four columns. Rows go into halves of a vector
-// as they are loaded, because one port alone shuffles.
+// turn8x4 loads values l to l+3 of 8 rows and returns them transposed, as four columns. It loads rows directly into
+// vector halves, because only one execution port can shuffle.
 func turn8x4(in rows, l int) (columns [4]VecVirtual) {
-	var r [4]VecVirtual // r[i] has rows i and i+4
+	var r [4]VecVirtual // r[i] holds rows i and i+4
 	for i := range r {
 		low := XMM()
 		r[i] = YMM()
@@ -339,8 +339,7 @@ func turn8x4(in rows, l int) (columns [4]VecVirtual) {
 	return columns
 }
 
-// turnedDot256 is turnedDot512 for vectors of 8 values: two blocks of 8 × 8, whose sums do not wait for
-// each other.
+// turnedDot256 is the form of turnedDot for vectors of 8 values. It processes two independent 8 × 8 blocks at a time.
 func turnedDot256() {
 	TEXT("turnedDot256", NOSPLIT, "func(c, a, b *float32, blocks, ldb int)")
 	Pragma("noescape")
@@ -361,7 +360,7 @@ func turnedDot256() {
 	MOVQ(U32(32), step)
 	Label("block")
 	for l := 0; l < 8; l += 4 {
-		for i, sum := range acc { // in turns, because each sum waits for its last addition
+		for i, sum := range acc { // alternate between the sums to hide the latency of addition
 			for at, column := range turn8x4(in[i], l) {
 				x := YMM()
 				VBROADCASTSS(Mem{Base: a, Disp: 4 * (l + at)}, x)
@@ -382,8 +381,8 @@ func turnedDot256() {
 	RET()
 }
 
-// turnedDot adds to 16 values of c for each of the blocks the dot products of 16 rows of b with a, each summed with l
-// ascending, as the micro-kernels do: blocks of 16 × 16 values are turned in registers.
+// turnedDot emits a function that adds to c the dot products of a with 16·blocks rows of b. It sums in ascending order
+// of l, like the micro-kernels, by transposing 16 × 16 blocks in registers.
 func turnedDot(blocks int) {
 	name := fmt.Sprintf("turnedDot512x%d", 16*blocks)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, blocks, ldb int)")
@@ -404,7 +403,7 @@ func turnedDot(blocks int) {
 	MOVQ(U32(64), step)
 	Label("block")
 	for l := 0; l < 16; l += 8 {
-		for i, sum := range acc { // in turns, because each sum waits for its last addition
+		for i, sum := range acc { // alternate between the sums to hide the latency of addition
 			for at, column := range turnHalf(in, 16*i, l) {
 				VFMADD231PS_BCST(Mem{Base: a, Disp: 4 * (l + at)}, column, sum)
 			}
@@ -422,10 +421,10 @@ func turnedDot(blocks int) {
 	RET()
 }
 
-// turnHalf reads values l to l+7 of 16 rows from the first on, and returns the eight columns. Rows go into halves of
-// a vector as they are loaded, because one port alone shuffles.
+// turnHalf loads values l to l+7 of 16 rows, starting at row first, and returns them transposed, as eight columns. It
+// loads rows directly into vector halves, because only one execution port can shuffle.
 func turnHalf(in rows, first, l int) (columns [8]VecVirtual) {
-	r := make([]VecVirtual, 8) // r[i] has rows i and i+4, for i from 4 on i+4 and i+8
+	r := make([]VecVirtual, 8) // r[i] holds rows i and i+4 if i < 4, and rows i+4 and i+8 otherwise
 	for i := range r {
 		row := first + i + i&4
 		low := YMM()
@@ -452,13 +451,13 @@ func turnHalf(in rows, first, l int) (columns [8]VecVirtual) {
 	return columns
 }
 
-// quarters is the shuffle of two vectors' quarters that how says.
+// quarters returns an emitter that shuffles the 128-bit quarters of two vectors according to the immediate how.
 func quarters(how uint8) func(...Op) {
 	return func(ops ...Op) { VSHUFF32X4(append([]Op{U8(how)}, ops...)...) }
 }
 
-// turn16 turns 16 vectors of 16 values, or 12 of them, of whose columns the last four values are then
-// unspecified. It returns the columns in their order.
+// turn16 transposes 16 or 12 vectors of 16 values, and returns the columns in order. With 12 vectors, the last four
+// values of each column are unspecified.
 func turn16(r []VecVirtual) (columns [16]VecVirtual) {
 	rows := len(r)
 	for i := rows; i < 16; i++ {
@@ -480,13 +479,13 @@ func turn16(r []VecVirtual) (columns [16]VecVirtual) {
 		}
 		copy(r, next)
 	}
-	// Within each 128 bits: four rows' values of one column; then the four parts of 128 bits.
+	// First transpose 4 × 4 blocks within each 128-bit quarter, then transpose the quarters.
 	pairs(VUNPCKLPS, VUNPCKHPS, 1)
 	pairs(VUNPCKLPD, VUNPCKHPD, 2)
 	pairs(quarters(0x88), quarters(0xdd), 4)
 	pairs(quarters(0x88), quarters(0xdd), 8)
 	for l := range columns {
-		columns[l] = r[l&12|l&1<<1|l>>1&1] // the low two bits exchanged
+		columns[l] = r[l&12|l&1<<1|l>>1&1] // swap the low two bits of the index
 	}
 	return columns
 }

@@ -6,11 +6,12 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// sumGroups adds up rows that an index names, group by group. It goes over all rows with 64 columns, which
-// stay in registers until their group ends, then the next.
+// sumGroups emits the loop of SumGroups. It passes over all rows for 64 columns at a time, and keeps their sums in
+// registers until the group ends.
 //
-// Where groups end is as good as random, so there is no branch: each partial sum is stored where the group's
-// belongs, and at the last one the place moves on and the sum begins anew, with -0, which changes no bit.
+// Group ends are unpredictable, so the loop has no branch for them. It stores every partial sum at the group's
+// destination. After a group's last row, the destination advances and the sum restarts from -0, which does not affect
+// its bits.
 func sumGroups(bytes int) {
 	const columns = 64
 	name, maskType := "sumGroups256", "*int32"
@@ -28,7 +29,7 @@ func sumGroups(bytes int) {
 	MOVQ(left, stride)
 	SHLQ(Imm(2), stride)
 	w := width{bytes: bytes}
-	nothing, sign := w.reg(), GP32() // -0
+	nothing, sign := w.reg(), GP32() // the register nothing holds -0 in all lanes
 	MOVL(U32(1<<31), sign)
 	if bytes == 64 {
 		VPBROADCASTD(sign, nothing)
@@ -38,10 +39,10 @@ func sumGroups(bytes int) {
 		VPBROADCASTD(x, nothing)
 	}
 
-	// pass goes over all rows with some vectors.
+	// pass emits one pass over all rows, for the given number of vectors of columns.
 	pass := func(label string, vectors int, w width, lanes VecVirtual) {
 		n, rows := Load(Param("n"), GP64()), Load(Param("rows"), GP64())
-		next := GP64() // where the sum of the group goes
+		next := GP64() // destination of the current group's sum
 		MOVQ(dst, next)
 		sums := make([]VecVirtual, vectors)
 		for i := range sums {
@@ -49,14 +50,14 @@ func sumGroups(bytes int) {
 			VMOVAPS(nothing, sums[i])
 		}
 		Label(label)
-		row, last := GP64(), GP64() // last: all ones or 0
+		row, last := GP64(), GP64() // last is all ones at the end of a group, and 0 otherwise
 		MOVLQSX(Mem{Base: rows}, row)
 		MOVQ(row, last)
 		SARQ(Imm(63), last)
 		XORQ(last, row)
 		IMULQ(stride, row)
 		ends := K()
-		over := w.reg() // as ends
+		over := w.reg() // AVX2 counterpart of the mask register ends
 		if bytes == 64 {
 			KMOVW(last.As32(), ends)
 		} else {
@@ -84,8 +85,9 @@ func sumGroups(bytes int) {
 	})
 }
 
-// byColumns makes passes over rows, of which left values are to do: with blocks of columns, then two vectors and single ones, then
-// what is selected by the parameter mask. It ends the function.
+// byColumns emits passes over the rows until no columns remain in left. It processes blocks of columns first, then
+// pairs of vectors, then single vectors, and last the lanes that the parameter mask selects. It also emits the
+// function's return.
 func byColumns(bytes, columns int, left Register, pass func(label string, vectors int, w width, lanes VecVirtual), advance func(values int)) {
 	w := width{bytes: bytes}
 	Label("blocks")
@@ -128,8 +130,8 @@ func byColumns(bytes, columns int, left Register, pass func(label string, vector
 	RET()
 }
 
-// addShared adds the rows that several matrices have for the groups of rows of dst, 64 columns at a time, which
-// stay in registers meanwhile.
+// addShared emits the loop of AddShared. It keeps 64 columns of a row of dst in registers while it adds the rows of all
+// matrices.
 func addShared(bytes int) {
 	const columns = 64
 	name, maskType := "addShared256", "*int32"
@@ -144,12 +146,12 @@ func addShared(bytes int) {
 	ldc := Load(Param("ldc"), GP64())
 	left := Load(Param("dim"), GP64())
 	matrices := Load(Param("matrices"), GP64())
-	stride, column := GP64(), GP64() // of the matrices' rows, and where in these, in bytes
+	stride, column := GP64(), GP64() // row stride of the matrices, and the current offset within a row, in bytes
 	MOVQ(left, stride)
 	SHLQ(Imm(2), stride)
 	XORQ(column, column)
 
-	// pass goes over all rows with some vectors.
+	// pass emits one pass over all rows, for the given number of vectors of columns.
 	pass := func(label string, vectors int, w width, lanes VecVirtual) {
 		row, to := GP64(), GP64()
 		XORQ(row, row)

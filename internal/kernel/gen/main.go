@@ -1,10 +1,9 @@
-// Command gen writes the assembly of package kernel:
+// Command gen generates the assembly of package kernel:
 //
 //	go run . -pkg kernel -out ../asm_amd64.s -stubs ../asm_amd64.go
 //
-// It is a module of its own, so that nobody who builds Tidemill needs avo. The comments of the
-// Go functions in package kernel are the specification; what is here only has to compute the
-// same sums in the same order.
+// It is a separate module, so that building Tidemill does not need avo. The comments of the Go functions in package
+// kernel are the specification. The generated code must compute the same sums in the same order.
 package main
 
 import (

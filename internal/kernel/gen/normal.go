@@ -8,15 +8,15 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// Places in kernel.normalTerms.
+// Indexes into kernel.normalTerms.
 const (
 	atanhTerms = 0
 	cosTerms   = 10
 	otherTerms = 21
 )
 
-// normals does what Level.Normals says for two vectors at a time, each operation rounded as in the plain
-// loop. Every step waits for the one before it, so that two take hardly longer than one.
+// normals emits the loop of Level.Normals, with each operation rounded as in the plain Go loop. It processes two
+// vectors at a time. Every step depends on the previous one, so two take little longer than one.
 func normals(wide bool) {
 	name, count := "normals256", 8
 	vector, half32 := YMM, XMM
@@ -40,7 +40,7 @@ func normals(wide bool) {
 	scale := half32()
 	VBROADCASTSS(at.Addr, scale)
 
-	// vectors are one value of each number, or a single vector that all have in common.
+	// vectors holds one intermediate value for both vectors of numbers, or a single constant vector that both share.
 	type vectors []VecVirtual
 	of := func(v vectors, i int) VecVirtual { return v[min(i, len(v)-1)] }
 	term := func(i int) vectors {
@@ -69,13 +69,13 @@ func normals(wide bool) {
 		}
 		return z
 	}
-	op := func(do func(...Op), x, y vectors) vectors { // x op y
+	op := func(do func(...Op), x, y vectors) vectors { // op applies a binary instruction to x and y, in that order
 		return each(func(i int, z VecVirtual) { do(of(y, i), of(x, i), z) })
 	}
 	shift := func(do func(...Op), by uint8, x vectors) vectors {
 		return each(func(i int, z VecVirtual) { do(U8(by), x[i], z) })
 	}
-	// series is the polynomial in z of count terms, highest first.
+	// series evaluates the polynomial in z with count coefficients, highest degree first.
 	series := func(z vectors, first, count int) vectors {
 		p := term(first)
 		for i := 1; i < count; i++ {
@@ -91,19 +91,19 @@ func normals(wide bool) {
 	integer := func(v vectors) vectors { return op(VSUBPD, op(or, v, term(whole)), term(whole)) }
 	x := op(VMULPD, op(VADDPD, integer(u), term(half)), term(fraction))
 
-	// ln x with x = f·2ᵏ and √½ ≤ f < √2.
+	// Compute ln x from x = f·2ᵏ with √½ ≤ f < √2.
 	k := shift(VPSRLQ, 52, x)
 	f := shift(VPSRLQ, 12, shift(VPSLLQ, 12, x))
-	f = op(or, f, term(half)) // whose exponent is that of ½ ≤ f < 1
+	f = op(or, f, term(half)) // set the exponent so that ½ ≤ f < 1
 	bound := term(rootHalf)[0]
 	for i := range f {
-		const less = 0x11 // quiet
+		const less = 0x11 // quiet less-than comparison
 		if wide {
 			small, all := K(), vector()
 			VCMPPD(U8(less), bound, f[i], small)
 			VADDPD(f[i], f[i], small, f[i])
 			VPTERNLOGD(U8(0xff), all, all, all)
-			VPADDQ(all, k[i], small, k[i]) // -1 where small
+			VPADDQ(all, k[i], small, k[i]) // decrement k in the lanes where f was doubled
 		} else {
 			small, more := vector(), vector()
 			VCMPPD(U8(less), bound, f[i], small)
@@ -112,8 +112,8 @@ func normals(wide bool) {
 			VPADDQ(small, k[i], k[i])
 		}
 	}
-	k = op(VPADDQ, k, term(signed))                         // the exponent's bias is taken off below
-	k = op(VSUBPD, op(VSUBPD, k, term(signed)), term(bias)) // exact
+	k = op(VPADDQ, k, term(signed))                         // the exponent's bias is subtracted below
+	k = op(VSUBPD, op(VSUBPD, k, term(signed)), term(bias)) // both subtractions are exact
 	one := term(cosTerms + 10)
 	s := op(VDIVPD, op(VSUBPD, f, one), op(VADDPD, f, one))
 	z := op(VMULPD, s, s)

@@ -5,7 +5,7 @@ import (
 	. "github.com/mmcloughlin/avo/operand"
 )
 
-// prefetches is a loop over addresses, and for each over the cache lines that follow it.
+// prefetches emits a loop that prefetches consecutive cache lines from each of a list of addresses.
 func prefetches() {
 	TEXT("prefetchLines", NOSPLIT, "func(at **byte, n, lines int)")
 	Pragma("noescape")

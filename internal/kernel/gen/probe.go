@@ -6,7 +6,7 @@ import (
 	"github.com/mmcloughlin/avo/reg"
 )
 
-// probes are the steps in which a table looks up a block of ids. They need nothing but SSE2.
+// probes emits the steps by which a hash table looks up a block of ids. They need only SSE2.
 func probes() {
 	probeLines()
 	probeRows()
@@ -15,7 +15,7 @@ func probes() {
 	probeMarked()
 }
 
-// each writes a loop over i from 0 to n, which is at least 1.
+// each emits a loop over i in [0, n). n must be at least 1.
 func each(n reg.GPVirtual, body func(i reg.GPVirtual)) {
 	i := GP64()
 	XORQ(i, i)
@@ -149,7 +149,7 @@ func probeWeights() {
 	JLE(LabelRef("four"))
 	CMPQ(k, dim)
 	JE(LabelRef("next"))
-	// The last four, some of them again.
+	// Copy the last four values, which may overlap those already copied.
 	MOVUPS(Mem{Base: cell, Index: last, Scale: 4}, w)
 	MOVUPS(w, Mem{Base: dst, Index: last, Scale: 4})
 	JMP(LabelRef("next"))

@@ -8,14 +8,14 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// A rowsOp loops over rows of a table that an index names, for one vector of their columns after
-// the other, so that sums over rows stay in registers. Pointers in each have the place of the row
-// (rows), of the j-th row of a matrix (ranks), or of the columns alone (sums).
+// A rowsOp is a loop over indexed rows of a table. It processes one vector of columns at a time, so that sums over rows
+// stay in registers. Its pointer parameters are of three kinds: rows are addressed through the index, ranks by the loop
+// counter, and sums by the column only.
 type rowsOp struct {
 	name, doc         string
 	rows, ranks, sums []string
-	scale             bool // a parameter; sums are then only read
-	ranksStride       bool // a parameter; else the rows of matrices follow one another
+	scale             bool // true if the function has a scale parameter; sums are then only read
+	ranksStride       bool // true if the stride of ranks is a parameter; otherwise their rows are contiguous
 	body              func(w width, x, scale VecVirtual, sum map[string]VecVirtual, at func(name string) vec)
 }
 
@@ -83,7 +83,7 @@ func factors(w width, x, scale, sum, row, g VecVirtual) {
 	w.fma(t, both, g)
 }
 
-// order lists an op's pointers as its parameters.
+// order returns the operation's pointer parameters in the order of its signature.
 func (op rowsOp) order() []string {
 	switch {
 	case op.name == "gatherRows":
@@ -131,7 +131,7 @@ func (op rowsOp) emit(bytes int) {
 		scale = w.reg()
 		VBROADCASTSS(at.Addr, scale)
 	}
-	// loop goes over all rows with one vector of columns.
+	// loop emits one pass over all rows, for one vector of columns.
 	loop := func(label string, w width, lanes VecVirtual) {
 		load := func(m Mem, to VecVirtual) {
 			if lanes != nil {

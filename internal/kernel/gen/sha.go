@@ -6,8 +6,8 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// sha256x8 does what kernel.SHA256 says: a message in each 32-bit lane, all registers full, so that the
-// rotations and three-way functions of AVX-512 do for eight what SHA-256 is slow at.
+// sha256x8 emits the code of kernel.SHA256. Each 32-bit lane holds one message, and all vector registers are in use.
+// AVX-512's rotations and ternary logic then do the slow operations of SHA-256 for eight messages at once.
 func sha256x8() {
 	TEXT("sha256x8", NOSPLIT, "func(state *uint32, messages **byte, blocks int, constants *uint32, swap *byte)")
 	Pragma("noescape")
@@ -31,7 +31,8 @@ func sha256x8() {
 	Label("block")
 	VMOVDQU32(Mem{Base: swap}, t[7])
 	p := GP64()
-	// Half of each message's block is a row of eight words; turned, a word is a row of eight messages.
+	// Half of a message's block is a row of eight words. Transpose these rows, so that each vector holds the same word
+	// of all eight messages.
 	for half := range 2 {
 		out := w[8*half : 8*half+8]
 		for lane := range out {
@@ -39,7 +40,7 @@ func sha256x8() {
 			VMOVDQU32(Mem{Base: p, Index: offset, Scale: 1, Disp: 32 * half}, out[lane])
 			VPSHUFB(t[7], out[lane], out[lane])
 		}
-		for q := range 2 { // of four messages
+		for q := range 2 { // transpose four messages at a time
 			r := out[4*q : 4*q+4]
 			VPUNPCKLDQ(r[1], r[0], t[0])
 			VPUNPCKHDQ(r[1], r[0], t[1])
@@ -60,7 +61,8 @@ func sha256x8() {
 	k, rounds := GP64(), GP64()
 	MOVQ(constants, k)
 	MOVQ(U32(3), rounds)
-	// spun is x rotated by a and b, and by c, or moved right by it, in one xor.
+	// spun emits the xor of x rotated right by a, by b and by c. If shift is true, the third term is a right shift
+	// instead.
 	spun := func(x VecPhysical, a, b, c uint8, shift bool, into, u, v VecPhysical) {
 		VPRORD(U8(a), x, into)
 		VPRORD(U8(b), x, u)
@@ -78,13 +80,13 @@ func sha256x8() {
 		VPADDD(w[i], h, h)
 		spun(e, 6, 11, 25, false, t[0], t[1], t[2])
 		VMOVDQA32(e, t[3])
-		VPTERNLOGD(U8(0xca), g, f, t[3]) // f where e, else g
+		VPTERNLOGD(U8(0xca), g, f, t[3]) // SHA-256's Ch: bits of f where e is set, otherwise bits of g
 		VPADDD(t[3], h, h)
 		VPADDD(t[0], h, h)
 		VPADDD(h, d, d)
 		spun(a, 2, 13, 22, false, t[4], t[5], t[6])
 		VMOVDQA32(a, t[7])
-		VPTERNLOGD(U8(0xe8), c, b, t[7]) // what most of a, b and c say
+		VPTERNLOGD(U8(0xe8), c, b, t[7]) // SHA-256's Maj: the bitwise majority of a, b and c
 		VPADDD(t[4], h, h)
 		VPADDD(t[7], h, h)
 	}
@@ -92,7 +94,7 @@ func sha256x8() {
 	Label("rounds")
 	for i := range 16 {
 		round(i)
-		// The word that comes 16 rounds later.
+		// Compute the message word for 16 rounds later.
 		spun(w[(i+1)%16], 7, 18, 3, true, t[0], t[1], t[2])
 		spun(w[(i+14)%16], 17, 19, 10, true, t[3], t[4], t[5])
 		VPADDD(w[(i+9)%16], w[i], w[i])

@@ -8,8 +8,9 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// strip is a product with few columns and few steps: a call for each row of tiles would cost as much as the tiles, so
-// one goes over all of them. The last tile begins so that it ends with the rows; what it computes again is the same.
+// strip emits a product for few columns and a short shared dimension. One call covers all rows of tiles, because a call
+// per row would cost as much as the tiles themselves. The last tile is shifted back to end at the last row, and
+// recomputes the overlap with the same result.
 func strip(bytes int) {
 	name, mr := "strip256", tileRows
 	if bytes == 64 {
@@ -17,13 +18,13 @@ func strip(bytes int) {
 	}
 	const nv = 2
 	w := width{bytes: bytes}
-	panel := nv * bytes // of one row of B
+	panel := nv * bytes // size of one row of a panel of B, in bytes
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, m, k, ras, ldc, panels, step int, start *float32)")
 	Pragma("noescape")
 	Doc(fmt.Sprintf("%s computes m ≥ %d rows of C, ldc bytes apart, %d columns for each of the panels of B, which are step bytes apart:", name, mr, panel/4),
 		"the values of start plus the product of rows of A, ras bytes apart, and B's panels.")
 	b := Load(Param("b"), GP64())
-	column := GP64() // in bytes
+	column := GP64() // column offset in bytes
 	XORQ(column, column)
 	Label("panel")
 	c, rows, left := Load(Param("c"), GP64()), Load(Param("a"), GP64()), Load(Param("m"), GP64())
@@ -65,7 +66,7 @@ func strip(bytes int) {
 	}
 	SUBQ(Imm(uint64(mr)), left)
 	JLE(LabelRef("done"))
-	next, most := GP64(), GP64() // rows to go on by
+	next, most := GP64(), GP64() // next is the number of rows to advance by
 	MOVQ(left, next)
 	MOVQ(U32(uint32(mr)), most)
 	CMPQ(left, most)

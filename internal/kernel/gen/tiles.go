@@ -8,11 +8,11 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// tileRows are the rows of a tile at AVX2: a packed tile of A has as many values for each l, a last
-// tile of fewer rows as well.
+// tileRows is the number of rows in a tile at AVX2. A packed tile of A has that many values for each l, even if it is a
+// last tile with fewer rows.
 const tileRows = 6
 
-// operands256 are those at AVX2.
+// operands256 lists the operand layouts for AVX2.
 var operands256 = []operands{
 	packedTile("tiles256", tileRows),
 	rowsInPlace("rows256"),
@@ -28,7 +28,7 @@ var operands256 = []operands{
 	},
 }
 
-// nextRows addresses the next four rows at a common stride; one pointer goes on.
+// nextRows addresses the next four rows with a common stride, using a single advancing pointer.
 type nextRows struct{ at, stride, three Register }
 
 func newNextRows(p, stride Register) nextRows {
@@ -55,8 +55,8 @@ func (s nextRows) advance(n int) {
 	LEAQ(Mem{Base: s.at, Index: s.stride, Scale: uint8(n)}, s.at)
 }
 
-// tiles256 is the micro-kernel of gemm256 over a row of tiles. Four steps of l at once and strides that cost no
-// instruction leave little beside the multiplications, which counts where another thread shares the core.
+// tiles256 emits the micro-kernel of gemm256 for a whole row of tiles. Unrolling four steps of l and using constant
+// strides leaves few instructions besides the multiplications. That matters if another hardware thread shares the core.
 func tiles256(mr int, of operands) {
 	name := fmt.Sprintf("%sx%d", of.name, mr)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, k, "+of.parameters()+"ldc, panels, step int, mask *int32, start, y *float32, relu int)")
@@ -76,7 +76,7 @@ func tiles256(mr int, of operands) {
 	for i := range acc {
 		acc[i] = YMM()
 	}
-	// masked runs do with masks of both vectors in the last panel, where there is one, else with none.
+	// masked emits do twice: with the masks of both vectors for a partial last panel, and with nil for full panels.
 	masked := func(label string, do func(mask []VecVirtual)) {
 		CMPQ(panels, Imm(1))
 		JNE(LabelRef(label + "whole"))
@@ -154,7 +154,7 @@ func tiles256(mr int, of operands) {
 	none := YMM()
 	VXORPS(none, none, none)
 	for _, s := range acc {
-		VMAXPS(s, none, s) // of NaN and another, the first named
+		VMAXPS(s, none, s) // VMAXPS returns its first operand if either is NaN
 	}
 	Label("signed")
 	TESTQ(y, y)
@@ -168,7 +168,7 @@ func tiles256(mr int, of operands) {
 			for v := range nv {
 				out := YMM()
 				read(Mem{Base: at}, mask, v, out)
-				const notLE = 0x16 // not less or equal, unordered included, quiet
+				const notLE = 0x16 // quiet comparison for "not less or equal", which is true for NaN
 				VCMPPS(U8(notLE), none, out, out)
 				VANDPS(out, acc[i*nv+v], acc[i*nv+v])
 			}
@@ -205,7 +205,7 @@ func tiles256(mr int, of operands) {
 	RET()
 }
 
-// products256 adds k steps to the sums of a tile of mr rows, k > 0.
+// products256 emits k multiply-add steps on the sums of a tile with mr rows. k must be positive.
 func products256(acc []VecVirtual, mr int, a factor, b vectors, k Register) {
 	steps := func(n int) {
 		for l := range n {
@@ -240,7 +240,7 @@ func products256(acc []VecVirtual, mr int, a factor, b vectors, k Register) {
 	JNZ(LabelRef("one"))
 }
 
-// interleave256 packs rows of A, whose values lie side by side.
+// interleave256 emits a function that packs contiguous rows of A into a tile.
 func interleave256() {
 	TEXT("interleave256", NOSPLIT, "func(dst, src *float32, blocks, stride, rows int)")
 	Pragma("noescape")
@@ -273,10 +273,10 @@ func interleave256() {
 		VUNPCKHPS(r[i+1], r[i], hi)
 		return lo, hi
 	}
-	lo0, hi0 := pair(0) // l of 0, 1 | 4, 5, and of 2, 3 | 6, 7
+	lo0, hi0 := pair(0) // lo0 holds the values for l = 0, 1 | 4, 5, and hi0 those for l = 2, 3 | 6, 7
 	lo2, hi2 := pair(2)
 	lo4, hi4 := pair(4)
-	// four holds rows 0 to 3 of l and l+4.
+	// four[l] holds rows 0 to 3 for the steps l and l+4.
 	four := make([]VecVirtual, 4)
 	for l := range four {
 		four[l] = YMM()

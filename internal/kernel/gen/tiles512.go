@@ -8,15 +8,15 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// tileRows512 is tileRows at AVX-512.
+// tileRows512 is the number of rows in a tile at AVX-512.
 const tileRows512 = 12
 
-// operands says how the factors of a row of tiles lie in memory.
+// operands describes the memory layout of the operands for a row of tiles.
 type operands struct {
 	name, doc string
-	strides   []string // parameters
+	strides   []string // names of the stride parameters
 	a         func(a Register, mr int) factor
-	ldb       bool // B's rows are that far apart; else they are panels
+	ldb       bool // true if the parameter ldb gives B's row stride; otherwise B is packed in panels
 }
 
 var operands512 = []operands{
@@ -35,7 +35,7 @@ var operands512 = []operands{
 	},
 }
 
-// packedTile is a tile of A with as many values for each l.
+// packedTile returns the layout of a packed tile of A, with the given number of values for each l.
 func packedTile(name string, values int) operands {
 	return operands{
 		name: name, doc: "a packed tile of A and B's panels",
@@ -48,7 +48,7 @@ func packedTile(name string, values int) operands {
 	}
 }
 
-// rowsInPlace are rows of A that nobody packed.
+// rowsInPlace returns the layout of unpacked rows of A.
 func rowsInPlace(name string) operands {
 	return operands{
 		name: name, doc: "rows of A, ras bytes apart, and B's panels", strides: []string{"ras"},
@@ -66,7 +66,7 @@ func rowsInPlace(name string) operands {
 	}
 }
 
-// parameters are those of the strides.
+// parameters returns the stride parameters as part of a signature.
 func (o operands) parameters() string {
 	list := ""
 	for _, s := range o.strides {
@@ -75,21 +75,21 @@ func (o operands) parameters() string {
 	return list
 }
 
-// factor is where a tile's values of A are read: at is that of row i in the l-th step from here. With single, only
-// one step can be taken at a time.
+// factor addresses a tile's values of A. at returns the address for row i, l steps ahead. If single is true, the loop
+// can advance only one step at a time.
 type factor struct {
 	at      func(l, i int) Mem
 	advance func(n int)
 	single  bool
 }
 
-// vectors are those of a panel of B, in the l-th step from here.
+// vectors loads the vectors of a panel of B, l steps ahead.
 type vectors struct {
 	load    func(l, v int, col VecVirtual)
 	advance func(n int)
 }
 
-// tiles512 is tiles256 for vectors of 16 values and panels of two of them.
+// tiles512 is the form of tiles256 for vectors of 16 values, and panels two vectors wide.
 func tiles512(mr int, of operands) {
 	name := fmt.Sprintf("%sx%d", of.name, mr)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, k, "+of.parameters()+"ldc, panels, step int, start, y *float32, mask, how uint32)")
@@ -117,7 +117,7 @@ func tiles512(mr int, of operands) {
 	for _, m := range mask {
 		KMOVW(all, m)
 	}
-	// each does with every vector of C's tile, or of a matrix that lies like C.
+	// each calls do for every vector of C's tile, or of a matrix with the same layout.
 	each := func(base Register, do func(at Mem, v int, sum VecVirtual)) {
 		at := GP64()
 		MOVQ(base, at)
@@ -189,7 +189,7 @@ func tiles512(mr int, of operands) {
 	none := ZMM()
 	VPXORD(none, none, none)
 	for _, s := range acc {
-		VMAXPS(s, none, s) // of NaN and another, the first named
+		VMAXPS(s, none, s) // VMAXPS returns its first operand if either is NaN
 	}
 	Label("signed")
 	TESTQ(y, y)
@@ -199,7 +199,7 @@ func tiles512(mr int, of operands) {
 	each(y, func(at Mem, v int, sum VecVirtual) {
 		out, positive := ZMM(), K()
 		VMOVUPS_Z(at, mask[v], out)
-		const notLE = 0x16 // not less or equal, unordered included, quiet
+		const notLE = 0x16 // quiet comparison for "not less or equal", which is true for NaN
 		VCMPPS(U8(notLE), none, out, positive)
 		VMOVAPS_Z(sum, positive, sum)
 	})
@@ -216,8 +216,8 @@ func tiles512(mr int, of operands) {
 	RET()
 }
 
-// flushing makes the function take denormal operands and results as zeros, as bfloat16
-// instructions do, where bit 16 of how is set. It returns what emits the undoing.
+// flushing emits code that treats denormal operands and results as zero, like the bfloat16 instructions, if bit 16 of
+// how is set. The returned function emits the code that restores the previous mode.
 func flushing(name string) (restore func()) {
 	was, now := AllocLocal(8), AllocLocal(8)
 	bits := GP32()
@@ -241,8 +241,8 @@ func flushing(name string) (restore func()) {
 	}
 }
 
-// products512 adds k steps to the first nv of each two sums, k > 0. Of each two rows of A one is broadcast
-// by the multiplications themselves: the ports that load have room, the front of the pipeline has little.
+// products512 emits k multiply-add steps on the first nv of each row's two sums. k must be positive. Every second row
+// of A uses an embedded broadcast, because the load ports have spare capacity and the CPU's front end does not.
 func products512(acc []VecVirtual, nv, mr int, a factor, b vectors, k Register, label string) {
 	steps := func(n int) {
 		for l := range n {
@@ -292,7 +292,7 @@ func products512(acc []VecVirtual, nv, mr int, a factor, b vectors, k Register, 
 	JNZ(LabelRef(label + "one"))
 }
 
-// interleave512 packs rows of A, whose values lie side by side.
+// interleave512 emits a function that packs contiguous rows of A into a tile.
 func interleave512() {
 	TEXT("interleave512", NOSPLIT, "func(dst, src *float32, k, stride, rows int)")
 	Pragma("noescape")

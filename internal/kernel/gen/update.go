@@ -8,17 +8,17 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// An update is an optimizer's loop over the values of a row. No product is fused with a sum, so
-// every level has the bits of the Go loop. Hyper-parameters come in an array, whose last four are
-// those of limits.
+// An update is an optimizer's loop over the values of a row. No multiplication is fused with an addition, so every
+// level gives the same bits as the Go loop. Hyper-parameters are passed in an array whose last four entries are numeric
+// limits.
 type update struct {
 	name, doc string
-	ptrs      []string // beside w and grad
+	ptrs      []string // names of the state pointers, in addition to w and grad
 	body      func(u arithmetic)
 }
 
-// Places of limits among the hyper-parameters: the largest float32, that below zero, the smallest
-// normal one, and the bits of a magnitude.
+// Indexes of the limits in the hyper-parameter array: the largest float32, its negative, the smallest normal float32,
+// and the bit mask for absolute values.
 const (
 	largest = 12 + iota
 	lowest
@@ -26,18 +26,18 @@ const (
 	magnitude
 )
 
-// arithmetic is what an update computes with: registers of one width.
+// arithmetic emits the operations of an update, on registers of one width.
 type arithmetic struct {
 	w      width
 	ptr    map[string]Register
-	from   Register // value that the vector begins at, or nil for the first
+	from   Register // register with the index of the vector's first value; nil means index 0
 	params Register
 	lanes  VecVirtual
-	kept   map[string]VecVirtual // what store is to write later, or nil
-	limits [4]VecVirtual         // from largest on, or nil
+	kept   map[string]VecVirtual // results whose store is deferred; nil if store writes immediately
+	limits [4]VecVirtual         // registers that hold the four limits; nil if they are loaded on each use
 }
 
-// hold keeps limits in registers, which pays at AVX2.
+// hold loads the limits into registers. It does so only at AVX2, where that pays off.
 func (u *arithmetic) hold() {
 	if u.w.bytes == 32 {
 		u.limits = [4]VecVirtual{u.p(largest), u.p(lowest), u.p(smallest), u.p(magnitude)}
@@ -62,7 +62,7 @@ func (u arithmetic) store(name string, x VecVirtual) {
 	u.at(name).store(x)
 }
 
-// p is a hyper-parameter in all lanes.
+// p returns hyper-parameter i, broadcast to all lanes.
 func (u arithmetic) p(i int) VecVirtual {
 	if i >= largest {
 		if held := u.limits[i-largest]; held != nil {
@@ -91,12 +91,12 @@ func (u arithmetic) sqrt(a VecVirtual) VecVirtual {
 	return r
 }
 
-// clip keeps x within the largest magnitudes; NaN, the second operand, stays.
+// clip clamps x to the finite float32 range. NaN is preserved.
 func (u arithmetic) clip(x VecVirtual) VecVirtual {
 	return u.op(VMAXPS, u.op(VMINPS, x, u.p(largest)), u.p(lowest))
 }
 
-// choose is a where a compares so with b, else other.
+// choose returns yes in the lanes where the predicate holds for a and b, and other in the remaining lanes.
 func (u arithmetic) choose(predicate uint8, a, b, yes, other VecVirtual) VecVirtual {
 	r := u.w.reg()
 	if u.w.bytes == 64 {
@@ -112,12 +112,12 @@ func (u arithmetic) choose(predicate uint8, a, b, yes, other VecVirtual) VecVirt
 	return r
 }
 
-// Predicates of choose, all quiet.
+// Comparison predicates for choose. All are quiet, so NaN raises no exception.
 const (
 	less       = 0x11
 	lessEqual  = 0x12
 	greater    = 0x1e
-	notEqualOr = 0x04 // or unordered
+	notEqualOr = 0x04 // not equal, or unordered (NaN)
 )
 
 func (u arithmetic) and(a, b VecVirtual) VecVirtual {
@@ -129,17 +129,17 @@ func (u arithmetic) and(a, b VecVirtual) VecVirtual {
 
 func (u arithmetic) abs(x VecVirtual) VecVirtual { return u.and(x, u.p(magnitude)) }
 
-// moment is clip(x), and 0 where x is smaller than any normal value.
+// moment returns clip(x), with denormal values flushed to 0.
 func (u arithmetic) moment(x VecVirtual) VecVirtual {
 	return u.choose(less, u.abs(x), u.p(smallest), zero(u.w)[0], u.clip(x))
 }
 
-// gradient is clip(g + l2·w), l2 being hyper-parameter 1.
+// gradient returns clip(g + l2·w), where l2 is hyper-parameter 1.
 func (u arithmetic) gradient(w VecVirtual) VecVirtual {
 	return u.clip(u.add(u.load("grad"), u.mul(u.p(1), w)))
 }
 
-// step writes clip(w - eta·q), eta being hyper-parameter 0.
+// step stores clip(w - eta·q), where eta is hyper-parameter 0.
 func (u arithmetic) step(w, q VecVirtual) {
 	u.store("w", u.clip(u.sub(w, u.mul(u.p(0), q))))
 }
@@ -207,7 +207,7 @@ var updates = []update{
 			u.store("n", u.choose(notEqualOr, g, none, ni, n))
 			u.store("z", u.choose(notEqualOr, g, none, zi, z))
 			d := u.clip(u.add(u.div(u.add(u.p(2), root), u.p(1)), u.p(4)))
-			// -(z - sign(z)·L1)
+			// The numerator is -(z - sign(z)·L1).
 			top := u.choose(greater, zi, u.p(3), u.sub(u.p(3), zi), u.sub(u.p(5), zi))
 			next := u.clip(u.div(top, d))
 			next = u.choose(lessEqual, u.abs(zi), u.p(3), none, next)
@@ -259,9 +259,9 @@ func (op update) emit(bytes int) {
 	RET()
 }
 
-// emitRows is emit for many rows, none of which is shorter than a vector. The last values of a row that is no multiple
-// of one are those of a vector that ends with it: what it has in common with the one before is computed twice, from what
-// was there before either.
+// emitRows is like emit, for many rows that are each at least one vector long. If a row's length is not a multiple of
+// the vector length, its last vector overlaps the previous one. The overlap is computed twice, both times from the old
+// values.
 func (op update) emitRows(bytes int) {
 	name := op.name + "Rows256"
 	if bytes == 64 {
@@ -279,7 +279,7 @@ func (op update) emitRows(bytes int) {
 	u.params = Load(Param("params"), GP64())
 	u.hold()
 	lanes := bytes / 4
-	last, from := GP64(), GP64() // vectors of a row begin at from, none behind last
+	last, from := GP64(), GP64() // from is the start of the current vector, and last the start of a row's final vector
 	LEAQ(Mem{Base: dim, Disp: -lanes}, last)
 	loop := func(label string, rest bool) {
 		Label(label)
@@ -323,7 +323,7 @@ func (op update) emitRows(bytes int) {
 	RET()
 }
 
-// laneTable selects, 4·(8-n) bytes from its beginning, n of 8 lanes.
+// laneTable holds lane masks. The mask at byte offset 4·(8-n) selects the first n of 8 lanes.
 var laneTable Mem
 
 func rowUpdates() {
@@ -338,7 +338,7 @@ func rowUpdates() {
 	for _, op := range updates {
 		op.emit(64)
 		op.emit(32)
-		if op.name != "adam" { // has hyper-parameters that differ between rows
+		if op.name != "adam" { // Adam's hyper-parameters differ between rows
 			op.emitRows(64)
 			op.emitRows(32)
 		}

@@ -6,12 +6,12 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// A vectorOp is an elementwise loop: dst (and a second destination, where there is one) from
-// sources, with scalars broadcast before.
+// A vectorOp is an elementwise loop that computes one or two destinations from its sources. Scalars are broadcast
+// before the loop.
 type vectorOp struct {
 	name, signature, doc string
-	ptrs                 []string // pointer parameters
-	scalars              []string // float32 parameters
+	ptrs                 []string // names of the pointer parameters
+	scalars              []string // names of the float32 parameters
 	consts               func(w width) []VecVirtual
 	body                 func(w width, v map[string]vec, s map[string]VecVirtual, c []VecVirtual)
 }
@@ -19,14 +19,14 @@ type vectorOp struct {
 // width abstracts over whole vectors, masked ones and single elements.
 type width struct {
 	bytes  int
-	mask   Register // of a masked 512-bit vector
-	single bool     // one element in an XMM register
+	mask   Register // mask register for a partial 512-bit vector
+	single bool     // true for a single element in an XMM register
 }
 
 type vec struct {
 	w     width
 	at    Mem
-	lanes VecVirtual // mask of a 256-bit vector, or nil
+	lanes VecVirtual // lane mask for a partial 256-bit vector; nil for a whole vector
 }
 
 func (w width) reg() VecVirtual {
@@ -150,7 +150,7 @@ var vectorOps = []vectorOp{
 		ptrs: []string{"dst", "x"}, consts: zero,
 		body: func(w width, v map[string]vec, _ map[string]VecVirtual, c []VecVirtual) {
 			x := v["x"].load()
-			// The second operand is the answer when either is NaN, and when both are zero.
+			// The maximum instructions return x if either operand is NaN, or if both are zero.
 			if w.single {
 				VMAXSS(x, c[0].AsX(), x)
 			} else {
@@ -164,7 +164,7 @@ var vectorOps = []vectorOp{
 		ptrs: []string{"grad", "y"}, consts: zero,
 		body: func(w width, v map[string]vec, _ map[string]VecVirtual, c []VecVirtual) {
 			g, y := v["grad"].load(), v["y"].load()
-			const notLE = 0x16 // not less or equal, unordered included, quiet
+			const notLE = 0x16 // quiet comparison for "not less or equal", which is true for NaN
 			switch {
 			case w.bytes == 64:
 				keep := K()
@@ -275,7 +275,7 @@ func (op vectorOp) emit(bytes int) {
 	RET()
 }
 
-// xmm is the low lane of a register.
+// xmm returns the low 128 bits of a register.
 func xmm(r VecVirtual) VecVirtual { return r.AsX().(VecVirtual) }
 
 // tailMask returns a mask of the n < 16 low lanes.
@@ -288,8 +288,8 @@ func tailMask(n Register) Register {
 	return k
 }
 
-// dot sums products in four vectors of lanes, then joins them: (0+1)+(2+3), then the upper
-// half to the lower until one is left; dots and squares do so for each row of a matrix.
+// dot emits the function dot, dots or squares. It accumulates products in four vectors, combines them as (0+1)+(2+3),
+// and then repeatedly adds the upper half to the lower. dots and squares do this for each row of a matrix.
 func dot(bytes int, name string) {
 	doc, signature := " returns the sum of a·b.", "func(a, b *float32, n int) float32"
 	switch name {

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// A version that was trained by defaults alone predicts the rows that follow at least as well as a constant does, whatever
-// the architecture and the columns: after 500 rows and after 50,000.
+// With default settings, a version predicts the following rows at least as well as the constant baseline. This holds
+// for every architecture and data set, after 500 rows and after 50,000.
 func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 	const most, ahead = 50_000, 2000
 	for _, s := range Sets(most+ahead, 1) {
@@ -27,7 +27,8 @@ func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 				p := New(t, s.Job(kind), s.Rows.Schema())
 				labels := p.Inputs(s.Rows)
 				at := 0
-				// What 500 rows say of dozens of weights is noise, where nothing else is in them.
+				// If the data has no signal, dozens of weights fitted to 500 rows are noise, so the early bound is
+				// looser.
 				for _, when := range []struct {
 					rows int
 					most float64
@@ -56,7 +57,7 @@ func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 	}
 }
 
-// loss returns the mean one of predictions; where there are those of one row alone, they are made for each.
+// loss returns the mean loss of predictions. If predictions holds only one row, that row is used for every label.
 func loss(predictions, labels []float32, number bool) float64 {
 	k := len(predictions)
 	if k%len(labels) == 0 {

@@ -1,5 +1,5 @@
-// Package modeltest trains a model over rows in one goroutine, without a stream, a parameter server or a trainer: what
-// learning itself does, in milliseconds, for tests of it.
+// Package modeltest trains a model in one goroutine, without a stream, a parameter server or a trainer. It lets tests
+// check learning behaviour in milliseconds.
 package modeltest
 
 import (
@@ -17,21 +17,21 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// Pass is a model that learns.
+// Pass trains a model in memory.
 type Pass struct {
 	Model *model.Model
-	State engine.Learned // what it learns beside parameters
+	State engine.Learned // learned state other than parameters
 
-	tables []map[uint64][]float32 // weights, then the optimizer's state
+	tables []map[uint64][]float32 // rows by table and id; a row holds the weights, then the optimizer's state
 	dense  [][]float32
-	states [][][]float32 // by tensor and block
-	served [][]float32   // dense, or its averages
+	states [][][]float32 // optimizer state, indexed by tensor and block
+	served [][]float32   // dense parameters for predictions: their averages if the job averages weights, otherwise dense itself
 	rows   int64
 
 	ws      *feature.Workspace
 	in      engine.Inputs
-	derived *engine.Inputs // what the engine computes on
-	deriver engine.Deriver // step, where ids follow from what was learned; or nil
+	derived *engine.Inputs // inputs passed to the engine
+	deriver engine.Deriver // the stepper, if it derives ids from learned state; otherwise nil
 	public  []byte
 	look    []engine.Lookup
 	scratch engine.Scratch
@@ -49,7 +49,7 @@ func New(tb testing.TB, yaml string, schema *arrow.Schema) *Pass {
 	return p
 }
 
-// Make is New without a test.
+// Make is like New, but returns an error instead of failing a test.
 func Make(yaml string, schema *arrow.Schema) (*Pass, error) {
 	doc, err := spec.Parse([]byte(yaml), "job.yaml")
 	if err != nil {
@@ -58,7 +58,7 @@ func Make(yaml string, schema *arrow.Schema) (*Pass, error) {
 	return Of(doc, schema)
 }
 
-// Of is Make of a job that is parsed, and complete.
+// Of is like Make, but takes a parsed and completed job.
 func Of(doc *spec.Document, schema *arrow.Schema) (*Pass, error) {
 	if err := doc.Check(schema); err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (p *Pass) prepare(rows arrow.RecordBatch, labels bool) error {
 	return nil
 }
 
-// row returns a row of a table, as new where it was never trained.
+// row returns a row of a table. A row that was never trained gets its initial values.
 func (p *Pass) row(t int, id uint64) []float32 {
 	if r, ok := p.tables[t][id]; ok {
 		return r
@@ -140,8 +140,8 @@ func (p *Pass) row(t int, id uint64) []float32 {
 	return r
 }
 
-// Learn goes over rows once, in batches as the job says. It returns what was predicted of each before its label was used,
-// [rows × outputs], and the losses.
+// Learn trains once on rows, with the job's batch sizes. It returns the progressive predictions [rows × outputs], each
+// made before the row's label was used, and the losses.
 func (p *Pass) Learn(rows arrow.RecordBatch) (predictions, losses []float32, err error) {
 	s := p.Model.Spec
 	for at := int64(0); at < rows.NumRows(); {
@@ -203,7 +203,8 @@ func (p *Pass) learn(rows arrow.RecordBatch, predictions, losses *[]float32) err
 	return p.State.Merge(delta)
 }
 
-// Predict returns what a version of the model says of rows, [rows × outputs]. Averages of tables are left out.
+// Predict returns the predictions [rows × outputs] that a version of the model would make. It does not average the
+// weights of tables.
 func (p *Pass) Predict(rows arrow.RecordBatch) ([]float32, error) {
 	if err := p.prepare(rows, false); err != nil {
 		return nil, err
@@ -213,7 +214,7 @@ func (p *Pass) Predict(rows arrow.RecordBatch) ([]float32, error) {
 	return dst, nil
 }
 
-// Inputs returns the labels of rows as the model has them.
+// Inputs returns the labels of rows in the model's encoding.
 func (p *Pass) Inputs(rows arrow.RecordBatch) []float32 {
 	var in engine.Inputs
 	if err := p.Model.Plan.Labels(&in, rows); err != nil {

@@ -11,17 +11,17 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// Set is made-up rows of one kind that strangers bring, and what a job says of them.
+// Set is a synthetic data set that imitates one kind of user data, with the job settings to train on it.
 type Set struct {
 	Name string
-	// Label is that of the job: its column y, and its type.
+	// Label is the job's label setting: the column y and its type.
 	Label string
-	// Features of the job, by their columns alone.
+	// Features lists the names of the feature columns.
 	Features []string
 	Rows     arrow.RecordBatch
 }
 
-// Job returns a job of an architecture that leaves everything else to the defaults.
+// Job returns the YAML of a job with the given architecture and default settings otherwise.
 func (s *Set) Job(architecture string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "model: m\nstream: {topic: t}\nlabel: {%s}\narchitecture: {kind: %s}\nfeatures:\n", s.Label, architecture)
@@ -31,14 +31,14 @@ func (s *Set) Job(architecture string) string {
 	return b.String()
 }
 
-// row is what a kind of set makes of a row: numbers (NaN: none), ids and the label.
+// row is one generated example: its numbers (NaN if missing), its ids and its label.
 type row struct {
 	x   []float64
 	ids []string
 	y   float64
 }
 
-// Sets makes n rows of each kind.
+// Sets generates one data set of each kind, with n rows each.
 func Sets(n int, seed uint64) []*Set {
 	const binary, number = "column: y", "column: y, type: regression"
 	flip := func(r *rand.Rand, score float64) float64 {
@@ -176,8 +176,8 @@ func (s *Set) build(rows []row) {
 	s.Rows = b.NewRecordBatch()
 }
 
-// Constant returns what one predicts who knows nothing but the labels so far: their mean, the share of ones, or that of each
-// class, with half a row of each class added.
+// Constant returns the constant baseline for labels: their mean, the fraction of positives, or the class frequencies.
+// Frequencies are smoothed with half a row per class.
 func Constant(labels []float32, outputs int, number bool) []float32 {
 	counts, sum := make([]float64, outputs), 0.0
 	for _, y := range labels {
