@@ -7,14 +7,13 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// broker is the stream: a log per partition, to which producers append with keys, and from
-// which workers read by offset. It models internal/source: an append is acknowledged once it is
-// durable, and one of a known key adds nothing.
+// broker models the stream of internal/source, with one log per partition. Producers append with idempotency keys, and
+// workers read by offset. An append is acknowledged once it is durable. An append with a known key adds no rows.
 type broker struct {
 	w    *World
 	keys map[string]appended
 	lied bool
-	// unsafe appends were acknowledged by an fsync that lied: by partition, the durable end.
+	// durable is the durable end of each partition. Rows beyond it were acknowledged by a lying fsync.
 	durable []int64
 }
 
@@ -31,12 +30,12 @@ func newBroker(w *World) *broker {
 	return b
 }
 
-// crashed loses what an fsync that lied had said to be durable.
+// crashed discards the rows that a lying fsync acknowledged without making them durable.
 func (b *broker) crashed() {
 	for p, end := range b.durable {
 		if int64(len(b.w.log[p])) > end {
 			b.lied = true
-			b.w.say("the stream has lost rows of partition %d from %d on", p, end)
+			b.w.tracef("the stream has lost rows of partition %d from %d on", p, end)
 			b.w.log[p] = b.w.log[p][:end]
 		}
 	}
@@ -47,7 +46,7 @@ func (b *broker) crashed() {
 	}
 }
 
-// append adds rows once.
+// append adds rows to partition p and returns their offsets. If the key is known, it only returns the earlier offsets.
 func (b *broker) append(p int, key string, rows []uint64, lying bool) tidemill.Range {
 	if a, ok := b.keys[key]; ok {
 		return a.rng
@@ -62,8 +61,8 @@ func (b *broker) append(p int, key string, rows []uint64, lying bool) tidemill.R
 	return r
 }
 
-// tell brings the ends of the log to a worker, sometime.
-func (b *broker) tell(n *node) {
+// sendEnds sends the end offsets of all logs to a worker. The message may be delayed or lost.
+func (b *broker) sendEnds(n *node) {
 	log := b.w.nodes["log"]
 	if !log.up || log.pausedUntil > b.w.now {
 		return
@@ -74,19 +73,18 @@ func (b *broker) tell(n *node) {
 	}
 	b.w.send(log, n.id(), "watch", func(n *node) {
 		if n.worker != nil {
-			n.worker.heard(ends)
+			n.worker.setLogEnds(ends)
 		}
 	})
 }
 
-// read brings the rows of r to a node, tried again until it succeeds or goes says no. The
-// broker delivers in pieces, and now and then some rows once more; what was had already is
-// dropped by offset.
-func (b *broker) read(n *node, p int, r tidemill.Range, goes func() bool, done func(rows []uint64, err error)) {
+// read fetches the rows of r for a node, and retries until it succeeds or active returns false. The broker delivers the
+// rows in pieces and sometimes repeats rows. The reader drops duplicates by offset.
+func (b *broker) read(n *node, p int, r tidemill.Range, active func() bool, done func(rows []uint64, err error)) {
 	var have []uint64
 	pos := r.First
-	var ask func()
-	ask = func() {
+	var fetchNext func()
+	fetchNext = func() {
 		from := pos
 		b.w.call(n, "log", "log", func(_ *node, answer func(any, error)) {
 			end := int64(len(b.w.log[p]))
@@ -96,12 +94,12 @@ func (b *broker) read(n *node, p int, r tidemill.Range, goes func() bool, done f
 			}
 			first, next := from, r.Next
 			if !b.w.cfg.Steady {
-				first -= b.w.rng.Int64N(min(from, 3) + 1) // delivered once more
+				first -= b.w.rng.Int64N(min(from, 3) + 1) // redeliver up to three earlier rows
 				next = from + 1 + b.w.rng.Int64N(r.Next-from)
 			}
 			answer(piece{first, slices.Clone(b.w.log[p][first:next])}, nil)
 		}, func(v any, err error) {
-			if !goes() {
+			if !active() {
 				return
 			}
 			if err != nil {
@@ -110,8 +108,8 @@ func (b *broker) read(n *node, p int, r tidemill.Range, goes func() bool, done f
 					return
 				}
 				b.w.on(n, n.incarnation, 20*ms, func() {
-					if goes() {
-						ask()
+					if active() {
+						fetchNext()
 					}
 				})
 				return
@@ -121,16 +119,16 @@ func (b *broker) read(n *node, p int, r tidemill.Range, goes func() bool, done f
 				pos = x.first + int64(len(x.rows))
 			}
 			if pos < r.Next {
-				ask()
+				fetchNext()
 				return
 			}
 			done(have, nil)
 		})
 	}
-	ask()
+	fetchNext()
 }
 
-// piece is contiguous rows as the broker delivers them.
+// piece is a run of consecutive rows that the broker delivers at once.
 type piece struct {
 	first int64
 	rows  []uint64

@@ -16,35 +16,36 @@ import (
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 
-// checks are the invariants, and what they remember. They look at the world from outside: at
-// what is stored, applied, acknowledged and served, never at what a core says of itself.
+// checks holds the state of the invariant checks. The checks use only the data that is stored, applied, acknowledged
+// and served. They never trust a core's own account of its state.
 type checks struct {
-	owners    map[string]string // what and epoch → member
-	names     map[string]bool   // of all that was ever created in the store
-	manifests int
-	fence     uint64            // largest generation that a fence record, or an assignment, begins
-	calm      uint64            // the generation in which the faults ended
-	term      uint64            // of leading: of whoever wrote the assignment last
-	floors    map[floorOf]int64 // held by every ps below
-	last      *entry            // newest manifest
-	cut       tidemill.Cut      // its cut
-	refs      map[int64][]shard // snapshot → its state by a serial computation of the schedule
-	rounds    map[int64]int64
-	newest    []*snapshot.Manifest          // as many as collectors keep, oldest first
-	kept      map[string]*snapshot.Manifest // by acknowledged savepoint
-	layers    int                           // blobs of older snapshots in newer ones
-	collected int                           // objects
+	owners           map[string]string // owning member, keyed by shard or partition and epoch
+	names            map[string]bool   // names of all objects ever created in the store
+	manifests        int
+	fence            uint64            // highest generation begun by a fence record or an assignment
+	healedGeneration uint64            // generation in which the faults ended
+	term             uint64            // leadership term of the last writer of the assignment
+	floors           map[floorOf]int64 // offset below which every parameter server has acknowledged all rows
+	last             *entry            // newest committed snapshot
+	cut              tidemill.Cut      // cut of the newest snapshot
+	refs             map[int64][]shard // reference state of each snapshot, from a serial computation of its schedule
+	rounds           map[int64]int64
+	newest           []*snapshot.Manifest          // the newest snapshots that collectors must retain, oldest first
+	kept             map[string]*snapshot.Manifest // snapshot of each acknowledged savepoint, by savepoint name
+	layers           int                           // number of blobs that snapshots have reused from older snapshots
+	collected        int                           // number of objects that collectors have deleted
 
 	mergeChecks
 
-	// view is a replica that deltas were laid over: laid of them, missed were not to be had, and equal times it stood where a snapshot did.
-	view                view
-	laid, missed, equal int
+	// view is the state of a replica that applies deltas. appliedDeltas counts the deltas applied to it, and missed
+	// those that could not be taken. equal counts how often the view was compared with a snapshot at the same cut.
+	view                         view
+	appliedDeltas, missed, equal int
 
-	champions map[int64]string // champion record → its writer
-	crowned   string           // holder of the last fence in that chain
-	published map[int64]bool   // versions
-	why       map[string]bool  // reasons of champion records
+	champions      map[int64]string // writer of each champion record, by record number
+	championHolder string           // writer of the last fence in the champion chain
+	published      map[int64]bool   // set of published versions
+	why            map[string]bool  // set of reasons given in champion records
 }
 
 func newChecks(w *World) checks {
@@ -55,7 +56,7 @@ func newChecks(w *World) checks {
 	}
 }
 
-// assigned looks at a record that is about to be written.
+// assigned checks an assignment record that is about to be written.
 func (c *checks) assigned(w *World, a tidemill.Assignment) {
 	check := func(what string, i int, o tidemill.Owner) {
 		if o.Member == "" {
@@ -77,24 +78,24 @@ func (c *checks) assigned(w *World, a tidemill.Assignment) {
 	if a.Generation < w.records.asg.Generation {
 		_ = w.fail("generation goes back from %d to %d", w.records.asg.Generation, a.Generation)
 	}
-	if w.closing && !w.lied() && a.Generation > c.calm+mostRewinds {
-		_ = w.fail("the job goes back to its last cut again and again: generation %d, and %d when the faults ended", a.Generation, c.calm)
+	if w.closing && !w.lied() && a.Generation > c.healedGeneration+maxRewinds {
+		_ = w.fail("the job keeps rewinding to its last cut: it is in generation %d, and was in %d when the faults ended", a.Generation, c.healedGeneration)
 	}
 }
 
-// mostRewinds is how often a job may go back to its last cut once no fault is left: a few times for what
-// was under way. One that does so for ever would take the rest of the steps to be found out.
-const mostRewinds = 20
+// maxRewinds limits the rewinds after the faults have ended. Work in flight can cause a few. Without the limit, a job
+// that rewinds forever would be detected only when the steps run out.
+const maxRewinds = 20
 
-// wrote looks at who is about to write the assignment: nobody whose successor has written it.
+// wrote checks that a leader does not overwrite an assignment written by its successor.
 func (c *checks) wrote(w *World, by string, term uint64) {
 	if term < c.term {
-		_ = w.fail("%s, who led in term %d, replaces what was written in term %d", by, term, c.term)
+		_ = w.fail("%s, the leader of term %d, overwrites an assignment from term %d", by, term, c.term)
 	}
 	c.term = term
 }
 
-// stored looks at what a member has just put into the store.
+// stored checks the objects that a member has just created or deleted in the store.
 func (c *checks) stored(w *World, by string) {
 	created, deleted := w.disk.take()
 	ctx, b := context.Background(), w.disk.bucket
@@ -125,7 +126,7 @@ func (c *checks) stored(w *World, by string) {
 			if err != nil || len(d.Evidence) == 0 || d.Reason == "" || d.By == "" {
 				_ = w.fail("a decision on version %d without its evidence: %+v %v", n, d, err)
 			}
-			w.say("version %d: %s", n, d.Decision)
+			w.tracef("version %d: %s", n, d.Decision)
 		case parts[0] == "models" && parts[2] == "champion":
 			n, _ := strconv.ParseInt(strings.TrimSuffix(parts[3], ".json"), 10, 64)
 			c.champion(w, n, by)
@@ -136,10 +137,10 @@ func (c *checks) stored(w *World, by string) {
 	}
 }
 
-// committed looks at a new record of the snapshot chain.
+// committed checks a new record of the snapshot chain.
 func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 	if m.Fence != nil {
-		w.say("%s fences the snapshots: %d", by, m.Number)
+		w.tracef("%s fences the snapshots: %d", by, m.Number)
 		c.fence = max(c.fence, m.Fence.Generation)
 		return
 	}
@@ -147,27 +148,27 @@ func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 		_ = w.fail("%s has committed snapshot %d of generation %d, after generation %d began", by, m.Number, m.Generation, c.fence)
 	}
 	c.manifests++
-	w.say("snapshot %d at %v round %d", m.Number, m.Cut, m.Round)
+	w.tracef("snapshot %d at %v round %d", m.Number, m.Cut, m.Round)
 	for p := range c.cut {
 		if p < len(m.Cut) && m.Cut[p] < c.cut[p] && !w.lied() {
 			_ = w.fail("cut of partition %d goes back from %d to %d", p, c.cut[p], m.Cut[p])
 		}
 	}
 	shards, err := readParts(context.Background(), w.disk.bucket, m.Parts, w.cfg.Shards, everything)
-	// What a snapshot takes over from the one before is not looked at when it is committed. Its version
-	// shows the damage, and then the next snapshot takes nothing over.
+	// A commit does not verify the blobs that a snapshot reuses from its predecessor. The damage is found when a
+	// version is made, and the next snapshot is then written in full.
 	torn := w.disk.lied && errors.Is(err, tidemill.ErrCorrupt)
 	if err != nil && !torn {
-		_ = w.fail("snapshot %d is committed, and a blob that it names is not there: %v", m.Number, err)
+		_ = w.fail("snapshot %d is committed, but one of its blobs is missing: %v", m.Number, err)
 		return
 	}
-	c.live(w, m)
+	c.retain(w, m)
 	merged := c.ordered(w, m)
 	if w.err != nil {
 		return
 	}
 	if torn {
-		w.say("snapshot %d builds on what the store has lost: %v", m.Number, err)
+		w.tracef("snapshot %d builds on what the store has lost: %v", m.Number, err)
 		if w.cfg.Staleness == 0 && !w.broker.lied {
 			c.serial(w, m, merged, nil)
 		}
@@ -176,7 +177,7 @@ func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 	}
 	if w.broker.lied {
 		c.last, c.cut = &entry{m, shards}, m.Cut
-		return // what the rows were nobody knows any more
+		return // the stream has lost rows, so the counts cannot be checked
 	}
 	c.ledger(w, m, shards)
 	c.same(w, m, shards)
@@ -186,7 +187,7 @@ func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 	c.last, c.cut = &entry{m, shards}, m.Cut
 }
 
-// ledger counts every row below the cut.
+// ledger checks that a snapshot counts every row below its cut exactly once.
 func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
 	if m.Examples != w.examples(m.Cut) {
 		_ = w.fail("snapshot %d at %v has %d examples", m.Number, m.Cut, m.Examples)
@@ -221,12 +222,12 @@ func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
 	_ = w.fail("ledger of snapshot %d at %v counts ids that were never seen", m.Number, m.Cut)
 }
 
-// serial computes the rounds of the manifest's schedule one after the other, from the parent's
-// state, and compares every value with the values in shards, if any are given. merged is the rows that the lanes share.
+// serial recomputes the rounds of the manifest's schedule one after the other, starting from the parent's state. It
+// compares the results with the values in shards, if any are given. merged holds the rows that the lanes share.
 func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shards []shard) {
 	parent, ok := c.refs[m.Parent]
 	if !ok {
-		_ = w.fail("snapshot %d continues %d, which is no snapshot", m.Number, m.Parent)
+		_ = w.fail("snapshot %d has the parent %d, which is not a snapshot", m.Number, m.Parent)
 		return
 	}
 	ref := make([]shard, len(parent))
@@ -240,7 +241,7 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 			_ = w.fail("the schedule of snapshot %d goes from round %d to %d", m.Number, round, run.Round)
 		}
 		for k := range run.Rounds {
-			var updates []update // one for each optimizer step
+			var updates []update // one update per optimizer step
 			for i, s := range run.Steps {
 				var ids []uint64
 				p, first := parts.Partition(s.Partition), s.First+k*s.Rows
@@ -283,7 +284,7 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 	c.refs[m.Number], c.rounds[m.Number] = ref, round
 }
 
-// version looks at a new version: it exists, so it has to be whole and exact.
+// version checks that a new version is readable and counts exactly the rows below its cut.
 func (c *checks) version(w *World, n int64) {
 	files, err := snapshot.ReadVersion(context.Background(), w.disk.bucket, modelName, n)
 	if err != nil {
@@ -304,11 +305,11 @@ func (c *checks) version(w *World, n int64) {
 		got[id] = files.Tables[0].Weights[i]
 	}
 	if !maps.Equal(got, want) {
-		_ = w.fail("version %d at %v does not count what is below its cut", n, files.Version.Cut)
+		_ = w.fail("version %d at %v does not count the rows below its cut", n, files.Version.Cut)
 	}
 }
 
-// champion looks at a new champion record.
+// champion checks a new champion record.
 func (c *checks) champion(w *World, n int64, by string) {
 	ctx, b := context.Background(), w.disk.bucket
 	chain, _ := registry.Champions(b, modelName)
@@ -319,13 +320,13 @@ func (c *checks) champion(w *World, n int64, by string) {
 	}
 	c.champions[n] = by
 	if rec.Kind == registry.ChampionFence {
-		w.say("%s fences the champions: %d", by, n)
-		c.crowned = by
+		w.tracef("%s fences the champions: %d", by, n)
+		c.championHolder = by
 		return
 	}
-	w.say("%s publishes version %d", by, rec.Version)
-	if by != c.crowned {
-		_ = w.fail("%s has published version %d, after %s had fenced it", by, rec.Version, c.crowned)
+	w.tracef("%s publishes version %d", by, rec.Version)
+	if by != c.championHolder {
+		_ = w.fail("%s has published version %d, after %s had fenced it", by, rec.Version, c.championHolder)
 	}
 	if _, err := snapshot.ReadVersion(ctx, b, modelName, rec.Version); err != nil && !w.disk.lied {
 		_ = w.fail("version %d is published and cannot be read: %v", rec.Version, err)
@@ -337,27 +338,28 @@ func (c *checks) champion(w *World, n int64, by string) {
 	if !slices.ContainsFunc(ds, func(d tidemill.Decision) bool {
 		return d.Decision == tidemill.Published && d.By == rec.By && d.Reason == rec.Why
 	}) && !w.disk.lied {
-		_ = w.fail("version %d is published by %s because of %q, and no decision says so", rec.Version, rec.By, rec.Why)
+		_ = w.fail("version %d is published by %s because of %q, but there is no matching decision", rec.Version, rec.By, rec.Why)
 	}
 	c.published[rec.Version] = true
 	c.why[rec.Why] = true
 }
 
-// served looks at what a replica has begun to serve.
+// served checks that the version that a replica has begun to serve was published.
 func (c *checks) served(w *World, n *node, version int64) {
 	if !c.published[version] {
 		_ = w.fail("%s serves version %d, which was never published", n.name, version)
 	}
 }
 
-// answered looks at the version that a prediction names.
+// answered checks that the version named in a prediction was published.
 func (c *checks) answered(w *World, from string, version int64) {
 	if !c.published[version] {
 		_ = w.fail("%s answers from version %d, which was never published", from, version)
 	}
 }
 
-// final takes the newest manifest for the job's result.
+// final records the newest snapshot as the job's result once every candidate has a decision. It reports whether the run
+// is over.
 func (c *checks) final(w *World) bool {
 	if c.last == nil {
 		_ = w.fail("the job has finished without a snapshot")
@@ -372,7 +374,7 @@ func (c *checks) final(w *World) bool {
 	return false
 }
 
-// end looks at what has to be the case once everything is over.
+// end checks the conditions that must hold at the end of a run.
 func (c *checks) end(w *World) {
 	if w.disk.lied || w.broker.lied || w.final == nil {
 		return
@@ -399,10 +401,10 @@ func (c *checks) end(w *World) {
 		}
 	}
 	for _, name := range sortedKeys(c.kept) {
-		c.whole(w, c.kept[name], "savepoint "+name+" was acknowledged")
+		c.checkIntact(w, c.kept[name], "savepoint "+name+" was acknowledged")
 	}
 	for _, m := range c.newest {
-		c.whole(w, m, "it is one of the newest")
+		c.checkIntact(w, m, "it is one of the newest")
 	}
 	ctx, b := context.Background(), w.disk.bucket
 	numbers, err := registry.ListVersions(ctx, b, modelName)
@@ -420,19 +422,19 @@ func (c *checks) end(w *World) {
 			_ = w.fail("version %d has no decision: %v", n, err)
 		}
 	}
-	// The last snapshot of all becomes a version, whoever has to make it.
+	// The final snapshot must become a version, even if the leader changed in between.
 	if m := c.last.manifest; m.Examples > 0 && offered != m.Number {
 		_ = w.fail("the last snapshot is %d, the last version was made of %d", c.last.manifest.Number, offered)
 	}
 }
 
-// floorOf names a partition in a generation.
+// floorOf identifies a partition within a generation.
 type floorOf struct {
 	generation uint64
 	partition  int
 }
 
-// acked looks at a batch that a worker believes is held by every ps.
+// acked checks that every parameter server holds a batch that a worker considers acknowledged.
 func (c *checks) acked(w *World, l *loop, p int, next int64) {
 	at := floorOf{l.generation, p}
 	c.floors[at] = max(c.floors[at], next)
@@ -450,12 +452,12 @@ func (c *checks) acked(w *World, l *loop, p int, next int64) {
 	}
 }
 
-// strayTries is how often, a millisecond apart, stray looks for its moment.
+// strayTries is the number of attempts, a millisecond apart, in which stray waits for a suitable batch.
 const strayTries = 200
 
-// stray sends a ps a push that overlaps what it has applied last, as no worker should: whatever
-// becomes of it, it may not be acknowledged. It waits for a moment at which some server may still
-// lack that batch, since what all have is skipped unseen.
+// stray sends a parameter server an invalid push that overlaps the last batch it applied. The server must not
+// acknowledge it. stray waits until some server may still lack that batch, because pushes below the offset that all
+// servers hold are skipped without a check.
 func (w *World) stray(n *node, partition, tries int) {
 	if n.ps == nil || partition >= len(n.ps.asg.Partitions) {
 		return
@@ -479,19 +481,19 @@ func (w *World) stray(n *node, partition, tries int) {
 	if r.Empty() || r.First < 0 {
 		return
 	}
-	n.ps.ask(pscore.Event{
+	n.ps.handle(pscore.Event{
 		Kind: pscore.Push, Generation: n.ps.asg.Generation, Partition: partition, Routes: n.ps.asg.Routes(), Epoch: n.ps.asg.Partitions[partition].Epoch,
 		Round: n.ps.core.Round() + 1, Range: r, Floor: r.First, Examples: r.Next - r.First,
 		Payload: gradient{generation: n.ps.asg.Generation},
 	}, nil, func(any, error) {})
 }
 
-// psWatch watches one ps: what it applies and acknowledges, in its present generation.
+// psWatch tracks the batches that one parameter server applies and acknowledges in its current generation.
 type psWatch struct {
 	generation uint64
-	next       map[int]int64  // partition → applied below
-	held       map[int]int64  // partition → acknowledged below
-	epochs     map[int]uint64 // partition → epoch that has fenced the others
+	next       map[int]int64  // offset below which all rows are applied, by partition
+	held       map[int]int64  // offset below which all rows are acknowledged, by partition
+	epochs     map[int]uint64 // newest epoch that has fenced its predecessors, by partition
 	ranges     map[int][]tidemill.Range
 }
 
@@ -499,7 +501,7 @@ func (x *psWatch) restored(p *psNode, a tidemill.Assignment) {
 	x.began(p, a.Generation, order.Start(&a))
 }
 
-// began: p stands at a cut, by a restore or with the first shard that it took over.
+// began resets the watch to the cut at which p starts, after a restore or when it takes over its first shard.
 func (x *psWatch) began(p *psNode, generation uint64, cut tidemill.Cut) {
 	*x = psWatch{generation, map[int]int64{}, map[int]int64{}, map[int]uint64{}, map[int][]tidemill.Range{}}
 	for i, next := range cut {
@@ -531,7 +533,8 @@ func (x *psWatch) accepted(p *psNode, ev *pscore.Event) {
 	if ev.Epoch < x.epochs[ev.Partition] {
 		_ = p.w.fail("%s accepts a push of epoch %d of partition %d, after epoch %d had fenced it", p.n.id(), ev.Epoch, ev.Partition, x.epochs[ev.Partition])
 	}
-	// What is acknowledged as applied was applied as it is, or every server has gone past it.
+	// A push that is acknowledged as already applied must match an applied range exactly, unless every server has moved
+	// past it.
 	if r := ev.Range; r.First < x.next[ev.Partition] && !slices.Contains(x.ranges[ev.Partition], r) && r.Next > p.w.checks.floors[floorOf{x.generation, ev.Partition}] {
 		_ = p.w.fail("%s acknowledges %v of partition %d, and has applied %v", p.n.id(), r, ev.Partition, x.ranges[ev.Partition])
 	}
@@ -542,7 +545,7 @@ func (x *psWatch) applied(p *psNode, e *pscore.Effect, g gradient) {
 	if g.generation != x.generation {
 		_ = p.w.fail("%s applies a push of generation %d in generation %d", p.n.id(), g.generation, x.generation)
 	}
-	if _, known := x.next[e.Partition]; !known { // it has joined since
+	if _, known := x.next[e.Partition]; !known { // the partition was added after the generation began
 		x.next[e.Partition] = firstOfPart(&p.asg, e.Partition)
 	}
 	if rows := e.Range.Next - e.Range.First; rows > p.w.cfg.Batch {

@@ -10,40 +10,40 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// mergeChecks is the state of the invariants of jobs with lanes.
+// mergeChecks holds the state of the invariant checks for jobs with lanes.
 type mergeChecks struct {
-	parents map[int64]*snapshot.Manifest // by number
-	orders  map[string]order.Span        // by file, as written; used only after the store has lost data
-	grants  map[uint64][]laneRound       // by generation: the lanes' rounds in the order of their ranks
-	// These count snapshots with lanes. The parent of a resumed one is of an earlier generation, that of a widened one has fewer
-	// partitions of the topic, and that of a begun one has no lanes.
+	parents map[int64]*snapshot.Manifest // committed manifests, by snapshot number
+	orders  map[string]order.Span        // orders as they were written, by file name; used only after the store has lost data
+	grants  map[uint64][]laneRound       // rounds granted to the lanes in rank order, by generation
+	// These fields count snapshots with lanes, by the kind of parent. resumed: the parent is from an earlier
+	// generation. widened: the parent has fewer topic partitions. begun: the parent has no lanes.
 	resumed, widened, begun int
 }
 
 // laneRound is one round that was granted to lanes.
 type laneRound struct {
-	end  int64         // rank after the round
-	next map[int]int64 // lane → offset after its batch
+	end  int64         // first rank after the round
+	next map[int]int64 // offset after each lane's batch, by lane
 }
 
 func newMergeChecks() mergeChecks {
 	return mergeChecks{parents: map[int64]*snapshot.Manifest{}, orders: map[string]order.Span{}, grants: map[uint64][]laneRound{}}
 }
 
-// mergedRows is the ids of the merged log from a rank on.
+// mergedRows holds the ids of the merged log, starting at a given rank.
 type mergedRows struct {
 	rank int64
 	ids  []uint64
 }
 
-// take removes the first n rows, or all if there are fewer.
+// take removes and returns the first n rows, or all rows if there are fewer.
 func (r *mergedRows) take(n int64) []uint64 {
 	ids := r.ids[:min(n, int64(len(r.ids)))]
 	r.rank, r.ids = r.rank+n, r.ids[len(ids):]
 	return ids
 }
 
-// assignmentAt returns as much of an assignment at a snapshot's cut as package order reads.
+// assignmentAt returns a partial assignment at a snapshot's cut, with only the fields that package order reads.
 func assignmentAt(m *snapshot.Manifest) *tidemill.Assignment {
 	return &tidemill.Assignment{Spec: m.Spec, Origins: m.Origins, Cut: m.Cut, Lanes: m.Lanes}
 }
@@ -130,7 +130,7 @@ func (c *checks) granted(w *World, a *tidemill.Assignment, e *trainercore.Effect
 		return true
 	}
 	rounds := c.grants[a.Generation]
-	if len(rounds) == 0 || rounds[len(rounds)-1].end <= e.Order.Rank { // else the run is repeated
+	if len(rounds) == 0 || rounds[len(rounds)-1].end <= e.Order.Rank { // otherwise the grant repeats a run that is already recorded
 		for k := int64(1); k <= e.Run.Count; k++ {
 			r := laneRound{e.Order.Rank + k*e.Order.Rows/e.Run.Count, map[int]int64{}}
 			for _, p := range e.Run.Parts {

@@ -8,14 +8,14 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// clients submit, produce, promote and ask; they try again until they are acknowledged, and
-// remember what was.
+// clients models the users that submit jobs, append rows, promote versions and request predictions. They retry failed
+// requests, and record the ones that were acknowledged.
 type clients struct {
-	produced  map[string]produced // acknowledged appends by key
-	submitted map[string]bool     // acknowledged jobs
-	promoted  map[string]int64    // why → version, acknowledged
-	asked     int
-	tries     int
+	produced    map[string]produced // acknowledged appends by key
+	submitted   map[string]bool     // names of the jobs whose submission was acknowledged
+	promoted    map[string]int64    // version of each acknowledged promotion, keyed by its reason
+	predictions int
+	tries       int
 }
 
 type produced struct {
@@ -24,10 +24,10 @@ type produced struct {
 	rows      []uint64
 }
 
-// patient is how often a client tries before it gives up.
-const patient = 12
+// maxTries is the number of attempts after which a client gives up.
+const maxTries = 12
 
-// submit asks for the job of this world.
+// submit submits the simulated job.
 func (c *clients) submit(w *World) {
 	n := w.nodes["client"]
 	a := tidemill.Assignment{Job: jobName, State: tidemill.JobSubmitted, Lineage: "only", Cut: make(tidemill.Cut, w.cfg.Partitions)}
@@ -47,7 +47,7 @@ func (c *clients) submit(w *World) {
 			a.Proof = a.Spec.Train.End.Rows() * 4 / 5
 		}
 	}
-	c.ask(w, n, 1<<30, "kv", func(_ *node, answer func(any, error)) {
+	c.request(w, n, 1<<30, "kv", func(_ *node, answer func(any, error)) {
 		if w.records.rev == 0 {
 			w.records = record{rev: 1, asg: a}
 		}
@@ -55,20 +55,20 @@ func (c *clients) submit(w *World) {
 	}, func(any) { c.submitted = map[string]bool{jobName: true} })
 }
 
-// ask calls until it is answered well, at most tries times.
-func (c *clients) ask(w *World, n *node, tries int, to string, serve func(n *node, answer func(any, error)), done func(any)) {
+// request repeats a call until it succeeds, at most tries times.
+func (c *clients) request(w *World, n *node, tries int, to string, serve func(n *node, answer func(any, error)), done func(any)) {
 	w.call(n, to, "client", serve, func(v any, err error) {
 		if err == nil {
 			done(v)
 			return
 		}
 		if tries > 1 {
-			w.on(n, n.incarnation, 50*ms, func() { c.ask(w, n, tries-1, to, serve, done) })
+			w.on(n, n.incarnation, 50*ms, func() { c.request(w, n, tries-1, to, serve, done) })
 		}
 	})
 }
 
-// leader is where a client's request to the trainer goes: to whoever seems to lead.
+// leader returns the trainer to which clients send requests: the first one that considers itself the leader.
 func (w *World) leader() string {
 	for _, n := range w.roles("t") {
 		if n.trainer != nil && n.trainer.leads {
@@ -78,7 +78,7 @@ func (w *World) leader() string {
 	return "t1"
 }
 
-// produce appends rows to a partition of the job's topic, under a key of its own.
+// produce appends rows to a partition of the job's topic, with a new idempotency key.
 func (c *clients) produce(w *World, partition, count int) {
 	if partition >= len(w.topic) {
 		return
@@ -88,7 +88,7 @@ func (c *clients) produce(w *World, partition, count int) {
 	c.tries++
 	key := fmt.Sprintf("client/%09d", c.tries)
 	rows := w.draw(count)
-	c.ask(w, n, patient, "log", func(_ *node, answer func(any, error)) {
+	c.request(w, n, maxTries, "log", func(_ *node, answer func(any, error)) {
 		answer(w.broker.append(p, key, rows, w.disk.lying > 0), nil)
 	}, func(v any) {
 		if c.produced == nil {
@@ -98,16 +98,16 @@ func (c *clients) produce(w *World, partition, count int) {
 	})
 }
 
-// promote makes some version serve.
+// promote requests the manual promotion of an arbitrary version.
 func (c *clients) promote(w *World) {
 	n := w.nodes["client"]
 	c.tries++
 	why := fmt.Sprintf("try %0*d", 1+c.tries%7, c.tries)
 	var try func(left int)
 	try = func(left int) {
-		c.ask(w, n, 1, w.leader(), func(n *node, answer func(any, error)) {
+		c.request(w, n, 1, w.leader(), func(n *node, answer func(any, error)) {
 			if n.trainer == nil || n.trainer.val == nil {
-				answer(nil, fmt.Errorf("another one leads: %w", tidemill.ErrNotReady))
+				answer(nil, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrNotReady))
 				return
 			}
 			n.trainer.val.promote("client", why, answer)
@@ -128,25 +128,25 @@ func (c *clients) promote(w *World) {
 	try(3)
 }
 
-// predict asks a serving replica.
+// predict requests a prediction from a replica.
 func (c *clients) predict(w *World, to string) {
-	c.ask(w, w.nodes["client"], 2, to, func(n *node, answer func(any, error)) {
+	c.request(w, w.nodes["client"], 2, to, func(n *node, answer func(any, error)) {
 		if n.serving == nil {
 			answer(nil, fmt.Errorf("no server: %w", tidemill.ErrUnavailable))
 			return
 		}
 		n.serving.predict(answer)
 	}, func(v any) {
-		c.asked++
+		c.predictions++
 		w.checks.answered(w, to, v.(int64))
 	})
 }
 
-// control hands the leading trainer's core an event.
+// control sends an event to the core of the leading trainer.
 func (c *clients) control(w *World, ev trainercore.Event) {
-	c.ask(w, w.nodes["client"], patient, w.leader(), func(n *node, answer func(any, error)) {
+	c.request(w, w.nodes["client"], maxTries, w.leader(), func(n *node, answer func(any, error)) {
 		if n.trainer == nil || n.trainer.core == nil {
-			answer(nil, fmt.Errorf("another one leads: %w", tidemill.ErrNotReady))
+			answer(nil, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrNotReady))
 			return
 		}
 		e := ev
@@ -155,8 +155,8 @@ func (c *clients) control(w *World, ev trainercore.Event) {
 	}, func(any) {})
 }
 
-// finish brings an unbounded job to its end once everything is trained, again and again until
-// it is there.
+// finish drives the job to its end. It periodically resumes a paused job, requests snapshots, and stops an unbounded
+// job once all rows are committed.
 func (c *clients) finish(w *World) {
 	a := &w.records.asg
 	if w.records.rev > 0 && !tidemill.JobOver(a.State) {

@@ -12,22 +12,23 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// changed is a ps's part of a delta: rows as they are, by shard.
+// changed is one parameter server's part of a delta: the current values of the changed rows, by shard.
 type changed struct {
 	shards   map[int]shard
 	examples int64
 }
 
-// changes takes what has changed since the last delta, or (whole) since the last snapshot, as job.changes does.
+// changes returns the rows changed since the last delta, or since the last snapshot if whole is set. It models
+// job.changes of package ps.
 func (p *psNode) changes(whole bool) (changed, error) {
 	out := changed{map[int]shard{}, p.core.Examples()}
 	for k := range p.shards {
-		if s := p.since[k]; whole && !s.known && s.tried == nil || !whole && p.news[k] == nil {
-			return out, fmt.Errorf("ps: what has changed in shard %d is not known: %w", k, tidemill.ErrConflict)
+		if s := p.since[k]; whole && !s.known && s.tried == nil || !whole && p.deltaRows[k] == nil {
+			return out, fmt.Errorf("ps: the changes in shard %d are not known: %w", k, tidemill.ErrConflict)
 		}
 	}
 	for k, s := range p.shards {
-		ids := p.news[k]
+		ids := p.deltaRows[k]
 		if whole {
 			ids = p.since[k].rows
 		}
@@ -35,22 +36,22 @@ func (p *psNode) changes(whole bool) (changed, error) {
 		for id := range ids {
 			rows.count[id], rows.value[id] = s.count[id], s.value[id]
 		}
-		out.shards[k], p.news[k] = rows, map[uint64]bool{}
+		out.shards[k], p.deltaRows[k] = rows, map[uint64]bool{}
 	}
 	return out, nil
 }
 
-// deltaEvery is how soon after one delta the next is asked for.
+// deltaEvery is the delay between the end of one delta and the request for the next.
 const deltaEvery = 15 * ms
 
-// wantDelta asks for a delta, and for the next one when that is over.
+// wantDelta requests a delta from the core, if deltas are enabled.
 func (t *trainerNode) wantDelta() {
 	if t.w.cfg.Deltas && t.core != nil {
 		t.step(&trainercore.Event{Kind: trainercore.DeltaDue})
 	}
 }
 
-// deltaOver tells the core how a delta went, and wants another one soon.
+// deltaOver reports the outcome of a delta to the core, and schedules the next request.
 func (t *trainerNode) deltaOver(core *trainercore.Core, ev trainercore.Event) {
 	t.post(core, ev)
 	t.w.on(t.n, t.n.incarnation, deltaEvery, func() {
@@ -60,7 +61,7 @@ func (t *trainerNode) deltaOver(core *trainercore.Core, ev trainercore.Event) {
 	})
 }
 
-// delta asks every ps for its part, as run.takeDelta does, and has what came looked at.
+// delta requests each parameter server's part of a delta, like the real trainer's run.takeDelta, and checks the result.
 func (t *trainerNode) delta(core *trainercore.Core, e trainercore.Effect) {
 	a := core.Assignment()
 	ev := pscore.Event{Kind: pscore.Changes, Generation: a.Generation, Routes: a.Routes(), Number: e.Number, Base: e.Base, Since: e.Since, Round: e.Round, Cut: e.Cut}
@@ -71,7 +72,7 @@ func (t *trainerNode) delta(core *trainercore.Core, e trainercore.Effect) {
 				answer(nil, tidemill.ErrUnavailable)
 				return
 			}
-			n.ps.ask(ev, nil, answer)
+			n.ps.handle(ev, nil, answer)
 		}, func(v any, err error) {
 			if t.core != core || over {
 				return
@@ -89,15 +90,15 @@ func (t *trainerNode) delta(core *trainercore.Core, e trainercore.Effect) {
 	}
 }
 
-// view is what a replica has that laid deltas over a snapshot.
+// view is the state of a replica that has applied deltas to a snapshot.
 type view struct {
-	generation uint64 // 0: it is that snapshot
+	generation uint64 // generation of the applied deltas; 0 for a snapshot without deltas
 	cut        tidemill.Cut
 	shards     []shard
 }
 
-// delta lays what changed over what a replica has, and over the last snapshot, where it can be: both must then count every row below its
-// cut once.
+// delta applies a delta to the replica's view and to the last snapshot, wherever it fits. Each result must count every
+// row below its cut exactly once.
 func (c *checks) delta(w *World, generation uint64, e *trainercore.Effect, parts []changed) {
 	if w.lied() || w.broker.lied {
 		return
@@ -122,18 +123,18 @@ func (c *checks) delta(w *World, generation uint64, e *trainercore.Effect, parts
 		}
 		c.ledger(w, &snapshot.Manifest{Number: -e.Number, Cut: e.Offsets, Examples: parts[0].examples}, next.shards)
 		c.view = next
-		c.laid++
+		c.appliedDeltas++
 	}
 }
 
-// same compares a replica that stands at a snapshot's cut with it, value by value.
+// same compares the replica's view with a snapshot, value by value, if both are at the same cut.
 func (c *checks) same(w *World, m *snapshot.Manifest, shards []shard) {
 	if c.view.generation != m.Generation || !slices.Equal(c.view.cut, m.Cut) {
 		return
 	}
 	for i, s := range shards {
 		if !maps.Equal(s.value, c.view.shards[i].value) {
-			_ = w.fail("snapshot %d at %v: the values of shard %d are not those that deltas have brought there", m.Number, m.Cut, i)
+			_ = w.fail("snapshot %d at %v: the values of shard %d differ from the result of the deltas", m.Number, m.Cut, i)
 		}
 	}
 	c.equal++

@@ -2,8 +2,8 @@ package sim
 
 import "testing"
 
-// Deltas that are laid over a snapshot, and over each other, count every row below their cut once, and stand where the next snapshot does
-// when they are at its cut, whatever fails meanwhile. The job's result is that of a run without them (Check).
+// Under any faults, a snapshot with deltas applied counts every row below its cut exactly once, and equals the next
+// snapshot if it reaches that cut. Check verifies that deltas do not change the job's result.
 func TestDeltasUnderFaults(t *testing.T) {
 	for _, staleness := range []int{0, 2, -1} {
 		if *stale != 99 && *stale != staleness {
@@ -20,7 +20,7 @@ func TestDeltasUnderFaults(t *testing.T) {
 			if err != nil {
 				report(t, c, staleness, err)
 			}
-			laid, missed, equal = laid+w.checks.laid, missed+w.checks.missed, equal+w.checks.equal
+			laid, missed, equal = laid+w.checks.appliedDeltas, missed+w.checks.missed, equal+w.checks.equal
 			if *onlySeed != 0 {
 				return
 			}

@@ -20,29 +20,28 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// disk is the object store: a driver.Bucket in memory, so that the code of internal/snapshot
-// runs on it as it is, and what a power cut leaves of it. An object appears whole or not at
-// all, unless an fsync lied.
+// disk is the simulated object store. It is an in-memory driver.Bucket, so that internal/snapshot runs on it unchanged,
+// and it models the effects of a power cut. An object appears completely or not at all, unless an fsync lied.
 //
-// A caller's writes happen at one simulated instant; what can come between them is that some
-// fail: those of records or those of other blobs, as long as such a fault is on.
+// All writes of one caller happen at one simulated instant. While a fault is active, some of them fail: writes of
+// records, or of other blobs.
 type disk struct {
 	w      *World
 	bucket *blob.Bucket
 
-	full    int // faults that are on, by how many ops
-	failing int // fsync reports an error; the object may be there all the same
-	lying   int // fsync says yes and does nothing
-	partial int // blobs that are no records fail
+	full    int // number of active faults that make the disk full
+	failing int // number of active faults that make fsync fail; the object may be stored anyway
+	lying   int // number of active faults that make fsync report success without making data durable
+	partial int // number of active faults that fail the writes of all blobs except records
 	slow    int64
-	lied    bool // something that was said to be durable was lost
+	lied    bool // true once data that was acknowledged as durable has been lost
 
-	by string // who is calling
+	by string // id of the member that is currently accessing the store
 
-	mu      sync.Mutex // guards what follows: snapshot writes blobs from several goroutines
+	mu      sync.Mutex // guards the fields below, because package snapshot writes blobs from several goroutines
 	objects map[string]object
 	tries   map[string]uint64
-	created []string // since the last look
+	created []string // names of the objects created since the last call of take
 	deleted []string
 }
 
@@ -57,10 +56,10 @@ func newDisk(w *World) *disk {
 	return d
 }
 
-// heal ends all faults.
+// heal ends all disk faults.
 func (d *disk) heal() { d.full, d.failing, d.lying, d.partial, d.slow = 0, 0, 0, 0, 1 }
 
-// crashed is a power cut: what is not durable is lost, torn, or there by luck.
+// crashed simulates a power cut. Each object that is not durable is lost, truncated or left intact at random.
 func (d *disk) crashed() {
 	for _, name := range sortedKeys(d.objects) {
 		o := d.objects[name]
@@ -70,10 +69,10 @@ func (d *disk) crashed() {
 		d.lied = true
 		switch d.w.rng.IntN(3) {
 		case 0:
-			d.w.say("the store has lost %s", name)
+			d.w.tracef("the store has lost %s", name)
 			delete(d.objects, name)
 		case 1:
-			d.w.say("the store has torn %s", name)
+			d.w.tracef("the store has torn %s", name)
 			d.objects[name] = object{o.data[:len(o.data)/2], true}
 		default:
 			d.objects[name] = object{o.data, true}
@@ -83,7 +82,7 @@ func (d *disk) crashed() {
 
 func (d *disk) restarted() {}
 
-// latency is how long an access takes.
+// latency returns the duration of one store access.
 func (d *disk) latency() int64 {
 	if d.w.cfg.Steady {
 		return 3 * ms * d.slow
@@ -91,8 +90,8 @@ func (d *disk) latency() int64 {
 	return (ms/2 + d.w.rng.Int64N(8*ms)) * d.slow
 }
 
-// do runs f on the store in the name of n, and then done at n. Of an error that wraps
-// ErrUnavailable f may have happened, whole or in part.
+// do runs f on the store on behalf of n, and then calls done on n. If the error wraps ErrUnavailable, f may still have
+// run, completely or in part.
 func (w *World) do(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
 	by, d := n.id(), w.disk
 	w.call(n, "store", "store", func(s *node, answer func(any, error)) {
@@ -106,24 +105,24 @@ func (w *World) do(n *node, f func(ctx context.Context, b *blob.Bucket) error, d
 	}, func(_ any, err error) { done(err) })
 }
 
-// storing is a way to run code on the store.
-type storing func(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error))
+// storeRunner runs code on the store. It is World.do or World.process.
+type storeRunner func(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error))
 
-// again is do, tried anew until it succeeds, fails for good, or go says no. The same kinds end
-// it as in the trainer. How is do, or process.
-func (w *World) again(n *node, goes func() bool, how storing, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
+// retryStore runs f with how, and retries until f succeeds, fails permanently, or active returns false. It treats the
+// same errors as permanent as the real trainer does.
+func (w *World) retryStore(n *node, active func() bool, how storeRunner, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
 	wait := int64(20 * ms)
 	var try func()
 	try = func() {
 		how(n, f, func(err error) {
 			switch {
-			case !goes():
+			case !active():
 			case err == nil || errors.Is(err, tidemill.ErrExists) || errors.Is(err, tidemill.ErrConflict) ||
 				errors.Is(err, tidemill.ErrInvalid) || errors.Is(err, tidemill.ErrCorrupt):
 				done(err)
 			default:
 				w.on(n, n.incarnation, wait, func() {
-					if goes() {
+					if active() {
 						try()
 					}
 				})
@@ -134,17 +133,17 @@ func (w *World) again(n *node, goes func() bool, how storing, f func(ctx context
 	try()
 }
 
-// record reports whether a blob is a record, which commits, and not what one names.
+// isRecord reports whether a blob is a record, which commits data, and not a data file that a record refers to.
 func isRecord(name string) bool { return strings.HasSuffix(name, ".json") }
 
 var errNotFound = errors.New("no such object")
 
-// put is the end of a write.
+// put completes a write, subject to the active faults.
 func (d *disk) put(name string, data []byte, create bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.tries[name]++
-	// Decided by name and number of the try: the order of goroutines does not matter.
+	// The outcome depends only on the name and the attempt number, so the order of goroutines does not matter.
 	h := fnv.New64a()
 	_, _ = io.WriteString(h, name)
 	luck := tidemill.Mix(h.Sum64() ^ d.tries[name]<<32 ^ d.w.cfg.Seed)
@@ -168,7 +167,7 @@ func (d *disk) put(name string, data []byte, create bool) error {
 	return nil
 }
 
-var errExists = errors.New("an object has that name")
+var errExists = errors.New("an object with that name exists")
 
 // take returns the names created and deleted since the last call.
 func (d *disk) take() (created, deleted []string) {
@@ -213,7 +212,7 @@ func (d *disk) Attributes(_ context.Context, name string) (*driver.Attributes, e
 
 func (d *disk) time() time.Time { return time.UnixMicro(d.w.now) }
 
-// ListPaged implements driver.Bucket: one page holds all.
+// ListPaged implements driver.Bucket. It returns all objects in one page.
 func (d *disk) ListPaged(_ context.Context, opts *driver.ListOptions) (*driver.ListPage, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

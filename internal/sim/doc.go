@@ -1,28 +1,32 @@
-// Package sim runs a whole cluster in one goroutine: a seed replays a run exactly.
+// Package sim simulates a whole cluster in one goroutine, so that a seed replays a run exactly.
 //
-// The job counts: every parameter is the number of times its id was seen, beside a value that
-// depends on the order and the parameters of every step. After each committed cut the World
-// counts every row below it (the ledger) and, at staleness 0, computes the manifest's schedule
-// once more, serially, and compares every value. A job of edition 3 merges its topic and sums the
-// gradients of a round. Its recorded order must lead from cut to cut and sort the backlog by time,
-// and its result must equal that of a topic with one partition.
+// The simulated job counts ids. Each parameter holds the number of times that its id was seen, and a value that depends
+// on the order and the inputs of every optimizer step. After each committed cut, the World compares the counts with the
+// rows below the cut (the ledger). At staleness 0 it also recomputes the manifest's schedule serially and compares
+// every value. A job of edition 3 merges its topic and sums the gradients of a round. Its recorded order must lead from
+// one cut to the next and must sort the backlog by time. Its result must equal that of a topic with one partition.
 //
-// Real code: the step cores of worker, ps and trainer, which hold all protocol state; package order,
-// which merges the topic; the gate's Book; and everything of internal/snapshot that runs over records: the chains, manifests,
-// fences, versions, decisions, champions, savepoints, what is compacted and what is collected.
-// They work on a bucket whose writes fail, lie and are lost; restores, collectors and savepoints
-// one access at a time, so that two collectors get in each other's way.
+// The simulation runs this production code:
+//   - the step cores of worker, ps and trainer, which hold all protocol state
+//   - package order, which merges the topic
+//   - the gate's Book
+//   - the parts of internal/snapshot that handle records: chains, manifests, fences, versions, decisions, champions,
+//     savepoints, compaction and garbage collection
 //
-// Modelled, as thinly as the runners are around the cores: the sessions and watches of the
-// lease store, the stream and its producers, the sequencer's reading, the parts of a snapshot (counts instead of Arrow;
-// what changed, on top of what is stored),
-// what the validator does around the Book (losses are made up), the serving replicas, and the
-// clients. A model of a runner repeats its order of effects, its retries and what it does when
-// an answer is lost.
+// That code uses a bucket whose writes can fail, or be acknowledged and then lost. Restores, collectors and savepoints
+// advance one store access at a time, so that two collectors can interleave.
 //
-// What happens to the cluster is a schedule of operations (Op), drawn from the seed or written
-// in testdata: crashes, pauses, cut links, lost, repeated and overtaking messages, disks that
-// are slow, full, fail or lie, clocks that jump, members that join, leave and come back, and
-// what clients ask for. The invariants (checks) look from outside: at what is stored, applied,
-// acknowledged and served.
+// The rest is modelled, as thinly as the real runners wrap the cores:
+//   - the sessions and watches of the lease store
+//   - the stream, its producers, and the sequencer's reads
+//   - the parts of a snapshot, as incremental layers of counts instead of Arrow data
+//   - the code around the Book, with synthetic losses
+//   - the serving replicas and the clients
+//
+// Each model copies its runner's order of effects, its retries, and its handling of lost replies.
+//
+// A schedule of operations (Op) drives the cluster. It is drawn from the seed or written in testdata. Operations
+// include crashes, pauses, cut links, lost, duplicated and reordered messages, disk faults, clock jumps, membership
+// changes and client requests. The invariants (type checks) use only externally visible behaviour: the data that is
+// stored, applied, acknowledged and served.
 package sim

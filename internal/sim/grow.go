@@ -8,11 +8,12 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// lateTopic stands for a topic of replayed dead letters, whose partitions join the running job. Its partition k is the
-// world's log number Partitions+k.
+// lateTopic stands for a topic of replayed dead letters, whose partitions join the running job. Its partition k is log
+// number Partitions+k of the World.
 const lateTopic = "late"
 
-// addLog adds a log of at least one row. It returns the log's number, and the offset from which the job is to read it.
+// addLog adds a log with at least one row. It returns the log's number, and the offset at which the job starts reading
+// it.
 func (w *World) addLog(rows int) (log int, first int64) {
 	rows = max(1, rows)
 	w.log = append(w.log, w.draw(rows))
@@ -30,8 +31,8 @@ func (w *World) grow(rows int) {
 	w.join([]tidemill.Origin{o})
 }
 
-// widen adds a partition to the job's topic, unless the job is bounded and so would not read it.
-// Like the real trainer it names all added partitions each time, so that they join in ascending order.
+// widen adds a partition to the job's topic. It does nothing for a bounded job, which would not read it. Like the real
+// trainer, it lists all added partitions each time, so that they join in ascending order.
 func (w *World) widen(rows int) {
 	if w.cfg.Bounded {
 		return
@@ -60,7 +61,7 @@ func (w *World) topicEnd() tidemill.Cut {
 	return end
 }
 
-// logOf returns which of the world's logs one of the job's partitions reads.
+// logOf returns the number of the log that one of the job's partitions reads.
 func (w *World) logOf(partition int) int {
 	if partition < w.cfg.Partitions {
 		return partition
@@ -75,7 +76,7 @@ func (w *World) logOf(partition int) int {
 // rows returns the log of one of the job's partitions.
 func (w *World) rows(partition int) []uint64 { return w.log[w.logOf(partition)] }
 
-// first returns where the job begins to read one of its partitions.
+// first returns the offset at which the job starts reading one of its partitions.
 func (w *World) first(partition int) int64 {
 	if partition < w.cfg.Partitions {
 		return 0

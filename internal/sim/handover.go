@@ -10,25 +10,27 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// handed is what one ps sends another of a shard: all of it, or what has changed.
-type handed struct {
+// shardCopy is the data that one parameter server sends to another when a shard moves: the whole shard, or its changed
+// rows.
+type shardCopy struct {
 	copy   uint64
 	whole  bool
 	shard  shard
 	ledger *wire.Ledger
-	since  *since // with the ledger
+	since  *since // snapshot state of the shard; set only in the final copy, which also has the ledger
 }
 
-// merge puts what h brings into s.
-func (s shard) merge(h handed) {
+// merge copies the rows of h into s.
+func (s shard) merge(h shardCopy) {
 	maps.Copy(s.count, h.shard.count)
 	maps.Copy(s.value, h.shard.value)
 }
 
-// give is the effect Give or GiveRest: the shard, or what was touched since it was last given.
-func (p *psNode) give(e pscore.Effect) handed {
+// give carries out the effect Give or GiveRest. It returns the whole shard, or the rows changed since the previous
+// copy.
+func (p *psNode) give(e pscore.Effect) shardCopy {
 	s := p.shards[e.Shard]
-	h := handed{copy: e.Copy, whole: e.Whole, ledger: e.Ledger}
+	h := shardCopy{copy: e.Copy, whole: e.Whole, ledger: e.Ledger}
 	if e.Whole {
 		h.shard = s.clone()
 	} else {
@@ -44,7 +46,7 @@ func (p *psNode) give(e pscore.Effect) handed {
 	return h
 }
 
-// fetch is the effect Fetch or FetchRest.
+// fetch carries out the effect Fetch or FetchRest, which copies a shard from its current owner.
 func (p *psNode) fetch(e pscore.Effect) {
 	a := p.asg
 	req := pscore.Event{Kind: pscore.Copy, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Copy: e.Copy, Round: e.Round, Cut: e.Cut}
@@ -63,10 +65,10 @@ func (p *psNode) fetch(e pscore.Effect) {
 				answer(nil, tidemill.ErrUnavailable)
 				return
 			}
-			n.ps.ask(req, nil, answer)
+			n.ps.handle(req, nil, answer)
 		}, func(v any, err error) {
 			done.Err = err
-			if h, ok := v.(handed); ok && err == nil {
+			if h, ok := v.(shardCopy); ok && err == nil {
 				into.merge(h)
 				p.stored[e.Shard] = h.since
 				done.Copy, done.Ledger, req.Copy = h.copy, h.ledger, h.copy
@@ -81,7 +83,7 @@ func (p *psNode) fetch(e pscore.Effect) {
 	pass()
 }
 
-// adopt is the trainer's CopyShard or SettleShard.
+// adopt carries out the trainer's effect CopyShard or SettleShard.
 func (t *trainerNode) adopt(core *trainercore.Core, e trainercore.Effect) {
 	a := core.Assignment()
 	ev := pscore.Event{Kind: pscore.Adopt, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Round: e.Round, Cut: e.Cut}
@@ -97,7 +99,7 @@ func (t *trainerNode) adopt(core *trainercore.Core, e trainercore.Effect) {
 				answer(nil, tidemill.ErrUnavailable)
 				return
 			}
-			n.ps.ask(ev, nil, answer)
+			n.ps.handle(ev, nil, answer)
 		}, func(_ any, err error) {
 			if t.core != core {
 				return
@@ -109,7 +111,7 @@ func (t *trainerNode) adopt(core *trainercore.Core, e trainercore.Effect) {
 				}
 			}
 			if err != nil {
-				t.w.say("shard %d does not move to %s: %v", e.Shard, e.Member, err)
+				t.w.tracef("shard %d does not move to %s: %v", e.Shard, e.Member, err)
 				t.post(core, trainercore.Event{Kind: trainercore.Unmoved, Number: e.Number})
 				return
 			}
@@ -119,7 +121,7 @@ func (t *trainerNode) adopt(core *trainercore.Core, e trainercore.Effect) {
 	try()
 }
 
-// install puts an arrived shard among those of this ps.
+// install makes a received shard one of this parameter server's own.
 func (p *psNode) install(e pscore.Effect) {
 	if len(p.shards) == 0 {
 		p.watch.began(p, p.asg.Generation, p.core.Cut())
@@ -130,25 +132,25 @@ func (p *psNode) install(e pscore.Effect) {
 	}
 	delete(p.arriving, e.Shard)
 	delete(p.stored, e.Shard)
-	delete(p.news, e.Shard)
+	delete(p.deltaRows, e.Shard)
 	p.w.moved++
 	if p.since[e.Shard].known {
 		p.w.based++
 	}
 }
 
-// drainLooks is how often drain looks whether a node still owns something.
-const drainLooks = 20
+// drainPolls is the maximum number of times that drain checks whether a node still owns work.
+const drainPolls = 20
 
-// drain makes a node leave in order: its session says so, and it goes once it owns nothing, or
-// after a while.
-func (w *World) drain(n *node, looks int, back func()) {
+// drain shuts a node down gracefully. The node marks its session as leaving, and stops once it owns nothing or the
+// polls are used up.
+func (w *World) drain(n *node, polls int, back func()) {
 	s := n.session
 	if s == nil || !n.up || s.over {
 		return
 	}
-	if looks == drainLooks {
-		s.value = n.id() + leavingMark // others see it with the next renewal
+	if polls == drainPolls {
+		s.value = n.id() + leavingMark // other nodes see the mark after the next lease renewal
 	}
 	owns := false
 	for _, owners := range [][]tidemill.Owner{w.records.asg.Partitions, w.records.asg.Shards} {
@@ -156,18 +158,18 @@ func (w *World) drain(n *node, looks int, back func()) {
 			owns = owns || o.Member == n.id()
 		}
 	}
-	if owns && looks > 0 && !tidemill.JobOver(w.records.asg.State) {
+	if owns && polls > 0 && !tidemill.JobOver(w.records.asg.State) {
 		w.on(n, n.incarnation, leaseRenew/3, func() {
 			if n.session == s {
-				w.drain(n, looks-1, back)
+				w.drain(n, polls-1, back)
 			}
 		})
 		return
 	}
-	if t := n.trainer; t != nil && looks > 0 && t.rests(s, func() { w.drain(n, looks-1, back) }) {
+	if t := n.trainer; t != nil && polls > 0 && t.awaitsLastCut(s, func() { w.drain(n, polls-1, back) }) {
 		return
 	}
-	w.say("%s goes, drained %v", n.id(), !owns)
+	w.tracef("%s goes, drained %v", n.id(), !owns)
 	if owns {
 		w.late++
 	} else {
@@ -177,7 +179,7 @@ func (w *World) drain(n *node, looks int, back func()) {
 	back()
 }
 
-// leave gives up what a node holds and stops it.
+// leave releases a node's leases and stops it.
 func (w *World) leave(n *node) {
 	if n.session != nil && n.pausedUntil <= w.now {
 		if n.trainer != nil {

@@ -5,8 +5,8 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// measure tells the leader's core how hot each shard is: what the real trainer finds out by
-// asking, here made up from a number, the same as long as it stays. One shard in four is hot.
+// measure reports the load of each shard to the leader's core. The real trainer polls the servers for these loads; here
+// they are derived from World.heat. One shard in four is hot.
 func (t *trainerNode) measure() {
 	if t.w.heat == 0 || t.core == nil || t.w.closing {
 		return

@@ -12,12 +12,12 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// keepNewest is how many of the newest snapshots collectors keep in this world.
+// keepNewest returns the number of newest snapshots that collectors retain in this simulation.
 func (w *World) keepNewest() int { return 1 + int(w.cfg.Seed%3) }
 
-// collect removes what no snapshot needs that is kept: the newest, that of which training began,
-// and those that are yet to be offered to the gate. It runs beside everything else, as the keeper
-// does, one at a time in a process; it goes on when another trainer leads, which may collect too.
+// collect deletes the blobs that no retained snapshot needs. It retains the newest snapshots, the one from which
+// training started, and any that are not yet offered to the gate. Like the real collector, it runs concurrently with
+// other work, one at a time per process. It continues after a change of leader, so two collectors can overlap.
 func (t *trainerNode) collect() {
 	if t.collecting {
 		t.collectMore = true
@@ -37,7 +37,7 @@ func (t *trainerNode) collect() {
 	})
 }
 
-// needed returns the snapshots that this process needs.
+// needed returns the snapshots that this trainer still needs.
 func (t *trainerNode) needed(context.Context) (map[int64]bool, error) {
 	out := map[int64]bool{}
 	if t.core != nil {
@@ -51,8 +51,8 @@ func (t *trainerNode) needed(context.Context) (map[int64]bool, error) {
 	return out, nil
 }
 
-// keep makes a savepoint of one of the newest snapshots, whichever luck says, some time after it
-// has read which there are.
+// keep creates a savepoint of one of the newest snapshots. It waits a random time between listing the snapshots and
+// creating the savepoint.
 func (c *clients) keep(w *World) {
 	c.tries++
 	name, back := fmt.Sprintf("client-%d", c.tries), c.tries%4
@@ -87,15 +87,15 @@ func (c *clients) keep(w *World) {
 				return err
 			}, func(err error) {
 				if err == nil {
-					w.say("savepoint %s keeps snapshot %d", name, m.Number)
-					w.checks.keeps(w, name, m)
+					w.tracef("savepoint %s keeps snapshot %d", name, m.Number)
+					w.checks.savepointAcked(w, name, m)
 				}
 			})
 		})
 	})
 }
 
-// unkeep deletes the oldest of the savepoints that were acknowledged.
+// unkeep deletes the oldest acknowledged savepoint.
 func (c *clients) unkeep(w *World) {
 	names := sortedKeys(w.checks.kept)
 	if len(names) == 0 {
@@ -108,17 +108,17 @@ func (c *clients) unkeep(w *World) {
 	}, func(error) {})
 }
 
-// keeps looks at a savepoint that was acknowledged: from now on it can be read.
-func (c *checks) keeps(w *World, name string, m *snapshot.Manifest) {
+// savepointAcked records an acknowledged savepoint, and checks that its snapshot is readable.
+func (c *checks) savepointAcked(w *World, name string, m *snapshot.Manifest) {
 	if w.disk.lied {
 		return
 	}
 	c.kept[name] = m
-	c.whole(w, m, fmt.Sprintf("savepoint %s is acknowledged", name))
+	c.checkIntact(w, m, fmt.Sprintf("savepoint %s is acknowledged", name))
 }
 
-// whole reads a snapshot that must be there, and counts it.
-func (c *checks) whole(w *World, m *snapshot.Manifest, why string) {
+// checkIntact checks that a snapshot is readable and has the correct counts.
+func (c *checks) checkIntact(w *World, m *snapshot.Manifest, why string) {
 	shards, err := readParts(context.Background(), w.disk.bucket, m.Parts, w.cfg.Shards, everything)
 	if err != nil {
 		_ = w.fail("%s, and snapshot %d cannot be read: %v", why, m.Number, err)
@@ -129,8 +129,7 @@ func (c *checks) whole(w *World, m *snapshot.Manifest, why string) {
 	}
 }
 
-// deleted looks at what a collector has removed: never what a live snapshot needs, one of the
-// newest or one that a savepoint keeps.
+// deleted checks that a collector has not removed a blob of one of the newest snapshots or of a savepoint.
 func (c *checks) deleted(w *World, name string) {
 	if w.disk.lied {
 		return
@@ -148,8 +147,8 @@ func (c *checks) deleted(w *World, name string) {
 	}
 }
 
-// live notes a new snapshot.
-func (c *checks) live(w *World, m *snapshot.Manifest) {
+// retain adds a new snapshot to the list of those that collectors must retain.
+func (c *checks) retain(w *World, m *snapshot.Manifest) {
 	c.newest = append(c.newest, m)
 	if n := len(c.newest) - w.keepNewest(); n > 0 {
 		c.newest = c.newest[n:]

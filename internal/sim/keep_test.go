@@ -11,22 +11,22 @@ import (
 	workercore "github.com/tidemill/tidemill/worker/core"
 )
 
-// keepers is a job whose workers keep rows: a trainer's core and the cores of all partitions, two
-// parameter servers that only count what was applied, and messages that arrive in any order but
-// for those of one link, of which grants are lost or come twice now and then.
+// keepers simulates a job whose workers cache parameter rows. It has a trainer core, a worker core per partition, and
+// two parameter servers that only count applied batches. Messages arrive in any order, except within one link. Grants
+// are sometimes lost or duplicated.
 type keepers struct {
 	t         *rapid.T
 	staleness int
 	keep      int
-	batches   int64 // of each partition
+	batches   int64 // number of batches in each partition
 	trainer   *trainercore.Core
 	members   trainercore.Event
 	parts     []*keeper
-	applied   [2][]int64 // by ps and partition: batches
+	applied   [2][]int64 // number of applied batches, indexed by parameter server and partition
 	used      int
 }
 
-// keeper is one partition, its link to the trainer, and its requests on their way.
+// keeper is one partition, with its link to the trainer and its requests in flight.
 type keeper struct {
 	core     *workercore.Core
 	reports  []wire.Report
@@ -35,10 +35,10 @@ type keeper struct {
 	copies   [2]kept
 }
 
-// kept is what a pull of one ps has brought.
+// kept is the cached result of a pull from one parameter server.
 type kept struct {
 	number  int64
-	applied []int64 // by partition
+	applied []int64 // number of batches that the server had applied, indexed by partition
 }
 
 const keepStep = 3
@@ -89,9 +89,9 @@ func (k *keepers) step(p int, ev *workercore.Event) {
 	}
 }
 
-// use checks what a copy, or a fresh pull, holds against the bound: at staleness n the batch with index i may lack
-// only batches from index i−n on, whichever partition they are of, and however bounded, a
-// copy serves no more than so many batches.
+// use checks a cached copy or a fresh pull against the staleness bound. At staleness n, batch i may lack only the
+// batches from index i−n on, of any partition. At any staleness, a copy may be used for only a limited number of
+// batches.
 func (k *keepers) use(p int, b workercore.Batch, c *kept) {
 	k.used++
 	index := b.Range.First / keepStep
@@ -105,8 +105,8 @@ func (k *keepers) use(p int, b workercore.Batch, c *kept) {
 	}
 }
 
-// carry lets one thing arrive; it reports whether there was one.
-func (k *keepers) carry() bool {
+// deliver delivers one pending message, and reports whether there was any.
+func (k *keepers) deliver() bool {
 	var can []func()
 	for p, q := range k.parts {
 		if len(q.reports) > 0 {
@@ -120,10 +120,10 @@ func (k *keepers) carry() bool {
 			can = append(can, func() {
 				g := q.grants[0]
 				switch n := rapid.IntRange(0, 9).Draw(k.t, "fate"); {
-				case n == 0 && len(q.grants) > 1: // lost: the next one shows the gap, and all are asked for again
+				case n == 0 && len(q.grants) > 1: // lose the grant; the next grant reveals the gap, and the worker requests all again
 					q.grants = q.grants[1:]
 					return
-				case n == 1: // said twice
+				case n == 1: // deliver the grant twice
 				default:
 					q.grants = q.grants[1:]
 				}
@@ -155,7 +155,7 @@ func (k *keepers) carry() bool {
 	return true
 }
 
-// Rows that workers keep are within the staleness, whatever arrives when.
+// The parameter rows that workers cache stay within the staleness bound, in any order of message delivery.
 func TestKeptRowsAreWithinTheStaleness(t *testing.T) {
 	used := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -184,14 +184,14 @@ func TestKeptRowsAreWithinTheStaleness(t *testing.T) {
 		for p := range k.parts {
 			k.step(p, &workercore.Event{Kind: workercore.Begin})
 		}
-		// The bound is about partitions that are under way: all of them are, before the first batch.
+		// The bound applies only to partitions that have joined, so let all of them join before the first batch.
 		for _, q := range k.parts {
 			for _, r := range q.reports {
 				k.lead(&trainercore.Event{Kind: trainercore.ReportIn, Report: r})
 			}
 			q.reports = nil
 		}
-		for k.carry() {
+		for k.deliver() {
 		}
 		for _, applied := range k.applied {
 			for p, got := range applied {

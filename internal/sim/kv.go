@@ -9,30 +9,29 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// kv is the compare-and-set store: leases in memory, records on disk. It models lease.Store
-// and the watches on it.
+// kv models lease.Store and its watches. It is a compare-and-set store that keeps leases in memory and records on disk.
 type kv struct {
 	w      *World
 	rev    uint64
 	leases map[string]lease
-	other  map[string]string // records of other jobs: name → who submitted it
+	other  map[string]string // submitter of each other job's record, by job name
 }
 
 type lease struct {
 	value string
 	rev   uint64
-	until int64 // by the store's clock
+	until int64 // expiry time, on the store's clock
 }
 
 func newKV(w *World) *kv {
 	return &kv{w: w, leases: map[string]lease{}, other: map[string]string{}}
 }
 
-// crashed loses the leases, which are in memory; revisions go on, since they begin with the
-// time.
+// crashed discards the leases, which are kept in memory. Revisions keep increasing, because the real store derives its
+// first revision from the time.
 func (k *kv) crashed() { clear(k.leases) }
 
-// expire forgets leases that were not renewed.
+// expire removes the leases that were not renewed in time.
 func (k *kv) expire() {
 	now := k.w.nodes["kv"].clock(k.w)
 	for key, l := range k.leases {
@@ -70,17 +69,17 @@ func (k *kv) remove(key string, rev uint64) {
 	}
 }
 
-// evict ends a lease for its holder, as those do who take it for dead.
+// evict deletes a session's lease, as other nodes do when they consider its holder dead.
 func (k *kv) evict(s *session) {
 	if l, ok := k.leases[s.key]; ok && l.value == s.value {
 		delete(k.leases, s.key)
 	}
 }
 
-// leavingMark ends the value of a session whose process is about to go.
+// leavingMark is the suffix of a session's value while its process is shutting down.
 const leavingMark = " leaves"
 
-// alive lists the members that hold a lease, as the store knows it.
+// alive lists the members that hold a lease according to the store.
 func (k *kv) alive() (workers map[string]int, pss []string, leaving map[string]bool) {
 	k.expire()
 	workers, leaving = map[string]int{}, map[string]bool{}
@@ -104,8 +103,8 @@ func (k *kv) alive() (workers map[string]int, pss []string, leaving map[string]b
 	return workers, pss, leaving
 }
 
-// session holds one lease, as internal/lease.Session does: until it is lost, by the holder's
-// own clock or because the store says so.
+// session models lease.Session. It holds one lease until the lease expires on the holder's own clock or the store
+// reports it lost.
 type session struct {
 	w          *World
 	n          *node
@@ -113,15 +112,15 @@ type session struct {
 	held, lost func()
 
 	rev      uint64
-	epoch    uint64 // the revision at which it was acquired
-	deadline int64  // by the node's clock; 0: not held
+	epoch    uint64 // revision at which the lease was acquired
+	deadline int64  // expiry time on the node's clock; 0 if the lease is not held
 	over     bool
-	turn     int64    // of renewing: a later one makes an earlier one void
-	asking   bool     // a renewal is on its way
-	confirms []func() // wait for a renewal that begins later
+	turn     int64    // number of the latest scheduled renewal, which cancels all earlier ones
+	renewing bool     // true while a renewal is in flight
+	confirms []func() // callbacks that wait for the next renewal to start and succeed
 }
 
-// valid reports whether the lease is held, by the holder's own clock.
+// valid reports whether the lease is still held according to the holder's own clock.
 func (s *session) valid() bool { return s.deadline > 0 && s.n.clock(s.w) < s.deadline && !s.over }
 
 func (s *session) later(d int64, f func()) {
@@ -153,15 +152,15 @@ func (s *session) acquire() {
 	})
 }
 
-// confirm calls f once the store has said that the lease is held, at some time after the call.
+// confirm calls f once a renewal that started after this call has confirmed the lease.
 func (s *session) confirm(f func()) {
 	s.confirms = append(s.confirms, f)
-	if !s.asking {
+	if !s.renewing {
 		s.renew(0)
 	}
 }
 
-// renew writes the lease again after d, or finds that its time is over.
+// renew renews the lease after d, or ends the session if the lease has expired by then.
 func (s *session) renew(d int64) {
 	left := s.deadline - s.n.clock(s.w)
 	s.turn++
@@ -176,13 +175,13 @@ func (s *session) renew(d int64) {
 		}
 		start := s.n.clock(s.w)
 		waiting := s.confirms
-		s.confirms, s.asking = nil, true
+		s.confirms, s.renewing = nil, true
 		at := s.rev
 		s.w.call(s.n, "kv", "kv", func(_ *node, answer func(any, error)) {
 			rev, err := s.w.kv.update(s.key, s.value, at)
 			answer(rev, err)
 		}, func(v any, err error) {
-			s.asking = false
+			s.renewing = false
 			switch {
 			case s.over:
 			case err == nil:
@@ -212,15 +211,15 @@ func (s *session) end() {
 	}
 }
 
-// release gives the lease up at once.
+// release gives up the lease immediately.
 func (s *session) release() {
 	s.over = true
 	key, rev := s.key, s.rev
 	s.w.send(s.n, "kv", "kv", func(*node) { s.w.kv.remove(key, rev) })
 }
 
-// watch brings what the store holds to those who follow it, again and again: a watch survives
-// whatever happens in between, and delivers what is the case then.
+// watch periodically sends the store's current state to all watchers. Like a real watch, it survives any fault and then
+// delivers the latest state.
 func (w *World) watch() {
 	kv := w.nodes["kv"]
 	if kv.up && kv.pausedUntil <= w.now {
@@ -235,7 +234,7 @@ func (w *World) watch() {
 		}
 		for _, name := range w.names {
 			if n := w.nodes[name]; n.up && len(n.role) == 1 {
-				w.tell(n)
+				w.sendAssignment(n)
 			}
 		}
 	}
@@ -243,13 +242,13 @@ func (w *World) watch() {
 		w.on(n, n.incarnation, w.delay(), func() { n.serving.poll() })
 	}
 	for _, n := range w.roles("w") {
-		w.broker.tell(n)
+		w.broker.sendEnds(n)
 	}
 	w.after(watchEvery, w.watch)
 }
 
-// tell brings the present assignment to a node, sometime.
-func (w *World) tell(n *node) {
+// sendAssignment sends the current assignment to a node. The message may be delayed or lost.
+func (w *World) sendAssignment(n *node) {
 	if w.records.rev == 0 || !w.nodes["kv"].up {
 		return
 	}
@@ -264,16 +263,16 @@ func (w *World) tell(n *node) {
 	})
 }
 
-// write is the compare-and-set on the assignment record; whoever gets here has won.
+// write stores the assignment record after a successful compare-and-set, and notifies the nodes.
 func (w *World) write(a tidemill.Assignment) {
 	w.checks.assigned(w, a)
 	a.Shards, a.Partitions, a.Origins = slices.Clone(a.Shards), slices.Clone(a.Partitions), slices.Clone(a.Origins)
 	w.records.asg = a
 	w.records.rev++
-	w.say("assignment %d: generation %d from snapshot %d, %s", a.Seq, a.Generation, a.Snapshot, a.State)
+	w.tracef("assignment %d: generation %d from snapshot %d, %s", a.Seq, a.Generation, a.Snapshot, a.State)
 	for _, name := range w.names {
 		if n := w.nodes[name]; n.up && len(n.role) == 1 {
-			w.tell(n)
+			w.sendAssignment(n)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 type lane struct {
 	number int
 	parts  order.Parts
-	runs   []laneRun // contiguous, from the one that is being trained on
+	runs   []laneRun // consecutive granted runs, starting with the one being trained
 	end    int64     // offset after the last run
 }
 
@@ -24,7 +24,8 @@ type laneRun struct {
 	share order.Share
 }
 
-// add appends the rows of a grant, unless the lane has them or an earlier grant was lost. The lane has trained the offsets below done.
+// add appends the rows of a grant, unless the lane already has them or an earlier grant was lost. done is the offset
+// below which the lane has trained all rows.
 func (l *lane) add(g *wire.Grant, done int64) error {
 	part, _ := g.Run.Part(l.number)
 	run := laneRun{tidemill.Range{First: part.First, Next: part.First + g.Run.Count*part.Step}, g.Order, order.ShareOf(&g.Run, l.number, l.parts.Lanes)}
@@ -49,10 +50,11 @@ func (l *lane) rank(offset int64) int64 {
 	return run.span.Rank + run.share.Rank(offset-run.First)
 }
 
-// read is broker.read for a batch of a loop. A lane reads a range of each partition, and puts the rows in the order of their ranks.
-func (k *workerNode) read(l *loop, batch tidemill.Range, goes func() bool, done func(rows []uint64, err error)) {
+// read reads the rows of a loop's batch from the broker. For a lane, it reads a range of each partition and orders the
+// rows by rank.
+func (k *workerNode) read(l *loop, batch tidemill.Range, active func() bool, done func(rows []uint64, err error)) {
 	if l.lane == nil {
-		k.w.broker.read(k.n, k.w.logOf(l.source), batch, goes, done)
+		k.w.broker.read(k.n, k.w.logOf(l.source), batch, active, done)
 		return
 	}
 	var ranks []int64
@@ -66,7 +68,7 @@ func (k *workerNode) read(l *loop, batch tidemill.Range, goes func() bool, done 
 		if from[p] == to[p] {
 			continue
 		}
-		k.w.broker.read(k.n, k.w.topic[p], tidemill.Range{First: from[p], Next: to[p]}, goes, func(piece []uint64, err error) {
+		k.w.broker.read(k.n, k.w.topic[p], tidemill.Range{First: from[p], Next: to[p]}, active, func(piece []uint64, err error) {
 			if err != nil {
 				done(nil, err)
 				return

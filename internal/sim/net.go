@@ -7,18 +7,18 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// network says which messages arrive. It loses, repeats and reorders them (each takes its own
-// time), and parts of it are cut, in one direction each.
+// network determines which messages arrive. It loses and duplicates messages, and reorders them through random delays.
+// Links can be cut in one direction.
 type network struct {
-	cuts map[link]int // how many cuts of it are in force
-	// Loss is added to the configured one while a storm goes on.
+	cuts map[link]int // number of active cuts of each link
+	// loss is added to the configured loss probability during a storm.
 	loss float64
 }
 
-// link is a direction between two nodes; kind "" stands for all messages.
+// link is one direction between two nodes, for one kind of message. An empty kind stands for all messages.
 type link struct{ from, to, kind string }
 
-// cut cuts, or with by −1 mends, the way from one node to another for messages of a kind.
+// cut blocks messages of a kind from one node to another if by is 1. It removes such a block if by is −1.
 func (w *World) cut(from, to, kind string, by int) {
 	l := link{from, to, kind}
 	if w.net.cuts[l] += by; w.net.cuts[l] <= 0 {
@@ -39,7 +39,7 @@ func (w *World) arrives(from, to, kind string) bool {
 
 func (w *World) chance(p float64) bool { return p > 0 && w.rng.Float64() < p }
 
-// send brings a message to a member as it is now; it may not arrive.
+// send delivers a message to the given incarnation of a member. The message may be lost.
 func (w *World) send(from *node, to, kind string, f func(n *node)) {
 	dst, incarnation := w.member(to)
 	if dst == nil || !w.arrives(from.name, dst.name, kind) {
@@ -48,10 +48,9 @@ func (w *World) send(from *node, to, kind string, f func(n *node)) {
 	w.on(dst, incarnation, w.delay(), func() { f(dst) })
 }
 
-// call sends a request from one node to another and brings back the answer. The request is
-// lost or doubled now and then, and so is the answer lost; the caller then hears
-// ErrUnavailable after a while, and does not know whether the request was carried out. serve
-// may answer later, or never.
+// call sends a request from one node to another and delivers the reply. The request may be lost or duplicated, and the
+// reply may be lost. After a loss the caller times out with ErrUnavailable, and cannot tell whether the request was
+// carried out. serve may reply later, or never.
 func (w *World) call(from *node, to, kind string, serve func(n *node, answer func(any, error)), done func(any, error)) {
 	incarnation := from.incarnation
 	answered := false
@@ -63,13 +62,13 @@ func (w *World) call(from *node, to, kind string, serve func(n *node, answer fun
 			}
 		})
 	}
-	w.after(w.patience(kind), func() { finish(nil, fmt.Errorf("no answer: %w", tidemill.ErrUnavailable)) })
+	w.after(w.timeout(kind), func() { finish(nil, fmt.Errorf("no answer: %w", tidemill.ErrUnavailable)) })
 	dst, dstIncarnation := w.member(to)
 	if dst == nil {
 		return
 	}
 	copies := 1
-	// A snapshot is asked for over a stream of its own, which brings the request once.
+	// A snapshot request uses its own stream, so it is never duplicated.
 	if len(dst.role) == 1 && kind != "snapshot" && !w.closing && w.chance(w.cfg.Duplicate) {
 		copies = 2
 	}
@@ -88,8 +87,8 @@ func (w *World) call(from *node, to, kind string, serve func(n *node, answer fun
 	}
 }
 
-// patience is how long a caller waits for an answer. A snapshot, and the store, may take longer.
-func (w *World) patience(kind string) int64 {
+// timeout returns how long a caller waits for a reply. Snapshot and store requests get more time.
+func (w *World) timeout(kind string) int64 {
 	if strings.HasPrefix(kind, "snapshot") || kind == "store" {
 		return 10 * rpcLimit
 	}

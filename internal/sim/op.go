@@ -9,32 +9,32 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// Op is something that happens to the world: a fault, for as long as For, or what somebody
-// outside does. Times are in virtual microseconds; 0 for For means until something else ends it.
+// Op is a fault or a user's action in the simulation. It starts at At and lasts for For, both in virtual microseconds.
+// If For is 0, it lasts until another operation ends it.
 //
-//	crash NODE [for D]          it starts again after D
-//	start NODE
-//	pause NODE for D            it goes on later as if nothing had happened
-//	slow NODE for D             whatever it does takes ten times longer
-//	cut FROM TO [KIND] [for D]  messages of KIND (all) that way are lost
-//	mend FROM TO [KIND]
+//	crash NODE [for D]          the node crashes, and restarts after D
+//	start NODE                  the node starts
+//	pause NODE for D            the node freezes, and resumes without noticing
+//	slow NODE for D             everything on the node takes ten times as long
+//	cut FROM TO [KIND] [for D]  messages of KIND (default all) in that direction are lost
+//	mend FROM TO [KIND]         such a cut ends
 //	storm [for D]               one message in five is lost
-//	disk FAULT [for D]          full, failing, lying, partial, slow
-//	jump NODE D                 its clock jumps by D, which may be negative
-//	join NODE                   a new node, or one that had left
-//	drain NODE [for D]          it says that it will go, leaves once it owns nothing, and comes back
-//	leave NODE                  it gives its lease up and stops
-//	evict NODE                  its leases are ended by others, though it lives
-//	upgrade NODE [for D]        it leaves, and comes back after D
+//	disk FAULT [for D]          FAULT is full, failing, lying, partial or slow
+//	jump NODE D                 the node's clock jumps by D, which may be negative
+//	join NODE                   a new node joins, or a departed node returns
+//	drain NODE [for D]          the node hands over its work, leaves, and returns after D
+//	leave NODE                  the node releases its lease and stops
+//	evict NODE                  the node's leases are deleted while it keeps running
+//	upgrade NODE [for D]        the node leaves, and returns after D
 //	produce PARTITION ROWS      rows are appended
-//	stray NODE PARTITION        a push that overlaps what the ps has applied last
-//	heat SEED                   from now on some shards are asked for far more than others; 0 ends it
-//	grow ROWS                   a log of so many rows joins the job as a partition of its own
-//	widen ROWS                  the topic of a job without an end gains a partition of so many rows
-//	promote                     a version is made to serve by hand
-//	predict NODE                a serving replica is asked
-//	savepoint, hold, resume     the job takes a cut, pauses, goes on
-//	keep, unkeep                a savepoint is made of a snapshot, the oldest is deleted
+//	stray NODE PARTITION        a server gets a push that overlaps its last applied batch
+//	heat SEED                   some shards get far more load than others; 0 ends this
+//	grow ROWS                   a new log of ROWS rows joins the job as a partition
+//	widen ROWS                  an unbounded job's topic gains a partition of ROWS rows
+//	promote                     a version is promoted manually
+//	predict NODE                a replica gets a prediction request
+//	savepoint, hold, resume     the job takes a snapshot, pauses, or resumes
+//	keep, unkeep                a savepoint is created, or the oldest is deleted
 type Op struct {
 	At, For int64
 	Verb    string
@@ -52,7 +52,7 @@ func (o Op) String() string {
 	return s
 }
 
-// ParseOp reads what String writes, without the time: VERB ARGS… [for MILLISECONDS].
+// ParseOp parses the format of Op.String without the time: VERB ARGS… [for MILLISECONDS].
 func ParseOp(line string) (Op, error) {
 	words := strings.Fields(line)
 	if len(words) == 0 {
@@ -62,7 +62,7 @@ func ParseOp(line string) (Op, error) {
 	if n := len(o.Args); n >= 2 && o.Args[n-2] == "for" {
 		d, err := strconv.ParseInt(o.Args[n-1], 10, 64)
 		if err != nil {
-			return Op{}, tidemill.Invalid("%q lasts no number of milliseconds", "", line)
+			return Op{}, tidemill.Invalid("the duration in %q is not a number of milliseconds", "", line)
 		}
 		o.For, o.Args = d*ms, o.Args[:n-2]
 	}
@@ -71,12 +71,12 @@ func ParseOp(line string) (Op, error) {
 		"upgrade": 1, "produce": 2, "grow": 1, "widen": 1, "heat": 1, "stray": 2, "promote": 0, "predict": 1, "savepoint": 0, "keep": 0, "unkeep": 0, "hold": 0, "resume": 0,
 	}[o.Verb]
 	if !ok || len(o.Args) < want {
-		return Op{}, tidemill.Invalid("%q is no operation", "see Op for those there are", line)
+		return Op{}, tidemill.Invalid("%q is not a valid operation", "see Op for the list of operations", line)
 	}
 	return o, nil
 }
 
-// arg returns an argument, or "".
+// arg returns argument i, or "" if there is none.
 func (o Op) arg(i int) string {
 	if i < len(o.Args) {
 		return o.Args[i]
@@ -89,11 +89,11 @@ func (o Op) num(i int) int64 {
 	return n
 }
 
-// apply carries an operation out.
+// apply carries out an operation.
 func (w *World) apply(o Op) {
-	w.say("— %s", strings.TrimSpace(strings.TrimLeft(o.String(), " 0123456789")))
+	w.tracef("— %s", strings.TrimSpace(strings.TrimLeft(o.String(), " 0123456789")))
 	n := w.nodes[o.arg(0)]
-	// later ends what o began, unless everything has been made whole meanwhile.
+	// later schedules the end of o. It is skipped if all faults have been healed by then.
 	later := func(f func()) {
 		if o.For > 0 {
 			w.after(o.For, func() {
@@ -157,7 +157,7 @@ func (w *World) apply(o Op) {
 		return
 	}
 	if n == nil || n.gone && o.Verb != "start" {
-		return // it has not come yet, or has left
+		return // the node has not joined yet, or has left
 	}
 	switch o.Verb {
 	case "crash":
@@ -185,7 +185,7 @@ func (w *World) apply(o Op) {
 			w.kv.evict(n.trainer.election)
 		}
 	case "drain":
-		w.drain(n, drainLooks, func() { w.after(max(o.For, ms), func() { w.start(n) }) })
+		w.drain(n, drainPolls, func() { w.after(max(o.For, ms), func() { w.start(n) }) })
 	case "leave", "upgrade":
 		if !n.up {
 			return

@@ -19,30 +19,31 @@ import (
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 
-// since is what a ps knows of a shard's rows in comparison with the last snapshots, as
-// ps.table's since is: which rows changed, and what those that did not are stored in.
+// since tracks a shard's changes relative to the last snapshots, like its namesake in package ps. It records which rows
+// changed, and which blobs store the unchanged rows.
 type since struct {
-	rows  map[uint64]bool // changed since the last capture
-	base  []snapshot.Blob // of the last committed snapshot, oldest first
-	known bool            // else everything must be written
+	rows  map[uint64]bool // ids of the rows changed since the last capture
+	base  []snapshot.Blob // blobs of the last committed snapshot, oldest first
+	known bool            // true if base is valid; otherwise the whole shard must be written
 	tried *tried
 }
 
-// tried is a capture that is not known to be committed yet.
+// tried is a capture whose commit is not confirmed yet.
 type tried struct {
-	rows  map[uint64]bool // that differ from the base
+	rows  map[uint64]bool // ids of the rows that differ from the base
 	wrote []snapshot.Blob
-	done  bool // it was written
+	done  bool // true once the capture has been written
 }
 
 func newSince() *since { return &since{rows: map[uint64]bool{}} }
 
-// loadedFrom says that the rows are those of a committed snapshot.
+// loadedFrom returns the tracking state of a shard that was just loaded from a committed snapshot.
 func loadedFrom(base []snapshot.Blob) *since {
 	return &since{rows: map[uint64]bool{}, base: base, known: true}
 }
 
-// clone returns what another ps takes over; nothing changes what was captured any more.
+// clone returns a copy for the parameter server that takes over the shard. The captured rows are shared, because they
+// no longer change.
 func (s *since) clone() *since {
 	out := *s
 	out.rows = maps.Clone(s.rows)
@@ -53,7 +54,7 @@ func (s *since) clone() *since {
 	return &out
 }
 
-// settle says what became of the capture before.
+// settle updates the state with the outcome of the previous capture.
 func (s *since) settle(base pscore.Base) {
 	t := s.tried
 	s.tried = nil
@@ -68,7 +69,7 @@ func (s *since) settle(base pscore.Base) {
 	}
 }
 
-// mark is one shard as it was captured.
+// mark is the captured state of one shard.
 type mark struct {
 	shard shard
 	tried *tried
@@ -76,21 +77,21 @@ type mark struct {
 	known bool
 }
 
-// take begins the next capture of a settled shard.
+// take captures the shard. The previous capture must have been settled.
 func (s *since) take(state shard) mark {
 	s.tried = &tried{rows: s.rows}
 	s.rows = map[uint64]bool{}
 	return mark{state.clone(), s.tried, s.base, s.known}
 }
 
-// limits make shards be written whole about as often, by their size, as real ones are.
+// limits is chosen so that shards are written in full about as often, relative to their size, as real shards.
 var limits = snapshot.Limits{Layers: 5, Spread: 3, Slack: 100}
 
-// rowCost is about what a row takes in a part's blob.
+// rowCost is the approximate size of a row in a part's blob, in bytes.
 const rowCost = 10
 
-// encode writes rows of shards as a part's blob: number of shards, and for each its number, its
-// number of rows, and id, count, value of each row, ascending.
+// encode serializes rows of shards as a part's blob. The blob starts with the number of shards. Each shard has its
+// number, its row count, and the id, count and value of each row in ascending order.
 func encode(shards map[int]mark, rows map[int][]uint64) []byte {
 	b := binary.AppendUvarint(nil, uint64(len(rows)))
 	for _, i := range sortedKeys(rows) {
@@ -106,7 +107,7 @@ func encode(shards map[int]mark, rows map[int][]uint64) []byte {
 	return b
 }
 
-// decode reads what encode wrote into those shards of out that want names.
+// decode parses the output of encode into out. It skips the shards for which want returns false.
 func decode(b []byte, out []shard, want func(int) bool) error {
 	bad := fmt.Errorf("a part's blob ends early: %w", tidemill.ErrCorrupt)
 	num := func() uint64 {
@@ -134,9 +135,9 @@ func decode(b []byte, out []shard, want func(int) bool) error {
 	return nil
 }
 
-// writePart stores what changed of shards, on top of what is stored already, under a prefix, as
-// snapshot.WritePart does: which shards are written whole is decided by the same code, and a name
-// that has the same bytes already counts as written.
+// writePart models snapshot.WritePart. It stores the changed rows of shards under prefix, as a layer on top of the
+// earlier blobs. The production code decides which shards are written in full. An existing blob with the same name and
+// bytes counts as written.
 func writePart(ctx context.Context, b *blob.Bucket, prefix string, shards map[int]mark) (snapshot.Part, error) {
 	p := snapshot.Part{Shards: sortedKeys(shards)}
 	var in []snapshot.Compaction
@@ -152,7 +153,8 @@ func writePart(ctx context.Context, b *blob.Bucket, prefix string, shards map[in
 		p.Digest.Add(d)
 	}
 	rows := map[int][]uint64{}
-	own := snapshot.Blob{Name: prefix + "counts.arrow", Kind: snapshot.KindTable, Table: tableName} // a collector knows blobs by this ending
+	// collectors recognize data blobs by this file extension
+	own := snapshot.Blob{Name: prefix + "counts.arrow", Kind: snapshot.KindTable, Table: tableName}
 	for k, whole := range limits.Compact(rowCost, in) {
 		c := in[k]
 		ids := sortedKeys(shards[c.Shard].tried.rows)
@@ -180,10 +182,10 @@ func writePart(ctx context.Context, b *blob.Bucket, prefix string, shards map[in
 	return p, nil
 }
 
-// tableName is the only table of the counting job.
+// tableName is the name of the counting job's only table.
 const tableName = "counts"
 
-// writeOnce creates a blob, or finds it written.
+// writeOnce creates a blob. It also succeeds if the blob already exists with the same contents.
 func writeOnce(ctx context.Context, b *blob.Bucket, name string, data []byte) error {
 	err := b.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: "application/octet-stream", IfNotExist: true})
 	if err == nil {
@@ -208,9 +210,8 @@ func digestOf(s shard) (d snapshot.Digest) {
 	return d
 }
 
-// readParts reads the wanted shards of a snapshot, as snapshot.ReadParts does and the servers
-// after it: size and hash of every blob are verified first, later layers count before earlier
-// ones, and every shard must come to the digest that the manifest says.
+// readParts reads the wanted shards of a snapshot, like snapshot.ReadParts and the parameter servers. It verifies the
+// hash of every blob first. Later layers override earlier ones, and each shard must match its digest in the manifest.
 func readParts(ctx context.Context, b *blob.Bucket, parts []snapshot.Part, n int, want func(int) bool) ([]shard, error) {
 	out := emptyShards(n)
 	for _, p := range parts {
@@ -235,7 +236,7 @@ func readParts(ctx context.Context, b *blob.Bucket, parts []snapshot.Part, n int
 		}
 		for k, i := range p.Shards {
 			if d := digestOf(out[i]); want(i) && d != p.Digests[k] {
-				return nil, fmt.Errorf("shard %d is %w: its layers come to digest %s, and the manifest says %s", i, tidemill.ErrCorrupt, d, p.Digests[k])
+				return nil, fmt.Errorf("shard %d is %w: its layers have digest %s, but the manifest has %s", i, tidemill.ErrCorrupt, d, p.Digests[k])
 			}
 		}
 	}

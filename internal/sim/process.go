@@ -12,19 +12,18 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// process is code that runs on the store one access at a time: whatever else happens to the
-// world happens in between, and an access can be lost, late, or carried out without an answer.
-// The code may not use the bucket from goroutines of its own.
+// process runs code on the store one access at a time, interleaved with all other simulated events. An access can be
+// lost, delayed, or carried out without a reply. The code must not use the bucket from other goroutines.
 type process struct {
 	*disk
 	yield func(func()) bool
-	gone  bool  // the world goes on without it
-	lost  error // the last access had no answer
+	gone  bool  // true once the simulation has stopped this process
+	lost  error // error of the last access if it got no reply; otherwise nil
 }
 
 var errGone = fmt.Errorf("the process has ended: %w", tidemill.ErrUnavailable)
 
-// process runs f on the store in the name of n, access by access, and then done at n.
+// process runs f on the store on behalf of n, one access at a time, and then calls done on n.
 func (w *World) process(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
 	by, incarnation := n.id(), n.incarnation
 	p := &process{disk: w.disk}
@@ -44,7 +43,7 @@ func (w *World) process(n *node, f func(ctx context.Context, b *blob.Bucket) err
 			return
 		}
 		w.call(n, "store", "store", func(s *node, answer func(any, error)) {
-			w.on(s, s.incarnation, w.disk.latency()/4, func() { // some of it goes on in parallel
+			w.on(s, s.incarnation, w.disk.latency()/4, func() { // use a quarter of the latency, because real accesses partly overlap
 				access()
 				w.checks.stored(w, by)
 				answer(nil, nil)
@@ -57,7 +56,7 @@ func (w *World) process(n *node, f func(ctx context.Context, b *blob.Bucket) err
 	w.on(n, incarnation, 0, step)
 }
 
-// access carries one access out, when its time has come.
+// access suspends the process until the simulator carries out f, and returns the result.
 func (p *process) access(f func() error) error {
 	if p.gone {
 		return errGone

@@ -14,25 +14,25 @@ import (
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 
-// psNode runs a ps core over counting shards: what ps.Server and its jobs do around the core.
+// psNode runs a ps core over shards of counts. It models the code of ps.Server around the core.
 type psNode struct {
 	w      *World
 	n      *node
 	core   *pscore.Core
 	asg    tidemill.Assignment
 	shards map[int]shard
-	since  map[int]*since // by shard
-	// arriving are shards on their way here; touched is what changed in those that another ps
-	// copies.
-	arriving map[int]shard
-	stored   map[int]*since // what came with them of the last snapshots
-	touched  map[int]map[uint64]bool
-	news     map[int]map[uint64]bool // what changed since the last delta; nil: nobody asks
-	nextID   uint64
-	calls    map[uint64]*psCall
-	sum      update // the sum of the pushes since the last optimizer step
-	fault    error  // answers everything in the generation that it was found in
-	watch    psWatch
+	since  map[int]*since // changes since the last snapshots, by shard
+	// arriving holds the shards that are being copied to this server. touched holds the changed rows of the shards that
+	// another server is copying.
+	arriving  map[int]shard
+	stored    map[int]*since // snapshot state received with the arriving shards
+	touched   map[int]map[uint64]bool
+	deltaRows map[int]map[uint64]bool // ids changed since the last delta, by shard; nil for a shard whose deltas are not requested
+	nextID    uint64
+	calls     map[uint64]*psCall
+	sum       update // the sum of the pushes since the last optimizer step
+	fault     error  // restore error, returned for every request of the generation in which it occurred
+	watch     psWatch
 }
 
 type psCall struct {
@@ -57,7 +57,7 @@ type gradient struct {
 func newPSNode(w *World, n *node) *psNode {
 	return &psNode{
 		w: w, n: n, core: pscore.New(w.cfg.Staleness), calls: map[uint64]*psCall{}, sum: update{},
-		shards: map[int]shard{}, since: map[int]*since{}, arriving: map[int]shard{}, stored: map[int]*since{}, touched: map[int]map[uint64]bool{}, news: map[int]map[uint64]bool{},
+		shards: map[int]shard{}, since: map[int]*since{}, arriving: map[int]shard{}, stored: map[int]*since{}, touched: map[int]map[uint64]bool{}, deltaRows: map[int]map[uint64]bool{},
 	}
 }
 
@@ -67,14 +67,14 @@ func (p *psNode) assigned(a tidemill.Assignment) {
 	}
 	p.asg = a
 	if a.State != tidemill.JobRunning && a.State != tidemill.JobPaused {
-		// The job is dropped; whoever waits for a round that will not come is told.
+		// The job is dropped. This event fails the requests that still wait for a round.
 		p.step(&pscore.Event{Kind: pscore.Assign, Generation: a.Generation + 1})
 		p.core, p.fault = pscore.New(p.w.cfg.Staleness), nil
 		clear(p.shards)
 		clear(p.since)
 		clear(p.arriving)
 		clear(p.touched)
-		clear(p.news)
+		clear(p.deltaRows)
 		clear(p.calls)
 		return
 	}
@@ -115,11 +115,11 @@ func (p *psNode) step(ev *pscore.Event) {
 		case pscore.Drop:
 			delete(p.shards, e.Shard)
 			delete(p.since, e.Shard)
-			delete(p.news, e.Shard)
+			delete(p.deltaRows, e.Shard)
 		case pscore.Forget:
 			delete(p.touched, e.Shard)
 		case pscore.ForgetChanges:
-			clear(p.news)
+			clear(p.deltaRows)
 		default:
 			c := p.calls[e.ID]
 			if c == nil {
@@ -175,8 +175,8 @@ func (p *psNode) optimize() {
 		if s, ok := p.shards[k]; ok {
 			s.step(id, u)
 			p.since[k].rows[id] = true
-			if p.news[k] != nil {
-				p.news[k][id] = true
+			if p.deltaRows[k] != nil {
+				p.deltaRows[k][id] = true
 			}
 		}
 		if t := p.touched[k]; t != nil {
@@ -186,17 +186,16 @@ func (p *psNode) optimize() {
 	clear(p.sum)
 }
 
-// restore loads this member's shards as of the assignment's snapshot, unless a newer
-// generation has begun meanwhile.
+// restore loads this member's shards from the assignment's snapshot, unless a newer generation begins in the meantime.
 func (p *psNode) restore(a tidemill.Assignment) {
-	goes := func() bool {
+	active := func() bool {
 		g, ready := p.core.Generation()
 		return p.n.ps == p && g == a.Generation && !ready
 	}
 	mine := func(i int) bool { return i < len(a.Shards) && a.Shards[i].Member == p.n.id() }
 	var shards []shard
 	var parts []snapshot.Part
-	p.w.again(p.n, goes, p.w.process, func(ctx context.Context, b *blob.Bucket) error {
+	p.w.retryStore(p.n, active, p.w.process, func(ctx context.Context, b *blob.Bucket) error {
 		shards = emptyShards(len(a.Shards))
 		if a.Snapshot == 0 {
 			return nil
@@ -218,7 +217,7 @@ func (p *psNode) restore(a tidemill.Assignment) {
 			return
 		}
 		p.shards, p.since = map[int]shard{}, map[int]*since{}
-		clear(p.news)
+		clear(p.deltaRows)
 		for i := range shards {
 			if mine(i) {
 				p.shards[i], p.since[i] = shards[i], newSince()
@@ -236,8 +235,9 @@ func (p *psNode) restore(a tidemill.Assignment) {
 	})
 }
 
-// ask runs an event that has an answer, if this process may still act for the job.
-func (p *psNode) ask(ev pscore.Event, ids []uint64, answer func(any, error)) {
+// handle passes a request to the core, which calls answer with the reply. It refuses the request if this process has
+// lost its session lease.
+func (p *psNode) handle(ev pscore.Event, ids []uint64, answer func(any, error)) {
 	if !p.n.alive() {
 		answer(nil, fmt.Errorf("ps: this process has lost its session lease: %w", tidemill.ErrFenced))
 		return
@@ -252,9 +252,9 @@ func (p *psNode) ask(ev pscore.Event, ids []uint64, answer func(any, error)) {
 	p.step(&ev)
 }
 
-// snapshot captures, tells that it has, writes what it captured, and answers with a Part.
+// snapshot captures the shards, calls marked, writes the capture to the store, and replies with the written part.
 func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer func(any, error)) {
-	p.ask(ev, nil, func(v any, err error) {
+	p.handle(ev, nil, func(v any, err error) {
 		if err != nil {
 			answer(nil, err)
 			return
@@ -278,7 +278,7 @@ func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer f
 			return err
 		}, func(err error) {
 			if errors.Is(err, tidemill.ErrUnavailable) {
-				// Whether it was written is not known; the answer says no.
+				// The outcome of the write is unknown, so report it as failed.
 				err = fmt.Errorf("ps: write snapshot %d: %w", number, tidemill.ErrFull)
 			}
 			if err == nil {
@@ -291,7 +291,7 @@ func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer f
 	})
 }
 
-// written is what a ps answers to a snapshot.
+// written is a parameter server's reply to a snapshot request.
 type written struct {
 	part     snapshot.Part
 	examples int64

@@ -22,16 +22,16 @@ import (
 	workercore "github.com/tidemill/tidemill/worker/core"
 )
 
-// took is one recorded step: the event, and what followed from it in the real run.
+// took is one recorded step: an event, and the effects that it had in the real run.
 type took[C, Ev, Ef any] struct {
 	cfg     C
 	ev      Ev
 	effects []Ef
 }
 
-// TestARealRunReplays records every step of the three cores in a real node and takes the same
-// steps on new cores. The same effects mean that nothing outside the cores keeps protocol
-// state: what the simulator tests is what runs.
+// TestARealRunReplays records every step of the three cores in a real node, and replays the steps on new cores. Equal
+// effects show that no protocol state lives outside the cores, so the simulator tests the logic that runs in
+// production.
 func TestARealRunReplays(t *testing.T) {
 	var mu sync.Mutex
 	var pss []took[int, pscore.Event, pscore.Effect]
@@ -151,7 +151,7 @@ func same[E any](t *testing.T, where string, want, got []E) {
 	}
 }
 
-// eventually waits for cond, which is asked often.
+// eventually polls cond until it returns true.
 func eventually(t *testing.T, ctx context.Context, cond func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)

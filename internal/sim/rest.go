@@ -4,9 +4,9 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// rests asks a leading core for its last cut. It reports whether that is still to come, and then
-// calls again later.
-func (t *trainerNode) rests(s *session, again func()) bool {
+// awaitsLastCut requests a final snapshot from a leading core. It reports whether that snapshot is still pending, and
+// if so schedules a call of again.
+func (t *trainerNode) awaitsLastCut(s *session, again func()) bool {
 	if t.core == nil || t.n.pausedUntil > t.w.now {
 		return false
 	}

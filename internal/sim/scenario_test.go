@@ -10,8 +10,8 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the transcripts of the scenarios anew")
 
-// TestScenarios plays the scenarios in testdata. A file is blocks apart by empty lines: lines of
-// a Script, a line of dashes, and what the world tells meanwhile.
+// TestScenarios plays the scenarios in testdata. A file consists of blocks separated by empty lines. Each block has
+// lines of a Script, a line of dashes, and the expected trace.
 func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob(filepath.Join("testdata", "*.txt"))
 	if err != nil || len(files) < 10 {
@@ -32,22 +32,22 @@ func TestScenarios(t *testing.T) {
 				}
 				lines, want, _ := strings.Cut(block+"\n", "----\n")
 				out.WriteString(lines)
-				var told []string
+				var transcript []string
 				asked := false
 				for _, line := range strings.Split(strings.TrimSpace(lines), "\n") {
 					asked = asked || line != "" && line[0] != '#'
 					more, err := s.Play(line)
-					told = append(told, more...)
+					transcript = append(transcript, more...)
 					if err != nil {
-						t.Fatalf("%s: %v\n%s", line, err, strings.Join(told, "\n"))
+						t.Fatalf("%s: %v\n%s", line, err, strings.Join(transcript, "\n"))
 					}
 				}
 				if !asked {
-					continue // a remark
+					continue // the block is only a comment
 				}
 				got := ""
-				if len(told) > 0 {
-					got = strings.Join(told, "\n") + "\n"
+				if len(transcript) > 0 {
+					got = strings.Join(transcript, "\n") + "\n"
 				}
 				out.WriteString("----\n" + got)
 				if !*rewrite && strings.TrimSpace(got) != strings.TrimSpace(want) {

@@ -7,14 +7,16 @@ import (
 	"strings"
 )
 
-// Random returns the world of a seed: a small cluster, and a schedule of events operations on
-// it, faults and clients' requests alike. Two seeds in three feed the stream while the job runs; the
-// others' stream is full when the job is submitted, and the job ends with it. In one in four some
-// shards are hot, so that they move. One seed in eight
-// has disks whose fsync lies, where an honest one keeps every acknowledgement. Four seeds in seven have a job of edition 3, with 1 to 4 lanes.
+// Random returns the configuration for a seed: a small cluster, and a schedule with the given number of faults and
+// client requests. The seed also selects these variations:
+//   - Two seeds in three append rows while the job runs. The others have a bounded job on a pre-filled stream.
+//   - One seed in four has hot shards, which makes shards move.
+//   - One seed in eight has disks whose fsync lies. The other disks keep all acknowledged data.
+//   - Four seeds in seven have a job of edition 3, with 1 to 4 lanes.
 func Random(seed uint64, staleness, events int) Config { return Closer(seed, staleness, events, "") }
 
-// Closer is Random with a schedule that looks closer at one role: w, p or t; "" leaves it to chance.
+// Closer is like Random, but concentrates the faults on one role: w, p or t. If role is empty, the focus is chosen at
+// random.
 func Closer(seed uint64, staleness, events int, role string) Config {
 	r := rand.New(rand.NewPCG(seed, 0x736368656475))
 	c := Config{
@@ -39,9 +41,9 @@ func Closer(seed uint64, staleness, events int, role string) Config {
 // opsPerBreak is the number of operations between two breaks in the schedule of a job with lanes.
 const opsPerBreak = 40
 
-// useLanes turns the job into one of edition 3, and adapts its schedule. The topic of a job without an end gains partitions.
-// Most bounded jobs get no replayed rows, so that Check can compare their results. The schedule has breaks that are long enough
-// for a commit, so that the sequencer restarts at many different cuts.
+// useLanes turns the job into one of edition 3, and adapts its schedule. The topic of an unbounded job gains
+// partitions. Most bounded jobs get no replayed rows, so that Check can compare their results. The schedule has breaks
+// that are long enough for a commit, so that the sequencer restarts at many different cuts.
 func (c *Config) useLanes(r *rand.Rand, lanes int) {
 	if c.Lanes = lanes; lanes > 1 {
 		c.Round, c.FirstBatch = r.IntN(2)*(lanes*int(c.Batch)-r.IntN(int(c.Batch))), r.IntN(2)
@@ -65,20 +67,20 @@ func (c *Config) useLanes(r *rand.Rand, lanes int) {
 	}
 }
 
-// schedule draws operations. A fault that lasts ends by itself, so that any part of a schedule
-// is a schedule too.
+// schedule draws random operations. Every lasting fault ends by itself, so any subset of a schedule is also a valid
+// schedule.
 func schedule(r *rand.Rand, c *Config, events int, lies bool, closer string) []Op {
 	name := func(role string, n int) string { return fmt.Sprintf("%s%d", role, 1+r.IntN(n)) }
-	// Three schedules in four look closer at one role.
+	// Three schedules in four concentrate their faults on one role.
 	focus := []string{"w", "p", "t", ""}[r.IntN(4)]
 	if closer != "" {
 		focus = closer
 	}
-	// Those that look at workers leave more room between, for what begins with one to come to its
-	// end: a rewind for another reason would hide it.
-	stories, gap := 6, int64(120*ms)
+	// Schedules that focus on workers leave longer gaps, so that the effects of each fault can play out. A rewind for
+	// another reason would hide them.
+	compoundPercent, gap := 6, int64(120*ms)
 	if focus == "w" {
-		stories, gap = 15, 400*ms
+		compoundPercent, gap = 15, 400*ms
 	}
 	count := map[string]int{"w": c.Workers, "p": c.PS, "t": c.Trainers}
 	process := func() string {
@@ -108,8 +110,8 @@ func schedule(r *rand.Rand, c *Config, events int, lies bool, closer string) []O
 	for len(ops) < events {
 		at += r.Int64N(gap)
 		o := Op{At: at}
-		if r.IntN(100) < stories && len(ops)+mostOfStory <= events {
-			ops = append(ops, story(r, c, at, name)...)
+		if r.IntN(100) < compoundPercent && len(ops)+maxCompoundOps <= events {
+			ops = append(ops, compoundFault(r, c, at, name)...)
 			at += r.Int64N(300 * ms)
 			continue
 		}
@@ -174,22 +176,23 @@ func schedule(r *rand.Rand, c *Config, events int, lies bool, closer string) []O
 	return ops
 }
 
-// mostOfStory is how many operations a story has at most.
-const mostOfStory = 9
+// maxCompoundOps is the maximum number of operations in a compound fault.
+const maxCompoundOps = 9
 
-// story draws operations that mean harm together, which chance alone would seldom bring about.
-func story(r *rand.Rand, c *Config, at int64, name func(string, int) string) []Op {
+// compoundFault draws a harmful combination of operations that independent draws would rarely produce.
+func compoundFault(r *rand.Rand, c *Config, at int64, name func(string, int) string) []Op {
 	w, p, t := name("w", c.Workers), name("p", c.PS), name("t", c.Trainers)
 	soon := at + ms + r.Int64N(60*ms)
 	long := (1000 + r.Int64N(800)) * ms
 	zombie := func(n string, at int64) []Op {
-		// Its work goes to another meanwhile, and by its clock it still holds its lease.
+		// While the node is paused, its work is reassigned. The clock jump makes it believe that it still holds its
+		// lease.
 		return []Op{{At: at, For: long, Verb: "pause", Args: []string{n}}, {At: soon, Verb: "jump", Args: []string{n, "-4000"}}}
 	}
 	switch r.IntN(12) {
-	case 0, 1, 6, 7: // one server has the last pushes of a worker that is lost, another has not
+	case 0, 1, 6, 7: // a worker crashes after its last pushes have reached only some of the servers
 		return []Op{{At: at, For: long, Verb: "cut", Args: []string{w, p, "push"}}, {At: soon, For: long, Verb: "crash", Args: []string{w}}}
-	case 2, 9, 10: // the worker hears of nothing, and still has a push to bring to an end when its successor is at work
+	case 2, 9, 10: // an evicted worker gets no updates, and completes a push after its successor has started
 		ops := []Op{
 			{At: at, For: long / 3, Verb: "cut", Args: []string{w, p, "push"}}, {At: at, For: long, Verb: "cut", Args: []string{w, "kv"}},
 			{At: at, For: long, Verb: "cut", Args: []string{"kv", w}}, {At: soon, Verb: "evict", Args: []string{w}}, {At: soon, Verb: "jump", Args: []string{w, "-4000"}},
@@ -198,7 +201,7 @@ func story(r *rand.Rand, c *Config, at int64, name func(string, int) string) []O
 			ops = append(ops, Op{At: at, Verb: "produce", Args: []string{fmt.Sprint(i), fmt.Sprint(1 + r.IntN(40))}})
 		}
 		return ops
-	case 8: // savepoints are made while a collector is at work, and both take their time
+	case 8: // savepoints are created while a collector runs, both on a slow disk
 		ops := []Op{{At: at, Verb: "savepoint"}, {At: soon, For: long, Verb: "disk", Args: []string{"slow"}}}
 		for range 3 {
 			ops = append(ops, Op{At: at + r.Int64N(long), Verb: "keep"})
@@ -209,11 +212,11 @@ func story(r *rand.Rand, c *Config, at int64, name func(string, int) string) []O
 	case 4:
 		return zombie(p, at)
 	}
-	// The leader stops while a cut is being taken, and another one leads when it goes on.
+	// The leader pauses during a snapshot, and resumes after another trainer has taken over.
 	if r.IntN(2) == 0 {
 		return append([]Op{{At: at, Verb: "savepoint"}}, zombie(t, at+(soon-at)/4)...)
 	}
-	// Its successor has taken the job back to the last cut by then, and has not committed another.
+	// When the old leader resumes, its successor has rewound the job but has not committed a new snapshot.
 	ops := append([]Op{{At: at + 15*ms, Verb: "savepoint"}}, zombie(t, at+15*ms+r.Int64N(25*ms))...)
 	ops = append(ops, Op{At: at + 60*ms, Verb: "evict", Args: []string{t}}, Op{At: at + 60*ms, For: 200 * ms, Verb: "crash", Args: []string{p}})
 	if !c.Bounded {
@@ -222,21 +225,23 @@ func story(r *rand.Rand, c *Config, at int64, name func(string, int) string) []O
 	return ops
 }
 
-// Schedule returns the i-th of the schedules that the proof of the broken variants goes
-// through: seed i, at one staleness after the other.
+// Schedule returns schedule i of the sequence that the mutation tests use. It has seed i, and the staleness cycles
+// through 0, 2 and −1.
 func Schedule(i uint64, events int) Config {
 	return Random(i, [...]int{0, 2, -1}[i/3%3], events)
 }
 
-// Calm is the same job on the same stream without any fault, by one of everything.
+// Calm returns the same job on the same stream without faults, and with one worker, one parameter server and one
+// trainer.
 func (c Config) Calm() Config {
 	c.Loss, c.Duplicate, c.Ops, c.Deltas = 0, 0, nil, false
 	c.Workers, c.PS, c.Trainers = 1, 1, 1
 	return c
 }
 
-// Check runs the schedule of a configuration and, where the result may not depend on faults,
-// compares it with the calm run's. In edition 3 that run reads the same rows from one partition, sorted by time. It returns the world as it ended.
+// Check runs the schedule of a configuration and returns the final state of the World. If the result must not depend on
+// faults, Check compares it with that of a fault-free run. In edition 3, that run reads the same rows from one
+// partition, sorted by time.
 func Check(c Config, trace func(format string, args ...any)) (*World, error) {
 	w := New(c)
 	defer w.Close()
@@ -267,7 +272,7 @@ func Check(c Config, trace func(format string, args ...any)) (*World, error) {
 	return w, nil
 }
 
-// kind is what an error says, without its numbers and states.
+// kind returns an error's message without digits and state details, so that similar failures compare equal.
 func kind(err error) string {
 	s, _, _ := strings.Cut(err.Error(), " (")
 	return strings.Map(func(r rune) rune {
@@ -278,8 +283,8 @@ func kind(err error) string {
 	}, s)
 }
 
-// Shrink looks for a shorter schedule that fails in the same way, in at most tries runs: it leaves out
-// halves, quarters, and so on down to single operations.
+// Shrink searches for a shorter schedule that fails in the same way, using at most tries runs. It removes halves, then
+// quarters, and so on down to single operations.
 func Shrink(c Config, why error, tries int) Config {
 	fails := func(ops []Op) bool {
 		x := c

@@ -9,41 +9,41 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Script plays a scenario: a world in which every message takes a millisecond, and lines that
-// say what happens to it. A line is a comment (#), an operation (see Op), or
+// Script plays a scenario in a World in which every message takes one millisecond. Each line of a scenario is a comment
+// (#), an operation (see Op), or one of these commands:
 //
 //	world staleness=0 partitions=2 rows=24 batch=4 lanes=0 every=16 workers=2 ps=2 trainers=2 servings=1
 //	run MILLISECONDS
 //	until CONDITION        round N, NODE round N, snapshot N, generation N, NODE leads,
-//	                       NODE serves N, published N, torn, recorded (the
-//	                       record says that the job has finished), finished
-//	finish                 everything becomes whole, and the job is brought to its end
+//	                       NODE serves N, published N, torn, recorded (the job's
+//	                       record has the state finished), finished
+//	finish                 heal all faults, and run the job to its end
 //
-// What the world tells goes to out, a line each, without times.
+// Play returns the World's trace, one line per event, without times.
 type Script struct {
-	world *World
-	told  []string
+	world      *World
+	transcript []string
 }
 
-// Close frees the world.
+// Close releases the resources of the script's World.
 func (s *Script) Close() {
 	if s.world != nil {
 		s.world.Close()
 	}
 }
 
-// Play plays one line, and returns what the world told meanwhile.
-func (s *Script) Play(line string) (told []string, err error) {
+// Play executes one line of a scenario, and returns the trace lines that it produced.
+func (s *Script) Play(line string) (transcript []string, err error) {
 	words := strings.Fields(line)
 	if len(words) == 0 || words[0][0] == '#' {
 		return nil, nil
 	}
-	s.told = nil
+	s.transcript = nil
 	if words[0] == "world" {
 		return nil, s.begin(words[1:])
 	}
 	if s.world == nil {
-		return nil, tidemill.Invalid("a scenario begins with a world", "")
+		return nil, tidemill.Invalid("a scenario must begin with a world line", "")
 	}
 	w := s.world
 	switch words[0] {
@@ -63,7 +63,7 @@ func (s *Script) Play(line string) (told []string, err error) {
 		limit := w.now + 60_000*ms
 		w.run(func() bool { return cond() || w.now > limit })
 		if w.err == nil && !cond() {
-			return s.told, fmt.Errorf("it did not come to pass: %s (%s)", line, w.stuck())
+			return s.transcript, fmt.Errorf("the condition was not reached: %s (%s)", line, w.stuck())
 		}
 	case "finish":
 		w.close()
@@ -78,7 +78,7 @@ func (s *Script) Play(line string) (told []string, err error) {
 		}
 		w.apply(o)
 	}
-	return s.told, w.err
+	return s.transcript, w.err
 }
 
 func (s *Script) begin(args []string) error {
@@ -90,7 +90,7 @@ func (s *Script) begin(args []string) error {
 		key, value, _ := strings.Cut(a, "=")
 		n, err := strconv.ParseInt(value, 10, 64)
 		if err != nil {
-			return tidemill.Invalid("%q is no number", "", a)
+			return tidemill.Invalid("the value in %q is not a number", "", a)
 		}
 		switch key {
 		case "staleness":
@@ -118,11 +118,11 @@ func (s *Script) begin(args []string) error {
 		case "bounded":
 			c.Bounded = n != 0
 		default:
-			return tidemill.Invalid("a world has no %q", "", key)
+			return tidemill.Invalid("unknown world setting %q", "", key)
 		}
 	}
 	s.world = New(c)
-	s.world.Trace(func(format string, args ...any) { s.told = append(s.told, fmt.Sprintf(format, args...)) })
+	s.world.Trace(func(format string, args ...any) { s.transcript = append(s.transcript, fmt.Sprintf(format, args...)) })
 	s.world.begin()
 	return nil
 }
@@ -149,7 +149,7 @@ func (s *Script) condition(words []string) (func() bool, error) {
 		return w.over, nil
 	case words[0] == "torn":
 		return func() bool {
-			return slices.ContainsFunc(s.told, func(t string) bool { return strings.HasSuffix(t, "torn") })
+			return slices.ContainsFunc(s.transcript, func(t string) bool { return strings.HasSuffix(t, "torn") })
 		}, nil
 	case len(words) == 2 && last == "leads":
 		return func() bool {
@@ -162,5 +162,5 @@ func (s *Script) condition(words []string) (func() bool, error) {
 			return x.serving != nil && x.serving.serves >= n
 		}, nil
 	}
-	return nil, tidemill.Invalid("%q is no condition", "see Script for those there are", strings.Join(words, " "))
+	return nil, tidemill.Invalid("%q is not a valid condition", "see Script for the list of conditions", strings.Join(words, " "))
 }

@@ -37,22 +37,22 @@ func (w *World) sortedByTime() []uint64 {
 	return ids
 }
 
-// sequencer models the sequencer of package trainer around a real order.Merge. It reads each partition in pieces of random size,
-// and hands the core one result at a time.
+// sequencer models the sequencer of package trainer around a real order.Merge. It reads each partition in pieces of
+// random size, and sends the core one result at a time.
 type sequencer struct {
 	t       *trainerNode
 	core    *trainercore.Core
 	number  int64
 	cfg     order.MergeConfig
-	merge   *order.Merge // nil until the topic's end is known
+	merge   *order.Merge // merges the partitions; nil until the topic's end is known
 	stopped bool
 
-	read, end tidemill.Cut // by partition: offsets below read were added to merge, and those below end exist
-	reading   []bool       // by partition: a piece is on its way
+	read, end tidemill.Cut // for each partition, the offsets below read were added to merge, and those below end exist
+	reading   []bool       // true while a read is in flight, indexed by partition
 
 	rank, due int64 // ranks below rank were taken from merge, and those below due have waited for linger
 	sent      trainercore.Event
-	sending   bool // sent has not reached the core yet
+	sending   bool // true while the event in sent has not reached the core
 }
 
 // sequence carries out the effect Sequence. The former sequencer stops a little later, so the core may still get its results.
@@ -69,7 +69,7 @@ func (t *trainerNode) sequence(core *trainercore.Core, e *trainercore.Effect) {
 
 func (s *sequencer) runs() bool { return !s.stopped && s.t.core == s.core }
 
-// after calls f after d, if the sequencer still runs.
+// after calls f after the delay d, if the sequencer is still running.
 func (s *sequencer) after(d int64, f func()) {
 	s.t.w.on(s.t.n, s.t.n.incarnation, d, func() {
 		if s.runs() {
@@ -78,7 +78,7 @@ func (s *sequencer) after(d int64, f func()) {
 	})
 }
 
-// poll asks for the topic's end, and repeats that unless the job is bounded.
+// poll requests the topic's end offsets. It repeats the request periodically unless the job is bounded.
 func (s *sequencer) poll() {
 	w := s.t.w
 	w.call(s.t.n, "log", "log", func(_ *node, answer func(any, error)) { answer(w.topicEnd(), nil) }, func(v any, err error) {
@@ -117,7 +117,8 @@ func (s *sequencer) fetch(p int) {
 		var rows []order.Row
 		for offset := piece.First; offset < piece.Next; offset++ {
 			t := w.timeOf(p, offset)
-			rows = append(rows, order.Row{Offset: offset, Time: t >> 10, Written: t}) // many equal times, which the stamps order
+			// coarsen the event times so that many are equal; the write times break the ties
+			rows = append(rows, order.Row{Offset: offset, Time: t >> 10, Written: t})
 		}
 		s.merge.Add(p, rows, piece.Next, end)
 		s.read[p], s.reading[p] = piece.Next, false
@@ -134,7 +135,7 @@ func (s *sequencer) fetch(p int) {
 	})
 }
 
-// send hands the core the next ranks, or any other news. No ranks become due while the topic has further rows.
+// send sends the core the next ranks, or any change of state. No ranks become due while the topic has further rows.
 func (s *sequencer) send() {
 	if s.sending {
 		return

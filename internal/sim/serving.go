@@ -12,18 +12,18 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// servingNode follows the champion chain: what serving.Server's follow does.
+// servingNode models a replica. It follows the champion chain, as serving.Server does.
 type servingNode struct {
 	w      *World
 	n      *node
 	core   serving.Core
-	serves int64 // version; 0: none yet
+	serves int64 // version being served; 0 if there is none yet
 	busy   bool
 }
 
 func newServingNode(w *World, n *node) *servingNode { return &servingNode{w: w, n: n} }
 
-// poll looks for a newer champion record and serves its version.
+// poll checks for a newer champion record and serves its version.
 func (s *servingNode) poll() {
 	if s.busy {
 		return
@@ -50,14 +50,14 @@ func (s *servingNode) poll() {
 			if err == nil {
 				s.core.Live(rec)
 				s.serves = version
-				s.w.say("%s serves version %d", s.n.name, s.serves)
+				s.w.tracef("%s serves version %d", s.n.name, s.serves)
 				s.w.checks.served(s.w, s.n, s.serves)
 			}
 		})
 	})
 }
 
-// predict answers with the version that serves.
+// predict replies with the number of the serving version.
 func (s *servingNode) predict(answer func(any, error)) {
 	if s.serves == 0 {
 		answer(nil, fmt.Errorf("no published version yet: %w", tidemill.ErrNotReady))

@@ -60,26 +60,26 @@ func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
 	}
 }
 
-// report tells how to see a failure again, with the shortest schedule found that fails too.
+// report fails the test with instructions to reproduce the failure, and with the shortest failing schedule found.
 func report(t *testing.T, c Config, staleness int, err error) {
 	t.Helper()
 	short := Shrink(c, err, 150)
-	var ops, told []string
+	var ops, transcript []string
 	for _, o := range short.Ops {
 		ops = append(ops, o.String())
 	}
-	_, serr := Check(short, func(format string, args ...any) { told = append(told, sprintf(format, args...)) })
-	if len(told) > 60 {
-		told = told[len(told)-60:]
+	_, serr := Check(short, func(format string, args ...any) { transcript = append(transcript, sprintf(format, args...)) })
+	if len(transcript) > 60 {
+		transcript = transcript[len(transcript)-60:]
 	}
 	t.Fatalf("staleness %d: %v\nsee it again: go test ./internal/sim -run Random -v -seed %d -staleness %d\n%d of %d operations fail too (%v):\n%s\nthe end of their transcript:\n%s",
-		staleness, err, c.Seed, staleness, len(short.Ops), len(c.Ops), serr, strings.Join(ops, "\n"), strings.Join(told, "\n"))
+		staleness, err, c.Seed, staleness, len(short.Ops), len(c.Ops), serr, strings.Join(ops, "\n"), strings.Join(transcript, "\n"))
 }
 
-// TestASeedReplaysExactly compares whole transcripts, to the microsecond: a schedule that fails can be
-// looked at again.
+// TestASeedReplaysExactly compares whole transcripts of the same seed, to the microsecond. This ensures that every
+// failing schedule can be reproduced.
 func TestASeedReplaysExactly(t *testing.T) {
-	for _, seed := range []uint64{7, 12, 27, 31} { // disks that fail, shards that move, snapshots that are tried again
+	for _, seed := range []uint64{7, 12, 27, 31} { // these seeds cover failing disks, moving shards and retried snapshots
 		var first []string
 		for range testrun.Size(2, 3) {
 			w := New(Schedule(seed, *perSchedule))

@@ -14,8 +14,8 @@ const (
 	topicName = "t"
 )
 
-// shard is the counting job's parameters: how often an id was seen, and a value that depends
-// on every step that touched it.
+// shard holds parameters of the counting job. For each id it has the number of occurrences, and a value that depends on
+// every optimizer step that touched the id.
 type shard struct {
 	count map[uint64]int64
 	value map[uint64]uint64
@@ -33,7 +33,7 @@ func emptyShards(n int) []shard {
 	return out
 }
 
-// pull reads one occurrence of an id.
+// pull returns the contribution of one occurrence of an id to a batch's pulled sum.
 func (s shard) pull(id uint64) uint64 { return tidemill.Mix(s.value[id] ^ id) }
 
 // update is the input of one optimizer step: the sum of the gradients of one or more pushes, by id.
@@ -57,13 +57,13 @@ func (s shard) step(id uint64, u rowUpdate) {
 	s.value[id] = tidemill.Mix(s.value[id] + u.grad)
 }
 
-// gradientOf is the gradient of a batch: it depends on what was pulled, as a real one does.
-// A lane's batch gives its first rank and partition 0, like the same rows in a topic of one partition.
+// gradientOf returns the gradient of a batch. Like a real gradient, it depends on the pulled values. A lane passes its
+// batch's first rank and partition 0, to match the same rows in a topic with one partition.
 func gradientOf(pulled uint64, first int64, partition int) uint64 {
 	return tidemill.Mix(pulled + uint64(first)*7 + uint64(partition))
 }
 
-// entry is a committed snapshot as its blobs hold it.
+// entry is a committed snapshot, with the shards read from its blobs.
 type entry struct {
 	manifest *snapshot.Manifest
 	shards   []shard

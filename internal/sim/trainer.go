@@ -17,8 +17,8 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// trainerNode takes part in the election and, while it leads, runs the job's core: what
-// trainer.Trainer and its run do around it.
+// trainerNode takes part in the leader election and runs the job's core while it leads. It models the code of
+// trainer.Trainer around the core.
 type trainerNode struct {
 	w        *World
 	n        *node
@@ -29,33 +29,33 @@ type trainerNode struct {
 	pss     []string
 	leaving map[string]bool
 
-	core   *trainercore.Core
-	seen   record // the job's, as the watch brought it last
-	rev    uint64 // of the record as this leader wrote it last, or took it up
-	taking bool   // up the job: the store is asked whether the lease is held
-	queue  []func(done func())
-	busy   bool
-	// parts are what ps have written, by snapshot and ps.
+	core       *trainercore.Core
+	seen       record // the job's record, as last delivered by the watch
+	rev        uint64 // revision of the record that this leader last wrote or took over
+	takingOver bool   // true while the lease is being confirmed before taking over the job
+	queue      []func(done func())
+	busy       bool
+	// parts holds the written snapshot parts, by snapshot number and parameter server.
 	parts  map[int64]map[string]written
 	parent int64
-	seq    *sequencer // the newest one; nil: none was started
+	seq    *sequencer // most recent sequencer; nil if none was started
 	val    *validator
-	left   []*snapshot.Manifest // committed here, and not offered to the gate yet
+	left   []*snapshot.Manifest // snapshots that this trainer has committed but not yet offered to the gate
 
 	collecting, collectMore bool
 }
 
 func newTrainerNode(w *World, n *node) *trainerNode { return &trainerNode{w: w, n: n} }
 
-// elect waits for the leader's lease.
+// elect tries to acquire the leader's lease until it succeeds.
 func (t *trainerNode) elect() {
 	s := &session{w: t.w, n: t.n, key: "leader", value: t.n.id()}
 	s.held = func() {
-		t.w.say("%s leads", t.n.id())
+		t.w.tracef("%s leads", t.n.id())
 		t.leads = true
 	}
 	s.lost = func() {
-		t.w.say("%s no longer leads", t.n.id())
+		t.w.tracef("%s no longer leads", t.n.id())
 		t.resign()
 		if t.n.trainer == t {
 			t.elect()
@@ -65,15 +65,15 @@ func (t *trainerNode) elect() {
 	s.acquire()
 }
 
-// resign stops whatever a leader does.
+// resign stops all activities of the leader.
 func (t *trainerNode) resign() {
 	t.leads, t.core, t.val, t.left = false, nil, nil, nil
 	t.queue, t.busy, t.parts = nil, false, nil
-	t.taking = false
+	t.takingOver = false
 }
 
-// watched learns who holds a session and what the job's record is, and takes up the job if that
-// is this trainer's to do.
+// watched receives the current members and the job's record. If this trainer leads and is not running the job yet, it
+// takes the job over.
 func (t *trainerNode) watched(workers map[string]int, pss []string, leaving map[string]bool, rec record) {
 	t.workers, t.pss, t.leaving = workers, pss, leaving
 	if rec.rev > t.seen.rev {
@@ -86,7 +86,7 @@ func (t *trainerNode) watched(workers map[string]int, pss []string, leaving map[
 		switch {
 		case t.seen.rev == 0:
 		case !tidemill.JobOver(t.seen.asg.State) || t.val == nil:
-			t.takeUp()
+			t.takeOver()
 		}
 		return
 	}
@@ -94,24 +94,24 @@ func (t *trainerNode) watched(workers map[string]int, pss []string, leaving map[
 		t.step(&trainercore.Event{Kind: trainercore.NotAssigned})
 		return
 	}
-	t.step(t.members()) // as often as leases are renewed
+	t.step(t.members()) // the real trainer also reports the members at every lease renewal
 	t.measure()
 	t.wantDelta()
 }
 
-// takeUp begins what the record says once the store has confirmed the lease: whoever leads later
-// writes later, so that a compare-and-set on the revision in hand cannot replace what that one wrote.
-func (t *trainerNode) takeUp() {
-	if t.taking {
+// takeOver starts running the job from its record once the store has confirmed the lease. Any later leader then writes
+// after that record was read, so a compare-and-set on its revision cannot overwrite the later leader's record.
+func (t *trainerNode) takeOver() {
+	if t.takingOver {
 		return
 	}
-	t.taking = true
+	t.takingOver = true
 	rec, lease := t.seen, t.election
 	lease.confirm(func() {
-		if t.election != lease || !t.taking {
+		if t.election != lease || !t.takingOver {
 			return
 		}
-		t.taking = false
+		t.takingOver = false
 		switch {
 		case t.core != nil:
 		case !tidemill.JobOver(rec.asg.State):
@@ -132,7 +132,7 @@ func (t *trainerNode) members() *trainercore.Event {
 	return &trainercore.Event{Kind: trainercore.Members, Workers: workers, PS: slices.Clone(t.pss), Leaving: t.leaving}
 }
 
-// lead begins to run the job.
+// lead starts running the job as its leader.
 func (t *trainerNode) lead(rec record) {
 	a := rec.asg
 	t.rev = rec.rev
@@ -148,7 +148,7 @@ func (t *trainerNode) lead(rec record) {
 	t.step(t.members())
 }
 
-// post hands the core an event, as long as it is still the same one.
+// post sends an event to core, unless the trainer has replaced that core in the meantime.
 func (t *trainerNode) post(core *trainercore.Core, ev trainercore.Event) {
 	t.w.on(t.n, t.n.incarnation, 0, func() {
 		if t.core == core {
@@ -157,8 +157,8 @@ func (t *trainerNode) post(core *trainercore.Core, ev trainercore.Event) {
 	})
 }
 
-// enqueue runs f after all that was enqueued before: what touches the store or the records goes
-// through one queue, in order. f calls done when it has finished.
+// enqueue runs f after all previously enqueued functions. All accesses to the store and the records go through this
+// queue, in order. f must call done when it has finished.
 func (t *trainerNode) enqueue(f func(done func())) {
 	t.queue = append(t.queue, f)
 	if !t.busy {
@@ -182,9 +182,9 @@ func (t *trainerNode) next() {
 	})
 }
 
-// store is World.again for as long as the core leads.
+// store runs f on the store, and retries it for as long as core is the leading core.
 func (t *trainerNode) store(core *trainercore.Core, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
-	t.w.again(t.n, func() bool { return t.core == core }, t.w.do, f, func(err error) {
+	t.w.retryStore(t.n, func() bool { return t.core == core }, t.w.do, f, func(err error) {
 		if t.core == core {
 			done(err)
 		}
@@ -225,10 +225,10 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 			m := t.manifest(core, &e)
 			t.enqueue(func(done func()) { t.commit(core, m, e.Order, done) })
 		case trainercore.Depose:
-			t.w.say("%s is deposed", t.n.id())
+			t.w.tracef("%s is deposed", t.n.id())
 			t.resign()
-			// The run has ended; the trainer leads on, and takes the job up again when it sees
-			// its record.
+			// The run has ended, but the trainer may still lead. It takes the job over again when it next sees the
+			// job's record.
 			t.leads = t.election.valid()
 		}
 		if t.core != core {
@@ -244,7 +244,7 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 	}
 }
 
-// fence appends a fence record and reports where to go back to.
+// fence appends a fence record, and reports to the core the snapshot to rewind to.
 func (t *trainerNode) fence(core *trainercore.Core, generation uint64, done func()) {
 	var f snapshot.Manifest
 	var last *snapshot.Manifest
@@ -281,10 +281,10 @@ func (t *trainerNode) fence(core *trainercore.Core, generation uint64, done func
 			return snapshot.Commit(ctx, chain, &f)
 		}, func(err error) {
 			if errors.Is(err, tidemill.ErrExists) {
-				t.fence(core, f.Generation, done) // somebody was quicker: look again what the last manifest is
+				t.fence(core, f.Generation, done) // another trainer appended first, so read the last manifest again
 				return
 			}
-			if errors.Is(err, tidemill.ErrCorrupt) { // the store has lost what it had a moment ago
+			if errors.Is(err, tidemill.ErrCorrupt) { // the store has lost a record that was readable a moment ago
 				t.post(core, trainercore.Event{Kind: trainercore.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 				done()
 				return
@@ -331,7 +331,7 @@ func (t *trainerNode) assign(core *trainercore.Core, a tidemill.Assignment, done
 			t.post(core, trainercore.Event{Kind: trainercore.Assigned})
 			done()
 		case errors.Is(err, tidemill.ErrConflict):
-			// An earlier try may have arrived although its answer did not.
+			// An earlier attempt may have succeeded although its reply was lost.
 			if reflect.DeepEqual(w.records.asg, a) {
 				t.rev = w.records.rev
 				t.post(core, trainercore.Event{Kind: trainercore.Assigned})
@@ -349,15 +349,15 @@ func (t *trainerNode) assign(core *trainercore.Core, a tidemill.Assignment, done
 	})
 }
 
-// grant sends a grant over the link to a worker. A link that loses one breaks, and its worker
-// joins again over the next one.
+// grant sends a grant over the link to a worker. If the grant is lost, the link breaks, and the worker rejoins over a
+// new link.
 func (t *trainerNode) grant(member string, g wire.Grant) {
 	dst, incarnation := t.w.member(member)
 	if dst == nil {
 		return
 	}
 	if !t.w.arrives(t.n.name, dst.name, "grant") {
-		// With a lost grant the link is lost, once for all that was under way on it.
+		// A lost grant breaks the link. The worker reconnects only once, however many messages were in flight.
 		if dst.worker == nil {
 			return
 		}
@@ -381,8 +381,8 @@ func (t *trainerNode) grant(member string, g wire.Grant) {
 	})
 }
 
-// snapshot asks one ps for its part. Until all have captured the cut nothing is granted beyond
-// it, so that asking again gives the same state.
+// snapshot requests one parameter server's part of a snapshot. Nothing beyond the cut is granted until all servers have
+// captured it, so a repeated request returns the same state.
 func (t *trainerNode) snapshot(core *trainercore.Core, id string, e trainercore.Effect) {
 	a := core.Assignment()
 	gen := a.Generation
@@ -422,7 +422,7 @@ func (t *trainerNode) snapshot(core *trainercore.Core, id string, e trainercore.
 	})
 }
 
-// manifest composes the record of a snapshot from what was written for it.
+// manifest builds a snapshot's manifest from the parts that were written for it.
 func (t *trainerNode) manifest(core *trainercore.Core, e *trainercore.Effect) *snapshot.Manifest {
 	a := core.Assignment()
 	m := &snapshot.Manifest{
@@ -446,8 +446,8 @@ func (t *trainerNode) manifest(core *trainercore.Core, e *trainercore.Effect) *s
 	return m
 }
 
-// commit creates the manifest: that is the commit. It first writes the order of the rows since the parent.
-// The real trainer does so only at staleness 0; here the checks need the order at any staleness.
+// commit commits a snapshot by creating its manifest. It first writes the order of the rows since the parent. The real
+// trainer does that only at staleness 0, but the checks need the order at every staleness.
 func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span order.Span, done func()) {
 	m.Parent = t.parent
 	taken := false
@@ -464,7 +464,7 @@ func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span 
 		}
 		err = snapshot.Commit(ctx, chain, m)
 		if errors.Is(err, tidemill.ErrExists) {
-			// An earlier try may have arrived although its answer did not.
+			// An earlier attempt may have succeeded although its reply was lost.
 			was, rerr := snapshot.ReadManifest(ctx, chain, m.Number)
 			if taken = rerr != nil || was.Fence != nil || was.Generation != m.Generation; !taken {
 				return nil

@@ -15,21 +15,21 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// validator makes versions of committed snapshots and carries out what the gate decides on
-// them: it models the trainer's offerer and the judge together. gate.Book and the stored
-// files are real; only the losses are made up. Package roles runs the real judge with the default gate.
+// validator makes versions from committed snapshots and carries out the gate's decisions on them. It models both the
+// trainer's offerer and the judge. gate.Book and the stored files are real; only the losses are synthetic. Package
+// roles runs the real judge with the default gate.
 type validator struct {
 	t     *trainerNode
 	book  *gate.Book
 	next  int64 // number of the next version
-	last  int64 // number of the last champion record that is known
+	last  int64 // number of the last known champion record
 	queue []func(done func())
 	busy  bool
-	final bool // no snapshot will come any more
-	done  bool // and every candidate has its decision
+	final bool // true once no further snapshot will arrive
+	done  bool // true once final is set and every candidate has a decision
 
-	offered  map[int64]bool  // snapshots that a version was made of
-	examples map[int64]int64 // by version
+	offered  map[int64]bool  // snapshots from which a version was made
+	examples map[int64]int64 // number of training examples, by version
 	scoring  bool
 }
 
@@ -44,17 +44,17 @@ func newValidator(t *trainerNode) *validator {
 	return v
 }
 
-func (v *validator) goes() bool { return v.t.val == v }
+func (v *validator) active() bool { return v.t.val == v }
 
-// do runs f after all that was asked for before.
+// do runs f after all previously queued functions.
 func (v *validator) do(f func(done func())) {
 	v.queue = append(v.queue, f)
 	if !v.busy {
-		v.go1()
+		v.runNext()
 	}
 }
 
-func (v *validator) go1() {
+func (v *validator) runNext() {
 	if len(v.queue) == 0 {
 		v.busy = false
 		v.score()
@@ -63,19 +63,19 @@ func (v *validator) go1() {
 	f := v.queue[0]
 	v.queue, v.busy = v.queue[1:], true
 	f(func() {
-		if v.goes() {
-			v.go1()
+		if v.active() {
+			v.runNext()
 		}
 	})
 }
 
 func (v *validator) store(f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
-	v.t.w.again(v.t.n, v.goes, v.t.w.do, f, done)
+	v.t.w.retryStore(v.t.n, v.active, v.t.w.do, f, done)
 }
 
-// gone begins again: by a new validator, which looks at what is stored.
-func (v *validator) gone(err error) {
-	v.t.w.say("%s: validation begins again: %v", v.t.n.id(), err)
+// restart abandons this validator after an error. A new validator later recovers its state from the store.
+func (v *validator) restart(err error) {
+	v.t.w.tracef("%s: validation begins again: %v", v.t.n.id(), err)
 	final := v.final
 	v.t.val = nil
 	t := v.t
@@ -90,8 +90,7 @@ func (v *validator) gone(err error) {
 	})
 }
 
-// fence takes the next number of the champion chain, so that a predecessor that wakes up later
-// cannot publish any more.
+// fence takes the next number of the champion chain, so that a paused predecessor cannot publish when it resumes.
 func (v *validator) fence(then func(rec *tidemill.Champion)) {
 	var last int64
 	var rec *tidemill.Champion
@@ -103,7 +102,7 @@ func (v *validator) fence(then func(rec *tidemill.Champion)) {
 		return err
 	}, func(err error) {
 		if err != nil {
-			v.gone(err)
+			v.restart(err)
 			return
 		}
 		v.store(func(ctx context.Context, b *blob.Bucket) error {
@@ -119,7 +118,7 @@ func (v *validator) fence(then func(rec *tidemill.Champion)) {
 			case errors.Is(err, tidemill.ErrExists):
 				v.fence(then)
 			case err != nil:
-				v.gone(err)
+				v.restart(err)
 			default:
 				v.last = last + 1
 				then(rec)
@@ -128,14 +127,14 @@ func (v *validator) fence(then func(rec *tidemill.Champion)) {
 	})
 }
 
-// recover rebuilds the Book from what is in the store.
+// recover rebuilds the Book from the records in the store.
 func (v *validator) recover(done func()) {
 	v.fence(func(rec *tidemill.Champion) {
 		type found struct {
 			number  int64
 			version tidemill.Version
-			decided bool // for good
-			known   bool // has a decision
+			decided bool // true if the decision is final: rejected or superseded
+			known   bool // true if the version has any decision
 			err     error
 		}
 		var all []found
@@ -160,7 +159,7 @@ func (v *validator) recover(done func()) {
 			return err
 		}, func(err error) {
 			if err != nil {
-				v.gone(err)
+				v.restart(err)
 				return
 			}
 			cfg := gate.Config{Model: modelName, Partitions: v.t.w.cfg.Partitions, Gate: v.t.w.records.asg.Spec.Gate}
@@ -202,8 +201,7 @@ func (v *validator) recover(done func()) {
 	})
 }
 
-// fallBack makes the newest intact one of the champions before that of rec, which is damaged,
-// serve again.
+// fallBack handles a damaged champion in rec. It makes the newest intact earlier champion serve again.
 func (v *validator) fallBack(rec *tidemill.Champion, then func()) {
 	var found *tidemill.Version
 	v.store(func(ctx context.Context, b *blob.Bucket) error {
@@ -223,7 +221,7 @@ func (v *validator) fallBack(rec *tidemill.Champion, then func()) {
 	}, func(err error) {
 		switch {
 		case err != nil:
-			v.gone(err)
+			v.restart(err)
 		case found == nil:
 			then()
 		default:
@@ -237,7 +235,7 @@ func (v *validator) fallBack(rec *tidemill.Champion, then func()) {
 	})
 }
 
-// committed hands over a committed snapshot.
+// committed queues a committed snapshot to be offered to the gate.
 func (v *validator) committed(m *snapshot.Manifest) {
 	v.t.left = append(v.t.left, m)
 	v.do(func(done func()) {
@@ -248,7 +246,7 @@ func (v *validator) committed(m *snapshot.Manifest) {
 	})
 }
 
-// inherit offers the last snapshot of a job that is over, unless a trainer that died has.
+// inherit offers the last snapshot of a finished job, unless a previous trainer offered it before it died.
 func (v *validator) inherit() {
 	v.do(func(done func()) {
 		var m *snapshot.Manifest
@@ -261,7 +259,7 @@ func (v *validator) inherit() {
 		}, func(err error) {
 			switch {
 			case err != nil:
-				v.gone(err)
+				v.restart(err)
 			case m == nil:
 				done()
 			default:
@@ -271,13 +269,13 @@ func (v *validator) inherit() {
 	})
 }
 
-// finish tells that no further snapshot will come.
+// finish signals that no further snapshot will arrive.
 func (v *validator) finish() {
 	v.final = true
 	v.do(func(done func()) { done() })
 }
 
-// offer makes a version of a snapshot and puts it to the gate.
+// offer makes a version from a snapshot and submits it to the gate.
 func (v *validator) offer(m *snapshot.Manifest, done func()) {
 	if v.offered[m.Number] || m.Examples == 0 {
 		done()
@@ -301,13 +299,13 @@ func (v *validator) offer(m *snapshot.Manifest, done func()) {
 		}
 		t := &files.Tables[0]
 		for _, s := range shards {
-			for _, id := range sortedKeys(s.count) { // the files' names depend on the order
+			for _, id := range sortedKeys(s.count) { // sort the ids, because the file names depend on their order
 				t.IDs, t.Weights = append(t.IDs, id), append(t.Weights, float32(s.count[id]))
 			}
 		}
 		err = snapshot.WriteVersion(ctx, b, files)
 		if errors.Is(err, tidemill.ErrExists) {
-			// An earlier try may have arrived although its answer did not.
+			// An earlier attempt may have succeeded although its reply was lost.
 			was, rerr := registry.ReadVersionRecord(ctx, b, modelName, number)
 			if taken = rerr != nil || was.Snapshot != m.Number || was.Digest != m.Digest.String(); taken {
 				return nil
@@ -321,9 +319,9 @@ func (v *validator) offer(m *snapshot.Manifest, done func()) {
 	}, func(err error) {
 		switch {
 		case taken:
-			v.gone(fmt.Errorf("version %d is somebody else's: %w", number, tidemill.ErrFenced))
+			v.restart(fmt.Errorf("version %d was written by another trainer: %w", number, tidemill.ErrFenced))
 		case err != nil:
-			v.t.w.say("%s: snapshot %d could not be made a candidate: %v", v.t.n.id(), m.Number, err)
+			v.t.w.tracef("%s: snapshot %d could not be made a candidate: %v", v.t.n.id(), m.Number, err)
 			if errors.Is(err, tidemill.ErrCorrupt) {
 				v.t.post(v.t.core, trainercore.Event{Kind: trainercore.Damaged, Number: m.Number})
 			}
@@ -340,7 +338,7 @@ func (v *validator) offer(m *snapshot.Manifest, done func()) {
 	})
 }
 
-// head is the part of a cut that the gate looks at: the partitions that the job began with.
+// head returns the part of a cut that the gate uses: the partitions that the job started with.
 func (v *validator) head(cut tidemill.Cut) tidemill.Cut { return cut[:v.t.w.cfg.Partitions] }
 
 // present offers a stored version to the Book.
@@ -351,8 +349,8 @@ func (v *validator) present(version tidemill.Version, damage error, done func())
 	v.decide(gate.Offer{Version: version.Number, Cut: v.head(version.Cut), Mechanics: mech}, func([]gate.Outcome, error) { done() })
 }
 
-// decide steps the Book and stores what it decides: the decision with its evidence first, then
-// the champion record, which alone makes it true.
+// decide steps the Book and stores its decisions. It writes each decision with its evidence first, and then the
+// champion record, which makes the decision take effect.
 func (v *validator) decide(e gate.Event, then func([]gate.Outcome, error)) {
 	outs, err := v.book.Step(e)
 	var next func(i int)
@@ -368,9 +366,9 @@ func (v *validator) decide(e gate.Event, then func([]gate.Outcome, error)) {
 		}, func(err error) {
 			switch {
 			case err != nil:
-				v.gone(err)
+				v.restart(err)
 			case o.Champion != nil:
-				v.crown(o.Champion, func() { next(i + 1) })
+				v.appendChampion(o.Champion, func() { next(i + 1) })
 			default:
 				next(i + 1)
 			}
@@ -379,9 +377,9 @@ func (v *validator) decide(e gate.Event, then func([]gate.Outcome, error)) {
 	next(0)
 }
 
-// crown appends a champion record after the last one that this validator knows: one that
-// somebody else appended meanwhile has fenced it.
-func (v *validator) crown(rec *tidemill.Champion, then func()) {
+// appendChampion appends a champion record after the last one known to this validator. If another writer has appended a
+// record in the meantime, this validator is fenced.
+func (v *validator) appendChampion(rec *tidemill.Champion, then func()) {
 	rec.Seq = v.last + 1
 	fenced := false
 	v.store(func(ctx context.Context, b *blob.Bucket) error {
@@ -392,7 +390,7 @@ func (v *validator) crown(rec *tidemill.Champion, then func()) {
 		err = registry.AppendChampion(ctx, chain, *rec)
 		if errors.Is(err, tidemill.ErrExists) {
 			was, rerr := registry.ReadChampion(ctx, chain, rec.Seq)
-			// The time, which the real records have, is the writer here.
+			// The real judge recognizes its own record by the timestamp. The simulation compares the writer instead.
 			fenced = rerr != nil || was.Version != rec.Version || v.t.w.checks.champions[rec.Seq] != v.t.n.id()
 			return nil
 		}
@@ -402,7 +400,7 @@ func (v *validator) crown(rec *tidemill.Champion, then func()) {
 			err = fmt.Errorf("somebody else publishes: %w", tidemill.ErrFenced)
 		}
 		if err != nil {
-			v.gone(err)
+			v.restart(err)
 			return
 		}
 		v.last = rec.Seq
@@ -410,7 +408,7 @@ func (v *validator) crown(rec *tidemill.Champion, then func()) {
 	})
 }
 
-// promote makes a version serve because somebody says so.
+// promote makes a version serve at an operator's request.
 func (v *validator) promote(by, why string, answer func(any, error)) {
 	v.do(func(done func()) {
 		var version int64
@@ -444,9 +442,9 @@ func (v *validator) promote(by, why string, answer func(any, error)) {
 	})
 }
 
-// score scores rows that candidates are judged on, some at a time, while there are any.
+// score schedules the scoring of the next rows for the candidates, as long as the Book needs rows.
 func (v *validator) score() {
-	if v.scoring || !v.goes() || v.book == nil {
+	if v.scoring || !v.active() || v.book == nil {
 		return
 	}
 	if len(v.book.Wants()) == 0 && !v.final {
@@ -455,7 +453,7 @@ func (v *validator) score() {
 	v.scoring = true
 	v.t.w.on(v.t.n, v.t.n.incarnation, 5*ms+v.t.w.delay(), func() {
 		v.scoring = false
-		if !v.goes() || v.busy {
+		if !v.active() || v.busy {
 			return
 		}
 		v.do(func(done func()) { v.scoreSome(done) })
@@ -509,23 +507,23 @@ func (v *validator) scoreSome(done func()) {
 	v.idle()
 }
 
-// idle ends a turn that found nothing to score: not by score, which would come back at once.
+// idle ends a step that found no rows to score. It waits before trying again, because calling score at once would spin.
 func (v *validator) idle() {
 	v.busy = false
 	if len(v.queue) > 0 {
-		v.go1()
+		v.runNext()
 		return
 	}
 	if len(v.book.Wants()) > 0 {
 		v.t.w.on(v.t.n, v.t.n.incarnation, watchEvery, func() {
-			if v.goes() && !v.busy {
+			if v.active() && !v.busy {
 				v.score()
 			}
 		})
 	}
 }
 
-// lossOf makes up the loss of a version on a row: more examples, less loss, and noise.
+// lossOf returns a synthetic, noisy loss of a version on a row. The loss falls with the number of training examples.
 func lossOf(examples int64, partition int, offset int64) float32 {
 	noise := float32(tidemill.Mix(uint64(offset)<<8+uint64(partition))%1000) / 1000
 	return 0.1 + 0.4/(1+float32(examples)/100) + 0.1*noise

@@ -12,13 +12,12 @@ import (
 	workercore "github.com/tidemill/tidemill/worker/core"
 )
 
-// workerNode runs one worker core per partition that it owns: what worker.Worker and its loops
-// do around the core.
+// workerNode runs one worker core for each partition that it owns. It models the code of worker.Worker around the core.
 type workerNode struct {
 	w     *World
 	n     *node
 	asg   tidemill.Assignment
-	ends  []int64 // of the logs, as last heard
+	ends  []int64 // last received end offset of each log
 	loops map[int]*loop
 }
 
@@ -29,9 +28,9 @@ type loop struct {
 	routes     uint64
 	pss        []string
 	source     int   // the job's partition that the loop reads; −1 for a lane
-	lane       *lane // nil for a partition
+	lane       *lane // the lane that the loop trains; nil if it trains a partition
 	first      int64 // offset at which the part begins
-	end        int64 // of a bounded job; −1 otherwise
+	end        int64 // end offset in a bounded job; −1 otherwise
 
 	rows    []uint64 // the rows of the batch that is being pulled
 	pushed  []uint64 // the rows of the batch that was computed last
@@ -41,18 +40,18 @@ type loop struct {
 	grad    uint64
 
 	joined  bool
-	welcome bool // the trainer has said where it stands
+	welcome bool // true once the trainer has sent the loop its position
 	offers  []wire.Offer
-	upTo    int64 // offers end there
-	pending int64 // when the short batch at the log's end was first seen; 0: none
-	relinks bool  // the link to the trainer is about to be made anew
+	upTo    int64 // offset at which the offers end
+	pending int64 // time at which the partial batch at the log's end was first seen; 0 if there is none
+	relinks bool  // true while a reconnection to the trainer is pending
 }
 
 func newWorkerNode(w *World, n *node) *workerNode {
 	return &workerNode{w: w, n: n, loops: map[int]*loop{}}
 }
 
-// sorted returns the loops by partition.
+// sorted returns the loops, ordered by partition.
 func (k *workerNode) sorted() []*loop {
 	var out []*loop
 	for _, p := range sortedKeys(k.loops) {
@@ -101,15 +100,18 @@ func (k *workerNode) assigned(a tidemill.Assignment) {
 	}
 }
 
-// knows reports whether the worker has been told the end of a partition's log. A lane has no log of its own.
-func (k *workerNode) knows(l *loop) bool { return l.lane == nil && k.w.logOf(l.source) < len(k.ends) }
+// hasLogEnd reports whether the worker has received the end offset of a loop's log. A lane has no log of its own.
+func (k *workerNode) hasLogEnd(l *loop) bool {
+	return l.lane == nil && k.w.logOf(l.source) < len(k.ends)
+}
 
-// heard learns where the log ends now.
-func (k *workerNode) heard(ends []int64) {
+// setLogEnds records the current end offsets of the logs.
+func (k *workerNode) setLogEnds(ends []int64) {
 	before := len(k.ends)
 	k.ends = ends
 	for _, p := range sortedKeys(k.loops) {
-		// That the log is known at all is news too: it may end where the trainer stands.
+		// Also report a log whose end is known for the first time, because it may end exactly at the trainer's
+		// position.
 		if l := k.loops[p]; l.joined && l.lane == nil && (k.offer(p, l) || k.w.logOf(l.source) >= before) {
 			k.report(p, l, false)
 		}
@@ -150,17 +152,17 @@ func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
 			k.offer(p, l)
 			k.report(p, l, false)
 		case workercore.Torn:
-			k.w.say("%s finds partition %d torn", k.n.id(), p)
-			k.send1(p, l, wire.Report{Torn: true})
+			k.w.tracef("%s finds partition %d torn", k.n.id(), p)
+			k.sendReport(p, l, wire.Report{Torn: true})
 		case workercore.Fault:
-			k.send1(p, l, wire.Report{Fault: e.Err.Error()})
+			k.sendReport(p, l, wire.Report{Fault: e.Err.Error()})
 		case workercore.Over:
 			delete(k.loops, p)
 		}
 	}
 }
 
-// send sends a request of the core to a parameter server. A batch's rows are read first.
+// send sends one of the core's requests to a parameter server. Before a pull, it reads the batch's rows.
 func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 	if k.loops[p] != l {
 		return
@@ -168,7 +170,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 	if e.Kind == workercore.SendPull && l.have != e.Batch.Range {
 		l.waiting = append(l.waiting, e)
 		if len(l.waiting) > 1 {
-			return // being read
+			return // a read of these rows is already in flight
 		}
 		k.read(l, e.Batch.Range, func() bool { return k.loops[p] == l }, func(rows []uint64, err error) {
 			if err != nil {
@@ -209,7 +211,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 			answer(nil, tidemill.ErrUnavailable)
 			return
 		}
-		n.ps.ask(hdr, ids, answer)
+		n.ps.handle(hdr, ids, answer)
 	}, func(v any, err error) {
 		ev := workercore.Event{Kind: kind, PS: e.PS, Err: err}
 		switch x := v.(type) {
@@ -222,7 +224,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 	})
 }
 
-// granted takes a grant of the trainer.
+// granted handles a grant from the trainer.
 func (k *workerNode) granted(g wire.Grant) {
 	l := k.loops[g.Partition]
 	if l == nil || l.generation != g.Generation || l.epoch != g.Epoch || l.routes != g.Routes || !l.joined {
@@ -232,7 +234,7 @@ func (k *workerNode) granted(g wire.Grant) {
 	if g.Next > l.upTo {
 		l.offers, l.upTo = nil, g.Next
 	}
-	// Offers that are granted are no longer offered.
+	// Remove the granted batches from the offers.
 	for len(l.offers) > 0 {
 		f := &l.offers[0]
 		n := min(f.Count, max(0, g.Next-f.First)/f.Step)
@@ -251,19 +253,20 @@ func (k *workerNode) granted(g wire.Grant) {
 	}
 	if l.lane != nil {
 		if err := l.lane.add(&g, l.Next()); err != nil {
-			k.send1(g.Partition, l, wire.Report{Fault: err.Error()})
+			k.sendReport(g.Partition, l, wire.Report{Fault: err.Error()})
 			return
 		}
 	}
 	k.step(g.Partition, l, &workercore.Event{Kind: workercore.Granted, Run: g.Run})
 }
 
-// linger is how long a batch at the log's end waits for more rows.
+// linger is how long a partial batch at the log's end waits for more rows.
 const linger = 50 * ms
 
-// offer extends the offers by what can be read now; it reports whether there is news.
+// offer extends the offers with the rows that can be read now. It reports whether there is a change to report to the
+// trainer.
 func (k *workerNode) offer(p int, l *loop) (fresh bool) {
-	if !l.welcome || !k.knows(l) {
+	if !l.welcome || !k.hasLogEnd(l) {
 		return false
 	}
 	extend := func(f wire.Offer) {
@@ -301,20 +304,20 @@ func (k *workerNode) offer(p int, l *loop) (fresh bool) {
 	return fresh
 }
 
-// report tells the leader where a partition stands and all that it could take.
+// report sends the leader a partition's position and all its current offers.
 func (k *workerNode) report(p int, l *loop, joined bool) {
-	k.send1(p, l, wire.Report{
-		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.knows(l), End: l.upTo,
+	k.sendReport(p, l, wire.Report{
+		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.hasLogEnd(l), End: l.upTo,
 	})
 }
 
-// send1 sends a report over the link to the leader. When the link breaks everything is said
-// again over the next one.
-func (k *workerNode) send1(p int, l *loop, r wire.Report) {
+// sendReport sends a report over the link to the leader. If the link breaks, the full state is sent again over the next
+// link.
+func (k *workerNode) sendReport(p int, l *loop, r wire.Report) {
 	r.Partition, r.Generation, r.Epoch, r.Routes = p, l.generation, l.epoch, l.routes
 	k.w.call(k.n, k.asg.Leader.ID, "report", func(n *node, answer func(any, error)) {
 		if n.trainer == nil || n.trainer.core == nil {
-			answer(nil, fmt.Errorf("another one leads: %w", tidemill.ErrUnavailable))
+			answer(nil, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrUnavailable))
 			return
 		}
 		n.trainer.step(&trainercore.Event{Kind: trainercore.ReportIn, Report: r})
@@ -332,7 +335,7 @@ func (k *workerNode) send1(p int, l *loop, r wire.Report) {
 			switch {
 			case k.loops[p] != l:
 			case last:
-				k.send1(p, l, r)
+				k.sendReport(p, l, r)
 			case l.joined:
 				l.relinks = false
 				k.report(p, l, true)

@@ -12,33 +12,32 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Config of a World.
+// Config configures a World.
 type Config struct {
 	Seed       uint64
 	Staleness  int
 	Partitions int
-	Rows       int // in each partition when the job is submitted, about; Exactly: as many
+	Rows       int // approximate number of rows per partition when the job is submitted; exact if Exactly is set
 	Exactly    bool
 	Batch      int64
-	Every      int64 // rows between cuts
+	Every      int64 // number of rows between snapshots
 	Shards     int
 	Workers    int
 	PS         int
 	Trainers   int
 	Servings   int
-	// Bounded: the job ends where the stream ended when it was submitted.
+	// Bounded makes the job end at the offsets that the stream had when the job was submitted.
 	Bounded bool
-	// Loss and Duplicate are probabilities per message, while Ops go on.
+	// Loss and Duplicate are the probabilities that a message is lost or duplicated, until the schedule ends.
 	Loss, Duplicate float64
-	// Steady: every message takes a millisecond. Else delays are random, and messages
-	// overtake each other.
+	// Steady makes every message take one millisecond. Otherwise delays are random, and messages can be reordered.
 	Steady   bool
 	MaxSteps int
-	// Ops is the schedule: what happens to the world, by ascending time.
+	// Ops is the schedule of faults and user actions, in ascending order of time.
 	Ops []Op
 	// Heat, unless 0, makes some shards hot from the start, as the operation heat does.
 	Heat uint64
-	// Deltas: the trainer asks for what has changed, again and again.
+	// Deltas makes the trainer request deltas continuously.
 	Deltas bool
 	// Lanes above 0 makes the job one of edition 3: it merges its topic, and takes one optimizer step per round.
 	// Lanes, Round and FirstBatch are those of tidemill.TrainSpec. Round and FirstBatch need more than one lane.
@@ -49,13 +48,13 @@ type Config struct {
 type World struct {
 	cfg   Config
 	rng   *rand.Rand
-	now   int64 // virtual microseconds
+	now   int64 // current time, in virtual microseconds
 	seq   int64
 	queue events
 	steps int
 
-	log     [][]uint64        // log → row → id
-	topic   []int             // partition of the job's topic → log
+	log     [][]uint64        // id of each row, indexed by log and offset
+	topic   []int             // log number of each partition of the job's topic
 	added   []tidemill.Origin // the partitions that the topic has gained
 	broker  *broker
 	kv      *kv
@@ -66,15 +65,15 @@ type World struct {
 	records record // the assignment record
 	nodes   map[string]*node
 	names   []string
-	closing bool // the schedule is over: everything is whole again, and stays so
+	closing bool // true once the schedule has ended and all faults are permanently healed
 	closed  int64
-	heat    uint64 // which shards are hot; 0: nobody measures
-	moved   int    // shards handed over
-	based   int    // of them with what the last snapshots hold, so that the next one adds to it
-	drained int    // nodes that left in order without owning anything
-	late    int    // nodes that left in order although they did
+	heat    uint64 // seed that selects the hot shards; 0 disables load reports
+	moved   int    // number of shards moved between servers
+	based   int    // number of moved shards that kept their snapshot base, so that their next snapshot is incremental
+	drained int    // number of nodes that left gracefully after handing over all their work
+	late    int    // number of nodes that left gracefully while they still owned work
 	final   *entry
-	// processes end the code that still waits for the store.
+	// processes holds the functions that stop any code still waiting for the store.
 	processes []func()
 	err       error
 	trace     func(format string, args ...any)
@@ -99,24 +98,24 @@ func (e *events) Pop() any {
 	return x
 }
 
-// record is the assignment record in the lease store: compare-and-set by revision. Revision 0:
-// nothing was submitted yet.
+// record is the assignment record in the lease store. It is updated by compare-and-set on its revision. Revision 0
+// means that no job has been submitted yet.
 type record struct {
 	rev uint64
 	asg tidemill.Assignment
 }
 
-// node is a process. A crash makes a new incarnation; messages to an old one are lost.
+// node is a simulated process. A crash starts a new incarnation, and messages to an old incarnation are lost.
 type node struct {
 	name        string
-	role        string // w, p, t, s; or kv, log, store
+	role        string // w (worker), p (parameter server), t (trainer), s (serving), c (client), or the service kv, log or store
 	up          bool
-	gone        bool // it left for good, or never came
+	gone        bool // true if the node has left permanently or never joined
 	incarnation int
 	pausedUntil int64
 	backlog     []func()
-	offset      int64 // of its clock, in µs
-	slow        int64 // how many times longer whatever it does takes; 0 or 1: no longer
+	offset      int64 // offset of the node's clock, in µs
+	slow        int64 // factor by which the node is slowed down; 0 and 1 mean normal speed
 
 	session *session
 	worker  *workerNode
@@ -125,16 +124,16 @@ type node struct {
 	serving *servingNode
 }
 
-// id names this incarnation of the node: a process that starts again is another member.
+// id returns the member id of the node's current incarnation. A restarted process is a new member.
 func (n *node) id() string { return fmt.Sprintf("%s.%d", n.name, n.incarnation) }
 
-// clock is what time the node believes it is.
+// clock returns the time on the node's own clock.
 func (n *node) clock(w *World) int64 { return w.now + n.offset }
 
-// alive reports whether the node still holds its session lease by its own clock.
+// alive reports whether the node still holds its session lease according to its own clock.
 func (n *node) alive() bool { return n.session != nil && n.session.valid() }
 
-// member returns the node that is, or was, the member id.
+// member returns the node and the incarnation that a member id refers to.
 func (w *World) member(id string) (n *node, incarnation int) {
 	name, inc, ok := strings.Cut(id, ".")
 	n = w.nodes[name]
@@ -145,22 +144,22 @@ func (w *World) member(id string) (n *node, incarnation int) {
 	return n, incarnation
 }
 
-// Times in virtual microseconds. They keep the proportions of the real ones (3 s, 1 s, 500 ms).
+// Times in virtual microseconds. The lease times keep the proportions of the real ones (3 s, 1 s, 500 ms).
 const (
 	ms          = 1000
 	leaseTTL    = 900 * ms
 	leaseRenew  = 300 * ms
 	leaseMargin = 150 * ms
 	rpcLimit    = 300 * ms
-	delayMost   = 4 * ms
+	maxDelay    = 4 * ms
 	watchEvery  = 100 * ms
 )
 
-// services are the processes that the others stand on: leases and records, the stream, and the
-// object store.
+// services are the processes that all roles depend on: the store of leases and records, the stream, and the object
+// store.
 var services = []string{"kv", "log", "store"}
 
-// New returns a world in which nothing has happened yet.
+// New returns a World in its initial state.
 func New(cfg Config) *World {
 	w := &World{
 		cfg: cfg, heat: cfg.Heat, rng: rand.New(rand.NewPCG(cfg.Seed, 0x7469646d)), nodes: map[string]*node{}, trace: func(string, ...any) {},
@@ -198,7 +197,7 @@ func (w *World) add(role, name string) *node {
 	return n
 }
 
-// draw makes n rows: ids, some of them frequent.
+// draw generates n rows. Each row is an id, and small ids are more frequent.
 func (w *World) draw(n int) []uint64 {
 	rows := make([]uint64, n)
 	for i := range rows {
@@ -207,13 +206,13 @@ func (w *World) draw(n int) []uint64 {
 	return rows
 }
 
-// Trace makes the world tell what happens.
+// Trace sets a function that receives a line for each notable event.
 func (w *World) Trace(f func(format string, args ...any)) { w.trace = f }
 
-// say traces what a node does.
-func (w *World) say(format string, args ...any) { w.trace(format, args...) }
+// tracef adds a line to the trace.
+func (w *World) tracef(format string, args ...any) { w.trace(format, args...) }
 
-// Final returns the sum over the final values, once the job has finished.
+// Final returns a checksum of the final parameter values. It returns false if the job has not finished.
 func (w *World) Final() (uint64, bool) {
 	if w.final == nil {
 		return 0, false
@@ -259,12 +258,12 @@ func (w *World) begin() {
 	w.watch()
 }
 
-// Run simulates until the job has finished, an invariant is broken, or the steps are used up.
+// Run simulates until the job has finished, an invariant is violated, or the step limit is reached.
 func (w *World) Run() error {
 	w.begin()
 	w.run(w.over)
 	if w.err == nil && !w.over() {
-		return w.fail("nothing happens any more (%s)", w.stuck())
+		return w.fail("the simulation has stalled (%s)", w.stuck())
 	}
 	if w.err == nil {
 		w.checks.end(w)
@@ -272,8 +271,7 @@ func (w *World) Run() error {
 	return w.err
 }
 
-// run simulates until done, an invariant is broken, nothing is left to happen, or the steps are
-// used up.
+// run simulates until done returns true, an invariant is violated, no events are left, or the step limit is reached.
 func (w *World) run(done func() bool) {
 	for w.err == nil && len(w.queue) > 0 && !done() {
 		if w.steps++; w.steps > w.cfg.MaxSteps {
@@ -286,10 +284,10 @@ func (w *World) run(done func() bool) {
 	}
 }
 
-// close ends all faults, so that the job can come to its end.
+// close heals all faults, so that the job can finish.
 func (w *World) close() {
-	w.closing, w.closed, w.checks.calm = true, w.now, w.records.asg.Generation
-	w.say("everything is whole again")
+	w.closing, w.closed, w.checks.healedGeneration = true, w.now, w.records.asg.Generation
+	w.tracef("all faults are healed")
 	w.net.cuts = map[link]int{}
 	w.disk.heal()
 	for _, name := range w.names {
@@ -327,9 +325,9 @@ func (w *World) stuck() string {
 	return s
 }
 
-// over reports whether the job has come to an end that may be its end.
+// over reports whether the run has ended. It flags a failed job as a violation, unless acknowledged data was lost.
 func (w *World) over() bool {
-	// Where something acknowledged was lost, a job may wait for ever for what is not there.
+	// If acknowledged data was lost, the job may wait for it forever, so end the run after a timeout.
 	if w.lied() && w.closing && w.now > w.closed+10*leaseTTL {
 		return true
 	}
@@ -345,10 +343,10 @@ func (w *World) over() bool {
 	return false
 }
 
-// lied reports whether something that was said to be durable has been lost.
+// lied reports whether any data that was acknowledged as durable has been lost.
 func (w *World) lied() bool { return w.disk.lied || w.broker.lied }
 
-// fail ends the run: an invariant is broken.
+// fail ends the run with an invariant violation.
 func (w *World) fail(format string, args ...any) error {
 	if w.err == nil {
 		w.err = fmt.Errorf("seed %d at %d ms: "+format, append([]any{w.cfg.Seed, w.now / ms}, args...)...)
@@ -361,7 +359,8 @@ func (w *World) after(d int64, f func()) {
 	heap.Push(&w.queue, event{w.now + max(0, d), w.seq, f})
 }
 
-// on runs f at a node as it is now: not if it has crashed since, and later if it is paused.
+// on runs f on the given incarnation of a node after the delay d. f is dropped if the node has crashed by then, and
+// deferred while the node is paused.
 func (w *World) on(n *node, incarnation int, d int64, f func()) {
 	if n.slow > 1 {
 		d *= n.slow
@@ -386,13 +385,13 @@ func (w *World) start(n *node) {
 		return
 	}
 	if len(n.role) == 1 && n.role != "c" {
-		w.say("%s starts", n.name)
+		w.tracef("%s starts", n.name)
 	}
 	n.up, n.gone = true, false
 	n.pausedUntil, n.backlog = 0, nil
 	switch n.role {
 	case "w", "p", "t":
-		w.live(n)
+		w.runSession(n)
 	case "s":
 		n.serving = newServingNode(w, n)
 	case "store":
@@ -400,7 +399,7 @@ func (w *World) start(n *node) {
 	}
 }
 
-// crash stops a node at once; whatever it had not made durable is lost.
+// crash stops a node immediately. All its non-durable state is lost.
 func (w *World) crash(n *node) {
 	if !n.up {
 		return
@@ -419,11 +418,11 @@ func (w *World) crash(n *node) {
 	}
 }
 
-// wake lets a paused node go on: with whatever has come in meanwhile, in any order, since many
-// threads wake up at once.
+// wake resumes a paused node. Its queued events run in random order, because many threads wake up at once in a real
+// process.
 func (w *World) wake(n *node) {
 	if n.pausedUntil > w.now {
-		return // paused again meanwhile
+		return // the node was paused again in the meantime
 	}
 	backlog := n.backlog
 	n.backlog = nil
@@ -436,9 +435,9 @@ func (w *World) wake(n *node) {
 	}
 }
 
-// live holds a session lease and runs the node's role for as long as it is held. When it is
-// lost the role stops, and starts again as another member.
-func (w *World) live(n *node) {
+// runSession acquires a session lease and runs the node's role while the lease is held. If the lease is lost, the role
+// restarts as a new member.
+func (w *World) runSession(n *node) {
 	s := &session{w: w, n: n, key: "members." + n.id(), value: n.id()}
 	s.held = func() {
 		switch n.role {
@@ -450,20 +449,20 @@ func (w *World) live(n *node) {
 			n.trainer = newTrainerNode(w, n)
 			n.trainer.elect()
 		}
-		w.tell(n)
+		w.sendAssignment(n)
 	}
 	s.lost = func() {
-		w.say("%s has lost its session", n.id())
+		w.tracef("%s has lost its session", n.id())
 		n.incarnation++
 		n.backlog = nil
 		n.worker, n.ps, n.trainer = nil, nil, nil
-		w.live(n)
+		w.runSession(n)
 	}
 	n.session = s
 	s.acquire()
 }
 
-// up lists the nodes of a role that run, by name.
+// roles returns the running nodes of a role, in the order in which they were added.
 func (w *World) roles(role string) []*node {
 	var out []*node
 	for _, name := range w.names {
@@ -474,20 +473,20 @@ func (w *World) roles(role string) []*node {
 	return out
 }
 
-// delay is how long a message takes.
+// delay returns the transit time of a message.
 func (w *World) delay() int64 {
 	if w.cfg.Steady {
 		return ms
 	}
-	return 20 + w.rng.Int64N(delayMost)
+	return 20 + w.rng.Int64N(maxDelay)
 }
 
-// sortedKeys returns a map's keys in order, so that nothing depends on the order of a map.
+// sortedKeys returns a map's keys in ascending order, so that the simulation does not depend on map iteration order.
 func sortedKeys[K int | int64 | uint64 | string, V any](m map[K]V) []K {
 	return slices.Sorted(maps.Keys(m))
 }
 
-// Close frees what the world holds.
+// Close releases the World's resources.
 func (w *World) Close() {
 	for _, stop := range w.processes {
 		stop()

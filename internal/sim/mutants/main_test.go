@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestReplacementsFit finds out at once, without building anything, when the table no longer
-// fits the source.
+// TestReplacementsFit checks that every replacement in the table still matches the source. It builds nothing, so it is
+// fast.
 func TestReplacementsFit(t *testing.T) {
 	root, err := moduleRoot()
 	if err != nil {

@@ -1,16 +1,16 @@
 package main
 
-// mutant is a deliberately broken variant of the product: small exact replacements in its
-// source, and what must notice.
+// mutant is a deliberately broken variant of the product. It consists of small, exact source replacements, and selects
+// the test that must detect them.
 type mutant struct {
 	name  string
 	edits []edit
-	args  []string // select the schedules, or with roles the test
-	// roles: what is broken lies outside the cores, and whole roles must notice.
+	args  []string // flags that select the schedules, or the test if roles is set
+	// roles is true if the broken code is outside the cores, so that only the tests of package roles can detect it.
 	roles bool
 }
 
-// edit replaces old, which must occur exactly once in file, by new.
+// edit replaces old with new in file. old must occur there exactly once.
 type edit struct {
 	file, old, new string
 }
@@ -41,7 +41,8 @@ var mutants = []mutant{
 	{"no generation check", []edit{
 		{"ps/core/core.go", `	case ev.Generation < c.generation:`, `	case false:`},
 		{"ps/core/core.go", `	case ev.Generation > c.generation:`, `	case false && ev.ID > 0:`},
-		// A map of shards belongs to a generation: its check hides the lack of the other.
+		// Also disable the check of the shard routes. Routes belong to a generation, so that check would mask the
+		// missing one.
 		{"ps/core/core.go", `	case ev.Routes < c.routes:`, `	case false && ev.ID > 1:`},
 		{"ps/core/core.go", `	case ev.Routes > c.routes:`, `	case false && ev.ID > 2:`}}, nil, false},
 	{"manifest before blobs", []edit{{"trainer/core/core.go",
@@ -75,7 +76,8 @@ var mutants = []mutant{
 					c.held[i] = ev.Held
 				}
 				c.join()`}}, []string{"-closer", "w"}, false},
-	// It needs a commit that is delayed past a rewind, which only about one schedule in a hundred has.
+	// Catching this variant needs a commit that is delayed past a rewind. Only about one schedule in a hundred has
+	// that.
 	{"rewind without fence record", []edit{
 		{"internal/snapshot/manifest.go", `	return c.Append(ctx, m.Number, data)`,
 			`	if m.Fence != nil {
@@ -200,5 +202,5 @@ var mutants = []mutant{
 // gateTest selects the test that runs the default gate.
 var gateTest = []string{"-test.run", "TestGateUnderFaults"}
 
-// quick are the variants that CI proves each time.
+// quick lists the variants that CI tests on every run.
 var quick = []string{"acknowledge before apply", "successor without fence", "commit without all parts", "optimizer step per push"}

@@ -25,41 +25,41 @@ import (
 	"github.com/tidemill/tidemill/worker"
 )
 
-// cluster is processes over in-memory services.
+// cluster is a set of simulated processes that share in-memory services.
 type cluster struct {
 	t        *testing.T
-	schedule string // which one is played
+	schedule string // description of the running schedule, for failure messages
 	records  *lease.Mem
 	sessions *lease.Mem
 	stream   *mem.Stream
 	store    *store
-	bucket   *blob.Bucket // store as the roles see it
+	bucket   *blob.Bucket // the roles' handle to store
 	log      *slog.Logger
-	inject   *injector // nil: none
+	inject   *injector // injects errors into calls; nil if the test injects none
 
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	rng   *rand.Rand
 	loss  float64
-	lives map[string]*life // by member
+	lives map[string]*life // running incarnations, by member id
 	procs []*process
 }
 
-// process is a name under which one role runs, one life after the other.
+// process is a named process with one role. It runs one incarnation (life) after another.
 type process struct {
 	c        *cluster
 	name     string
-	role     string // worker, ps, trainer, serving
+	role     string // worker, ps, trainer or serving
 	dead     atomic.Bool
-	records  *storeWay
-	sessions *storeWay
+	records  *storeConn
+	sessions *storeConn
 	stop     context.CancelFunc
 	done     chan struct{}
 	serving  atomic.Pointer[serving.Server]
 }
 
-// life is a role for as long as a session lease is held.
+// life is one incarnation of a role. It lasts as long as its session lease is held.
 type life struct {
-	ctx     context.Context // ends with it
+	ctx     context.Context // cancelled when the incarnation ends
 	member  tidemill.Member
 	ps      *ps.Server
 	trainer *trainer.Trainer
@@ -87,14 +87,14 @@ func newCluster(t *testing.T, seed uint64) *cluster {
 	return c
 }
 
-// stop ends all processes, in order.
+// stop shuts down all processes gracefully.
 func (c *cluster) stop() {
 	for _, p := range c.procs {
 		p.end()
 	}
 }
 
-// close closes what they stand on.
+// close closes the shared in-memory services.
 func (c *cluster) close() {
 	c.records.Close()
 	c.sessions.Close()
@@ -102,7 +102,7 @@ func (c *cluster) close() {
 	c.bucket.Close()
 }
 
-// delay is how long a message takes.
+// delay returns a random transit time for a message.
 func (c *cluster) delay() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,8 +115,8 @@ func (c *cluster) lost() bool {
 	return c.loss > 0 && c.rng.Float64() < c.loss
 }
 
-// heads tosses a coin.
-func (c *cluster) heads() bool {
+// coinFlip returns true or false with equal probability.
+func (c *cluster) coinFlip() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.rng.IntN(2) == 0
@@ -128,18 +128,18 @@ func (c *cluster) setLoss(p float64) {
 	c.mu.Unlock()
 }
 
-// add makes a process, which does not run yet.
+// add creates a process without starting it.
 func (c *cluster) add(name, role string) *process {
 	p := &process{c: c, name: name, role: role}
 	c.procs = append(c.procs, p)
 	return p
 }
 
-// start runs the process until it is ended or crashes.
+// start runs the process in the background until it is stopped or crashes.
 func (p *process) start() {
 	ctx, stop := context.WithCancel(context.Background())
 	p.dead.Store(false)
-	p.records, p.sessions = &storeWay{Store: p.c.records, c: p.c, from: p}, &storeWay{Store: p.c.sessions, c: p.c, from: p}
+	p.records, p.sessions = &storeConn{Store: p.c.records, c: p.c, from: p}, &storeConn{Store: p.c.sessions, c: p.c, from: p}
 	p.stop, p.done = stop, make(chan struct{})
 	go func() {
 		defer close(p.done)
@@ -152,7 +152,7 @@ func (p *process) start() {
 	}()
 }
 
-// end stops the process in order.
+// end shuts the process down gracefully.
 func (p *process) end() {
 	if p.stop != nil {
 		p.stop()
@@ -161,7 +161,7 @@ func (p *process) end() {
 	}
 }
 
-// crash ends it at once: nothing that it still does reaches anybody, and its leases run out.
+// crash ends the process immediately. Its remaining calls are dropped, and its leases expire.
 func (p *process) crash() {
 	p.dead.Store(true)
 	p.end()
@@ -206,7 +206,7 @@ func (p *process) live(ctx context.Context) {
 	<-over
 }
 
-// serve answers predictions until ctx ends; whoever serves needs no lease.
+// serve answers prediction requests until ctx ends. A replica needs no lease.
 func (p *process) serve(ctx context.Context) {
 	s, err := serving.New(serving.Config{
 		Store: p.c.bucket, Models: []string{jobName}, Logger: p.c.log.With("of", p.name),
@@ -219,7 +219,7 @@ func (p *process) serve(ctx context.Context) {
 	_ = s.Run(ctx)
 }
 
-// run runs the role of a life until it ends.
+// run runs the role for one incarnation, until that ends.
 func (p *process) run(l *life, s *lease.Session) {
 	c := p.c
 	psOf := func(_ context.Context, m tidemill.Member) (wire.PS, error) {
@@ -227,7 +227,7 @@ func (p *process) run(l *life, s *lease.Session) {
 		if to == nil || to.ps == nil {
 			return nil, fmt.Errorf("member %q: %w", m.ID, errUnreachable)
 		}
-		return psWay{c, p, to}, nil
+		return psConn{c, p, to}, nil
 	}
 	var roles sync.WaitGroup
 	var in chan tidemill.Assignment
@@ -245,15 +245,16 @@ func (p *process) run(l *life, s *lease.Session) {
 				if to == nil || to.trainer == nil {
 					return nil, fmt.Errorf("member %q: %w", m.ID, errUnreachable)
 				}
-				return trainerWay{c, p, to}, nil
+				return trainerConn{c, p, to}, nil
 			},
 		})
 		roles.Go(func() { _ = w.Run(l.ctx, in) })
 	case "trainer":
-		// As in a node, whoever trains also judges.
+		// As in a real node, every trainer also runs a judge.
 		j := judge.New(judge.Config{
 			Member: l.member, Records: p.records, Sessions: p.sessions, Bucket: c.bucket, Source: c.stream, Logger: c.log.With("of", l.member.ID),
-			Peer: func(context.Context, tidemill.Member) (judge.Hand, error) { return nil, errUnreachable }, // nobody gives orders by hand
+			// these tests issue no manual promotions or rollbacks
+			Peer: func(context.Context, tidemill.Member) (judge.Hand, error) { return nil, errUnreachable },
 		})
 		l.trainer = trainer.New(trainer.Config{
 			Judge:  j,
@@ -275,7 +276,7 @@ func (p *process) run(l *life, s *lease.Session) {
 	roles.Wait()
 }
 
-// feed follows the records until ctx ends.
+// feed watches the job records and sends them to in, until ctx ends.
 func (p *process) feed(ctx context.Context, in chan<- tidemill.Assignment) {
 	entries, err := p.records.Watch(ctx, wire.JobPrefix)
 	if err != nil {
@@ -299,7 +300,7 @@ func (c *cluster) life(member string) *life {
 	return c.lives[member]
 }
 
-// leader returns what answers about jobs beside a trainer that believes that it leads; nil: none does.
+// leader returns the job service of a trainer that considers itself the leader, or nil if there is none.
 func (c *cluster) leader() *jobs.Service {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,21 +1,21 @@
-// Package roles runs whole roles under a fake clock: real trainers, workers, parameter servers and
-// serving replicas, with their goroutines, timers, queues and retries, in one testing/synctest bubble.
+// Package roles tests complete roles under a fake clock. It runs real trainers, workers, parameter servers and serving
+// replicas, with their goroutines, timers, queues and retries, in one testing/synctest bubble.
 //
-// Beneath them are the in-process twins: lease stores, stream and object store in memory, and
-// calls that go straight to the other role through a transport that delays and loses them. A
-// process crashes (nothing that it says or is told arrives any more, and its leases run out),
-// starts again, is cut off from the lease stores, or has its lease taken; a predecessor's late
-// writes arrive. The object store is slow, full, fails with and without having done what it was asked,
-// and in one seed of three says that writes are durable which a power cut then loses or tears.
+// The lease stores, the stream and the object store are their in-memory implementations. Calls go directly to the other
+// role, through a transport that delays and loses them. The tests inject these faults:
+//   - A process crashes, so that its messages stop and its leases expire, and later restarts.
+//   - A process is cut off from the lease stores, or its lease is revoked.
+//   - A former leader's writes arrive late.
+//   - The object store is slow or full, or reports errors whether or not it has carried out the request.
+//   - For one seed in three, the object store acknowledges writes that a power cut then loses or truncates.
 //
-// Where [github.com/tidemill/tidemill/internal/sim] replays every step of the cores from a seed,
-// here the seed gives the schedule, and the runtime the interleaving. What is checked is the
-// same from outside: every committed snapshot counts each row below its cut once, the job ends,
-// at staleness 0 with the same bits whatever happened, and every replica serves its last version, and
-// never one that was not published. Where the store has lost what it had acknowledged, the job may
-// fail instead, if it says that something stored is corrupt.
+// Unlike in [github.com/tidemill/tidemill/internal/sim], the seed determines only the fault schedule, and the Go
+// runtime determines the interleaving. The invariants are the same. Every committed snapshot counts each row below its
+// cut once. The job finishes, at staleness 0 with the same bits under any faults. Every replica ends up serving the
+// job's last version, and never serves an unpublished one. If the store has lost acknowledged data, the job may fail
+// instead, provided that it reports the corruption.
 //
-// TestGateUnderFaults runs the default gate on a live stream whose label changes its meaning, beside a worse rival.
+// TestGateUnderFaults runs the default gate, with a worse rival, on a live stream whose label changes its meaning.
 //
 // TestScale runs the same roles without faults, on up to a thousand nodes, and counts their messages.
 package roles

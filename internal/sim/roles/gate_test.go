@@ -38,15 +38,15 @@ train: {batch: 16, lanes: 1, snapshot: {every: 3s}}
 %s
 `
 
-// feeder appends rows whose label is the parity of their id, with one label in ten wrong.
+// feeder appends rows whose label is the parity of their id. One label in ten is flipped.
 type feeder struct {
 	t     *testing.T
 	topic source.Topic
 	rng   *rand.Rand
-	odd   int64 // the label of odd ids
+	odd   int64 // the label that rows with odd ids get
 }
 
-// feed appends 40 rows a second for a while.
+// feed appends 40 rows per second for the given time.
 func (f *feeder) feed(ctx context.Context, lasts time.Duration) {
 	for end := time.Now().Add(lasts); time.Now().Before(end) && retry.Sleep(ctx, 500*time.Millisecond); {
 		p := f.rng.IntN(partitions)
@@ -116,13 +116,13 @@ func playGate(t *testing.T, seed uint64) {
 		f.odd = 1
 		f.feed(faulty, time.Hour)
 	})
-	told := c.faults(t, false)
+	faultLog := c.faults(t, false)
 	stop()
 	feeding.Wait()
 
 	f.feed(ctx, 15*time.Second)
 	for i := 0; !c.newestServes(); i++ {
-		if i == 300 { // an anchor with the true probabilities gives way slowly, by the slack of 2 % of its loss
+		if i == 300 { // allow a long time: an anchor with the true probabilities is replaced only through the slack of 2 % of its loss
 			rec, err := registry.Serving(ctx, c.store.in, jobName)
 			c.errorf("the newest version does not serve: %+v, %v", rec, err)
 			break
@@ -132,7 +132,7 @@ func playGate(t *testing.T, seed uint64) {
 	c.stop()
 	c.auditGate()
 	if t.Failed() {
-		t.Errorf("seed %d, after %v", seed, told)
+		t.Errorf("seed %d, after %v", seed, faultLog)
 	}
 }
 
@@ -152,7 +152,8 @@ func (c *cluster) auditGate() {
 	versions, err := registry.ListVersions(ctx, b, jobName)
 	c.excused(err)
 	decisions := map[int64][]tidemill.Decision{}
-	uncounted := map[int64]bool{} // rows below the counted cut that are in no account: those from before the first version
+	// The rows before the first version are never scored. Every decision must omit the same number of rows.
+	uncounted := map[int64]bool{}
 	for _, n := range versions {
 		if decisions[n], err = registry.ReadDecisions(ctx, b, jobName, n); !errors.Is(err, tidemill.ErrNotFound) {
 			c.excused(err)

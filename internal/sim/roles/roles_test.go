@@ -28,14 +28,14 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// The job counts: under Huber's loss with delta 1 and labels beyond every prediction, each row's
-// gradient is −1/batch, and plain SGD with a rate of batch adds exactly 1 to the weight of its id
-// and to the bias. Beside that it remembers every row: the pages of a partition count the rows below the cut.
+// The job counts rows. With Huber loss, delta 1 and labels above every prediction, each row's gradient is −1/batch.
+// Plain SGD with a learning rate of batch then adds exactly 1 to the weight of the row's id and to the bias. The job
+// also has a windowed aggregate over all rows, so the pages of each partition count its rows below the cut.
 const (
 	jobName    = "counts"
 	batch      = 8
 	partitions = 3
-	rows       = 60 * batch // in each partition
+	rows       = 60 * batch // rows per partition
 	keys       = 50
 )
 
@@ -46,7 +46,7 @@ func idOf(partition, offset int) int64 {
 	return int64(tidemill.Mix(uint64(partition)<<32+uint64(offset)) % keys)
 }
 
-// fill makes the topic and returns its rows.
+// fill creates and fills the topic, and returns its rows.
 func (c *cluster) fill() []arrow.RecordBatch {
 	topic, err := c.stream.Create(context.Background(), jobName, partitions, schema)
 	if err != nil {
@@ -72,8 +72,8 @@ func (c *cluster) fill() []arrow.RecordBatch {
 	return out
 }
 
-// lanesJob is the job of edition 3. That edition standardizes labels, so the weights are no counts. Its snapshots are checked by
-// their examples and ids, and at staleness 0 by the final digest.
+// lanesJob is the job of edition 3. That edition standardizes labels, so the weights are not counts. Its snapshots are
+// checked by their examples and ids, and at staleness 0 by the final digest.
 const lanesJob = `
 model: %s
 rules: 3
@@ -86,7 +86,7 @@ train: {batch: %d, lanes: %d, linger: 1h, staleness: %d, until_end: true, snapsh
 gate: {mode: off}
 `
 
-// submit asks whoever leads for the job until it is there.
+// submit submits the job to the current leader, retrying until the job exists.
 func (c *cluster) submit(staleness, lanes int) {
 	text := fmt.Sprintf(`
 model: %s
@@ -120,13 +120,13 @@ gate: {mode: off}
 	c.t.Fatal("the job could not be submitted")
 }
 
-// errorf reports what is wrong, and in which schedule.
+// errorf reports a test failure, prefixed with the schedule.
 func (c *cluster) errorf(format string, args ...any) {
 	c.t.Helper()
 	c.t.Errorf(c.schedule+": "+format, args...)
 }
 
-// record reads the job's record as it is.
+// record returns the job's current record and its revision.
 func (c *cluster) record() (a tidemill.Assignment, revision uint64) {
 	e, err := c.records.Get(context.Background(), wire.JobPrefix+jobName)
 	if err == nil {
@@ -138,7 +138,8 @@ func (c *cluster) record() (a tidemill.Assignment, revision uint64) {
 	return a, e.Revision
 }
 
-// finished waits for the job's end, for five minutes of the bubble's time.
+// finished waits for the job to end, for at most five minutes of fake time. It reports whether the job finished
+// successfully.
 func (c *cluster) finished() bool {
 	for range 3000 {
 		a, _ := c.record()
@@ -146,7 +147,8 @@ func (c *cluster) finished() bool {
 		case tidemill.JobFinished:
 			return true
 		case tidemill.JobFailed:
-			// Where the store has lost what it had acknowledged, that is what has to be said.
+			// The job may fail only if the store has lost acknowledged data, and its reason must then report
+			// corruption.
 			if !c.store.hasLied() || !strings.Contains(a.Reason, tidemill.ErrCorrupt.Error()) {
 				c.errorf("the job failed: %s", a.Reason)
 			}
@@ -159,12 +161,12 @@ func (c *cluster) finished() bool {
 	return false
 }
 
-// counts is a snapshot's state.
+// counts holds the state read from a snapshot.
 type counts struct {
 	layout snapshot.Layout
 	rows   map[uint64]float32
 	bias   float32
-	pages  tidemill.Cut // rows remembered, by partition
+	pages  tidemill.Cut // number of rows in the windowed aggregate, by partition
 }
 
 func (s *counts) Rows(_, table int, ids []uint64, values []float32) error {
@@ -191,8 +193,8 @@ func (s *counts) Block(_ int, b snapshot.Block) error {
 
 func (s *counts) Aux(int, string, []byte) error { return nil }
 
-// audit counts every snapshot that is still whole, and returns the last one; nil where the store has
-// damaged a record.
+// audit checks the counts of every complete snapshot, and returns the last one. It returns nil if the store has damaged
+// a record.
 func (c *cluster) audit(log []arrow.RecordBatch) *snapshot.Manifest {
 	ctx := context.Background()
 	chain, err := snapshot.Snapshots(c.store.in, jobName)
@@ -232,8 +234,8 @@ func (c *cluster) audit(log []arrow.RecordBatch) *snapshot.Manifest {
 	return last
 }
 
-// excused reports whether there is an error; it is to be damage that the store has done, or the
-// test fails.
+// excused reports whether err is not nil. It fails the test unless the error is corruption caused by the store's lost
+// writes.
 func (c *cluster) excused(err error) bool {
 	if err != nil && !(c.store.hasLied() && errors.Is(err, tidemill.ErrCorrupt)) {
 		c.errorf("%v", err)
@@ -241,7 +243,7 @@ func (c *cluster) excused(err error) bool {
 	return err != nil
 }
 
-// below counts the ids of the rows below a cut.
+// below returns how often each id occurs in the rows below a cut.
 func (c *cluster) below(s *tidemill.Spec, cut tidemill.Cut, log []arrow.RecordBatch) map[uint64]float32 {
 	compiled, err := model.Compile(s, schema)
 	if err != nil {
@@ -290,7 +292,7 @@ func (c *cluster) count(m *snapshot.Manifest, log []arrow.RecordBatch) {
 	}
 }
 
-// serves looks at what a replica has begun to serve: nothing that was not published.
+// serves checks that the version that a replica has begun to serve was published.
 func (c *cluster) serves(by string, version int64) {
 	chain, err := registry.Champions(c.store.in, jobName)
 	if err != nil {
@@ -309,7 +311,7 @@ func (c *cluster) serves(by string, version int64) {
 	c.errorf("%s serves version %d, which was never published", by, version)
 }
 
-// served waits until every replica serves what the job has ended with, and counts it.
+// served waits until every replica serves the job's final version, and checks that version's counts.
 func (c *cluster) served(log []arrow.RecordBatch) {
 	ctx := context.Background()
 	chain, err := snapshot.Snapshots(c.store.in, jobName)
@@ -333,7 +335,7 @@ func (c *cluster) served(log []arrow.RecordBatch) {
 		last = numbers[len(numbers)-1]
 		files, err := snapshot.ReadVersion(ctx, c.store.in, jobName, last)
 		if errors.Is(err, tidemill.ErrNotFound) {
-			continue // it is being written
+			continue // the version is still being written
 		}
 		if c.excused(err) {
 			return
@@ -346,7 +348,7 @@ func (c *cluster) served(log []arrow.RecordBatch) {
 			got[id] = files.Tables[0].Weights[i]
 		}
 		if want := c.below(&files.Spec, files.Version.Cut, log); !sameIDs(got, want) || files.Spec.Train.Lanes == 0 && !maps.Equal(got, want) {
-			c.errorf("version %d at %v does not count what is below its cut", last, files.Version.Cut)
+			c.errorf("version %d at %v does not count the rows below its cut", last, files.Version.Cut)
 		}
 		return
 	}
@@ -367,8 +369,8 @@ var (
 	from      = flag.Uint64("seed", 1, "the first seed")
 )
 
-// TestRolesUnderFaults runs each job under no faults and under random schedules of them. All
-// in one bubble, since pools of requests outlive a job.
+// TestRolesUnderFaults runs each job without faults and under random fault schedules. All runs share one synctest
+// bubble, because pooled requests outlive a job.
 func TestRolesUnderFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, job := range []struct{ staleness, lanes int }{{0, 0}, {2, 0}, {-1, 0}, {0, 4}, {2, 2}} {
@@ -380,7 +382,7 @@ func TestRolesUnderFaults(t *testing.T) {
 					return
 				}
 				if m == nil {
-					continue // the store has lost what it had acknowledged, and the job has said so
+					continue // the store has lost acknowledged data, and the job has reported it
 				}
 				if m.Cut.Rows() != rows*partitions {
 					t.Errorf("seed %d, staleness %d: the job ended at %v", seed, staleness, m.Cut)
@@ -415,9 +417,9 @@ func play(t *testing.T, seed uint64, staleness, lanes int, faults bool) *snapsho
 		c.add(fmt.Sprintf("s%d", i+1), "serving").start()
 	}
 	c.submit(staleness, lanes)
-	var told []string
+	var faultLog []string
 	if faults {
-		told = c.faults(t, seed%3 == 0)
+		faultLog = c.faults(t, seed%3 == 0)
 	}
 	finished := c.finished()
 	if finished {
@@ -427,9 +429,9 @@ func play(t *testing.T, seed uint64, staleness, lanes int, faults bool) *snapsho
 	a, _ := c.record()
 	last := c.audit(log)
 	c.close()
-	c.log.Info("over", "seed", seed, "staleness", staleness, "took", time.Since(began), "generation", a.Generation, "faults", len(told))
+	c.log.Info("over", "seed", seed, "staleness", staleness, "took", time.Since(began), "generation", a.Generation, "faults", len(faultLog))
 	if t.Failed() {
-		t.Errorf("seed %d, staleness %d, after %v", seed, staleness, told)
+		t.Errorf("seed %d, staleness %d, after %v", seed, staleness, faultLog)
 	}
 	if !finished || last != nil && last.Cut.Rows() != rows*partitions && c.store.hasLied() {
 		return nil

@@ -43,9 +43,9 @@ var sizes = flag.String("nodes", "", "cluster sizes for which TestScale prints a
 
 // The work grows with the cluster: there is one job for each node.
 const (
-	scalePartitions = 10 // of a job
+	scalePartitions = 10 // partitions per job
 	scaleShards     = 4
-	scaleRounds     = 4 // that each job trains
+	scaleRounds     = 4 // rounds that each job trains
 	scaleIdle       = 30 * time.Second
 )
 
@@ -77,7 +77,7 @@ func TestScale(t *testing.T) {
 	})
 }
 
-// scale is a cluster whose roles call each other directly, and what was measured of it.
+// scale is a cluster whose roles call each other directly, together with its measurements.
 type scale struct {
 	t                 *testing.T
 	records, sessions *countedStore
@@ -85,13 +85,13 @@ type scale struct {
 	bucket            *blob.Bucket
 	log               *slog.Logger
 	trainer           *trainer.Trainer
-	servers           map[string]*ps.Server // complete before any node runs
+	servers           map[string]*ps.Server // parameter servers by member id; filled before any node runs
 	nodes             sync.WaitGroup
 
 	training traffic      // pulls, pushes, reports and grants
-	links    atomic.Int64 // opened from workers to the trainer
-	trained  atomic.Int64 // rows
-	busiest  int          // partitions of the worker that has most
+	links    atomic.Int64 // number of links opened from workers to the trainer
+	trained  atomic.Int64 // number of rows trained
+	busiest  int          // largest number of partitions that any worker owns
 	cpu      []time.Duration
 	memory   uint64 // bytes of live heap and stacks
 }
@@ -132,7 +132,7 @@ func runScale(t *testing.T, n int) *scale {
 	return s
 }
 
-// cpuTime is the processor time of this process, which the fake clock does not change.
+// cpuTime returns the real CPU time of this process, which the fake clock does not affect.
 func cpuTime(t *testing.T) time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -157,7 +157,7 @@ func (s *scale) join(ctx context.Context, n int) *jobs.Service {
 	}
 	s.start(ctx, lead, "trainer", func(ctx context.Context, in <-chan tidemill.Assignment) error {
 		s.nodes.Go(func() { _ = s.trainer.Run(ctx) })
-		for range in { // a node decodes them to check that it reaches the job's servers
+		for range in { // drain the records; a real node decodes them to check that it can reach the job's servers
 		}
 		return nil
 	})
@@ -257,7 +257,7 @@ func (s *scale) train(ctx context.Context, n int) {
 	}
 }
 
-// placement finds the worker with most partitions.
+// placement records the largest number of partitions that any worker owns.
 func (s *scale) placement(ctx context.Context) {
 	all, err := s.records.Store.List(ctx, wire.JobPrefix)
 	if err != nil {

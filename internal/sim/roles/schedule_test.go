@@ -13,14 +13,13 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// faults lets things happen to the cluster for a while, and makes everything whole again. It
-// returns what happened. lies: the object store says of some writes that they are durable, and a
-// power cut shows that they are not.
-func (c *cluster) faults(t *testing.T, lies bool) (told []string) {
+// faults injects random faults into the cluster for a while, heals them, and returns a log of them. If lies is true,
+// the object store acknowledges some writes that a later power cut loses.
+func (c *cluster) faults(t *testing.T, lies bool) (faultLog []string) {
 	began, ctx := time.Now(), context.Background()
-	say := func(format string, args ...any) {
-		told = append(told, fmt.Sprintf("%d ms: ", time.Since(began).Milliseconds())+fmt.Sprintf(format, args...))
-		c.log.Info("—", "fault", told[len(told)-1])
+	logf := func(format string, args ...any) {
+		faultLog = append(faultLog, fmt.Sprintf("%d ms: ", time.Since(began).Milliseconds())+fmt.Sprintf(format, args...))
+		c.log.Info("—", "fault", faultLog[len(faultLog)-1])
 	}
 	number := func(n int) int {
 		c.mu.Lock()
@@ -33,7 +32,7 @@ func (c *cluster) faults(t *testing.T, lies bool) (told []string) {
 			break
 		}
 		p := c.procs[number(len(c.procs))]
-		// disk lets a fault of the store last for a while.
+		// disk turns a store fault on for a random time.
 		disk := func(fault *bool) {
 			c.store.set(func() { *fault = true })
 			retry.Sleep(ctx, time.Duration(200+number(3000))*time.Millisecond)
@@ -41,59 +40,59 @@ func (c *cluster) faults(t *testing.T, lies bool) (told []string) {
 		}
 		switch number(12) {
 		case 0, 1:
-			say("crash %s", p.name)
+			logf("crash %s", p.name)
 			p.crash()
 			retry.Sleep(ctx, time.Duration(number(4000))*time.Millisecond)
 			p.start()
 		case 2:
-			say("%s goes and comes back", p.name)
+			logf("%s goes and comes back", p.name)
 			p.end()
 			p.start()
 		case 3:
-			say("cut %s off from the lease stores", p.name)
+			logf("cut %s off from the lease stores", p.name)
 			p.records.cut.Store(true)
 			p.sessions.cut.Store(true)
 			retry.Sleep(ctx, time.Duration(500+number(4000))*time.Millisecond)
 			p.records.cut.Store(false)
 			p.sessions.cut.Store(false)
 		case 4:
-			say("storm")
+			logf("storm")
 			c.setLoss(0.1)
 			retry.Sleep(ctx, time.Duration(200+number(1500))*time.Millisecond)
 			c.setLoss(0)
 		case 5:
-			say("a predecessor's fence record arrives")
+			logf("a predecessor's fence record arrives")
 			c.excused(c.lateFence(ctx))
 		case 6:
-			say("a predecessor's assignment arrives")
+			logf("a predecessor's assignment arrives")
 			if err := c.lateAssignment(ctx); err != nil {
 				t.Error(err)
 			}
 		case 7:
-			say("rows are read that nobody changes")
+			logf("rows are read that nobody changes")
 			c.peek(ctx, number)
 		case 8:
-			say("the store is slow")
+			logf("the store is slow")
 			disk(&c.store.slow)
 		case 9:
-			say("the store is full")
+			logf("the store is full")
 			disk(&c.store.full)
 		case 10:
-			say("the store fails")
+			logf("the store fails")
 			disk(&c.store.failing)
 		case 11:
 			if !lies {
 				continue
 			}
-			say("the store lies, and loses its power")
+			logf("the store lies, and loses its power")
 			disk(&c.store.lying)
 			c.store.powerCut(number)
 		}
 	}
-	return told
+	return faultLog
 }
 
-// peek pulls rows that are in no table, as a worker does that reads ahead and dies.
+// peek pulls rows that exist in no table, like a worker that prefetches and then dies.
 func (c *cluster) peek(ctx context.Context, number func(int) int) {
 	a, _ := c.record()
 	for p, owner := range a.Partitions {
@@ -102,7 +101,7 @@ func (c *cluster) peek(ctx context.Context, number func(int) int) {
 			if to == nil || to.ctx.Err() != nil {
 				continue
 			}
-			pctx, stop := context.WithTimeout(ctx, patience)
+			pctx, stop := context.WithTimeout(ctx, callTimeout)
 			st, err := to.ps.Status(pctx, jobName)
 			if err == nil {
 				var ids []uint64
@@ -112,7 +111,7 @@ func (c *cluster) peek(ctx context.Context, number func(int) int) {
 						ids = append(ids, x)
 					}
 				}
-				// Whether it is served depends on what goes on.
+				// The pull may or may not be served, depending on the job's state.
 				_ = to.ps.Pull(pctx, &wire.PullRequest{
 					Header: wire.Header{Job: jobName, Generation: a.Generation, Partition: p, Epoch: owner.Epoch, Round: st.Round + 1, Routes: a.Routes()},
 					IDs:    [][]uint64{ids},
@@ -123,7 +122,7 @@ func (c *cluster) peek(ctx context.Context, number func(int) int) {
 	}
 }
 
-// lateFence appends a fence record to the chain, as a leader that was paused before it did.
+// lateFence appends a fence record to the chain, like a former leader that was paused just before writing it.
 func (c *cluster) lateFence(ctx context.Context) error {
 	chain, err := snapshot.Snapshots(c.store.in, jobName)
 	if err != nil {
@@ -147,7 +146,7 @@ func (c *cluster) lateFence(ctx context.Context) error {
 	})
 }
 
-// lateAssignment writes the record as it is once more, in the name of a leader that is gone.
+// lateAssignment rewrites the current record on behalf of a leader that no longer exists.
 func (c *cluster) lateAssignment(ctx context.Context) error {
 	a, at := c.record()
 	if a.State != tidemill.JobRunning {

@@ -18,42 +18,42 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// store is the object store: a driver over one in memory, whose accesses take time, fail, and are
-// said to have been carried out when they were not.
+// store is a fault-injecting driver over an in-memory object store. Its accesses take time and can fail, and it can
+// acknowledge writes that are not durable.
 type store struct {
 	in *blob.Bucket
 	c  *cluster
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	slow    bool
-	full    bool     // writes are refused
-	failing bool     // half of all accesses fail, and half of those are carried out
-	lying   bool     // what is written is lost with the next power cut
-	unsafe  []string // what was written so
-	lied    bool     // some of it was lost
+	full    bool     // true while writes are refused
+	failing bool     // true while half of all accesses return an error; half of those still take effect
+	lying   bool     // true while writes are acknowledged without being durable
+	unsafe  []string // names of the objects written while lying was set
+	lied    bool     // true once a power cut has lost some of the unsafe objects
 }
 
 func newStore(c *cluster) *store { return &store{in: memblob.OpenBucket(nil), c: c} }
 
-// set changes which faults are on.
+// set calls f, which turns faults on or off, with mu held.
 func (s *store) set(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
 }
 
-// powerCut loses or tears what was not durable, but for what is there by luck.
+// powerCut deletes, truncates or keeps each non-durable object at random.
 func (s *store) powerCut(number func(int) int) {
 	s.mu.Lock()
 	lost := s.unsafe
 	s.unsafe = nil
 	s.lied = s.lied || len(lost) > 0
 	s.mu.Unlock()
-	slices.Sort(lost) // several writers add to it
+	slices.Sort(lost) // sort for a deterministic order, because several writers append to the list
 	for _, name := range slices.Compact(lost) {
 		data, err := s.in.ReadAll(context.Background(), name)
 		if err != nil {
-			continue // deleted meanwhile
+			continue // the object was deleted in the meantime
 		}
 		switch number(3) {
 		case 0:
@@ -73,7 +73,7 @@ func (s *store) hasLied() bool {
 	return s.lied
 }
 
-// access carries out f, or what becomes of it.
+// access runs f subject to the active faults, which can delay it, skip it or make it report an error.
 func (s *store) access(ctx context.Context, name string, writes bool, f func() error) error {
 	d := s.c.delay() / 4
 	s.mu.Lock()
@@ -86,12 +86,12 @@ func (s *store) access(ctx context.Context, name string, writes bool, f func() e
 		return err
 	}
 	s.mu.Lock()
-	full, failing, lying := s.full && writes, s.failing && s.c.heads(), s.lying && writes
+	full, failing, lying := s.full && writes, s.failing && s.c.coinFlip(), s.lying && writes
 	s.mu.Unlock()
 	switch {
 	case full:
 		return fmt.Errorf("write %s: %w", name, tidemill.ErrFull)
-	case failing && s.c.heads():
+	case failing && s.c.coinFlip():
 		return fmt.Errorf("%s: input/output error: %w", name, tidemill.ErrUnavailable)
 	}
 	err := f()

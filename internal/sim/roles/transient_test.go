@@ -25,8 +25,8 @@ import (
 // injector makes calls fail with the errors that are queued for them. A nil injector fails none.
 type injector struct {
 	mu     sync.Mutex
-	queued map[string][]error // by operation; a nil entry lets one call through
-	pulled wire.Header        // of the last pull
+	queued map[string][]error // pending errors by operation; a nil entry lets one call succeed
+	pulled wire.Header        // header of the last pull
 }
 
 func (in *injector) queue(op string, errs ...error) {
@@ -55,7 +55,8 @@ func (in *injector) next(op string) error {
 	return q[0]
 }
 
-// pull tells the first pull of a batch from those that follow its answer, which a worker sends while it computes.
+// pull returns the error to inject into a pull. It distinguishes a batch's first pull from the later ones, which a
+// worker sends while it computes.
 func (in *injector) pull(h wire.Header) error {
 	if in == nil {
 		return nil
@@ -113,7 +114,8 @@ func (r faultyReader) Next(ctx context.Context, most int) (tidemill.Batch, error
 	return r.Reader.Next(ctx, min(most, 40))
 }
 
-// psStore is the object store as a parameter server uses it. A server reads only to restore its shards.
+// psStore wraps the object store for a parameter server, to inject errors into restores. A server reads only to restore
+// its shards.
 type psStore struct{ *store }
 
 func (s psStore) NewRangeReader(ctx context.Context, name string, offset, length int64, o *driver.ReaderOptions) (driver.Reader, error) {
@@ -123,7 +125,7 @@ func (s psStore) NewRangeReader(ctx context.Context, name string, offset, length
 	return s.store.NewRangeReader(ctx, name, offset, length, o)
 }
 
-// source returns the stream as a role reads it.
+// source returns the stream for a role, wrapped to inject errors if the cluster has an injector.
 func (c *cluster) source() source.Stream {
 	if c.inject == nil {
 		return c.stream
@@ -131,7 +133,7 @@ func (c *cluster) source() source.Stream {
 	return faultyStream{c.stream, c.inject}
 }
 
-// stump is a LightGBM model of one split.
+// stump is a LightGBM model with a single split.
 const stump = `tree
 version=v4
 num_class=1
@@ -203,7 +205,7 @@ func (c *cluster) accept(model, yaml, rivalOf string) {
 	}
 }
 
-// await waits for a condition, for five minutes of the bubble's time.
+// await waits for a condition, for at most five minutes of fake time.
 func (c *cluster) await(what string, f func() bool) {
 	c.t.Helper()
 	for began := time.Now(); !f(); retry.Sleep(context.Background(), 20*time.Millisecond) {
@@ -213,7 +215,7 @@ func (c *cluster) await(what string, f func() bool) {
 	}
 }
 
-// train runs a job of a kind while disturb runs, and returns the digest of its last snapshot.
+// train runs a job of this kind while disturb injects faults, and returns the digest of its last snapshot.
 func (k jobKind) train(t *testing.T, disturb func(c *cluster, ps, worker *process)) string {
 	t.Helper()
 	c := newCluster(t, 1)
@@ -249,8 +251,8 @@ func (k jobKind) train(t *testing.T, disturb func(c *cluster, ps, worker *proces
 	return st.Digest
 }
 
-// No transient error fails a job of any kind, and a job that another error has failed can be resumed. Both end with the bits of an
-// undisturbed job.
+// A transient error never fails a job of any kind, and a job that failed for another error can be resumed. In both
+// cases the job ends with the same bits as an undisturbed job.
 func TestTransientErrors(t *testing.T) {
 	dropPools()
 	defer dropPools()
@@ -278,9 +280,9 @@ func TestTransientErrors(t *testing.T) {
 				c.await("a snapshot", func() bool { st, _ := c.leader().Status(context.Background(), jobName); return st.Snapshot > 0 })
 				c.inject.queue(k.pull, fmt.Errorf("the lease is lost: %w", tidemill.ErrFenced))
 				injected(k.pull)
-				retry.Sleep(context.Background(), time.Second) // the worker has time to report
+				retry.Sleep(context.Background(), time.Second) // give the worker time to report
 				c.inject.queue("restore", repeatable...)
-				ps.end() // as a server does that has lost its lease
+				ps.end() // restart the server, as happens when it loses its lease
 				ps.start()
 				injected("restore")
 
@@ -300,7 +302,7 @@ func TestTransientErrors(t *testing.T) {
 	})
 }
 
-// Resume refuses a failed job whose topic was deleted and made again, and leaves it failed.
+// Resume refuses a failed job whose topic was deleted and recreated. The job stays failed.
 func TestResumeWithoutRows(t *testing.T) {
 	dropPools()
 	defer dropPools()

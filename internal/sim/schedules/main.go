@@ -1,9 +1,9 @@
-// Command schedules simulates random schedules and reports the first that breaks an invariant:
+// Command schedules simulates random schedules and reports the first that violates an invariant:
 //
 //	go run ./internal/sim/schedules -n 3000
 //
-// Schedule i has seed i, and goes through staleness 0, 2 and −1. It exits 1 when an invariant is
-// broken, after it has told how.
+// Schedule i has seed i, and the staleness cycles through 0, 2 and −1. After a violation, the command prints it and
+// exits with status 1.
 package main
 
 import (
@@ -22,8 +22,8 @@ func run(args []string, out io.Writer) int {
 	n := f.Uint64("n", 100, "schedules")
 	from := f.Uint64("from", 1, "the first seed")
 	events := f.Int("events", 200, "operations per schedule")
-	stale := f.Int("staleness", 99, "all at this staleness")
-	closer := f.String("closer", "", "look closer at one role in all: w, p or t")
+	stale := f.Int("staleness", 99, "run all schedules at this staleness")
+	closer := f.String("closer", "", "concentrate the faults of all schedules on one role: w, p or t")
 	if f.Parse(args) != nil {
 		return 2
 	}
@@ -41,6 +41,6 @@ func run(args []string, out io.Writer) int {
 		}
 		steps, cuts = steps+w.Steps(), cuts+w.Cuts()
 	}
-	fmt.Fprintf(out, "%d schedules of %d operations hold: %d steps, %d snapshots\n", *n, *events, steps, cuts)
+	fmt.Fprintf(out, "%d schedules of %d operations passed: %d steps, %d snapshots\n", *n, *events, steps, cuts)
 	return 0
 }
