@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/metric"
 	"github.com/tidemill/tidemill/internal/predict"
 )
 
@@ -24,7 +25,7 @@ func lossOf(l *tidemill.LabelSpec, prediction []float32, label float32) float64 
 	case label < 0.5:
 		p = 1 - p
 	}
-	return -math.Log(min(max(p, leastProbability), 1))
+	return metric.LogLoss(p, leastProbability)
 }
 
 // newConstant returns an untrained constant baseline for a job. The baseline computes the given loss.

@@ -1,27 +1,16 @@
 package evaluate
 
 import (
-	"math"
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/metric"
 )
 
 // tiny is the machine epsilon of float64. Probabilities are kept this far from 0 and 1, so that the log loss is finite.
 const tiny = 2.220446049250313e-16
 
-func logLoss(p float64) float64 { return -math.Log(min(max(p, tiny), 1-tiny)) }
-
-// entropy returns the log loss of the constant baseline, which predicts the class frequencies.
-func entropy(weights []float64, total float64) float64 {
-	loss := 0.0
-	for _, w := range weights {
-		if w > 0 && w < total {
-			loss += w / total * logLoss(w/total)
-		}
-	}
-	return loss
-}
+func logLoss(p float64) float64 { return metric.LogLoss(min(p, 1-tiny), tiny) }
 
 func (s *Sheet) twoClasses(r *Result) {
 	var loss, brier, total float64
@@ -54,7 +43,7 @@ func (s *Sheet) twoClasses(r *Result) {
 	}
 	r.LogLoss, r.Brier = ratio(loss, total), ratio(brier, total)
 	r.Positives, r.PositiveRate = &positives, ratio(of[1], total)
-	constant := entropy(of[:], total)
+	constant := metric.Entropy(of[:], total)
 	r.ConstantLogLoss = &constant
 	r.Labels = []string{s.negative(), s.positive()}
 	r.Confusion = confusion
@@ -98,7 +87,7 @@ func (s *Sheet) severalClasses(r *Result) {
 			right += w
 		}
 	}
-	constant := entropy(of, total)
+	constant := metric.Entropy(of, total)
 	r.LogLoss, r.ConstantLogLoss, r.Accuracy = ratio(loss, total), &constant, ratio(right, total)
 	sum, allDefined := 0.0, true
 	for k, name := range r.Labels {
@@ -148,7 +137,7 @@ func (s *Sheet) ranked(output int) []int32 {
 
 // area returns the area under the ROC curve of an output against the rows of a class, and the average precision.
 func (s *Sheet) area(order []int32, output int, class float64) (auc, precision *float64) {
-	var hits, misses, under, sum float64
+	var ranking metric.Ranking
 	for i := 0; i < len(order); {
 		p := s.predictions[int(order[i])*s.outputs+output]
 		var hit, miss float64
@@ -159,13 +148,15 @@ func (s *Sheet) area(order []int32, output int, class float64) (auc, precision *
 				miss += s.weight(row)
 			}
 		}
-		under += miss * (hits + hit/2)
-		hits, misses = hits+hit, misses+miss
-		if hit > 0 {
-			sum += hit * hits / (hits + misses)
-		}
+		ranking.Add(hit, miss)
 	}
-	return ratio(under, hits*misses), ratio(sum, hits)
+	if v, ok := ranking.AUC(); ok {
+		auc = &v
+	}
+	if v, ok := ranking.AveragePrecision(); ok {
+		precision = &v
+	}
+	return auc, precision
 }
 
 // thresholds returns the precision, recall and flagged share at the thresholds 0.1, 0.2, … 0.9.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/metric"
 )
 
 // Constant is the constant baseline, which every version has to beat. It predicts the class frequencies or the mean
@@ -92,8 +93,7 @@ func (c *Constant) loss(y float64) float64 {
 		if k < 0 || k >= len(c.sums) {
 			return math.NaN()
 		}
-		return -math.Log(c.value(k))
+		return metric.LogLoss(c.value(k), 0)
 	}
-	p := c.value(0)
-	return -(y*math.Log(p) + (1-y)*math.Log1p(-p))
+	return metric.BinaryLogLoss(c.value(0), y)
 }

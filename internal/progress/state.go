@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/metric"
 )
 
 const (
@@ -243,16 +244,14 @@ func (s *State) report(t *Sums) Report {
 	case tidemill.Regression:
 		r.PriorLoss = (t.LabelSq/n - mean*mean) / 2
 	case tidemill.Multiclass:
-		for _, c := range s.classes {
-			if c == 0 {
-				continue
-			}
-			q := c / s.total.Weight
-			r.PriorLoss -= q * math.Log(q)
-		}
+		r.PriorLoss = metric.Entropy(s.classes, s.total.Weight)
 	default:
-		r.PriorLoss = entropy(mean)
-		r.AUC = auc(t.Pos, t.Neg)
+		r.PriorLoss = metric.Entropy([]float64{mean, 1 - mean}, 1)
+		var ranking metric.Ranking
+		for bin := len(t.Pos) - 1; bin >= 0; bin-- {
+			ranking.Add(t.Pos[bin], t.Neg[bin])
+		}
+		r.AUC, _ = ranking.AUC()
 		if t.Label > 0 {
 			r.Calibration = t.Score / t.Label
 		}
@@ -261,27 +260,6 @@ func (s *State) report(t *Sums) Report {
 		r.NE = r.Loss / r.PriorLoss
 	}
 	return r
-}
-
-func entropy(p float64) float64 {
-	if p <= 0 || p >= 1 {
-		return 0
-	}
-	return -p*math.Log(p) - (1-p)*math.Log(1-p)
-}
-
-// auc returns the probability that a positive example scores above a negative one. Pairs in the same bin count half.
-func auc(pos, neg []float64) float64 {
-	var below, sum, np float64
-	for i := range pos {
-		sum += pos[i] * (below + neg[i]/2)
-		below += neg[i]
-		np += pos[i]
-	}
-	if np == 0 || below == 0 {
-		return 0
-	}
-	return sum / (np * below)
 }
 
 // AppendBinary appends the encoded state: a format byte, the window width, and then the total and the windows.

@@ -71,7 +71,7 @@ func TestReportAgreesWithDirectSums(t *testing.T) {
 		{"accuracy", r.Accuracy, correct / n, 1e-12},
 		{"no change", r.NoChangeAccuracy, noChange / (n - 1), 1e-12},
 		{"auc", r.AUC, exactAUC(outs), 2e-4},
-		{"prior", r.PriorLoss, entropy(pos / n), 1e-12},
+		{"prior", r.PriorLoss, -pos/n*math.Log(pos/n) - (1-pos/n)*math.Log(1-pos/n), 1e-12},
 	} {
 		if math.Abs(c.got-c.want) > c.most {
 			t.Errorf("%s: got %v, want %v", c.name, c.got, c.want)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/classes"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/metric"
 	"github.com/tidemill/tidemill/internal/predict"
 )
 
@@ -57,7 +58,7 @@ func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, er
 	}
 	losses := make([]float32, len(labels))
 	for i, y := range labels {
-		losses[i] = float32(-math.Log(float64(max(predictions[i*len(r.Spec.Label.Classes)+int(y)], math.SmallestNonzeroFloat32))))
+		losses[i] = float32(metric.LogLoss(float64(predictions[i*len(r.Spec.Label.Classes)+int(y)]), math.SmallestNonzeroFloat32))
 	}
 	return losses, nil
 }
