@@ -45,7 +45,7 @@ type bridge struct {
 func newBridge() (*bridge, error) {
 	fd, err := unix.MemfdCreate("tidemill-gpu", unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrBusy, err)
+		return nil, fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrSetup, err)
 	}
 	b := &bridge{shared: os.NewFile(uintptr(fd), "shared memory"), next: laneSize, ended: make(chan struct{}), free: map[int64][]int64{}}
 	if err := b.begin(); err != nil {
@@ -60,11 +60,11 @@ func (b *bridge) begin() (err error) {
 		b.memory, err = unix.Mmap(int(b.shared.Fd()), 0, sharedSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_NORESERVE)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrBusy, err)
+		return fmt.Errorf("%w: cannot share memory with the GPU driver's process: %w", ErrSetup, err)
 	}
 	program, remove, err := unpack()
 	if err != nil {
-		return fmt.Errorf("%w: cannot write the GPU driver's helper program: %w", ErrBusy, patherr.Cause(err))
+		return fmt.Errorf("%w: cannot write the GPU driver's helper program: %w", ErrSetup, patherr.Cause(err))
 	}
 	defer remove()
 	b.cmd = exec.Command(program)

@@ -255,7 +255,7 @@ func (d *Driver) startLane() (*Lane, error) {
 	}
 	if int32(failed) != 0 {
 		d.bridge.give(at, laneSize)
-		return nil, fmt.Errorf("%w: the driver's process cannot start another thread (%d)", ErrBusy, int32(failed))
+		return nil, fmt.Errorf("%w: the driver's process cannot start another thread (%d)", ErrSetup, int32(failed))
 	}
 	return l, nil
 }
