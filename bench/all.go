@@ -13,19 +13,19 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// AllConfig says what All runs. Dir and Binary are required.
+// AllConfig configures All. Dir and Binary are required.
 type AllConfig struct {
 	Dir    string
-	Binary string // the program, for the benchmarks that run it as processes
+	Binary string // path of the tidemill program, for the benchmarks that start processes
 	Seed   uint64
-	Runs   int      // of each; 0: their default, or 1 when quick
-	Quick  bool     // sizes so small that only whether it works is learned
-	Only   []string // some of SuiteNames; default all
+	Runs   int      // repetitions of each benchmark; 0 means the benchmark's default, or 1 with Quick
+	Quick  bool     // use tiny sizes, which only show that the benchmarks work
+	Only   []string // benchmarks to run, from SuiteNames; default all
 	Events func(Event)
-	Done   func(*report.Report) error // called with each report as it comes; an error ends the run
+	Done   func(*report.Report) error // called with each finished report; an error ends the run
 }
 
-// SuiteNames are the benchmarks that All runs, in its order.
+// SuiteNames returns the names of the benchmarks, in the order in which All runs them.
 func SuiteNames() []string {
 	return []string{"train", "stream", "ps", "kernel", "snapshot", "serve", "swap", "freshness", "scale", "network", "large", "partitions", "sequencer"}
 }

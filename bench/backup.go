@@ -11,12 +11,12 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// BackupConfig says what Backup measures. Binary and Dir are required.
+// BackupConfig configures Backup. Binary and Dir are required.
 type BackupConfig struct {
 	Binary, Dir string
 	Rate        int           // rows appended per second; default 5000
-	Period      time.Duration // of each measurement; default 5 s
-	Pairs       int           // of periods, one without a backup and one with; default 4
+	Period      time.Duration // length of each measured period; default 5 s
+	Pairs       int           // number of pairs of periods, one without a backup and one with; default 4
 	Events      func(Event)
 }
 
@@ -24,31 +24,31 @@ type BackupConfig struct {
 type BackupResult struct {
 	Rate    int `json:"rate"`
 	Backups int `json:"backups"`
-	// Without and With are the periods of each kind, added up.
+	// Without and With are the totals of the periods without a backup and with a backup.
 	Without BackupPeriods `json:"without"`
 	With    BackupPeriods `json:"with"`
-	// BackupSeconds is how long one backup took. Bytes is what all of them copied.
+	// BackupSeconds is the duration of one backup. Bytes is the total size that all backups copied.
 	BackupSeconds Spread `json:"backup_seconds"`
 	Bytes         int64  `json:"bytes"`
-	// Restored is how many snapshots the last backup restored, each with the digest of its original.
+	// Restored is the number of snapshots restored from the last backup. Each had the same digest as its original.
 	Restored int `json:"restored_snapshots"`
-	// Run is the check of the whole run, whose job finishes on the restored stream.
+	// Run is the result of checking the whole run, in which the job finishes on the restored stream.
 	Run *ChaosResult `json:"run"`
 }
 
-// BackupPeriods is what a cluster did in some periods.
+// BackupPeriods holds a cluster's totals over several measured periods.
 type BackupPeriods struct {
 	Seconds float64 `json:"seconds"`
-	Rows    int64   `json:"rows"` // trained
-	// CPUSeconds are those of the nodes and of the backup commands; 0 where they are not known.
+	Rows    int64   `json:"rows"` // number of rows trained
+	// CPUSeconds is the CPU time of the nodes and the backup commands, or 0 if it is unknown.
 	CPUSeconds float64 `json:"cpu_seconds"`
 }
 
 // RowsPerSecond returns the speed of training.
 func (p BackupPeriods) RowsPerSecond() float64 { return float64(p.Rows) / p.Seconds }
 
-// Backup measures what backups cost a cluster that trains a steady stream. Then it restores the last one at another address, lets the job
-// finish there, and compares every snapshot with the rows.
+// Backup measures the cost of backups to a cluster that trains on a steady stream. It then restores the last backup at
+// another address, lets the job finish there, and compares every snapshot with the appended rows.
 func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
 	or(&cfg.Rate, 5000)
 	or(&cfg.Period, 5*time.Second)
@@ -63,7 +63,7 @@ func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
 		steady: &countsSpec{batch: 64, every: "3s"},
 	}
 	var err error
-	res.Run, err = chaosBy(ctx, run, func(c *chaos, ctx context.Context, prog *progress) {
+	res.Run, err = chaosWith(ctx, run, func(c *chaos, ctx context.Context, prog *progress) {
 		ctx, cancel := context.WithTimeout(ctx, run.Lasts+c.cfg.Patient)
 		defer cancel()
 		err := res.measure(ctx, c, &cfg)
@@ -78,13 +78,14 @@ func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
 	return res, err
 }
 
-// backupSpare is for how long the producer has rows beyond the measurements: it starts before the first version serves.
+// backupSpare is the extra time for which the producer has rows. It is needed because the producer starts before the
+// first version serves.
 const backupSpare = 30 * time.Second
 
 // measure alternates periods without and with a backup.
 func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfig) error {
 	var took []time.Duration
-	retry.Sleep(ctx, cfg.Period/2) // the job catches up with the rows that came before it
+	retry.Sleep(ctx, cfg.Period/2) // let the job catch up with the rows that were appended before it started
 	for i := range 2 * cfg.Pairs {
 		rows, err := c.fleet.applied(ctx)
 		if err != nil {
@@ -116,7 +117,7 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 
 // applied returns how many examples of all jobs the only parameter server has applied.
 func (f *fleet) applied(ctx context.Context) (int64, error) {
-	_, info, _ := f.of(node.RolePS)[0].process()
+	_, info, _ := f.withRole(node.RolePS)[0].process()
 	m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics?name[]=tidemill_ps_examples")
 	return int64(m.Sum("tidemill_ps_examples")), err
 }

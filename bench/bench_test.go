@@ -24,12 +24,12 @@ func TestMain(m *testing.M) {
 	if served, _ := brokertest.Main(); served {
 		return
 	}
-	// Connections to a bucket stay open for the next request, and go by themselves.
+	// Idle HTTP connections to a bucket stay open for reuse and time out later, so they are not leaks.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*persistConn).readLoop"), goleak.IgnoreAnyFunction("net/http.(*persistConn).writeLoop"))
 }
 
-// The schedule follows from the seed, hits every role with every kind that the role has, and
-// only with kinds that can be.
+// The fault schedule depends only on the seed. It covers every kind of fault for every role, and contains no kind that
+// is unavailable.
 func TestPlan(t *testing.T) {
 	plan := func(network, disk bool, kinds []string) []fault {
 		p := &planner{r: rand.New(rand.NewPCG(7, 3)), network: network, disk: disk, every: time.Second, kinds: kinds}
@@ -69,7 +69,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// The specs are ones that the program takes.
+// The jobs that the benchmarks generate are valid specs.
 func TestSpecs(t *testing.T) {
 	old := countsSpec{staleness: -1, batch: 8, every: "400 rows"}
 	lanes, unordered := countsSpec{batch: 8, every: "1s", lanes: 3}, countsSpec{batch: 1, every: "1s", unordered: true}
@@ -100,7 +100,7 @@ func TestWriteCounts(t *testing.T) {
 	}
 }
 
-// The comparison accepts the exact counts and finds any other.
+// The ledger comparison accepts exact counts and rejects any deviation.
 func TestCompare(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := &ledger{}
@@ -164,8 +164,8 @@ func TestCompare(t *testing.T) {
 	})
 }
 
-// Time to train again ends with the first batch after the record names others, not with what a
-// ps shows while it still holds the old state or has just loaded it.
+// Recovery ends with the first batch applied after the job's record names new owners. Example counts from a parameter
+// server's old or freshly loaded state do not end it.
 func TestProgress(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	p := &progress{job: "j", applied: map[string]int64{}, waiters: map[*recovery]bool{}, changed: make(chan struct{})}
@@ -209,17 +209,17 @@ func TestProgress(t *testing.T) {
 	}
 }
 
-// The last replica that serves is never hit, and no seat twice at a time.
+// The last working replica never gets a fault, and no node gets two faults at once.
 func TestTake(t *testing.T) {
-	c := &chaos{busy: map[string]bool{}, fleet: &fleet{seats: []*seat{{name: "serving1", role: node.RoleServing}, {name: "serving2", role: node.RoleServing}}}}
-	if !c.take("serving1", node.RoleServing) || c.take("serving2", node.RoleServing) || c.take("serving1", node.RoleServing) {
+	c := &chaos{busy: map[string]bool{}, fleet: &fleet{nodes: []*fleetNode{{name: "serving1", role: node.RoleServing}, {name: "serving2", role: node.RoleServing}}}}
+	if !c.reserve("serving1", node.RoleServing) || c.reserve("serving2", node.RoleServing) || c.reserve("serving1", node.RoleServing) {
 		t.Error("both replicas are hit at once")
 	}
-	if c.takeAll() {
+	if c.reserveAll() {
 		t.Error("everybody is taken while a replica is hit")
 	}
-	c.give("serving1")
-	if !c.take("serving2", node.RoleServing) || !c.take("ps1", node.RolePS) || !c.take("ps2", node.RolePS) || c.take("ps3", node.RolePS) {
+	c.release("serving1")
+	if !c.reserve("serving2", node.RoleServing) || !c.reserve("ps1", node.RolePS) || !c.reserve("ps2", node.RolePS) || c.reserve("ps3", node.RolePS) {
 		t.Errorf("busy are %v", c.busy)
 	}
 	if got := unpublished([]int64{1, 2, 3}, []tidemill.Champion{{Version: 1}, {Version: 3}}); !slices.Equal(got, []int64{2}) {

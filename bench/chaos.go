@@ -28,30 +28,34 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// ChaosConfig says what a run of Chaos does. Binary and Dir are required.
+// ChaosConfig configures Chaos. Binary and Dir are required.
 type ChaosConfig struct {
-	Binary  string        // the program
-	Dir     string        // for data and logs; empty or new
-	Seed    uint64        // of the schedule, the rows and the questions
-	Lasts   time.Duration // of the faults; the run takes longer. Default 60 s
-	Every   time.Duration // mean time between faults; default 2.5 s
-	Rate    int           // rows appended per second; default 300
-	Kinds   []string      // of fault; default all of FaultKinds, but block, copy, move and restore only in runs of a minute or more
-	Store   string        // URL of the object store, in which the run has a folder of its own; default: the stream's node carries it
-	Stream  string        // URL of a NATS cluster that has the rows and nothing of another run; default: the stream's node does
-	Events  func(Event)   // called for each thing that happens, one at a time; may be nil
-	Patient time.Duration // bounds each step once there are no more faults, such as training a tenth of the rows; default 4 minutes
+	Binary string        // path of the tidemill program
+	Dir    string        // directory for data and logs; must be empty or new
+	Seed   uint64        // seeds the fault schedule, the rows and the requests
+	Lasts  time.Duration // how long faults are injected; the whole run takes longer. Default 60 s
+	Every  time.Duration // mean time between faults; default 2.5 s
+	Rate   int           // rows appended per second; default 300
+	// kinds of fault to inject; default all FaultKinds, but block, copy, move and restore only in runs of a minute or
+	// more
+	Kinds   []string
+	Store   string        // URL of the object store, in which the run gets its own folder; by default the stream node hosts the store
+	Stream  string        // URL of a NATS cluster for the rows, which must hold no data of another run; by default the stream node stores them
+	Events  func(Event)   // called for each event, never concurrently; may be nil
+	Patient time.Duration // timeout for each step after the faults have ended, such as training a tenth of the rows; default 4 minutes
 
-	steady *countsSpec // the job of a run that measures, which has one process per role and no small disk; nil: drawn from the seed
+	// steady is the job of a measuring run, which has one process per role and no small disk. If it is nil, the job is
+	// drawn from the seed.
+	steady *countsSpec
 }
 
-// Event is one thing that happened in a run.
+// Event is a progress message from a run.
 type Event struct {
-	At   time.Duration // since the cluster was up
+	At   time.Duration // time since the cluster came up
 	Text string
 }
 
-// ChaosResult is what a run of Chaos counted.
+// ChaosResult holds the results of a run of Chaos.
 type ChaosResult struct {
 	Seed      uint64 `json:"seed"`
 	Seconds   int    `json:"seconds"`
@@ -63,33 +67,34 @@ type ChaosResult struct {
 	SharedRounds int64 `json:"shared_rounds"`
 	// Kills counts the faults by role and kind.
 	Kills map[string]map[string]int `json:"kills"`
-	// LedgerExact: every acknowledged row is in the stream once, and counts once in every
+	// LedgerExact is true if every acknowledged row is in the stream exactly once, and is counted exactly once in every
 	// snapshot whose cut lies after it.
 	LedgerExact      bool   `json:"ledger_exact"`
 	Examples         int64  `json:"examples"`
 	Generations      uint64 `json:"generations"`
 	Snapshots        int    `json:"snapshots"`
 	SnapshotsChecked int    `json:"snapshots_checked"`
-	Versions         int    `json:"versions"` // that answered a request
+	Versions         int    `json:"versions"` // number of versions that answered a request
 	Requests         int64  `json:"requests"`
-	// RequestsRetried were not answered by the first replica that was asked, and were by another;
-	// RequestsFailed by none.
+	// RequestsRetried counts the requests that failed on the first replica and succeeded on a retry. RequestsFailed
+	// counts the requests that no replica answered.
 	RequestsRetried int64 `json:"requests_retried"`
 	RequestsFailed  int64 `json:"requests_failed"`
-	// RequestsDuringRestore were answered by no replica while the replicas loaded the versions of a restored store. That is allowed.
+	// RequestsDuringRestore counts the requests that failed while the replicas were loading the versions of a restored
+	// store. Such failures are allowed.
 	RequestsDuringRestore int64 `json:"requests_during_restore"`
-	// RecoverySeconds: from a kill to the first batch that was applied without the one killed, by
-	// role. Kills that another fault overlapped are left out. At staleness 0 that batch needs all
-	// partitions; elsewhere it may be one of a partition that was not hit.
+	// RecoverySeconds is the time from a kill until the first batch is applied without the killed process, by role. It
+	// omits kills that overlapped another fault. At staleness 0 that batch needs all partitions. At other values it may
+	// belong to a partition that the kill did not affect.
 	RecoverySeconds map[string]Spread `json:"recovery_seconds"`
-	Problems        []string          `json:"problems"` // what must not happen; empty in a run that passes
+	Problems        []string          `json:"problems"` // violations found; empty if the run passed
 	Dir             string            `json:"dir,omitempty"`
 }
 
-// Passed reports whether nothing happened that must not.
+// Passed reports whether every row was counted exactly once and the run found no problems.
 func (r *ChaosResult) Passed() bool { return r.LedgerExact && len(r.Problems) == 0 }
 
-// Spread is some measurements of one thing, in seconds.
+// Spread summarizes repeated measurements of a duration, in seconds.
 type Spread struct {
 	Count  int     `json:"count"`
 	Median float64 `json:"median"`
@@ -108,49 +113,50 @@ func spreadOf(d []time.Duration) Spread {
 	return Spread{len(d), mid.Seconds(), d[len(d)-1].Seconds()}
 }
 
-// chaos is one run.
+// chaos holds the state of one run of Chaos.
 type chaos struct {
-	hits  func(*chaos, context.Context, *progress)
-	cfg   ChaosConfig
-	fleet *fleet
-	spec  countsSpec
-	jobs  []string  // the YAML of each job
-	ask   questions // the requests that clients send
-	rows  int
-	file  string
-	began time.Time
-	slow  []string // the slowKinds that are drawn
-	load  *load
-	// companions run beside jobs. A run that measures has none.
+	inject  func(*chaos, context.Context, *progress)
+	cfg     ChaosConfig
+	fleet   *fleet
+	spec    countsSpec
+	jobs    []string  // the YAML of each job
+	queries querySpec // the requests that clients send
+	rows    int
+	file    string
+	began   time.Time
+	slow    []string // the subset of slowKinds that this run injects
+	load    *load
+	// companions are further jobs that run alongside the counting job. A measuring run has none.
 	companions []companion
-	// replaced are the champions of stores that a restore has replaced. Of the goroutine that strikes.
+	// replaced holds the champion records of stores that a restore has replaced. The goroutine that injects faults owns
+	// it.
 	replaced []tidemill.Champion
 
 	mu        sync.Mutex
 	events    *os.File
-	busy      map[string]bool   // seats that a fault is at
-	cutOff    map[string]string // how each of the seats without a network is cut off
-	full      bool              // the stream's disk is
-	sawFull   *process.Process  // lived while the disk was full: may end of it, even later
-	faults    int               // begun so far
+	busy      map[string]bool   // nodes with a fault in progress, by name
+	cutOff    map[string]string // kind of network fault, by name of the disconnected node
+	full      bool              // true while the stream node's disk is full
+	sawFull   *process.Process  // process that ran while the disk was full; it may exit for that reason, even later
+	faults    int               // number of faults started so far
 	res       ChaosResult
 	recovered map[string][]time.Duration
 	producer  *process.Process
-	ending    bool // the producer is finish's
+	ending    bool // true once the final phase has taken control of the producer
 }
 
 const countsPartitions = 4
 
-// Chaos runs a cluster under faults and checks what it did. The error says why there is no
-// result; a run whose cluster did wrong has a result that has not Passed.
+// Chaos runs a cluster under faults and checks its results. An error means that the run produced no result. If the
+// cluster misbehaved, the error is nil and the result's Passed method returns false.
 func Chaos(ctx context.Context, cfg ChaosConfig) (*ChaosResult, error) {
-	return chaosBy(ctx, cfg, (*chaos).strike)
+	return chaosWith(ctx, cfg, (*chaos).injectFaults)
 }
 
-// chaosBy is Chaos whose faults are those that strike carries out.
-func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.Context, *progress)) (*ChaosResult, error) {
+// chaosWith is like Chaos, but calls inject to inject the faults.
+func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context.Context, *progress)) (*ChaosResult, error) {
 	if cfg.Binary == "" || cfg.Dir == "" {
-		return nil, tidemill.Invalid("a run without program or directory", "set Binary and Dir")
+		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
 	or(&cfg.Lasts, time.Minute)
 	or(&cfg.Every, 2500*time.Millisecond)
@@ -158,7 +164,7 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 	or(&cfg.Rate, 300)
 	r := rand.New(rand.NewPCG(cfg.Seed, 1))
 	c := &chaos{
-		hits: strike, cfg: cfg, busy: map[string]bool{}, cutOff: map[string]string{}, recovered: map[string][]time.Duration{}, began: time.Now(),
+		inject: inject, cfg: cfg, busy: map[string]bool{}, cutOff: map[string]string{}, recovered: map[string][]time.Duration{}, began: time.Now(),
 		spec: countsSpec{
 			staleness: []int{0, 0, 2, -1}[r.IntN(4)], batch: []int{1, 8}[r.IntN(2)],
 			every: []string{"400 rows", "1500 rows", "1s", "3s"}[r.IntN(4)],
@@ -177,46 +183,46 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 		Seed: cfg.Seed, Seconds: int(cfg.Lasts.Seconds()), Staleness: c.spec.staleness, Batch: c.spec.batch, Lanes: c.spec.lanes,
 		Kills: map[string]map[string]int{}, RecoverySeconds: map[string]Spread{}, Problems: []string{}, Dir: cfg.Dir,
 	}
-	if c.rows > countsMost {
-		return nil, tidemill.Invalid("%d rows", "more than can be counted exactly; lower the rate or the time", c.rows)
+	if c.rows > countsMaxRows {
+		return nil, tidemill.Invalid("%d rows", "too many to count exactly; lower the rate or the duration", c.rows)
 	}
-	seats := map[string]int{node.RoleStream: 1, node.RoleTrainer: 2, node.RolePS: 2 + r.IntN(2), node.RoleWorker: 2 + r.IntN(2), node.RoleServing: 2}
+	nodes := map[string]int{node.RoleStream: 1, node.RoleTrainer: 2, node.RolePS: 2 + r.IntN(2), node.RoleWorker: 2 + r.IntN(2), node.RoleServing: 2}
 	if cfg.Stream != "" && strings.HasPrefix(cfg.Store, "file:") {
-		seats[node.RoleStore] = 1
+		nodes[node.RoleStore] = 1
 	}
 	if cfg.steady != nil {
-		for role := range seats {
-			seats[role] = 1
+		for role := range nodes {
+			nodes[role] = 1
 		}
 	}
 	var err error
 	if c.slow, err = slowKindsOf(&cfg, faultnet.Available()); err != nil {
 		return nil, err
 	}
-	c.fleet, err = newFleet(cfg.Binary, cfg.Dir, cfg.Seed, seats, true)
+	c.fleet, err = newFleet(cfg.Binary, cfg.Dir, cfg.Seed, nodes, true)
 	if err != nil {
 		return nil, err
 	}
 	defer c.fleet.close()
-	c.fleet.outside = cfg.Stream
+	c.fleet.externalStream = cfg.Stream
 	if cfg.Store != "" {
 		if c.fleet.store, err = folderOf(cfg.Store, fmt.Sprintf("chaos-%d-%s", cfg.Seed, crand.Text())); err != nil {
 			return nil, err
 		}
 	}
-	// Beside the logs of the processes, in the same clock.
+	// The event log is stored with the logs of the processes and uses the same clock.
 	if c.events, err = os.Create(c.fleet.logName("events")); err != nil {
 		return nil, err
 	}
 	defer c.events.Close()
-	// In every other run, so that the others are on the disk that there is.
+	// Only half of the runs use the small disk, so that the other half test the real file system.
 	if (r.IntN(2) == 0 || slices.Contains(cfg.Kinds, faultFull)) && cfg.Stream == "" && cfg.steady == nil {
 		c.smallDisk(ctx)
 	}
 	err = c.run(ctx, r)
 	if c.fleet.disk != nil && (err != nil || !c.res.Passed()) {
 		if kerr := c.fleet.disk.keep(); kerr != nil {
-			c.say("what was on the stream's disk is lost: %v", kerr)
+			c.logf("cannot save the contents of the stream's disk: %v", kerr)
 		}
 	}
 	if err != nil {
@@ -228,16 +234,16 @@ func chaosBy(ctx context.Context, cfg ChaosConfig, strike func(*chaos, context.C
 	return &c.res, nil
 }
 
-// chooseJobs sets the jobs of the run and the clients' questions. In one of three runs the clients ask a job of edition 0,
-// so that both editions share a cluster.
+// chooseJobs sets the jobs of the run and the clients' requests. In a third of the runs the clients query a job of
+// edition 0, so that both editions share a cluster.
 func (c *chaos) chooseJobs(r *rand.Rand) {
-	c.jobs, c.ask = []string{c.spec.yaml()}, countsQuestions(int64(c.rows))
+	c.jobs, c.queries = []string{c.spec.yaml()}, countsQueries(int64(c.rows))
 	switch {
 	case c.spec.edition0():
 	case r.IntN(3) == 0:
-		c.jobs, c.ask.model = append(c.jobs, c.spec.edition0YAML(servedJob)), servedJob
+		c.jobs, c.queries.model = append(c.jobs, c.spec.edition0YAML(servedJob)), servedJob
 	default:
-		c.jobs, c.ask = append(c.jobs, c.spec.likesYAML()), likesQuestions(int64(c.rows))
+		c.jobs, c.queries = append(c.jobs, c.spec.likesYAML()), likesQueries(int64(c.rows))
 	}
 }
 
@@ -248,7 +254,7 @@ func or[T comparable](v *T, def T) {
 	}
 }
 
-func (c *chaos) say(format string, args ...any) {
+func (c *chaos) logf(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := Event{time.Since(c.began), fmt.Sprintf(format, args...)}
@@ -260,10 +266,10 @@ func (c *chaos) say(format string, args ...any) {
 	}
 }
 
-// problem notes what must not happen.
+// problem records a violation, which makes the run fail.
 func (c *chaos) problem(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	c.say("PROBLEM: %s", text)
+	c.logf("PROBLEM: %s", text)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.res.Problems) < 50 {
@@ -271,7 +277,7 @@ func (c *chaos) problem(format string, args ...any) {
 	}
 }
 
-// run is the whole life of the cluster.
+// run starts the cluster, injects the faults, finishes the job and checks the results.
 func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	c.file = filepath.Join(c.cfg.Dir, "rows.csv")
 	if err := writeCounts(c.file, c.rows, r); err != nil {
@@ -292,10 +298,10 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	defer prog.wait()
 	defer end()
 	var addrs []string
-	for _, s := range c.fleet.of(node.RoleServing) {
+	for _, s := range c.fleet.withRole(node.RoleServing) {
 		addrs = append(addrs, s.grpc.Inside)
 	}
-	load, err := newLoad(addrs, c.ask)
+	load, err := newLoad(addrs, c.queries)
 	if err != nil {
 		return err
 	}
@@ -308,14 +314,14 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 		return err
 	}
 	c.began = time.Now()
-	c.say("up: %d processes, staleness %d, batches of %d, %d lanes, a snapshot every %s, %d rows", len(c.fleet.seats), c.spec.staleness, c.spec.batch, c.spec.lanes, c.spec.every, c.rows)
+	c.logf("up: %d processes, staleness %d, batches of %d, %d lanes, a snapshot every %s, %d rows", len(c.fleet.nodes), c.spec.staleness, c.spec.batch, c.spec.lanes, c.spec.every, c.rows)
 
 	asking, quiet := context.WithCancel(all)
 	var clients, watchers sync.WaitGroup
 	clients.Go(func() { load.run(asking, rand.New(rand.NewPCG(c.cfg.Seed, 2))) })
 	watchers.Go(func() { c.watch(asking) })
-	c.hits(c, ctx, prog)
-	c.say("no more faults")
+	c.inject(c, ctx, prog)
+	c.logf("no more faults")
 	err = c.finish(ctx, prog)
 	quiet()
 	clients.Wait()
@@ -338,9 +344,9 @@ func (c *chaos) run(ctx context.Context, r *rand.Rand) error {
 	return c.check(ctx, &a, versions)
 }
 
-// begin starts everybody, the producer and the jobs.
+// begin starts all nodes, the producer and the jobs.
 func (c *chaos) begin(ctx context.Context) error {
-	if err := c.fleet.start(ctx, c.fleet.seats[0]); err != nil {
+	if err := c.fleet.start(ctx, c.fleet.nodes[0]); err != nil {
 		return err
 	}
 	if err := c.fleet.startAll(ctx); err != nil {
@@ -367,14 +373,14 @@ func (c *chaos) submit(ctx context.Context, file, text string, flags ...string) 
 		if err == nil {
 			return nil
 		}
-		// The topic is the producer's to make.
+		// The submission fails until the producer has created the topic.
 		if !retry.Sleep(ctx, 100*time.Millisecond) {
 			return err
 		}
 	}
 }
 
-// produce starts the producer; it goes on where an earlier one was killed.
+// produce starts the producer. It resumes from the point where an earlier producer was killed.
 func (c *chaos) produce(flags ...string) error {
 	args := append([]string{
 		"produce", countsTopic, c.file, "--partitions", fmt.Sprint(countsPartitions), "--no-check", "--json",
@@ -401,11 +407,10 @@ func (c *chaos) produce(flags ...string) error {
 	return nil
 }
 
-// watch notes processes that end though nobody asked them to, and starts them again, as
-// whatever supervises them would.
+// watch reports processes that exit unexpectedly and restarts them, as a supervisor would.
 func (c *chaos) watch(ctx context.Context) {
 	for retry.Sleep(ctx, 200*time.Millisecond) {
-		for _, s := range c.fleet.seats {
+		for _, s := range c.fleet.nodes {
 			p, _, up := s.process()
 			if !up {
 				continue
@@ -416,14 +421,14 @@ func (c *chaos) watch(ctx context.Context) {
 				continue
 			}
 			if now, _, _ := s.process(); now != p || c.isFull(s) {
-				continue // a fault's own doing
+				continue // an injected fault ended the process
 			}
-			if c.endsOfFull(p) {
-				c.say("      %s ended: %s", s.name, p.Tail(1))
+			if c.exitedOnFullDisk(p) {
+				c.logf("      %s ended: %s", s.name, p.Tail(1))
 			} else {
-				c.problem("%s ended by itself (%v); the last it said:\n%s", s.name, p.Err(), p.Tail(30))
+				c.problem("%s exited unexpectedly (%v); its last output:\n%s", s.name, p.Err(), p.Tail(30))
 			}
-			s.vacate()
+			s.detach()
 			if err := c.restart(ctx, s); err != nil {
 				c.problem("%v", err)
 			}
@@ -432,8 +437,8 @@ func (c *chaos) watch(ctx context.Context) {
 	}
 }
 
-// watchProducer starts the producer again when it ended with an error: the stream was away for
-// longer than it waits.
+// watchProducer restarts the producer if it has exited with an error. That happens when the stream is unavailable for
+// longer than the producer's timeout.
 func (c *chaos) watchProducer() {
 	c.mu.Lock()
 	p, busy := c.producer, c.busy[roleProducer] || c.ending
@@ -449,18 +454,18 @@ func (c *chaos) watchProducer() {
 	if p.Err() == nil {
 		return
 	}
-	c.say("      the producer gave up, and is started again: %s", p.Tail(1))
+	c.logf("      the producer gave up, and is started again: %s", p.Tail(1))
 	if err := c.produce(); err != nil {
-		c.problem("the producer was started again: %v", err)
+		c.problem("cannot restart the producer: %v", err)
 	}
 }
 
-// finish lets the producer come to its end and the job train all rows, and ends the job.
+// finish waits until the producer has appended all rows and the job has trained them, and then ends the job.
 func (c *chaos) finish(ctx context.Context, prog *progress) error {
 	if err := c.produceAll(ctx); err != nil {
 		return err
 	}
-	c.say("all rows are acknowledged")
+	c.logf("all rows are acknowledged")
 	if err := prog.trained(ctx, int64(c.rows), c.cfg.Patient); err != nil {
 		return err
 	}
@@ -470,7 +475,7 @@ func (c *chaos) finish(ctx context.Context, prog *progress) error {
 	return c.endJob(ctx)
 }
 
-// produceAll brings the network and all processes back, and lets the producer append the remaining rows.
+// produceAll heals the network, restarts all stopped processes, and lets the producer append the remaining rows.
 func (c *chaos) produceAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
@@ -486,7 +491,7 @@ func (c *chaos) produceAll(ctx context.Context) error {
 	return c.endProducer(ctx)
 }
 
-// endJob finishes the job, which has trained all rows, and checks how many it counted.
+// endJob finishes the job, which has trained all rows, and checks its example count.
 func (c *chaos) endJob(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
@@ -494,7 +499,7 @@ func (c *chaos) endJob(ctx context.Context) error {
 	if err := c.committed(ctx, want); err != nil {
 		return err
 	}
-	c.say("all rows are trained, and in a snapshot")
+	c.logf("all rows are trained, and in a snapshot")
 	for {
 		_, err := c.fleet.run(ctx, "job", countsJob, "finish", "--server", c.fleet.server())
 		if err == nil {
@@ -519,11 +524,12 @@ func (c *chaos) endJob(ctx context.Context) error {
 	return nil
 }
 
-// committed waits until a snapshot holds all rows. What was applied may still be taken back, to be
-// applied again; what was committed may not.
+// committed waits until a snapshot holds all rows. A rewind can undo rows that are only applied, but not rows that are
+// committed.
 func (c *chaos) committed(ctx context.Context, want int64) error {
 	for n := 1; ; n++ {
-		// The cadence may be one that no more rows will meet. A cut that fails is asked for again.
+		// Without new rows the next snapshot may never be due, so request a savepoint. The loop repeats a request that
+		// fails.
 		try, cancel := context.WithTimeout(ctx, 20*time.Second)
 		_, _ = c.fleet.run(try, "job", countsJob, "savepoint", fmt.Sprintf("end-%d", n), "--server", c.fleet.server())
 		cancel()
@@ -541,7 +547,7 @@ func (c *chaos) committed(ctx context.Context, want int64) error {
 	}
 }
 
-// endProducer lets a producer come to its end, without a pace.
+// endProducer runs the producer without a rate limit until it has appended all rows.
 func (c *chaos) endProducer(ctx context.Context) error {
 	for {
 		c.mu.Lock()
@@ -570,13 +576,12 @@ func (c *chaos) endProducer(ctx context.Context) error {
 		}
 		if !retry.Sleep(ctx, 200*time.Millisecond) {
 			p.Kill()
-			return fmt.Errorf("the producer did not come to its end: %w\n%s", ctx.Err(), p.Tail(10))
+			return fmt.Errorf("the producer did not finish: %w\n%s", ctx.Err(), p.Tail(10))
 		}
 	}
 }
 
-// check ends the cluster and compares what is in its store with what was in its stream. a is the
-// job's record.
+// check stops the cluster and compares the snapshots in its store with the rows in its stream. a is the job's record.
 func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []int64) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()
@@ -602,7 +607,7 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 	if err := c.fleet.stopAll(ctx); err != nil {
 		c.problem("%v", err)
 	}
-	// The store belongs to one process at a time.
+	// Only one process at a time may use the store, so it is opened after the nodes have stopped.
 	var bucket *blob.Bucket
 	if c.fleet.store != "" {
 		bucket, err = snapshot.OpenBucket(ctx, c.fleet.store)
@@ -625,8 +630,8 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 		}
 	}
 	c.res.LedgerExact = exact
-	c.say("%d snapshots compared, row by row, with %d acknowledged rows: exact %v", c.res.SnapshotsChecked, c.rows, exact)
-	champions, err := champions(ctx, bucket, c.ask.model)
+	c.logf("%d snapshots compared, row by row, with %d acknowledged rows: exact %v", c.res.SnapshotsChecked, c.rows, exact)
+	champions, err := champions(ctx, bucket, c.queries.model)
 	if err != nil {
 		c.problem("the champions cannot be read: %v", err)
 	}
@@ -640,31 +645,31 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 func folderOf(store, name string) (string, error) {
 	u, err := url.Parse(store)
 	if err != nil || u.Host == "" && (u.Scheme != "file" || u.Path == "") {
-		return "", tidemill.Invalid("the store's URL names no bucket", "give s3://BUCKET?…, gs://BUCKET or file:///DIRECTORY")
+		return "", tidemill.Invalid("the store's URL has no bucket name", "give s3://BUCKET?…, gs://BUCKET or file:///DIRECTORY")
 	}
 	return u.JoinPath(name).String(), nil
 }
 
-// smallDisk gives the stream a disk that can be made full, where the system allows it.
+// smallDisk gives the stream node a disk that faults can fill, if the system allows it.
 func (c *chaos) smallDisk(ctx context.Context) {
-	d, err := newDisk(ctx, c.fleet.dataDir(c.fleet.seats[0].name))
+	d, err := newDisk(ctx, c.fleet.dataDir(c.fleet.nodes[0].name))
 	if err != nil {
-		c.say("no disk will be full, since this system allows no mount of one's own: %v", err)
+		c.logf("skipping full-disk faults, because this system does not allow a private mount: %v", err)
 		return
 	}
 	c.fleet.disk = d
 }
 
-// endsOfFull reports whether a process says that it ended because its disk was full, and lived
-// while it was: a node that cannot write drains before it ends, and there may be room again by then.
-func (c *chaos) endsOfFull(p *process.Process) bool {
+// exitedOnFullDisk reports whether p ran while the disk was full and logged a full disk as its reason for exiting. A
+// node that cannot write drains before it exits, so the disk may have free space again by then.
+func (c *chaos) exitedOnFullDisk(p *process.Process) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return p == c.sawFull && strings.Contains(p.Tail(1), "disk is full")
 }
 
-// isFull reports whether a seat's disk is full, so that its process may end.
-func (c *chaos) isFull(s *seat) bool {
+// isFull reports whether a node's disk is full, in which case its process is allowed to exit.
+func (c *chaos) isFull(s *fleetNode) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.full && s.role == node.RoleStream

@@ -12,18 +12,18 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// This file has the jobs that run beside the counting job of Chaos, one of each kind. The faults must not fail any of them,
-// and each must end with exactly the rows of the topic.
+// This file defines the jobs that run alongside the counting job of Chaos, one of each kind. Faults must not make any
+// of them fail, and each must end with exactly the rows of the topic.
 
-// companion is a job on the counting job's topic.
+// companion is an additional job on the counting job's topic.
 type companion struct {
 	name      string
 	statement string
-	flags     []string // of submit
+	flags     []string // extra flags for tidemill submit
 }
 
 const (
-	copiedTopic = "copied" // also the name of the pipe that fills it
+	copiedTopic = "copied" // the pipe that fills this topic has the same name
 	scoreFile   = "liked.txt"
 )
 
@@ -80,9 +80,9 @@ func (c *chaos) submitCompanions(ctx context.Context) error {
 	return nil
 }
 
-// othersTrained waits until the job that clients ask, and each companion, has processed all rows.
+// othersTrained waits until the job that clients query, and each companion, has processed all rows.
 func (c *chaos) othersTrained(ctx context.Context) error {
-	names := []string{c.ask.model}
+	names := []string{c.queries.model}
 	for _, job := range c.companions {
 		names = append(names, job.name)
 	}

@@ -16,41 +16,41 @@ import (
 	"github.com/tidemill/tidemill/internal/oipclient"
 )
 
-// The counting job learns how often each id was seen. It is an ordinary linear model whose
-// gradient happens to be constant: under Huber's loss with delta 1 and a label beyond all
-// predictions each row's gradient is −1/batch by each of its ids and by the bias, and with a
-// learning rate of batch plain SGD adds exactly 1 to each. float32 holds such counts up to 2²⁴
-// without an error. So the weight of a row's own id is how often that row was applied.
+// The counting job learns how often each id occurred. It is an ordinary linear model with a constant gradient. It uses
+// Huber loss with delta 1 and a label above all predictions, so each row's gradient is −1/batch for each of its ids and
+// for the bias. With a learning rate equal to the batch size, plain SGD then adds exactly 1 to each. float32 holds such
+// counts exactly up to 2²⁴. The weight of a row's own id is therefore the number of times that the row was applied.
 const (
-	countsJob   = "counts"
-	countsTopic = "counts"
-	countsKeys  = 500     // distinct values of the second feature
-	countsLabel = 1 << 26 // above three times countsMost, which no prediction exceeds
-	countsFar   = 1 << 40 // the one label in sixteen
-	countsMost  = 1 << 23 // rows
+	countsJob     = "counts"
+	countsTopic   = "counts"
+	countsKeys    = 500     // number of distinct values of the second feature
+	countsLabel   = 1 << 26 // usual label; no prediction exceeds 3 × countsMaxRows, which is smaller
+	countsFar     = 1 << 40 // much larger label, given to one row in sixteen
+	countsMaxRows = 1 << 23 // maximum number of rows that can be counted exactly
 )
 
-// From edition 1 on, a model learns labels in units of their deviation, so the gradient above varies from batch to batch.
-// It is constant only if all labels are equal, and then the error must come from the model. The counting job of edition 3 is therefore
-// a factorisation machine whose label and two numeric features are the constant countsBig. The product of these features puts every
-// prediction far to one side of the label, and a learning rate of countsStep is too small to change that. Each row then
-// adds exactly ±countsStep to the weights of its ids and to the bias, with the same sign for all rows.
+// From edition 1 on, a model learns labels in units of their deviation, so the gradient of the linear counting job
+// varies from batch to batch. It is constant only if all labels are equal, and then the error must come from the model.
+// The counting job of edition 3 is therefore a factorisation machine whose label and two numeric features are the
+// constant countsBig. The product of these features puts every prediction far to one side of the label, and a learning
+// rate of countsStep is too small to change that. Each row then adds exactly ±countsStep to the weights of its ids and
+// to the bias, with the same sign for all rows.
 //
-// No gate would publish such a model, so clients ask a second job on the same topic, servedJob.
+// No gate would publish such a model, so clients query a second job on the same topic, servedJob.
 const (
 	countsBig  = 64
-	countsStep = 0x1p-39 // the least power of two that is a valid learning rate
+	countsStep = 0x1p-39 // the smallest power of two that is a valid learning rate
 	servedJob  = "served"
 )
 
-// countsSpec says how the counting job is run.
+// countsSpec holds the training settings of the counting job.
 type countsSpec struct {
 	staleness int
-	batch     int    // rows; every partition gets a multiple of it
-	every     string // cadence of snapshots
-	keep      int    // of them; 0: all
-	lanes     int    // that share each round, each with one batch; 0 with unordered, and in edition 0
-	unordered bool   // train.order is off
+	batch     int    // rows per batch; every partition gets a multiple of this number
+	every     string // interval between snapshots
+	keep      int    // number of snapshots to keep; 0 keeps all
+	lanes     int    // number of lanes, each with one batch per round; 0 for unordered jobs and in edition 0
+	unordered bool   // true if train.order is off
 }
 
 // drawRounds chooses how a job of edition 3 forms its rounds. Most choices have several pushes in a round.
@@ -122,8 +122,9 @@ gate: {margin: 0.01, alpha: 0.01, min_examples: 100}
 `, job, countsTopic, c.batch, c.batch, c.batch, c.staleness, c.every, cmp.Or(c.keep, 100_000))
 }
 
-// writeCounts writes rows of the counting job to a CSV file: ids 0 to rows−1, one a second, keys at random.
-// Nine in ten rows of the lower keys are liked, and one in ten of the others.
+// writeCounts writes rows for the counting job to a CSV file. They have the ids 0 to rows−1, timestamps one second
+// apart, and random keys. The column liked is 1 in 90 % of the rows with a key in the lower half, and in 10 % of the
+// others.
 func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 	out, err := os.Create(name)
 	if err != nil {
@@ -147,21 +148,21 @@ func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 	return w.Flush()
 }
 
-// countsQuestions asks about rows below most. Every version of the counting job of edition 0 predicts whole
-// counts, none above three times the rows there can be.
-func countsQuestions(most int64) questions {
+// countsQueries returns requests for rows with ids below most. Every version of the counting job of edition 0 must
+// predict whole numbers, no larger than three times the maximum number of rows.
+func countsQueries(most int64) querySpec {
 	columns := []string{"id", "key"}
 	limits := []int64{most, countsKeys}
-	return questions{
+	return querySpec{
 		model: countsJob, columns: columns,
 		rows: func(r *rand.Rand) arrow.RecordBatch {
 			return integers(columns, 1+r.IntN(4), func(c int) int64 { return r.Int64N(limits[c]) })
 		},
-		wrong: func(a oipclient.Answer, rows int) string {
+		check: func(a oipclient.Answer, rows int) string {
 			bad := len(a.Predictions) != rows
 			for _, p := range a.Predictions {
 				x := float64(p)
-				bad = bad || x < 0 || x > 3*countsMost || x != math.Trunc(x)
+				bad = bad || x < 0 || x > 3*countsMaxRows || x != math.Trunc(x)
 			}
 			if bad {
 				return fmt.Sprintf("version %d predicts %v for %d rows; counts are whole numbers", a.Version, a.Predictions, rows)
@@ -171,11 +172,12 @@ func countsQuestions(most int64) questions {
 	}
 }
 
-// likesQuestions asks the job of likesYAML about rows below most. Its predictions are probabilities.
-func likesQuestions(most int64) questions {
-	q := countsQuestions(most)
+// likesQueries returns requests to the job of likesYAML, for rows with ids below most. The predictions must be
+// probabilities.
+func likesQueries(most int64) querySpec {
+	q := countsQueries(most)
 	q.model = servedJob
-	q.wrong = func(a oipclient.Answer, rows int) string {
+	q.check = func(a oipclient.Answer, rows int) string {
 		if len(a.Predictions) != rows || slices.ContainsFunc(a.Predictions, func(p float32) bool { return !(p > 0 && p < 1) }) {
 			return fmt.Sprintf("version %d predicts %v for %d rows; probabilities lie between 0 and 1", a.Version, a.Predictions, rows)
 		}

@@ -12,18 +12,18 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// disk is a small file system of its own, in memory, that can be made full: a tmpfs in a user and mount
-// namespace, which needs no privilege on most Linux systems. A process that holds the namespace
-// open keeps it; others enter it.
+// disk is a small private file system in memory that faults can fill. It is a tmpfs in a user and mount namespace,
+// which needs no privileges on most Linux systems. A holder process keeps the namespace alive, and other processes
+// enter it.
 type disk struct {
 	holder *process.Process
-	dir    string // where it is mounted, for those who enter
+	dir    string // mount point inside the namespace
 }
 
-// diskSize is what a disk holds when it is not made full.
+// diskSize is the normal capacity of a disk, in bytes.
 const diskSize = 2 << 30
 
-// newDisk mounts a disk at dir, or says why this system does not let it.
+// newDisk mounts a disk at dir. It returns an error if the system does not allow that.
 func newDisk(ctx context.Context, dir string) (*disk, error) {
 	dir, err := filepath.Abs(dir)
 	if err == nil {
@@ -49,26 +49,26 @@ func newDisk(ctx context.Context, dir string) (*disk, error) {
 	return d, nil
 }
 
-// enter is what a command line begins with that is run where the disk is.
+// enter returns the command-line prefix that runs a command in the disk's namespace.
 func (d *disk) enter() []string {
 	return []string{"nsenter", "--target", fmt.Sprint(d.holder.PID()), "--user", "--mount", "--preserve-credentials", "--"}
 }
 
-// outside is where this process sees the disk.
+// outside returns the path under which this process, outside the namespace, can access the disk.
 func (d *disk) outside() string {
 	return filepath.Join("/proc", fmt.Sprint(d.holder.PID()), "root", d.dir)
 }
 
-// fill makes the disk as small as what it holds, but for some pages: small writes succeed for a while, then none do.
+// fill shrinks the disk to its used size plus a few pages. Small writes succeed for a while, and then all writes fail.
 func (d *disk) fill(ctx context.Context) error {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(d.outside(), &st); err != nil {
-		return fmt.Errorf("how full the disk is cannot be read: %w: %w", tidemill.ErrUnavailable, err)
+		return fmt.Errorf("cannot read the disk usage: %w: %w", tidemill.ErrUnavailable, err)
 	}
 	return d.resize(ctx, int64(st.Blocks-st.Bfree)*int64(st.Bsize)+64<<10) //nolint:unconvert // Bsize has another type on other processors
 }
 
-// free gives the disk room again.
+// free restores the disk's normal capacity.
 func (d *disk) free(ctx context.Context) error { return d.resize(ctx, diskSize) }
 
 func (d *disk) resize(ctx context.Context, size int64) error {
@@ -77,7 +77,7 @@ func (d *disk) resize(ctx context.Context, size int64) error {
 	return err
 }
 
-// keep copies what the disk holds to where others see it when it is gone.
+// keep copies the disk's contents to the real directory under the mount point, so that they outlive the namespace.
 func (d *disk) keep() error {
 	err := os.CopyFS(d.dir, os.DirFS(d.outside()))
 	if errors.Is(err, os.ErrExist) {

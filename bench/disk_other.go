@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// disk cannot be made here.
+// disk is a stub, because this system has no mount namespaces.
 type disk struct{ dir string }
 
 func newDisk(context.Context, string) (*disk, error) {

@@ -1,18 +1,18 @@
-// Package bench measures the program: the suite that [All] runs, and whole clusters of its processes.
+// Package bench measures the tidemill program. It has the benchmark suite that [All] runs, and tests of whole clusters
+// of processes.
 //
-// The suite: [Trains] (passes over a stream), [Stream], [Params] (a parameter server), [Kernels],
-// [Snapshots], [Serve], [Swap], [Freshness] (how soon events are served, and what that is worth),
-// [Scale] and [Network] (training behind a delay) return what package report writes down as Go
-// benchmark lines, JSON or a page. Package workload makes their rows, package peers holds what other
-// systems are run with on the same ones.
+// The suite includes [Trains] (passes over a stream), [Stream], [Params] (a parameter server), [Kernels], [Snapshots],
+// [Serve], [Swap], [Freshness] (the delay until an event affects predictions, and its effect on quality), [Scale] and
+// [Network] (training with network delay). Each returns a report, which package report formats as Go benchmark lines,
+// JSON or a web page. Package workload generates the rows. Package peers holds the scripts that run other systems on
+// the same rows.
 //
-// [Chaos] keeps a cluster under faults of every kind (processes killed, paused and stopped, links cut,
-// slow and lossy, a disk without room) while a producer appends rows, a job of their counts is
-// trained and clients ask for predictions, and then compares what was trained with what was
-// appended, row by row. [Recovery] measures how long training stands still after a kill.
-// [Staleness] compares synchronous, bounded and asynchronous training on real data, in one process.
-// [Train] measures one pass over a stream of clicks in one process: speed, quality, memory.
+// [Chaos] injects faults into a cluster: it kills, pauses and stops processes, makes links slow, lossy or dead, and
+// fills a disk. Meanwhile a producer appends rows, a job counts them, and clients request predictions. At the end Chaos
+// compares the trained rows with the appended rows, one by one. [Recovery] measures how long training stalls after a
+// kill. [Staleness] compares synchronous, bounded and asynchronous training on real data, in one process. [Train]
+// measures the speed, quality and memory use of one pass over a stream of clicks in one process.
 //
-// Invariant: a result is what was counted, never what was expected; what cannot be counted
-// makes the run fail, and everything that is needed to find out why is left in a directory.
+// Invariant: every result is measured, never assumed. If a figure cannot be measured, the run fails and leaves the
+// files needed for diagnosis in a directory.
 package bench

@@ -28,9 +28,10 @@ import (
 	"github.com/tidemill/tidemill/trainer/link"
 )
 
-// table trains one job over the whole stream with a snapshot every first interval, once by a
-// process that is killed now and then where there is one, and scores the stream by what each
-// variant of publishing would have served. delay is from a cut to serving, in seconds.
+// table computes the rows of the freshness table. It trains one job over the whole stream, with a snapshot at the
+// shortest publishing interval. If a binary is configured, a separate process trains and is killed several times. Then
+// table scores each row with the snapshot that each publishing variant would have served. delay is the time from a cut
+// until it serves, in seconds.
 func (cfg *FreshnessConfig) table(ctx context.Context, r *report.Report, delay float64) ([]FreshnessRow, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "drift-")
 	if err != nil {
@@ -43,14 +44,14 @@ func (cfg *FreshnessConfig) table(ctx context.Context, r *report.Report, delay f
 	if err := produceClicks(ctx, &bounded, clicks, run.dir); err != nil {
 		return nil, err
 	}
-	var stood []float64 // seconds that training stood still after a kill
+	var stood []float64 // seconds that training stalled after each kill
 	if cfg.Binary == "" || cfg.Kills == 0 {
 		err = run.train(ctx)
-		r.Note("Nothing was killed: the table has no rows with kills.")
+		r.Note("No process was killed, so the table has no rows with kills.")
 	} else if stood, err = run.trainKilled(ctx, r); err == nil {
 		m := map[string]float64{"p50-s": report.Median(stood), "max-s": report.Quantile(stood, 1)}
 		r.Add("standstill=kill-to-next-snapshot", int64(len(stood)), m)
-		r.Note(fmt.Sprintf("The process that trained, in all roles, was killed %d times; what it ended with holds each of the %d rows once. In the table one kill comes every %v of the stream and stops training for %.2f s.",
+		r.Note(fmt.Sprintf("The training process, which ran all roles, was killed %d times; its final snapshot holds each of the %d rows exactly once. The table assumes one kill every %v of stream time, which stops training for %.2f s.",
 			len(stood), cfg.Rows, cfg.KillEvery, report.Median(stood)))
 	}
 	if err != nil {
@@ -72,20 +73,20 @@ func (cfg *FreshnessConfig) table(ctx context.Context, r *report.Report, delay f
 	if last := manifests[len(manifests)-1]; last.Examples != cfg.Rows {
 		return nil, fmt.Errorf("the last snapshot holds %d rows of %d: %w", last.Examples, cfg.Rows, tidemill.ErrCorrupt)
 	}
-	cfg.say(r, "trained %d rows, %d snapshots", cfg.Rows, len(manifests))
+	cfg.logf(r, "trained %d rows, %d snapshots", cfg.Rows, len(manifests))
 	return cfg.score(ctx, bucket, clicks, manifests, cfg.variants(manifests, delay, report.Median(stood)))
 }
 
 // driftJob is the job that Freshness trains.
 const driftJob = "drift"
 
-// driftRun is one training over the stream in dir.
+// driftRun is one training pass over the stream stored in dir.
 type driftRun struct {
 	cfg *FreshnessConfig
 	dir string
 }
 
-// yaml is the job: few enough ids for many snapshots, all of which are kept.
+// yaml returns the job. It keeps every snapshot, and uses few ids so that the snapshots stay small.
 func (d *driftRun) yaml() (string, error) {
 	job, err := ClicksJob(ClicksJobConfig{Buckets: 4096})
 	if err != nil {
@@ -108,7 +109,7 @@ func (d *driftRun) yaml() (string, error) {
 	}), nil
 }
 
-// train trains in this process.
+// train runs the job in the current process.
 func (d *driftRun) train(ctx context.Context) error {
 	yaml, err := d.yaml()
 	if err != nil {
@@ -121,15 +122,15 @@ func (d *driftRun) train(ctx context.Context) error {
 	ended := make(chan end, 1)
 	return withNode(ctx, node.Config{
 		DataDir: d.dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker},
-		Trainer: tellEnd(ended),
+		Trainer: notifyEnd(ended),
 	}, func(ctx context.Context, n *node.Node) error {
 		_, err := finish(ctx, n, doc, ended)
 		return err
 	})
 }
 
-// trainKilled trains in a process that is killed as often as the configuration says, and started
-// again each time. It returns how long after each kill the next snapshot was committed, in seconds.
+// trainKilled runs the job in a separate process, which it kills and restarts cfg.Kills times. It returns the seconds
+// from each kill until the next snapshot was committed.
 func (d *driftRun) trainKilled(ctx context.Context, r *report.Report) ([]float64, error) {
 	yaml, err := d.yaml()
 	if err != nil {
@@ -160,8 +161,8 @@ func (d *driftRun) trainKilled(ctx context.Context, r *report.Report) ([]float64
 			return nil, err
 		}
 		if st.SnapshotExamples < d.cfg.Rows {
-			// More may have been committed between the answer and the kill; what counts is the first
-			// snapshot that the new process commits.
+			// The old process may have committed another snapshot between the status reply and the kill. Wait for the
+			// first snapshot that the new process commits.
 			first, err := trained(ctx, info.RPC, st.SnapshotExamples)
 			if err != nil {
 				return nil, err
@@ -172,7 +173,7 @@ func (d *driftRun) trainKilled(ctx context.Context, r *report.Report) ([]float64
 				}
 			}
 			stood = append(stood, time.Since(begin).Seconds())
-			d.cfg.say(r, "killed after %d rows; the next snapshot came %.2f s later", st.SnapshotExamples, stood[len(stood)-1])
+			d.cfg.logf(r, "killed after %d rows; the next snapshot came %.2f s later", st.SnapshotExamples, stood[len(stood)-1])
 		}
 	}
 	if _, err := trained(ctx, info.RPC, d.cfg.Rows); err != nil {
@@ -181,10 +182,10 @@ func (d *driftRun) trainKilled(ctx context.Context, r *report.Report) ([]float64
 	return stood, p.Stop(ctx)
 }
 
-// start starts the process, in the roles that train, and waits until it is ready.
+// start starts a node with the roles needed for training, and waits until it is ready.
 func (d *driftRun) start(ctx context.Context) (*process.Process, node.Info, error) {
 	var info node.Info
-	p, err := process.Start("the node that trains", nil, d.cfg.Binary, "start", "--json", "--data-dir", d.dir, "--id", "drift",
+	p, err := process.Start("the training node", nil, d.cfg.Binary, "start", "--json", "--data-dir", d.dir, "--id", "drift",
 		"--role", "stream,trainer,ps,worker", "--listen", "127.0.0.1:0", "--rpc", "127.0.0.1:0", "--gossip", "-", "--stream-listen", "-")
 	if err != nil {
 		return nil, info, err
@@ -196,7 +197,7 @@ func (d *driftRun) start(ctx context.Context) (*process.Process, node.Info, erro
 	return p, info, nil
 }
 
-// trained asks the trainer at addr until it has committed a snapshot with that many rows.
+// trained polls the trainer at addr until it has committed a snapshot with at least the given number of rows.
 func trained(ctx context.Context, addr string, rows int64) (jobs.Status, error) {
 	var st jobs.Status
 	conn, err := rpc.Dial(addr, rpc.ClientConfig{})
@@ -223,13 +224,13 @@ func trained(ctx context.Context, addr string, rows int64) (jobs.Status, error) 
 		case !errors.Is(err, tidemill.ErrNotReady) && !errors.Is(err, tidemill.ErrUnavailable):
 			return st, err
 		}
-		if !retry.Sleep(ctx, sampled) {
-			return st, over(ctx, fmt.Sprintf("no snapshot with %d rows was committed", rows))
+		if !retry.Sleep(ctx, sampleInterval) {
+			return st, ctxError(ctx, fmt.Sprintf("no snapshot with %d rows was committed", rows))
 		}
 	}
 }
 
-// committed returns all snapshots of a chain but fences, in order, the last of each cut.
+// committed returns the snapshots of a chain in order. It skips fences, and keeps only the last snapshot of each cut.
 func committed(ctx context.Context, chain *snapshot.Chain) ([]*snapshot.Manifest, error) {
 	numbers, err := chain.List(ctx, 0)
 	if err != nil {
@@ -256,14 +257,14 @@ func committed(ctx context.Context, chain *snapshot.Chain) ([]*snapshot.Manifest
 	return out, nil
 }
 
-// variant is a way to publish: from row from[i] on, snapshot use[i] answers.
+// variant is one publishing policy. Snapshot use[i] serves from row from[i] on.
 type variant struct {
 	row  FreshnessRow
 	from []int64
 	use  []int
 }
 
-// variants are all rows of the table, with what each serves when.
+// variants returns a variant, with its serving schedule, for each row of the table.
 func (cfg *FreshnessConfig) variants(m []*snapshot.Manifest, delay, standstill float64) []*variant {
 	kills := []bool{false}
 	if !math.IsNaN(standstill) {
@@ -282,15 +283,15 @@ func (cfg *FreshnessConfig) variants(m []*snapshot.Manifest, delay, standstill f
 	return out
 }
 
-// schedule fills in which snapshot answers from when. Times are of the stream: row n is at
-// n/StreamRate. All variants begin with the newest version that is there when the rows that only
-// teach are over. A cut is reached once the labels of its rows are there; training that stands
-// still then reaches it when it goes on, as it is much faster than the stream.
+// schedule computes which snapshot of v serves from which row on. Times are stream times: row n occurs at n/StreamRate.
+// All variants begin with the newest version that is available at the end of the warm-up rows. A cut is reached as soon
+// as the labels of its rows have arrived. If training is stalled at that time, the cut is reached when it resumes,
+// because training is much faster than the stream.
 func (cfg *FreshnessConfig) schedule(v *variant, m []*snapshot.Manifest, delay, standstill float64) {
 	rate := float64(cfg.StreamRate)
-	taught := float64(cfg.taught()) / rate
+	taught := float64(cfg.warmUpRows()) / rate
 	v.from, v.use = []int64{0}, []int{0}
-	var next float64 // when a version is due
+	var next float64 // stream time at which the next version is due
 	for i, s := range m {
 		at := float64(s.Examples)/rate + v.row.LabelDelay.Seconds()
 		if at+delay <= taught {
@@ -298,7 +299,7 @@ func (cfg *FreshnessConfig) schedule(v *variant, m []*snapshot.Manifest, delay, 
 			continue
 		}
 		if v.row.Interval == 0 {
-			return // never again
+			return // this variant publishes no further version
 		}
 		period := v.row.Interval.Seconds()
 		if next == 0 {
@@ -317,7 +318,7 @@ func (cfg *FreshnessConfig) schedule(v *variant, m []*snapshot.Manifest, delay, 
 	}
 }
 
-// at returns the position in use of what answers a row.
+// at returns the index into v.use of the snapshot that serves the given row.
 func (v *variant) at(row int64) int {
 	i, found := slices.BinarySearch(v.from, row)
 	if found {
@@ -326,9 +327,9 @@ func (v *variant) at(row int64) int {
 	return max(0, i-1)
 }
 
-// score predicts all rows that do not only teach, by each variant.
+// score predicts all rows after the warm-up with each variant, and returns the rows of the table.
 func (cfg *FreshnessConfig) score(ctx context.Context, bucket *blob.Bucket, clicks *workload.Clicks, m []*snapshot.Manifest, variants []*variant) ([]FreshnessRow, error) {
-	first := cfg.taught()
+	first := cfg.warmUpRows()
 	n := cfg.Rows - first
 	labels := make([]bool, n)
 	scores := make([][]float64, len(variants))
@@ -338,7 +339,7 @@ func (cfg *FreshnessConfig) score(ctx context.Context, bucket *blob.Bucket, clic
 	}
 	loaded := map[int]*predict.Scorer{}
 	var buffer []float32
-	// Blocks are short enough for no variant to change what it serves within one by much.
+	// Each block is scored with one snapshot per variant. Blocks are short, so the error from this is small.
 	block := max(1, cfg.base()/4)
 	for lo := first; lo < cfg.Rows; lo += block {
 		rows := int(min(block, cfg.Rows-lo))
@@ -396,8 +397,8 @@ func (cfg *FreshnessConfig) score(ctx context.Context, bucket *blob.Bucket, clic
 	return out, nil
 }
 
-// logLoss is the mean of -log of the probability given to what happened, which is bounded away
-// from 0 by 1e-7.
+// logLoss returns the mean negative logarithm of the probability given to the observed label. Probabilities are clamped
+// to at least 1e-7.
 func logLoss(scores []float64, positive []bool) float64 {
 	var sum float64
 	for i, p := range scores {

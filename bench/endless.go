@@ -24,13 +24,13 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// A topic without end for the counting job: its ids come again, so that the model stays small, and most of a row is
-// a text that no feature uses, so that few rows fill a disk.
+// These constants describe an endless topic for the counting job. Its ids repeat, so that the model stays small. Most
+// of each row is text that no feature uses, so that few rows fill a disk.
 const (
 	endlessParts = 2
-	endlessBlock = 16 // rows of an append, and of a batch
+	endlessBlock = 16 // rows per append and per batch
 	endlessSlots = 1 << 14
-	endlessText  = 32_000 // bytes of a row
+	endlessText  = 32_000 // bytes of text per row
 )
 
 var endlessJob = countsSpec{batch: endlessBlock, every: "1s", keep: 3}.yaml()
@@ -40,23 +40,23 @@ var endlessSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "y", Type: arrow.PrimitiveTypes.Int64}, {Name: "text", Type: arrow.BinaryTypes.String},
 }, nil)
 
-// endless appends rows until it is stopped, and knows how often each id was acknowledged.
+// endless appends rows until it is stopped, and counts how often each id was acknowledged.
 type endless struct {
-	topic   source.Topic
-	hangUp  func()
-	rate    int64 // bytes per second and partition; 0: no limit
-	patient time.Duration
-	text    string
-	quit    chan struct{}
-	writers sync.WaitGroup
+	topic      source.Topic
+	disconnect func()
+	rate       int64 // bytes per second for each partition; 0 means no limit
+	timeout    time.Duration
+	text       string
+	quit       chan struct{}
+	writers    sync.WaitGroup
 
 	mu      sync.Mutex
-	ids     [endlessSlots]int64 // guarded by mu; acknowledged, by id
-	rows    int64               // guarded by mu
-	refused int64               // guarded by mu
+	ids     [endlessSlots]int64 // number of acknowledged rows, indexed by id; guarded by mu
+	rows    int64               // number of acknowledged rows; guarded by mu
+	refused int64               // number of appends refused for lack of space; guarded by mu
 }
 
-// newEndless makes the topic. The caller closes what it returns.
+// newEndless creates the topic and its producer. The caller must close the result.
 func newEndless(ctx context.Context, url string, cfg SmallDiskConfig) (*endless, error) {
 	nc, err := broker.Dial(ctx, url, broker.DialConfig{Name: "rows"})
 	if err != nil {
@@ -67,7 +67,7 @@ func newEndless(ctx context.Context, url string, cfg SmallDiskConfig) (*endless,
 		nc.Close()
 		return nil, err
 	}
-	e := &endless{hangUp: func() { _ = stream.Close(); nc.Close() }, rate: cfg.Rate / endlessParts, patient: cfg.Patient, quit: make(chan struct{})}
+	e := &endless{disconnect: func() { _ = stream.Close(); nc.Close() }, rate: cfg.Rate / endlessParts, timeout: cfg.Patient, quit: make(chan struct{})}
 	text := make([]byte, endlessText)
 	r := rand.New(rand.NewPCG(1, 2))
 	for i := range text {
@@ -75,7 +75,7 @@ func newEndless(ctx context.Context, url string, cfg SmallDiskConfig) (*endless,
 	}
 	e.text = string(text)
 	if e.topic, err = stream.Create(ctx, countsTopic, endlessParts, endlessSchema); err != nil {
-		e.hangUp()
+		e.disconnect()
 		return nil, err
 	}
 	return e, nil
@@ -83,31 +83,32 @@ func newEndless(ctx context.Context, url string, cfg SmallDiskConfig) (*endless,
 
 func (e *endless) close() {
 	_ = e.topic.Close()
-	e.hangUp()
+	e.disconnect()
 }
 
-// start begins to append, until stop. When ctx ends what is under way is given up: nobody waits for a node that is gone.
+// start appends rows in the background until stop is called. If ctx ends, pending appends are abandoned, so that the
+// writers do not wait for a dead node.
 func (e *endless) start(ctx context.Context) {
 	for p := range endlessParts {
 		e.writers.Go(func() { e.write(ctx, p) })
 	}
 }
 
-// stop returns when what was begun is acknowledged.
+// stop stops the writers and waits until their pending appends are acknowledged.
 func (e *endless) stop() {
 	close(e.quit)
 	e.writers.Wait()
 }
 
-// totals returns what was acknowledged, and how often an append was refused.
+// totals returns the acknowledged rows and bytes, and the number of refused appends.
 func (e *endless) totals() (rows, bytes, refused int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.rows, e.rows * endlessText, e.refused
 }
 
-// write appends block after block to a partition. A block that was refused, or of which nobody knows whether it is
-// stored, is appended again under the same key.
+// write appends blocks of rows to partition p. If an append is refused or its outcome is unknown, write repeats it with
+// the same idempotency key.
 func (e *endless) write(ctx context.Context, p int) {
 	began := time.Now()
 	for n := 0; ; n++ {
@@ -125,7 +126,7 @@ func (e *endless) write(ctx context.Context, p int) {
 			e.ids[(first+i)%endlessSlots]++
 		}
 		e.rows += endlessBlock
-		most := e.rows > countsMost-endlessParts*endlessBlock
+		most := e.rows > countsMaxRows-endlessParts*endlessBlock
 		e.mu.Unlock()
 		wait := time.Duration(0)
 		if e.rate > 0 {
@@ -136,14 +137,14 @@ func (e *endless) write(ctx context.Context, p int) {
 			return
 		case <-time.After(wait):
 		}
-		if most { // more could not be counted exactly
+		if most { // further rows could not be counted exactly
 			return
 		}
 	}
 }
 
 func (e *endless) append(ctx context.Context, p, n int, block arrow.RecordBatch) bool {
-	ctx, cancel := context.WithTimeout(ctx, e.patient)
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	_, err := e.topic.Append(ctx, p, block, fmt.Sprintf("rows/%d", n+1))
 	if errors.Is(err, tidemill.ErrFull) {
@@ -154,7 +155,7 @@ func (e *endless) append(ctx context.Context, p, n int, block arrow.RecordBatch)
 	return err == nil
 }
 
-// block makes rows [first, first+endlessBlock).
+// block builds the rows [first, first+endlessBlock).
 func (e *endless) block(first int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, endlessSchema)
 	defer b.Release()
@@ -171,7 +172,7 @@ func (e *endless) block(first int) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// check compares the last snapshot with what was acknowledged.
+// check compares the last snapshot with the acknowledged rows.
 func (s *smallDisk) check(ctx context.Context, rows *endless) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Patient)
 	defer cancel()
@@ -200,7 +201,8 @@ func (s *smallDisk) check(ctx context.Context, rows *endless) error {
 	return nil
 }
 
-// counted compares the counts of a snapshot, which read fills in, with how often each id was acknowledged.
+// counted compares the counts in a snapshot with the number of times that each id was acknowledged. It calls read to
+// load the snapshot.
 func (e *endless) counted(ctx context.Context, m *snapshot.Manifest, read func(*state) error) error {
 	schema, err := model.DecodeSchema(m.Schema)
 	if err != nil {
@@ -237,7 +239,7 @@ func (e *endless) counted(ctx context.Context, m *snapshot.Manifest, read func(*
 		return fmt.Errorf("snapshot %d: %s: %w", m.Number, fmt.Sprintf(format, args...), tidemill.ErrCorrupt)
 	}
 	if m.Examples != e.rows || got.bias != float32(e.rows) || m.Cut.Rows() != e.rows {
-		return wrong("%d examples up to %v, and the bias was moved by %v rows; %d were acknowledged", m.Examples, m.Cut, got.bias, e.rows)
+		return wrong("it has %d examples up to cut %v, and its bias counts %v rows, but %d rows were acknowledged", m.Examples, m.Cut, got.bias, e.rows)
 	}
 	for id, n := range want {
 		if got.counts[id] != n {

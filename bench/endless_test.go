@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// A snapshot passes that counts each acknowledged row once, and none that misses one, or has one twice.
+// A snapshot passes the check if it counts each acknowledged row once. It fails if a row is missing or counted twice.
 func TestEndlessIsCounted(t *testing.T) {
 	doc, err := spec.Parse([]byte(endlessJob), "job.yaml")
 	if err != nil {
@@ -27,7 +27,7 @@ func TestEndlessIsCounted(t *testing.T) {
 	}
 	e := &endless{text: "x"}
 	var blocks []engine.Inputs
-	for n := range 1100 { // some ids come twice
+	for n := range 1100 { // enough blocks for some ids to repeat
 		first := n * endlessBlock
 		for i := range endlessBlock {
 			e.ids[(first+i)%endlessSlots]++

@@ -17,22 +17,22 @@ import (
 
 // Kinds of fault.
 const (
-	faultKill  = "kill"  // SIGKILL, started again after a while
-	faultStop  = "stop"  // SIGSTOP, SIGCONT after a while: the process wakes as a zombie
-	faultTerm  = "term"  // SIGTERM, started again
-	faultCut   = "cut"   // no packet passes, either way
-	faultMute  = "mute"  // nobody hears what it sends
-	faultDeaf  = "deaf"  // it hears nothing of what others send
-	faultSlow  = "slow"  // packets are late, and some are lost
-	faultReset = "reset" // all connections break at once
-	faultFull  = "full"  // the disk of the stream and the store is full for a while
-	faultAll   = "all"   // SIGKILL of everybody but serving, started again
-	faultLose  = "lose"  // the machine is gone with its disk, and an empty one takes its place
+	faultKill  = "kill"  // send SIGKILL, and restart the process after a while
+	faultStop  = "stop"  // send SIGSTOP, and SIGCONT after a while; the process resumes with stale state
+	faultTerm  = "term"  // send SIGTERM, and restart the process
+	faultCut   = "cut"   // drop all packets to and from the node
+	faultMute  = "mute"  // drop all packets that the node sends
+	faultDeaf  = "deaf"  // drop all packets sent to the node
+	faultSlow  = "slow"  // delay the node's packets and drop some of them
+	faultReset = "reset" // break all of the node's connections at once
+	faultFull  = "full"  // fill the disk of the stream and the store for a while
+	faultAll   = "all"   // send SIGKILL to all nodes except the replicas, and restart them
+	faultLose  = "lose"  // destroy a node with its disk, and replace it with an empty one
 
-	faultBlock   = "block"   // no packet passes between a worker and one parameter server or trainer
-	faultCopy    = "copy"    // a second node starts on a copy of the stream's directory
-	faultMove    = "move"    // the stream's node ends, and starts again at other addresses
-	faultRestore = "restore" // the stream's disk is lost some seconds after a backup, which is restored
+	faultBlock   = "block"   // drop all packets between a worker and one parameter server or trainer
+	faultCopy    = "copy"    // start a second node on a copy of the stream's directory
+	faultMove    = "move"    // stop the stream node and restart it at other addresses
+	faultRestore = "restore" // erase the stream's disk a few seconds after a backup, and restore the backup
 )
 
 // slowKinds are the faults that take ten seconds or more each. Runs shorter than slowFrom have them only on request.
@@ -40,37 +40,36 @@ var slowKinds = []string{faultBlock, faultCopy, faultMove, faultRestore}
 
 const (
 	slowFrom  = time.Minute
-	slowShare = 6 // one fault in so many is of slowKinds
+	slowShare = 6 // one fault in slowShare is drawn from slowKinds
 )
 
-// roleProducer is whoever appends rows; not a role of a node.
+// roleProducer names the process that appends rows. It is not a node role.
 const roleProducer = "producer"
 
 // fault is one planned fault.
 type fault struct {
-	wait  time.Duration // after the fault before it
+	wait  time.Duration // delay after the previous fault
 	role  string
-	pick  int // which seat of the role, modulo their number
+	pick  int // index of the target among the nodes of the role, modulo their number
 	kind  string
-	lasts time.Duration // of stop, slow and what is cut; how long after kill and term until the start
+	lasts time.Duration // duration of a pause or network fault; for kill and term, the delay before the restart
 }
 
 func (f fault) String() string {
 	return fmt.Sprintf("%s %s for %v", f.kind, f.role, f.lasts.Round(10*time.Millisecond))
 }
 
-// planner draws faults from a seed. The plan is a function of the seed; how the cluster takes it
-// depends on the machine.
+// planner draws random faults. The plan depends only on the seed, but the cluster's reaction depends on the machine.
 type planner struct {
 	r       *rand.Rand
 	network bool
 	disk    bool
 	every   time.Duration // mean time between faults
-	kinds   []string      // that may be; nil: all
-	slow    []string      // those of slowKinds that are drawn
+	kinds   []string      // allowed kinds of fault; nil allows all
+	slow    []string      // the subset of slowKinds to draw from
 }
 
-// weighted are the roles with how often each is hit, of 100.
+// weighted lists each role with its share of the faults, in percent, and the kinds of fault that it can get.
 var weighted = []struct {
 	role   string
 	weight int
@@ -85,19 +84,20 @@ var weighted = []struct {
 	{"", 4, []string{faultAll}},
 }
 
-// FaultKinds lists what Chaos does to a cluster.
+// FaultKinds lists the kinds of fault that Chaos can inject.
 func FaultKinds() []string {
 	return append([]string{faultKill, faultStop, faultTerm, faultCut, faultMute, faultDeaf, faultSlow, faultReset, faultFull, faultAll, faultLose}, slowKinds...)
 }
 
-// slowKindsOf returns those of slowKinds that a run draws. It refuses a kind that is asked for and cannot be carried out.
+// slowKindsOf returns the subset of slowKinds that a run injects. It returns an error if a requested kind is not
+// possible.
 func slowKindsOf(cfg *ChaosConfig, network bool) ([]string, error) {
 	var out []string
 	for _, k := range slowKinds {
 		asked := slices.Contains(cfg.Kinds, k)
 		switch {
 		case !network && asked:
-			return nil, tidemill.Invalid("fault %q needs a network that can be broken", "run it on Linux", k)
+			return nil, tidemill.Invalid("fault %q needs network fault injection", "run it on Linux", k)
 		case k != faultBlock && (cfg.Stream != "" || cfg.Store != ""):
 			if asked {
 				return nil, tidemill.Invalid("fault %q needs the embedded stream and its store", "leave out --stream and --store", k)
@@ -123,7 +123,7 @@ func (p *planner) draw() fault {
 	if len(p.slow) > 0 && p.r.IntN(slowShare) == 0 {
 		f.role, f.kind = node.RoleStream, p.slow[p.r.IntN(len(p.slow))]
 		f.lasts = time.Duration(p.r.Float64() * float64(5*time.Second))
-		if f.kind == faultBlock { // long enough for the work to move
+		if f.kind == faultBlock { // the block must last long enough for the work to be reassigned
 			f.role, f.lasts = node.RoleWorker, 6*time.Second+2*f.lasts
 		}
 		return f
@@ -154,16 +154,16 @@ func (p *planner) draw() fault {
 	return f
 }
 
-// stopFor bounds an orderly end. One that takes longer is a finding.
-const stopFor = time.Minute
+// stopTimeout limits a graceful shutdown. A slower shutdown is reported as a problem.
+const stopTimeout = time.Minute
 
-// readyFor bounds a start, on a busy machine and while others are being hit.
-const readyFor = 2 * time.Minute
+// readyTimeout limits a node's startup. It allows for a busy machine and for concurrent faults at other nodes.
+const readyTimeout = 2 * time.Minute
 
-// carry carries out a fault at a seat and undoes it; nil when the seat is as it was before.
-// Faults of the network add up: heal says which seats are cut at present.
-func (c *chaos) carry(ctx context.Context, f fault, s *seat) error {
-	lasts := func() { retry.Sleep(ctx, f.lasts) } // a run that ends undoes what it did
+// applyFault injects a fault into a node and later undoes it. It returns nil if the node is back in its previous state.
+// Network faults can overlap; cutOff records which nodes are currently disconnected.
+func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
+	lasts := func() { retry.Sleep(ctx, f.lasts) } // if the run ends early, the fault is still undone
 	switch f.kind {
 	case faultKill:
 		s.kill()
@@ -172,11 +172,11 @@ func (c *chaos) carry(ctx context.Context, f fault, s *seat) error {
 	case faultLose:
 		return c.lose(ctx, f, s)
 	case faultTerm:
-		sctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopFor)
+		sctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 		err := s.stop(sctx)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("%s was asked to end: %w", s.name, err)
+			return fmt.Errorf("%s did not shut down cleanly: %w", s.name, err)
 		}
 		lasts()
 		return c.restart(ctx, s)
@@ -197,9 +197,9 @@ func (c *chaos) carry(ctx context.Context, f fault, s *seat) error {
 	case faultFull:
 		return c.fillDisk(ctx, f, s)
 	case faultBlock:
-		others := append(c.fleet.of(node.RolePS), c.fleet.of(node.RoleTrainer)...)
+		others := append(c.fleet.withRole(node.RolePS), c.fleet.withRole(node.RoleTrainer)...)
 		other := others[f.pick/8%len(others)]
-		c.say("      %s does not reach %s", s.name, other.name)
+		c.logf("      %s cannot reach %s", s.name, other.name)
 		defer c.fleet.net.Block(s.name, other.name)()
 		lasts()
 	case faultCopy:
@@ -208,35 +208,36 @@ func (c *chaos) carry(ctx context.Context, f fault, s *seat) error {
 	return nil
 }
 
-// lose takes a machine away for good. An empty one takes its place, but for that of role stream: where rows and models are
-// elsewhere the others go on without it, and where a directory has the models, a node with role store carries that on.
-func (c *chaos) lose(ctx context.Context, f fault, s *seat) error {
-	s.use(s.role != node.RoleStream)
+// lose destroys a node and its disk, and starts an empty node in its place. The stream node is not replaced: if rows
+// and models are stored elsewhere, the other nodes continue without it. If the models are in a directory, a node with
+// the role store takes over that directory.
+func (c *chaos) lose(ctx context.Context, f fault, s *fleetNode) error {
+	s.setActive(s.role != node.RoleStream)
 	s.kill()
 	if err := os.RemoveAll(c.fleet.dataDir(s.name)); err != nil {
-		return fmt.Errorf("the disk of %s: %w", s.name, err)
+		return fmt.Errorf("cannot erase the disk of %s: %w", s.name, err)
 	}
 	retry.Sleep(ctx, f.lasts)
 	if !s.isIdle() {
 		return c.restart(ctx, s)
 	}
-	if next := c.fleet.of(node.RoleStore); len(next) > 0 {
-		next[0].use(true)
+	if next := c.fleet.withRole(node.RoleStore); len(next) > 0 {
+		next[0].setActive(true)
 		return c.restart(ctx, next[0])
 	}
 	return nil
 }
 
-// fillDisk fills the stream's disk for a while. A process that finds it full may end; whatever
-// supervises it starts it again, in vain while there is no room.
-func (c *chaos) fillDisk(ctx context.Context, f fault, s *seat) error {
+// fillDisk fills the stream's disk for a while. The node may exit because of that. fillDisk then restarts it as a
+// supervisor would, which fails until the disk has free space again.
+func (c *chaos) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
 	c.setFull(true)
 	defer c.setFull(false)
 	if err := c.fleet.disk.fill(ctx); err != nil {
 		return fmt.Errorf("the disk could not be filled: %w", err)
 	}
 	over := time.Now().Add(f.lasts)
-	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyFor)
+	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyTimeout)
 	defer cancel()
 	full := true
 	for {
@@ -245,13 +246,13 @@ func (c *chaos) fillDisk(ctx context.Context, f fault, s *seat) error {
 			if err := c.fleet.disk.free(undo); err != nil {
 				return fmt.Errorf("the disk could not be freed: %w", err)
 			}
-			c.say("      the disk has room again")
+			c.logf("      the disk has free space again")
 		}
 		p, _, up := s.process()
 		select {
 		case <-p.Done():
 			if up {
-				c.say("      %s ended: %s", s.name, p.Tail(1))
+				c.logf("      %s ended: %s", s.name, p.Tail(1))
 			}
 			if err := c.fleet.launch(s); err != nil {
 				return err
@@ -269,7 +270,7 @@ func (c *chaos) fillDisk(ctx context.Context, f fault, s *seat) error {
 			retry.Sleep(wait, 500*time.Millisecond)
 		} else if undo.Err() != nil {
 			stop()
-			return fmt.Errorf("%s after its disk was full: %w", s.name, err)
+			return fmt.Errorf("%s did not recover from its full disk: %w", s.name, err)
 		}
 		<-wait.Done()
 		stop()
@@ -282,8 +283,8 @@ func (c *chaos) setFull(full bool) {
 	c.full = full
 }
 
-// cut adds a seat to those that are cut off in a way, or takes it away ("").
-func (c *chaos) cut(s *seat, kind string) {
+// cut disconnects a node with the given kind of network fault. An empty kind reconnects it.
+func (c *chaos) cut(s *fleetNode, kind string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kind != "" {
@@ -305,12 +306,12 @@ func (c *chaos) cut(s *seat, kind string) {
 	net.Cut(by[faultCut]...)
 }
 
-// restart starts a seat's process, also when the run's schedule is over meanwhile.
-func (c *chaos) restart(ctx context.Context, s *seat) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyFor)
+// restart starts a node's process again, even if the fault schedule has ended in the meantime.
+func (c *chaos) restart(ctx context.Context, s *fleetNode) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyTimeout)
 	defer cancel()
 	if err := c.fleet.start(ctx, s); err != nil {
-		return fmt.Errorf("%s was started again: %w", s.name, err)
+		return fmt.Errorf("cannot restart %s: %w", s.name, err)
 	}
 	return nil
 }

@@ -20,44 +20,45 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// fleet is a cluster of processes of one program on this machine. Each has a data directory
-// and fixed addresses of its own, so that one that is started again is found again.
+// fleet is a cluster of tidemill processes on this machine. Each node has its own data directory and fixed addresses,
+// so that the others find it again after a restart.
 type fleet struct {
-	binary string
-	dir    string
-	net    *faultnet.Network // between the processes; nil where there can be none
-	seats  []*seat           // in the order of starting; the first has the stream
-	disk   *disk             // of the seat with the stream; nil: the same as everybody's
-	kept   []net.Listener    // what keeps ports until the fleet is furnished
-	// store is the URL of an object store that all of them reach by themselves, or of a directory that whoever has
-	// role stream or store carries; empty: the stream's node has it among its data.
+	binary   string
+	dir      string
+	net      *faultnet.Network // fault-injecting network between the processes; nil if there is none
+	nodes    []*fleetNode      // all nodes in start order; the first is the stream node
+	disk     *disk             // the stream node's small disk; nil if it uses the ordinary file system
+	reserved []net.Listener    // listeners that reserve ports until every node has its addresses
+	// store is the URL of an object store that all nodes access directly, or of a directory hosted by the node with the
+	// role stream or store. If it is empty, the stream node keeps the store in its data directory.
 	store string
-	// outside is the URL of a NATS cluster that has rows and records; empty: the stream's node has them.
-	outside string
-	// processors are how many a worker or a parameter server computes on; 0: all.
+	// externalStream is the URL of a NATS cluster that stores the rows and records. If it is empty, the stream node
+	// stores them.
+	externalStream string
+	// processors is the GOMAXPROCS of each worker and parameter server; 0 means all processors.
 	processors int
 	// slots is the --slots of the workers; 0 means their default.
 	slots int
 }
 
-// seat is a place in the cluster: at most one process at a time sits in it.
-type seat struct {
+// fleetNode is one node of a fleet. It outlives restarts, and runs at most one process at a time.
+type fleetNode struct {
 	name string
 	role string
 	rpc, gossip,
 	stream, grpc faultnet.Port
 
 	mu   sync.Mutex
-	proc *process.Process // nil when nobody sits
-	info node.Info        // of the last that was ready
-	up   bool             // it was ready, and nobody has ended it since
-	idle bool             // nobody is to sit here, yet or any more
+	proc *process.Process // current process; nil if none is running
+	info node.Info        // addresses reported by the last process that became ready
+	up   bool             // true if the process became ready and has not been stopped since
+	idle bool             // true if the node should not run at present
 	logs *os.File
 }
 
-// newFleet makes the places of a cluster: one stream, and as many of the other roles as given. Those with role store
-// are for the time when there is no stream's node any more. Nothing is started. With broken, and where the system has what it takes, a network that can be
-// broken lies between the processes. The caller closes the fleet.
+// newFleet sets up a cluster with counts[role] nodes of each role, including one stream node. It starts no process.
+// Nodes with the role store stay idle until the stream node is lost. If broken is true and the system supports it, the
+// processes communicate through a fault-injecting network. The caller must close the fleet.
 func newFleet(binary, dir string, seed uint64, counts map[string]int, broken bool) (*fleet, error) {
 	f := &fleet{binary: binary, dir: dir}
 	defer f.release()
@@ -69,27 +70,27 @@ func newFleet(binary, dir string, seed uint64, counts map[string]int, broken boo
 	}
 	if err = os.MkdirAll(filepath.Join(dir, "logs"), 0o755); err != nil {
 		f.close()
-		return nil, fmt.Errorf("the directory of the run cannot be made: %w", err)
+		return nil, fmt.Errorf("cannot create the directory of the run: %w", err)
 	}
 	for _, role := range []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker, node.RoleServing, node.RoleStore} {
 		n := counts[role]
 		for i := range n {
-			s := &seat{name: role, role: role, idle: role == node.RoleStore}
+			s := &fleetNode{name: role, role: role, idle: role == node.RoleStore}
 			if n > 1 {
 				s.name = fmt.Sprintf("%s%d", role, i+1)
 			}
-			if err := f.furnish(s); err != nil {
+			if err := f.prepareNode(s); err != nil {
 				f.close()
 				return nil, err
 			}
-			f.seats = append(f.seats, s)
+			f.nodes = append(f.nodes, s)
 		}
 	}
 	return f, nil
 }
 
-// furnish gives a seat its addresses and its log.
-func (f *fleet) furnish(s *seat) error {
+// prepareNode gives a node its addresses and its log file.
+func (f *fleet) prepareNode(s *fleetNode) error {
 	for _, p := range []struct {
 		port *faultnet.Port
 		udp  bool
@@ -115,21 +116,21 @@ func (f *fleet) furnish(s *seat) error {
 
 func (f *fleet) logName(name string) string { return filepath.Join(f.dir, "logs", name+".log") }
 
-// The ports of a fleet lie below those that systems give to outgoing connections: while a process is down,
-// nobody's connection takes its place.
+// A fleet uses ports below the ephemeral range, so that no outgoing connection takes the port of a process that is
+// down.
 const (
 	firstPort = 10_000
 	lastPort  = 32_767
 )
 
-// freePort finds a port and keeps it until the fleet is furnished, so that it is not found again.
+// freePort finds a free port and reserves it until release is called, so that it is not chosen twice.
 func (f *fleet) freePort() (faultnet.Port, error) {
 	var err error
 	for range 1000 {
 		var l net.Listener
 		l, err = net.Listen("tcp4", fmt.Sprintf("127.0.0.1:%d", firstPort+rand.IntN(lastPort-firstPort+1)))
 		if err == nil {
-			f.kept = append(f.kept, l)
+			f.reserved = append(f.reserved, l)
 			addr := l.Addr().String()
 			return faultnet.Port{Inside: addr, Outside: addr}, nil
 		}
@@ -139,31 +140,31 @@ func (f *fleet) freePort() (faultnet.Port, error) {
 
 // release frees the ports for the processes.
 func (f *fleet) release() {
-	for _, l := range f.kept {
-		_ = l.Close() // nobody connected
+	for _, l := range f.reserved {
+		_ = l.Close() // the listener has no connections
 	}
-	f.kept = nil
+	f.reserved = nil
 }
 
 func (f *fleet) dataDir(name string) string { return filepath.Join(f.dir, "data", name) }
 
-// start launches the process of a seat, which nobody may sit in, and waits until it is ready.
-func (f *fleet) start(ctx context.Context, s *seat) error {
+// start launches a node's process and waits until it is ready. The node must not be running.
+func (f *fleet) start(ctx context.Context, s *fleetNode) error {
 	if err := f.launch(s); err != nil {
 		return err
 	}
 	return f.ready(ctx, s)
 }
 
-// launch starts the process of a seat, with more flags than its own if any are given.
-func (f *fleet) launch(s *seat, flags ...string) error {
+// launch starts a node's process. Any flags are appended to its usual command line.
+func (f *fleet) launch(s *fleetNode, flags ...string) error {
 	args := []string{
 		"start", "--json", "--data-dir", f.dataDir(s.name), "--listen", "127.0.0.1:0", "--id", s.name, "--role", s.role,
 		"--rpc", s.rpc.Inside, "--advertise-rpc", s.rpc.Outside, "--gossip", s.gossip.Inside, "--advertise", s.gossip.Outside,
 	}
 	switch {
-	case f.outside != "":
-		args = append(args, "--stream", f.outside)
+	case f.externalStream != "":
+		args = append(args, "--stream", f.externalStream)
 	case s.role == node.RoleStream:
 		args = append(args, "--stream-listen", s.stream.Inside, "--advertise-stream", s.stream.Outside)
 	}
@@ -180,7 +181,7 @@ func (f *fleet) launch(s *seat, flags ...string) error {
 		args = append(args, "--store", f.store)
 	}
 	command := slices.Concat([]string{f.binary}, args, flags)
-	if s == f.seats[0] && f.disk != nil {
+	if s == f.nodes[0] && f.disk != nil {
 		command = append(f.disk.enter(), command...)
 	}
 	if f.processors > 0 && (s.role == node.RoleWorker || s.role == node.RolePS) {
@@ -199,20 +200,20 @@ func (f *fleet) launch(s *seat, flags ...string) error {
 	return nil
 }
 
-// shared reports whether all processes reach the store by themselves.
+// shared reports whether all processes access the object store directly.
 func (f *fleet) shared() bool { return f.store != "" && !strings.HasPrefix(f.store, "file:") }
 
-// joins are the gossip addresses that the process of a seat joins: that of the stream's node, or, once that is lost for
-// good, those of the trainers.
-func (f *fleet) joins(s *seat) []string {
-	if s == f.seats[0] {
+// joins returns the gossip addresses that a node joins: the stream node's address, or the trainers' addresses once the
+// stream node is permanently lost.
+func (f *fleet) joins(s *fleetNode) []string {
+	if s == f.nodes[0] {
 		return nil
 	}
-	if !f.seats[0].isIdle() {
-		return []string{f.seats[0].gossip.Outside}
+	if !f.nodes[0].isIdle() {
+		return []string{f.nodes[0].gossip.Outside}
 	}
 	var out []string
-	for _, t := range f.of(node.RoleTrainer) {
+	for _, t := range f.withRole(node.RoleTrainer) {
 		if t != s {
 			out = append(out, t.gossip.Outside)
 		}
@@ -220,26 +221,26 @@ func (f *fleet) joins(s *seat) []string {
 	return out
 }
 
-func (s *seat) isIdle() bool {
+func (s *fleetNode) isIdle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.idle
 }
 
-// use says whether somebody is to sit in a seat from now on.
-func (s *seat) use(yes bool) {
+// setActive sets whether the node should run from now on.
+func (s *fleetNode) setActive(yes bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.idle = !yes
 }
 
-// ready waits until the process of a seat says that it is.
-func (f *fleet) ready(ctx context.Context, s *seat) error {
+// ready waits until a node's process reports that it is ready.
+func (f *fleet) ready(ctx context.Context, s *fleetNode) error {
 	s.mu.Lock()
 	p := s.proc
 	s.mu.Unlock()
 	if p == nil {
-		return fmt.Errorf("nobody runs as %s: %w", s.name, tidemill.ErrNotReady)
+		return fmt.Errorf("node %s is not running: %w", s.name, tidemill.ErrNotReady)
 	}
 	var info node.Info
 	if err := p.Ready(ctx, &info); err != nil {
@@ -253,15 +254,15 @@ func (f *fleet) ready(ctx context.Context, s *seat) error {
 	return nil
 }
 
-// process returns who sits in the seat, and whether it is up.
-func (s *seat) process() (*process.Process, node.Info, bool) {
+// process returns the node's current process, its addresses, and whether it is up.
+func (s *fleetNode) process() (*process.Process, node.Info, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.proc, s.info, s.up
 }
 
-// vacate notes that the seat's process is being ended, and returns it.
-func (s *seat) vacate() *process.Process {
+// detach marks the node as down and returns its process, which the caller is about to end.
+func (s *fleetNode) detach() *process.Process {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.proc
@@ -269,32 +270,32 @@ func (s *seat) vacate() *process.Process {
 	return p
 }
 
-// kill ends the process of a seat as a crash does.
-func (s *seat) kill() {
-	if p := s.vacate(); p != nil {
+// kill kills the node's process, which simulates a crash.
+func (s *fleetNode) kill() {
+	if p := s.detach(); p != nil {
 		p.Kill()
 	}
 }
 
-// stop asks the process of a seat to end.
-func (s *seat) stop(ctx context.Context) error {
-	if p := s.vacate(); p != nil {
+// stop shuts the node's process down gracefully.
+func (s *fleetNode) stop(ctx context.Context) error {
+	if p := s.detach(); p != nil {
 		return p.Stop(ctx)
 	}
 	return nil
 }
 
-// signal sends a signal to the process of a seat.
-func (s *seat) signal(sig syscall.Signal) {
+// signal sends a signal to the node's process.
+func (s *fleetNode) signal(sig syscall.Signal) {
 	if p, _, _ := s.process(); p != nil {
 		p.Signal(sig)
 	}
 }
 
-// cpu returns the seconds of processor time that all processes have used so far; 0: not known.
+// cpu returns the CPU seconds that all processes have used so far, or 0 if that is unknown.
 func (f *fleet) cpu() float64 { return sumOf(f.pids(), cpuSecondsOf) }
 
-// sumOf adds up a figure of several processes.
+// sumOf returns the sum of figure over the given processes.
 func sumOf[T int64 | float64](pids []int, figure func(pid int) T) (sum T) {
 	for _, pid := range pids {
 		sum += figure(pid)
@@ -305,7 +306,7 @@ func sumOf[T int64 | float64](pids []int, figure func(pid int) T) (sum T) {
 // pids returns the ids of the running processes.
 func (f *fleet) pids() []int {
 	var out []int
-	for _, s := range f.seats {
+	for _, s := range f.nodes {
 		if p, _, _ := s.process(); p != nil {
 			out = append(out, p.PID())
 		}
@@ -313,28 +314,28 @@ func (f *fleet) pids() []int {
 	return out
 }
 
-// streamURL is where this process reaches the stream.
+// streamURL returns the URL at which this process reaches the stream.
 func (f *fleet) streamURL() string {
-	if f.outside != "" {
-		return f.outside
+	if f.externalStream != "" {
+		return f.externalStream
 	}
-	return "nats://" + f.seats[0].stream.Inside
+	return "nats://" + f.nodes[0].stream.Inside
 }
 
-// server is the address that commands talk to.
+// server returns the address to pass to commands as --server.
 func (f *fleet) server() string {
-	for _, s := range f.seats {
+	for _, s := range f.nodes {
 		if _, _, up := s.process(); up && s.role == node.RoleTrainer {
 			return s.rpc.Inside
 		}
 	}
-	return f.seats[0].rpc.Inside
+	return f.nodes[0].rpc.Inside
 }
 
-// of returns the seats of a role.
-func (f *fleet) of(role string) []*seat {
-	var out []*seat
-	for _, s := range f.seats {
+// withRole returns the nodes that have the given role.
+func (f *fleet) withRole(role string) []*fleetNode {
+	var out []*fleetNode
+	for _, s := range f.nodes {
 		if s.role == role {
 			out = append(out, s)
 		}
@@ -342,10 +343,10 @@ func (f *fleet) of(role string) []*seat {
 	return out
 }
 
-// startAll starts whoever does not run, the stream first, the others at the same time.
+// startAll launches every active node that is not running, the stream node first, and then waits until all are ready.
 func (f *fleet) startAll(ctx context.Context) error {
-	var begun []*seat
-	for _, s := range f.seats {
+	var begun []*fleetNode
+	for _, s := range f.nodes {
 		if s.isIdle() {
 			continue
 		}
@@ -366,26 +367,26 @@ func (f *fleet) startAll(ctx context.Context) error {
 	return nil
 }
 
-// stopAll asks all processes to end, the stream last.
+// stopAll shuts all nodes down gracefully, the stream node last.
 func (f *fleet) stopAll(ctx context.Context) error {
 	var all sync.WaitGroup
-	errs := make([]error, len(f.seats))
-	for i, s := range f.seats[1:] {
+	errs := make([]error, len(f.nodes))
+	for i, s := range f.nodes[1:] {
 		all.Go(func() { errs[i+1] = s.stop(ctx) })
 	}
 	all.Wait()
-	errs[0] = f.seats[0].stop(ctx)
+	errs[0] = f.nodes[0].stop(ctx)
 	return errors.Join(errs...)
 }
 
-// run runs a command of the program and returns what it printed.
+// run runs a tidemill command with --json and returns its output.
 func (f *fleet) run(ctx context.Context, args ...string) ([]byte, error) {
 	return process.Run(ctx, f.binary, append(args, "--json")...)
 }
 
-// close kills whoever is left.
+// close kills the remaining processes and releases the fleet's resources.
 func (f *fleet) close() {
-	for _, s := range f.seats {
+	for _, s := range f.nodes {
 		s.kill()
 		if s.logs != nil {
 			_ = s.logs.Close()
@@ -399,13 +400,13 @@ func (f *fleet) close() {
 	}
 }
 
-// streamDir is where this process finds the data directory of the stream's node.
+// streamDir returns the path at which this process can access the stream node's data directory.
 func (f *fleet) streamDir() string {
 	if f.disk != nil {
 		return f.disk.outside()
 	}
-	return f.dataDir(f.seats[0].name)
+	return f.dataDir(f.nodes[0].name)
 }
 
-// storeDir is where this process finds the object store's files.
+// storeDir returns the path at which this process can access the object store's files.
 func (f *fleet) storeDir() string { return filepath.Join(f.streamDir(), "store") }

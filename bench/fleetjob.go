@@ -21,10 +21,10 @@ import (
 	"github.com/tidemill/tidemill/trainer/link"
 )
 
-// fleetJob is one pass of a fleet over a topic of clicks.
+// fleetJob is a job in which a fleet makes one pass over a topic of clicks.
 type fleetJob struct {
 	fleet  *fleet
-	rows   int64 // in the topic
+	rows   int64 // number of rows in the topic
 	leader link.Commander
 	close  func()    // closes the connection to the leader
 	begin  time.Time // when the job was submitted
@@ -32,7 +32,7 @@ type fleetJob struct {
 
 // prepareJob starts the fleet's processes and fills the topic. The caller closes the job.
 func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partitions int) (*fleetJob, error) {
-	if err := f.start(ctx, f.seats[0]); err != nil {
+	if err := f.start(ctx, f.nodes[0]); err != nil {
 		return nil, err
 	}
 	if err := f.startAll(ctx); err != nil {
@@ -48,7 +48,8 @@ func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partiti
 	return &fleetJob{fleet: f, rows: rows, leader: link.NewCommander(conn), close: func() { _ = conn.Close() }}, nil
 }
 
-// openTopic creates the fleet's topic unless it exists. The caller calls the function that is returned to close it.
+// openTopic opens the fleet's topic, and creates it if necessary. The caller must call the returned function to close
+// it.
 func (f *fleet) openTopic(ctx context.Context, schema *arrow.Schema, partitions int) (source.Topic, func(), error) {
 	nc, err := broker.Dial(ctx, f.streamURL(), broker.DialConfig{Name: "bench"})
 	if err != nil {
@@ -59,22 +60,22 @@ func (f *fleet) openTopic(ctx context.Context, schema *arrow.Schema, partitions 
 		nc.Close()
 		return nil, nil, err
 	}
-	hangUp := func() {
-		_ = stream.Close() // every append was acknowledged
+	disconnect := func() {
+		_ = stream.Close() // every append was acknowledged, so a close error loses no rows
 		nc.Close()
 	}
 	topic, err := stream.Create(ctx, topicName, partitions, schema)
 	if err != nil {
-		hangUp()
+		disconnect()
 		return nil, nil, err
 	}
 	return topic, func() {
 		_ = topic.Close()
-		hangUp()
+		disconnect()
 	}, nil
 }
 
-// produce fills the topic as Train does.
+// produce fills the topic with clicks, in the same layout as Train.
 func (f *fleet) produce(ctx context.Context, seed uint64, rows int64, partitions int) error {
 	clicks := &workload.Clicks{Seed: seed}
 	topic, closeTopic, err := f.openTopic(ctx, clicks.Schema(), partitions)
@@ -94,14 +95,14 @@ func (f *fleet) produce(ctx context.Context, seed uint64, rows int64, partitions
 	return nil
 }
 
-// submit starts a job of ClicksJob that ends with the topic's last row.
+// submit starts a job made by ClicksJob. The job ends at the topic's last row.
 func (j *fleetJob) submit(ctx context.Context, yaml []byte) error {
 	j.begin = time.Now()
 	_, err := j.leader.Command(ctx, "", jobs.VerbSubmit, map[string]string{"yaml": string(yaml), "file": "job.yaml", "until_end": "true"})
 	return err
 }
 
-// status asks the leader for the job's status. A job that has failed or is paused is an error.
+// status requests the job's status from the leader. It returns an error if the job has failed or is paused.
 func (j *fleetJob) status(ctx context.Context) (st jobs.Status, err error) {
 	out, err := j.leader.Command(ctx, topicName, jobs.VerbJob, nil)
 	if err != nil {
@@ -119,12 +120,13 @@ func (j *fleetJob) status(ctx context.Context) (st jobs.Status, err error) {
 // awaitEnd waits until the job has finished. It returns the status and the seconds since the submission.
 func (j *fleetJob) awaitEnd(ctx context.Context) (st jobs.Status, seconds float64, err error) {
 	for st.State != tidemill.JobFinished {
-		// Polls take time from the job, so they are rare at first and frequent near the end.
+		// Polling slows the job down, so poll rarely at first and often near the end.
 		left := time.Duration(float64(time.Since(j.begin)) * float64(j.rows-st.Examples) / float64(max(1, st.Examples)) / 2)
 		if !retry.Sleep(ctx, min(max(left, 10*time.Millisecond), time.Second)) {
-			return st, 0, over(ctx, "the job did not end")
+			return st, 0, ctxError(ctx, "the job did not end")
 		}
-		// The leader reads the state first. The rest of its answer takes longer once the job has ended.
+		// Take the time before the request: the leader reads the state first, and the rest of its reply is slower once
+		// the job has ended.
 		seconds = time.Since(j.begin).Seconds()
 		if st, err = j.status(ctx); err != nil {
 			return st, 0, err
@@ -135,7 +137,7 @@ func (j *fleetJob) awaitEnd(ctx context.Context) (st jobs.Status, seconds float6
 
 // trained returns the rows that the workers have trained. It reads their metrics, which causes no traffic between the nodes.
 func (j *fleetJob) trained(ctx context.Context) (rows int64, err error) {
-	for _, s := range j.fleet.of(node.RoleWorker) {
+	for _, s := range j.fleet.withRole(node.RoleWorker) {
 		_, info, _ := s.process()
 		m, err := process.Scrape(ctx, "http://"+info.HTTP+"/metrics")
 		if err != nil {

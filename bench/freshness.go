@@ -12,48 +12,48 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 )
 
-// FreshnessConfig says what Freshness measures. Dir is required.
+// FreshnessConfig configures Freshness. Dir is required.
 type FreshnessConfig struct {
 	Dir    string
-	Binary string // the program, which is killed; "": nobody is, and the table has no rows with kills
+	Binary string // path of the tidemill program to run and kill; if empty, the table has no rows with kills
 	Seed   uint64
-	// Drift and Period are workload.Clicks': how much of the effects turns, and in how many rows
-	// once; defaults 0.9 and 1,000,000.
+	// Drift and Period are as in workload.Clicks: the share of the effects that drifts, and the number of rows in one
+	// full cycle. The defaults are 0.9 and 1,000,000.
 	Drift  float64
 	Period int64
-	// Lasts is how long versions are published in real time, to measure delays; default 20 s. Rate is
-	// how many rows a second are appended then; default 5,000.
+	// Lasts is the duration of the real-time phase that measures delays; default 20 s. Rate is the number of rows
+	// appended per second in that phase; default 5,000.
 	Lasts time.Duration
 	Rate  int
 	// Partitions is the number of partitions of the topic on which delays are measured; default 1.
 	Partitions int
-	// The table is made of Rows rows, of which the first fifth only teaches. StreamRate is how many
-	// of them make up a second of the stream; defaults 1,200,000 and 1,000. Training goes as fast as
-	// it can: the stream is compressed in time.
+	// Rows is the length of the stream used for the table; default 1,200,000. Its first fifth is warm-up and is not
+	// scored. StreamRate is the number of rows per second of stream time; default 1,000. Stream time is simulated, and
+	// training runs at full speed.
 	Rows       int64
 	StreamRate int64
-	// Intervals between versions, ascending, each a multiple of the first; default 1 s, 10 s, 1 min,
-	// 10 min. Never is always beside them.
+	// Intervals are the times between versions. They must ascend and be multiples of the first; default 1 s, 10 s, 1
+	// min and 10 min. The table always includes a variant that never updates.
 	Intervals []time.Duration
-	// LabelDelays are how long after its event a row's label is there; default 0 and 1 min.
+	// LabelDelays are the delays from an event until its label arrives; default 0 and 1 min.
 	LabelDelays []time.Duration
-	// Kills of the process while it trains; default 4. Each stands, in the table, for one every
-	// KillEvery of the stream, by default 1 min, that stops training as long as it was measured to.
+	// Kills is the number of times that the training process is killed; default 4. The table assumes one kill every
+	// KillEvery of stream time, by default 1 min, which stalls training for the median measured time.
 	Kills     int
 	KillEvery time.Duration
 	Events    func(Event)
 }
 
-// FreshnessRow is a row of the table: the quality of what is served to the rows after the first
-// fifth, each scored by the version that would have answered it.
+// FreshnessRow is a row of the freshness table. It holds the quality of the predictions after the warm-up. Each
+// prediction comes from the version that would have been serving at that time.
 type FreshnessRow struct {
-	Interval   time.Duration // 0: never
+	Interval   time.Duration // time between versions; 0 means that the model is never updated
 	LabelDelay time.Duration
 	Kills      bool
 	AUC        float64
 	LogLoss    float64
-	Versions   int     // that answered
-	Age        float64 // of what the serving version knows, mean, in seconds of the stream
+	Versions   int     // number of versions that served
+	Age        float64 // mean age of the serving version's newest training row, in seconds of stream time
 }
 
 func (f *FreshnessRow) name() string {
@@ -68,31 +68,31 @@ func (f *FreshnessRow) name() string {
 	return fmt.Sprintf("every=%s/label-delay=%v/kills=%s", every, f.LabelDelay, kills)
 }
 
-// Freshness measures how long it takes until an event is in a model that serves, and what that is
-// worth: the quality of predictions on a stream that drifts, by how often a version is published.
+// Freshness measures the delay until an event is reflected in the serving model. It also measures the benefit of a
+// short delay: the quality of predictions on a drifting stream, for several publishing intervals.
 func Freshness(ctx context.Context, cfg FreshnessConfig) (*report.Report, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
-	r := report.New("freshness", fmt.Sprintf("From an event to a model that serves it, and the quality of what is served to clicks that drift (%.0f %% of the effects turn once in %d s of the stream), by publishing interval.",
+	r := report.New("freshness", fmt.Sprintf("Delay from an event until the serving model reflects it, and prediction quality by publishing interval on drifting clicks (%.0f %% of the effects drift, with a period of %d s of stream time).",
 		100*cfg.Drift, cfg.Period/cfg.StreamRate))
 	delay, err := cfg.delays(ctx, r)
 	if err != nil {
 		return nil, fmt.Errorf("freshness: %w", err)
 	}
-	cfg.say(r, "an event is served after %.2f s", delay)
+	cfg.logf(r, "an event is served after %.2f s", delay)
 	table, err := cfg.table(ctx, r, delay)
 	if err != nil {
 		return nil, fmt.Errorf("freshness: %w", err)
 	}
 	for _, row := range table {
-		r.Add(row.name(), cfg.Rows-cfg.taught(), map[string]float64{"AUC": row.AUC, "logloss": row.LogLoss, "versions": float64(row.Versions), "age-s": row.Age})
+		r.Add(row.name(), cfg.Rows-cfg.warmUpRows(), map[string]float64{"AUC": row.AUC, "logloss": row.LogLoss, "versions": float64(row.Versions), "age-s": row.Age})
 	}
-	rest := cfg.Rows - cfg.taught()
-	r.Add("best-possible", rest, map[string]float64{"AUC": cfg.clicks().BestAUC(cfg.taught(), int(rest))})
+	rest := cfg.Rows - cfg.warmUpRows()
+	r.Add("best-possible", rest, map[string]float64{"AUC": cfg.clicks().BestAUC(cfg.warmUpRows(), int(rest))})
 	r.Plots = append(r.Plots, cfg.plot(table))
-	r.Note(fmt.Sprintf("The table's stream is compressed in time: %d rows stand for a second. Versions are snapshots of one job's real training; which of them answers a row follows from the interval, the label's delay and the measured delay of %.2f s from a cut to serving. Rows of the first %d s only teach; never is the version after them.",
-		cfg.StreamRate, delay, cfg.taught()/cfg.StreamRate))
+	r.Note(fmt.Sprintf("The table uses simulated time: %d rows stand for one second. Versions are real snapshots of one job. The version that answers a row is computed from the interval, the label delay and the measured delay of %.2f s from a cut to serving. The rows of the first %d s are warm-up and are not scored; \"never\" keeps the version from the end of the warm-up.",
+		cfg.StreamRate, delay, cfg.warmUpRows()/cfg.StreamRate))
 	return r.Done(), nil
 }
 
@@ -128,35 +128,36 @@ func (cfg *FreshnessConfig) complete() error {
 	}
 	for _, d := range cfg.LabelDelays {
 		if d < 0 {
-			return tidemill.Invalid("a label that is there %v before its event", "give 0 or more", -d)
+			return tidemill.Invalid("the label delay is negative: labels would arrive %v before their events", "give 0 or more", -d)
 		}
 	}
 	if cfg.base() < 1 {
-		return tidemill.Invalid("an interval of %v at %d rows a second has no row", "give more rows a second", base, cfg.StreamRate)
+		return tidemill.Invalid("an interval of %v at %d rows per second contains no row", "give more rows per second", base, cfg.StreamRate)
 	}
 	return nil
 }
 
-// base is how many rows the first interval has.
+// base returns the number of rows in the shortest interval.
 func (cfg *FreshnessConfig) base() int64 {
 	return int64(cfg.Intervals[0].Seconds() * float64(cfg.StreamRate))
 }
 
-// taught is how many rows only teach.
-func (cfg *FreshnessConfig) taught() int64 { return cfg.Rows / 5 }
+// warmUpRows returns the number of initial rows that are trained but not scored.
+func (cfg *FreshnessConfig) warmUpRows() int64 { return cfg.Rows / 5 }
 
 func (cfg *FreshnessConfig) clicks() *workload.Clicks {
 	return &workload.Clicks{Seed: cfg.Seed, Drift: cfg.Drift, Period: cfg.Period}
 }
 
-func (cfg *FreshnessConfig) say(r *report.Report, format string, args ...any) {
+func (cfg *FreshnessConfig) logf(r *report.Report, format string, args ...any) {
 	if cfg.Events != nil {
 		cfg.Events(Event{time.Since(r.Began), fmt.Sprintf("freshness: "+format, args...)})
 	}
 }
 
-// delays serves a stream in real time and measures how long it takes from the append of an event until what serves knows it: of every event, and of the
-// newest one in each state that began to serve. It returns the median of the second, in seconds: the time from a cut to serving.
+// delays trains and serves a stream in real time, and measures the delay from the append of an event until the serving
+// model reflects it. It reports the delay for every event, and for the newest event in each update of the serving
+// model. It returns the median of the latter in seconds, which is the time from a cut to serving.
 func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float64, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "freshness-")
 	if err != nil {
@@ -165,7 +166,7 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 	defer os.RemoveAll(dir)
 	clicks := cfg.clicks()
 	type stamp struct {
-		next int64 // offsets below it were appended at at
+		next int64 // all rows below this offset had been appended by the time at
 		at   time.Time
 	}
 	var stamps []stamp
@@ -180,8 +181,8 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 		const every = 20 * time.Millisecond
 		begin, tick := time.Now(), time.NewTicker(every)
 		defer tick.Stop()
-		var first time.Time // when something served; what was appended before does not count
-		for next := int64(before); first.IsZero() && time.Since(begin) < mostAwaited || !first.IsZero() && time.Since(first) < cfg.Lasts; {
+		var first time.Time // when the first version began to serve; earlier appends are not measured
+		for next := int64(before); first.IsZero() && time.Since(begin) < firstServeTimeout || !first.IsZero() && time.Since(first) < cfg.Lasts; {
 			if live, _ := s.events(); first.IsZero() && len(live) > 0 {
 				first, stamps = time.Now(), stamps[:0]
 			}
@@ -200,11 +201,11 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 			}
 		}
 		if first.IsZero() {
-			return fmt.Errorf("nothing served within %v: %w", mostAwaited, tidemill.ErrUnavailable)
+			return fmt.Errorf("no version served within %v: %w", firstServeTimeout, tidemill.ErrUnavailable)
 		}
-		wait, cancel := context.WithTimeout(ctx, mostUnserved)
+		wait, cancel := context.WithTimeout(ctx, lastServeTimeout)
 		defer cancel()
-		_ = s.until(wait, stamps[len(stamps)-1].next) // what is not served by then counts as that long
+		_ = s.until(wait, stamps[len(stamps)-1].next) // rows that are still not served get the timeout as their delay
 		live, _ = s.events()
 		return ctx.Err()
 	})
@@ -217,7 +218,7 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 		for i < len(live) && live[i].cut.Rows() < st.next {
 			i++
 		}
-		took := mostUnserved.Seconds()
+		took := lastServeTimeout.Seconds()
 		if i < len(live) {
 			took = live[i].at.Sub(st.at).Seconds()
 		} else {
@@ -235,27 +236,27 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 	}
 	r.Add("delay=every-event", int64(len(all)), seconds(all))
 	r.Add("delay=newest-event", int64(len(newest)), seconds(newest))
-	r.Note(fmt.Sprintf("Delays are from the append of an event until what serves knows it, at %d rows a second into %d partitions: of every event, %d of which were not served within %v of the last, and of the newest one in each of %d updates of what serves.",
-		cfg.Rate, cfg.Partitions, unserved, mostUnserved, len(newest)))
+	r.Note(fmt.Sprintf("Delays run from the append of an event until the serving model reflects it, at %d rows per second into %d partitions. every-event covers all events; %d of them were not served within %v of the last append. newest-event covers the newest event in each of %d updates of the serving model.",
+		cfg.Rate, cfg.Partitions, unserved, lastServeTimeout, len(newest)))
 	if len(newest) == 0 {
-		r.Note("Nothing took over while delays were measured; the table counts 1 s.")
+		r.Note("The serving model was not updated while delays were measured; the table assumes a delay of 1 s.")
 		return 1, nil
 	}
 	return report.Median(newest), nil
 }
 
 const (
-	mostAwaited  = time.Minute      // for something to serve
-	mostUnserved = 10 * time.Second // for the last events to be served
+	firstServeTimeout = time.Minute      // longest wait for the first version to serve
+	lastServeTimeout  = 10 * time.Second // longest wait for the last events to be served
 )
 
-// seconds are the usual figures of delays.
+// seconds returns the median, 90th and 99th percentiles and maximum of delays given in seconds.
 func seconds(v []float64) map[string]float64 {
 	return map[string]float64{"p50-s": report.Median(v), "p90-s": report.Quantile(v, 0.9), "p99-s": report.Quantile(v, 0.99), "max-s": report.Quantile(v, 1)}
 }
 
 func (cfg *FreshnessConfig) plot(table []FreshnessRow) report.Plot {
-	p := report.Plot{Title: "AUC of what is served, by publishing interval", YLabel: "AUC"}
+	p := report.Plot{Title: "AUC of served predictions, by publishing interval", YLabel: "AUC"}
 	for _, v := range cfg.Intervals {
 		p.Categories = append(p.Categories, v.String())
 	}

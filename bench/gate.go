@@ -14,37 +14,40 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// GateConfig says how the gate is tried.
+// GateConfig configures Gate.
 type GateConfig struct {
-	Gate tidemill.GateSpec // its zero value has the defaults
-	// Candidates of each kind and stream at most; fewer where they take many rows. 0: 1000.
+	Gate tidemill.GateSpec // settings of the gate; the zero value uses the defaults
+	// Candidates is the maximum number of candidates of each kind per stream; 0 means 1000. Streams that need many rows
+	// use fewer.
 	Candidates int
-	Seed       uint64 // of the streams
-	// Streams names those to use; none: all.
+	Seed       uint64 // seeds the simulated streams
+	// Streams lists the streams to simulate, by name; empty means all.
 	Streams []string
 }
 
-// GateResult is what the gate made of a stream's candidates.
+// GateResult summarizes the gate's decisions on the candidates of one stream.
 type GateResult struct {
 	Stream string `json:"stream"`
 	Rule   string `json:"rule"`
-	// FalsePer1000 of candidates that are worse than the champion by exactly the margin were published.
+	// FalsePer1000 is the number of false publications per 1,000 candidates that are worse than the champion by exactly
+	// the margin.
 	FalsePer1000 float64 `json:"false_per_1000"`
-	// MedianRows is after how many rows a candidate is published that is better by a fifth; nil: less than half of them were.
+	// MedianRows is the median number of rows needed to publish a candidate that is better by a fifth. It is nil if
+	// fewer than half of those candidates were published.
 	MedianRows *int `json:"median_rows"`
-	Candidates int  `json:"candidates"` // of the first kind
-	MaxRows    int  `json:"max_rows"`   // that each gets
+	Candidates int  `json:"candidates"` // number of worse candidates that were tested
+	MaxRows    int  `json:"max_rows"`   // maximum number of rows per candidate
 }
 
 const (
-	gateRule   = "proven"
-	gateBetter = 0.2 // the champion's loss is so much higher than that of the better candidates
-	gateOther  = 101 // of these, on each stream
-	gateEffort = 24_000_000
+	gateRule             = "proven"
+	gateBetter           = 0.2 // relative amount by which the champion's loss exceeds that of a better candidate
+	gateBetterCandidates = 101 // number of better candidates per stream
+	gateEffort           = 24_000_000
 )
 
-// Gate tries the gate's test on simulated streams whose true losses are known, and returns a result for each. It is the same for the same
-// config.
+// Gate runs the gate's statistical test on simulated streams whose true losses are known, and returns one result per
+// stream. The same config always gives the same results.
 func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 	if cfg.Candidates <= 0 {
 		cfg.Candidates = 1000
@@ -57,7 +60,8 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 	results := make([]GateResult, len(streams))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(runtime.GOMAXPROCS(0))
-	for i := range slices.Backward(streams) { // the long ones are in the middle, and the last ones take longer than the first
+	// start slow streams early: the slowest are in the middle, and the last are slower than the first
+	for i := range slices.Backward(streams) {
 		g.Go(func() error {
 			s := &streams[i]
 			n := min(cfg.Candidates, max(150, gateEffort/s.rows))
@@ -69,7 +73,7 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 			}
 			flaw = s.strength(gateBetter)
 			var rows []int
-			better := min(gateOther, cfg.Candidates)
+			better := min(gateBetterCandidates, cfg.Candidates)
 			for c := range better {
 				if t := s.trial(ctx, cfg, flaw, c, true); t > 0 {
 					rows = append(rows, t)
@@ -105,7 +109,8 @@ func chosen(names []string) ([]gateStream, error) {
 	return out, nil
 }
 
-// trial returns after how many rows a candidate is published, 0 if it is not. It is the good model, or else the bad one.
+// trial returns the number of rows after which a candidate is published, or 0 if it is not published. The candidate is
+// the good model if good is true, and the bad model otherwise.
 func (s *gateStream) trial(ctx context.Context, cfg GateConfig, flaw float64, number int, good bool) int {
 	if ctx.Err() != nil {
 		return 0

@@ -10,7 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// The gate publishes what is better by a fifth after about as many rows as its design says, and the same way each time.
+// The gate publishes a candidate that is better by a fifth after about the number of rows stated in its design. The
+// results are reproducible.
 func TestGate(t *testing.T) {
 	testrun.Slow(t, "many streams are simulated")
 	designed := map[string]int{"10%": 1008, "1%": 4224, "10% weighted": 1792, "revenue": 1008, "attacks": 0}
@@ -22,7 +23,7 @@ func TestGate(t *testing.T) {
 	for _, r := range results {
 		want := designed[r.Stream]
 		if want == 0 {
-			if r.MedianRows != nil { // a few bursts decide nothing
+			if r.MedianRows != nil { // a few bursts are not enough evidence to publish
 				t.Errorf("%+v", r)
 			}
 			continue
@@ -30,7 +31,7 @@ func TestGate(t *testing.T) {
 		if r.MedianRows == nil || *r.MedianRows < want/2 || *r.MedianRows > 2*want {
 			t.Errorf("%s: %v rows, designed for %d", r.Stream, r.MedianRows, want)
 		}
-		if r.FalsePer1000 > 140 { // two of 15
+		if r.FalsePer1000 > 140 { // allow up to two false publications among the 15 candidates
 			t.Errorf("%s: %.0f of 1,000 published by mistake", r.Stream, r.FalsePer1000)
 		}
 	}

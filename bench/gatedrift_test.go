@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/drift"
 )
 
-// Streams that stay as they are raise hardly an alarm, however long errors last and however labels come in bursts: at most one in 100,000 rows.
+// Stationary streams raise at most one drift alarm per 100,000 rows, even with long-lasting errors and bursts of
+// labels.
 func TestStationaryStreamsRaiseNoAlarm(t *testing.T) {
 	const rows, each = 100_000, 3
 	schema := arrow.NewSchema([]arrow.Field{{Name: "event", Type: arrow.FixedWidthTypes.Boolean}}, nil)

@@ -5,16 +5,18 @@ import (
 	"math/rand/v2"
 )
 
-// This file simulates streams on which two models are compared whose true losses are known.
+// This file simulates streams for comparing two models whose true losses are known.
 
-// pair draws the losses of two models on one row, and whether its label is not the usual one.
+// pair draws one row. It returns the losses of the good and the bad model, and whether the label differs from the most
+// common one.
 type pair func() (good, bad float64, event bool)
 
-// gateStream makes rows. The bad model has a flaw of strength s. With truth, losses are their expectations given the features, under
-// the same noise for both models: so few rows tell the true ratio of the means.
+// gateStream generates rows on which the bad model has a flaw of strength s. If truth is set, it returns the expected
+// losses given the features, with the same noise for both models. Few rows then suffice to estimate the true ratio of
+// the mean losses.
 type gateStream struct {
 	name string
-	rows int // after which a candidate is given up
+	rows int // number of rows after which an undecided candidate is abandoned
 	make func(r *rand.Rand, s float64, truth bool) pair
 }
 
@@ -37,7 +39,8 @@ func gateStreams() []gateStream {
 	}
 }
 
-// logLosses draws a label that is positive with the probability of the logit t, and scores two logits on it.
+// logLosses draws a label that is positive with probability sigmoid(t). It returns the log losses of the logits g and
+// w, and the label.
 func logLosses(r *rand.Rand, t, g, w float64, truth bool) (float64, float64, bool) {
 	p := 1 / (1 + math.Exp(-t))
 	soft := func(x float64) float64 { return max(x, 0) + math.Log(1+math.Exp(-math.Abs(x))) }
@@ -51,8 +54,8 @@ func logLosses(r *rand.Rand, t, g, w float64, truth bool) (float64, float64, boo
 	return soft(g), soft(w), y
 }
 
-// clickStream has binary labels. The bad model says "never" too much, or too little where sign is -1. Where slow is not 0, each model
-// has an error of its own that lasts for about so many rows.
+// clickStream returns a stream with binary labels. The bad model's probabilities are too low, or too high if sign is
+// -1. If slow is not 0, each model has its own autocorrelated error, which persists for about slow rows.
 func clickStream(name string, rows int, base, sign, slow float64) gateStream {
 	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
 		keep, size := 0.0, 0.2
@@ -74,7 +77,8 @@ func clickStream(name string, rows int, base, sign, slow float64) gateStream {
 	}}
 }
 
-// attackStream has bursts of some 200 rows, each an attack of a kind that a model knows more or less.
+// attackStream returns a stream with bursts of about 200 rows. Each burst is one attack, and each model's skill at
+// detecting it is random.
 func attackStream(name string, rows int) gateStream {
 	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
 		in := false
@@ -98,8 +102,9 @@ func attackStream(name string, rows int) gateStream {
 	}}
 }
 
-// revenueStream has labels that are 0 for 19 rows of 20 and lognormal for the others. The bad model predicts too much, or too little where sign
-// is -1. The loss is squared, or Huber's.
+// revenueStream returns a stream whose labels are 0 in 19 of 20 rows, and lognormal otherwise. The bad model's
+// predictions are too high, or too low if sign is -1. The loss is the squared error, or Huber loss if huber is
+// positive.
 func revenueStream(name string, rows int, sigma, sign, huber float64) gateStream {
 	loss := func(e float64) float64 {
 		if e = math.Abs(e); huber > 0 && e > huber {
@@ -133,7 +138,7 @@ func revenueStream(name string, rows int, sigma, sign, huber float64) gateStream
 	}}
 }
 
-// amountStream has labels of the given scale with normal errors.
+// amountStream returns a regression stream with labels of the given scale and normally distributed errors.
 func amountStream(name string, rows int, scale float64) gateStream {
 	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
 		q := scale * scale / 2
@@ -147,7 +152,8 @@ func amountStream(name string, rows int, scale float64) gateStream {
 	}}
 }
 
-// classStream has five classes, of which the rarest is one row in a hundred. The bad model underrates the three rarest.
+// classStream returns a stream with five classes, the rarest of which has 1 % of the rows. The bad model underestimates
+// the three rarest classes.
 func classStream(name string, rows int) gateStream {
 	share := [5]float64{0.6, 0.25, 0.1, 0.04, 0.01}
 	return gateStream{name, rows, func(r *rand.Rand, s float64, truth bool) pair {
@@ -183,7 +189,7 @@ func classStream(name string, rows int) gateStream {
 	}}
 }
 
-// withWeights gives rows weights that differ much.
+// withWeights gives the rows of s widely varying, lognormal weights.
 func withWeights(name string, s gateStream) gateStream {
 	return gateStream{name, s.rows, func(r *rand.Rand, x float64, truth bool) pair {
 		next := s.make(r, x, truth)
@@ -198,7 +204,7 @@ func withWeights(name string, s gateStream) gateStream {
 	}}
 }
 
-// strength finds the flaw with which the bad model's true mean loss is 1+gap times the good one's.
+// strength finds the flaw strength at which the bad model's true mean loss is 1+gap times that of the good model.
 func (s *gateStream) strength(gap float64) float64 {
 	ratio := func(x float64) float64 {
 		next := s.make(rand.New(rand.NewPCG(1, 1)), x, true)

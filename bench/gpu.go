@@ -16,17 +16,17 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda"
 )
 
-// GPUConfig says what GPU measures.
+// GPUConfig configures GPU.
 type GPUConfig struct {
-	Device   string        // cuda or cuda:N
-	Batch    int           // rows; default 8192
-	Steppers int           // batches under way at the same time; default 3
-	Least    time.Duration // of each measurement; default 100 ms
-	Runs     int           // default 3
-	Models   []string      // of gpuModels; default all
+	Device   string        // GPU to use: cuda or cuda:N
+	Batch    int           // rows per batch; default 8192
+	Steppers int           // number of batches computed concurrently; default 3
+	Least    time.Duration // minimum duration of each measurement; default 100 ms
+	Runs     int           // repetitions of each measurement; default 3
+	Models   []string      // models to measure, by their names in gpuModels; default all
 }
 
-// gpuModel is an architecture over 26 categories, a tenth of whose ids in a batch are new, and 13 numbers.
+// gpuModel is an architecture with 26 categorical and 13 numeric features. A tenth of the ids in a batch are new.
 type gpuModel struct {
 	name string
 	tidemill.Architecture
@@ -42,9 +42,9 @@ func gpuModels() []gpuModel {
 	}
 }
 
-// GPU measures whole steps on a GPU: from inputs and pulled rows in memory to gradients in memory. Of each model it says how many
-// rows/s that are, and how many there would be if the slower of copies (one way while the other way is used too) and kernels
-// were all that takes time.
+// GPU measures whole training steps on a GPU, from inputs and pulled rows in host memory to gradients in host memory.
+// For each model it reports the rows per second and an upper bound. The bound assumes that uploads, downloads and
+// kernels overlap fully, so that only the slowest of them takes time.
 func GPU(ctx context.Context, cfg GPUConfig) (*report.Report, error) {
 	or(&cfg.Least, 100*time.Millisecond)
 	or(&cfg.Batch, 8192)
@@ -54,13 +54,13 @@ func GPU(ctx context.Context, cfg GPUConfig) (*report.Report, error) {
 	if d.Err != nil {
 		return nil, d.Err
 	}
-	r := report.New("gpu", "Steps on "+strings.Join(d.Devices, "; ")+", driver for CUDA "+d.Version+": rows/s with all copies. bound-rows/s is of the slower of copies and kernels alone.")
+	r := report.New("gpu", "Steps on "+strings.Join(d.Devices, "; ")+", driver for CUDA "+d.Version+": rows/s including all copies. bound-rows/s is the limit set by the copies or the kernels, whichever are slower.")
 	for range cfg.Runs {
 		for _, m := range gpuModels() {
 			if len(cfg.Models) > 0 && !slices.Contains(cfg.Models, m.name) {
 				continue
 			}
-			if err := over(ctx, "gpu"); err != nil {
+			if err := ctxError(ctx, "gpu"); err != nil {
 				return nil, err
 			}
 			if err := cfg.measure(r, m); err != nil {
@@ -79,26 +79,26 @@ func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {
 		return err
 	}
 	type work struct {
-		st   engine.Stepper
-		in   *engine.Inputs
-		look []engine.Lookup
-		p    *engine.Params
+		st      engine.Stepper
+		in      *engine.Inputs
+		lookups []engine.Lookup
+		p       *engine.Params
 	}
 	works := make([]work, cfg.Steppers)
 	bytes := 0
 	for i := range works {
-		in, look, p := gpuBatch(model, uint64(i+1), cfg.Batch, fields, width)
-		works[i] = work{model.NewStepper(), in, look, p}
+		in, lookups, p := gpuBatch(model, uint64(i+1), cfg.Batch, fields, width)
+		works[i] = work{model.NewStepper(), in, lookups, p}
 		bytes = 0
 		for _, rows := range p.Rows {
 			bytes += 8 * len(rows)
 		}
 	}
 	step := func(w *work) error {
-		w.st.Step(w.in, w.look, w.p)
+		w.st.Step(w.in, w.lookups, w.p)
 		return w.st.Err()
 	}
-	// One alone says what copies and kernels take.
+	// Time the copies and the kernels with a single stepper running.
 	times, err := cuda.Timed(works[0].st)
 	if err != nil {
 		return err
@@ -112,7 +112,8 @@ func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {
 		if err != nil {
 			return err
 		}
-		if i == 1 || i > 1 && now.Upload+now.Compute+now.Download < best.Upload+best.Compute+best.Download { // the first one makes room
+		// skip the first step, which allocates memory
+		if i == 1 || i > 1 && now.Upload+now.Compute+now.Download < best.Upload+best.Compute+best.Download {
 			best = now
 		}
 	}
@@ -151,7 +152,7 @@ func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {
 	return nil
 }
 
-// gpuBatch makes a batch whose ids are as skewed as those of clicks, and parameters.
+// gpuBatch generates a batch whose ids are as skewed as those of clicks, and random parameters for it.
 func gpuBatch(m engine.Model, seed uint64, n, fields, width int) (*engine.Inputs, []engine.Lookup, *engine.Params) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	ids := zipf{n: 1 << 20, s: 1.1}
@@ -168,7 +169,7 @@ func gpuBatch(m engine.Model, seed uint64, n, fields, width int) (*engine.Inputs
 		}
 		in.Labels = append(in.Labels, float32(r.IntN(2)))
 	}
-	look := engine.Lookups(nil, new(engine.Scratch), in, m)
+	lookups := engine.Lookups(nil, new(engine.Scratch), in, m)
 	p := new(engine.Params)
 	values := func(n int) []float32 {
 		v := make([]float32, n)
@@ -178,10 +179,10 @@ func gpuBatch(m engine.Model, seed uint64, n, fields, width int) (*engine.Inputs
 		return v
 	}
 	for t, table := range m.Tables() {
-		p.Rows = append(p.Rows, values(len(look[t].Unique)*table.Dim))
+		p.Rows = append(p.Rows, values(len(lookups[t].Unique)*table.Dim))
 	}
 	for _, tensor := range m.Tensors() {
 		p.Dense = append(p.Dense, values(tensor.Len()))
 	}
-	return in, look, p
+	return in, lookups, p
 }

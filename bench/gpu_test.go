@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
 )
 
-// A job over clicks is trained on a GPU from the stream to its snapshots, twice to the same bits, and learns what it learns on
-// the processor. With device: auto, so small a model stays on the processor.
+// A job over clicks trains end to end on a GPU. Two runs give identical bits, and the quality matches training on the
+// CPU. With device: auto, a model this small stays on the CPU.
 func TestTrainOnAGPU(t *testing.T) {
 	cudatest.Use(t)
 	cfg := TrainConfig{Dir: t.TempDir(), Rows: 1500, Seed: 3, Partitions: 2, Slots: 2}
@@ -54,8 +54,8 @@ func TestTrainOnAGPU(t *testing.T) {
 	}
 }
 
-// A GPU that fails in the middle of a job costs no row: the job goes on on processors, from its last cut where its bits are
-// to stay the same, else with the same batch.
+// A GPU failure in the middle of a job loses no rows, and the job continues on the CPU. It restarts from its last cut
+// if its bits must be reproducible, and otherwise repeats only the failed batch.
 func TestGPUFails(t *testing.T) {
 	for staleness, fault := range map[int]string{0: "cuLaunchKernel:150:719", 1: "cuLaunchKernel:150:exit", -1: "cuMemcpyDtoHAsync_v2:30:700"} {
 		cudatest.Use(t, fault)

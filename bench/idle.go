@@ -23,53 +23,59 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// IdleConfig says what Idle measures. Dir is required.
+// IdleConfig configures Idle. Dir is required.
 type IdleConfig struct {
 	Dir string
-	// Models is how many there are, those that jobs train included; Jobs is how many jobs run, each on a topic of its own.
+	// Models is the total number of models, including those that jobs train. Jobs is the number of running jobs, each
+	// with its own topic.
 	Models, Jobs int
-	// Architecture is what the jobs train, one of ClicksModels; default logistic.
+	// Architecture is the architecture of the jobs, one of ClicksModels; default logistic.
 	Architecture string
-	Rows         int64         // of each job's topic; default 2000
-	Lasts        time.Duration // default 30 s
-	// Profile, when given, receives a CPU profile of the time that is measured, Memory one of what is in use then.
+	Rows         int64         // rows in each job's topic; default 2000
+	Lasts        time.Duration // duration of the measurement; default 30 s
+	// Profile, if set, receives a CPU profile of the measured period. Memory, if set, receives a heap profile taken at
+	// its start.
 	Profile, Memory io.Writer
 	Events          func(Event)
 }
 
-// IdleResult is what one process in all roles takes while nothing happens: every row is trained, every version decided on.
+// IdleResult holds the resource use of an idle process with all roles, after every row is trained and every version is
+// decided.
 type IdleResult struct {
 	Models  int     `json:"models"`
 	Jobs    int     `json:"jobs"`
 	Seconds float64 `json:"seconds"`
-	// CPUPercent is of one core; 0 where it is not known, as are the bytes.
+	// CPUPercent is the CPU use as a percentage of one core. This field and the byte counts are 0 if they are unknown.
 	CPUPercent float64 `json:"cpu_percent"`
-	// EmptyBytes were resident before there was a model, ServingBytes with all those that no job trains, Bytes at the end.
+	// EmptyBytes is the resident memory without models, ServingBytes with only the models that no job trains, and Bytes
+	// at the end.
 	EmptyBytes   int64 `json:"empty_rss_bytes"`
 	ServingBytes int64 `json:"serving_rss_bytes"`
 	Bytes        int64 `json:"rss_bytes"`
-	// BytesPerModel is all that came since there was none, jobs included, by model.
+	// BytesPerModel is the growth from EmptyBytes to Bytes, divided by the number of models. It includes the memory of
+	// the jobs.
 	BytesPerModel float64 `json:"bytes_per_model"`
 	Goroutines    int     `json:"goroutines"`
 }
 
-// The process is watched for calmEvery at a time to see whether it has come to rest, and for calmWithin at most.
+// Idle samples the CPU use in windows of idleWindow until it stops falling, for at most idleTimeout.
 const (
-	calmEvery  = 3 * time.Second
-	calmWithin = time.Minute
+	idleWindow  = 3 * time.Second
+	idleTimeout = time.Minute
 )
 
-// Idle has a node serve models and run jobs, waits until there is nothing to do, and measures what it takes nevertheless.
+// Idle starts a node that serves models and runs jobs, waits until it has no work left, and measures its CPU and memory
+// use.
 func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 	or(&cfg.Architecture, tidemill.Logistic)
 	or(&cfg.Rows, 2000)
 	or(&cfg.Lasts, 30*time.Second)
 	if cfg.Models < 1 || cfg.Jobs < 0 || cfg.Jobs > cfg.Models || cfg.Rows < 1 || cfg.Lasts <= 0 {
-		return nil, tidemill.Invalid("%d models of which %d are trained, on %d rows, for %v", "give at least one model, no more jobs than models, and time and rows above 0",
+		return nil, tidemill.Invalid("%d models, %d jobs, %d rows and a duration of %v", "give at least one model, no more jobs than models, and time and rows above 0",
 			cfg.Models, cfg.Jobs, cfg.Rows, cfg.Lasts)
 	}
 	began := time.Now()
-	say := func(format string, args ...any) {
+	logf := func(format string, args ...any) {
 		if cfg.Events != nil {
 			cfg.Events(Event{time.Since(began), fmt.Sprintf(format, args...)})
 		}
@@ -88,19 +94,19 @@ func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 			return err
 		}
 		res.ServingBytes = restingBytes()
-		say("%d models serve", cfg.Models-cfg.Jobs)
+		logf("%d models serve", cfg.Models-cfg.Jobs)
 		if err := cfg.train(ctx, n); err != nil {
 			return err
 		}
-		say("%d jobs have trained what there is", cfg.Jobs)
+		logf("%d jobs have trained all their rows", cfg.Jobs)
 		trained := time.Now()
 		for last := 0.0; ; {
-			share, err := cpuShare(ctx, calmEvery)
+			share, err := cpuShare(ctx, idleWindow)
 			if err != nil {
 				return err
 			}
-			say("%.1f %% of a core", 100*share)
-			if last > 0 && share > 0.8*last || share == 0 || time.Since(trained) > calmWithin {
+			logf("%.1f %% of a core", 100*share)
+			if last > 0 && share > 0.8*last || share == 0 || time.Since(trained) > idleTimeout {
 				break
 			}
 			last = share
@@ -116,11 +122,11 @@ func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 	return res, nil
 }
 
-// measure fills in what the process takes, and the profiles.
+// measure stores the process's CPU use in res and writes the profiles.
 func (cfg *IdleConfig) measure(ctx context.Context, res *IdleResult) error {
 	if cfg.Memory != nil {
 		if err := pprof.Lookup("heap").WriteTo(cfg.Memory, 0); err != nil {
-			return fmt.Errorf("profile of memory: %w", err)
+			return fmt.Errorf("memory profile: %w", err)
 		}
 	}
 	if cfg.Profile != nil {
@@ -135,45 +141,46 @@ func (cfg *IdleConfig) measure(ctx context.Context, res *IdleResult) error {
 	return err
 }
 
-// cpuShare watches the process for a while and returns how much of one core it takes.
+// cpuShare returns the fraction of one core that this process uses during the given time.
 func cpuShare(ctx context.Context, lasts time.Duration) (float64, error) {
 	c, err := timed(func() error {
 		if !retry.Sleep(ctx, lasts) {
-			return over(ctx, "the process was watched")
+			return ctxError(ctx, "measuring CPU use")
 		}
 		return nil
 	})
 	return c.cpu / c.seconds, err
 }
 
-// restingBytes is what is resident once garbage has gone back to the system, as it does within minutes.
+// restingBytes returns the resident memory after freed memory has been returned to the operating system. The runtime
+// would do that by itself within minutes.
 func restingBytes() int64 {
 	debug.FreeOSMemory()
 	return residentBytes()
 }
 
-// idleName is the name of a model, and of the topic that it is trained on.
+// idleName returns the name of model i, which is also the name of its topic.
 func idleName(i int) string { return fmt.Sprintf("idle-%04d", i) }
 
-// serve makes the models that nobody trains any more, and has them serve.
+// serve creates the models that have no job, and publishes them.
 func (cfg *IdleConfig) serve(ctx context.Context, n *node.Node) error {
 	clicks := &workload.Clicks{Seed: 1}
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(16) // each waits for the disk
+	g.SetLimit(16) // run several at once, because each mostly waits for the disk
 	for i := cfg.Jobs; i < cfg.Models; i++ {
 		g.Go(func() error {
 			name := idleName(i)
-			if err := madeUp(gctx, n.Bucket(), clicks, name, ClicksJobConfig{Buckets: 100}, 1, 0); err != nil {
+			if err := writeSynthetic(gctx, n.Bucket(), clicks, name, ClicksJobConfig{Buckets: 100}, 1, 0); err != nil {
 				return err
 			}
-			if _, err := registry.WriteDecision(gctx, n.Bucket(), tidemill.Decision{Model: name, Version: 1, Decision: tidemill.Published, By: "bench", Reason: "it is the first", At: time.Now()}); err != nil {
+			if _, err := registry.WriteDecision(gctx, n.Bucket(), tidemill.Decision{Model: name, Version: 1, Decision: tidemill.Published, By: "bench", Reason: "first version", At: time.Now()}); err != nil {
 				return err
 			}
 			chain, err := registry.Champions(n.Bucket(), name)
 			if err != nil {
 				return err
 			}
-			if err := crown(gctx, chain, name, 1, 1); err != nil {
+			if err := promote(gctx, chain, name, 1, 1); err != nil {
 				return err
 			}
 			n.Serving().Hint(name)
@@ -191,7 +198,7 @@ func (cfg *IdleConfig) train(ctx context.Context, n *node.Node) error {
 	t := n.Jobs()
 	for t == nil || !t.Leads() {
 		if !retry.Sleep(ctx, 5*time.Millisecond) {
-			return over(ctx, "no trainer leads")
+			return ctxError(ctx, "waiting for a leading trainer")
 		}
 		t = n.Jobs()
 	}
@@ -199,7 +206,7 @@ func (cfg *IdleConfig) train(ctx context.Context, n *node.Node) error {
 	if err != nil {
 		return err
 	}
-	// As a user has it: versions are judged.
+	// Enable the gate, as in a typical user's job.
 	text := strings.Replace(string(yaml), "gate: {mode: off}\n", "", 1)
 	clicks := &workload.Clicks{Seed: 1}
 	rows := clicks.Batch(0, int(cfg.Rows))
@@ -231,7 +238,7 @@ func (cfg *IdleConfig) train(ctx context.Context, n *node.Node) error {
 	return g.Wait()
 }
 
-// allTrained waits until a snapshot of a job has so many rows.
+// allTrained waits until a snapshot of the job has at least the given number of rows.
 func allTrained(ctx context.Context, t *jobs.Service, job string, rows int64) error {
 	for {
 		st, err := t.Status(ctx, job)
@@ -245,12 +252,12 @@ func allTrained(ctx context.Context, t *jobs.Service, job string, rows int64) er
 			return nil
 		}
 		if !retry.Sleep(ctx, 500*time.Millisecond) {
-			return over(ctx, "a job has not trained its rows")
+			return ctxError(ctx, "a job has not trained its rows")
 		}
 	}
 }
 
-// liveModels are models of which a version has begun to serve.
+// liveModels is the set of models that have a serving version.
 type liveModels struct {
 	mu    sync.Mutex
 	names map[string]bool // guarded by mu

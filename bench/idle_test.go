@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// A node with models and a job comes to rest, and what it takes then is measured.
+// A node with models and a job becomes idle, and Idle measures its resource use.
 func TestIdle(t *testing.T) {
 	testrun.OnlyLong(t, "it waits for a node to come to rest")
 	r, err := Idle(t.Context(), IdleConfig{Dir: t.TempDir(), Models: 3, Jobs: 1, Lasts: 100 * time.Millisecond})

@@ -17,7 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Product is C[m × n] += op(A)·op(B) with k summed over: NN, TN (A transposed) or NT (B transposed).
+// Product describes the matrix product C[m × n] += op(A)·op(B) with inner dimension k. Op is NN, TN (A transposed) or
+// NT (B transposed).
 type Product struct {
 	Op      string
 	M, N, K int
@@ -25,34 +26,34 @@ type Product struct {
 
 func (p Product) String() string { return fmt.Sprintf("op=%s/shape=%dx%dx%d", p.Op, p.M, p.N, p.K) }
 
-// flops is how many floating-point operations the product takes.
+// flops returns the number of floating-point operations in the product.
 func (p Product) flops() float64 { return 2 * float64(p.M) * float64(p.N) * float64(p.K) }
 
-// Products are those that DeepFM (26 fields of 16, 13 numbers, layers 256 and 128) and DLRM's
-// bottom layers take forward and backward, and rows asked one at a time.
+// Products returns the matrix products in the forward and backward passes of DeepFM (26 fields of 16, 13 numbers,
+// layers of 256 and 128) and of DLRM's bottom layers. It includes the shapes for a single row.
 func Products() []Product {
 	var out []Product
 	for _, s := range [][3]int{{512, 256, 429}, {2048, 256, 429}, {2048, 128, 256}, {512, 64, 160}, {2048, 512, 13}, {1, 256, 429}} {
-		m, n, k := s[0], s[1], s[2] // of the forward product
+		m, n, k := s[0], s[1], s[2] // dimensions of the forward product
 		out = append(out, Product{"NN", m, n, k}, Product{"TN", k, n, m}, Product{"NT", m, k, n})
 	}
 	return out
 }
 
-// KernelsConfig says what Kernels measures.
+// KernelsConfig configures Kernels.
 type KernelsConfig struct {
-	Products []Product      // default Products()
-	Levels   []kernel.Level // default all of this machine
-	Least    time.Duration  // of each measurement; default 100 ms
-	Runs     int            // default 3
-	Python   string         // with numpy or scipy, to measure their OpenBLAS beside; "": none
+	Products []Product      // products to measure; default Products()
+	Levels   []kernel.Level // instruction levels to measure; default all that this machine supports
+	Least    time.Duration  // minimum duration of each measurement; default 100 ms
+	Runs     int            // repetitions of each measurement; default 3
+	Python   string         // Python with numpy or scipy, whose OpenBLAS is measured for comparison; empty skips that
 	Events   func(Event)
 }
 
-// coreTypes are the kernels that OpenBLAS is told to take to be compared with a level.
+// coreTypes maps each instruction level to the OPENBLAS_CORETYPE that selects comparable OpenBLAS kernels.
 var coreTypes = map[kernel.Level]string{kernel.AVX2: "Haswell", kernel.AVX512: "SkylakeX"}
 
-// Kernels measures matrix products on one core, by the processor's time, at each instruction level.
+// Kernels measures the speed of matrix products on one core, at each instruction level.
 func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 	or(&cfg.Least, 100*time.Millisecond)
 	cfg.Runs = orRuns(cfg.Runs)
@@ -62,13 +63,13 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 	if len(cfg.Levels) == 0 {
 		cfg.Levels = kernel.Levels()
 	}
-	r := report.New("kernel", "GFLOP/s of float32 matrix products on one core, the best of seven spans, of random operands in cache as training has them.")
+	r := report.New("kernel", "GFLOP/s of float32 matrix products on one core, best of seven spans. The operands are random and in cache, as in training.")
 	rng := rand.New(rand.NewPCG(1, 1))
 	began := time.Now()
 	for range cfg.Runs {
 		for _, level := range cfg.Levels {
 			for _, p := range cfg.Products {
-				if err := over(ctx, "kernel"); err != nil {
+				if err := ctxError(ctx, "kernel"); err != nil {
 					return nil, err
 				}
 				n, seconds := product(kernel.NewGemm(level), p, rng, cfg.Least)
@@ -86,11 +87,11 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 			}
 		}
 		if cfg.Events != nil {
-			cfg.Events(Event{time.Since(began), "kernel: a round is measured"})
+			cfg.Events(Event{time.Since(began), "kernel: finished a round"})
 		}
 	}
 	if cfg.Python == "" {
-		r.Note("OpenBLAS was not measured beside: give --venv, the environment that `tidemill bench peers` makes, or --python, one that has numpy.")
+		r.Note("OpenBLAS was not measured. To compare with it, give --venv with the environment that `tidemill bench peers` makes, or --python with a Python that has numpy.")
 	}
 	r.Plots = append(r.Plots, cfg.plot(r))
 	return r.Done(), nil
@@ -98,7 +99,8 @@ func Kernels(ctx context.Context, cfg KernelsConfig) (*report.Report, error) {
 
 func kernelName(level string, p Product) string { return fmt.Sprintf("level=%s/%s", level, p) }
 
-// product multiplies for at least as long as given, and returns how often in which time of the fastest span.
+// product repeats a multiplication for at least the given time, in several spans. It returns the count and duration of
+// the fastest span.
 func product(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration) (n int64, seconds float64) {
 	random := func(n int) []float32 {
 		v := make([]float32, n)
@@ -120,8 +122,8 @@ func product(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration) (n 
 			panic("bench: unknown product " + p.Op)
 		}
 	}
-	do() // packs into memory that is there from then on
-	// OpenBLAS's script takes the best of as many: what else the machine does then weighs on neither.
+	do() // warm up, which allocates the packing buffers
+	// The OpenBLAS script also takes the best of seven spans, so other load on the machine affects neither result.
 	const spans = 7
 	for range spans {
 		count, began := int64(0), time.Now()
@@ -136,7 +138,7 @@ func product(g *kernel.Gemm, p Product, rng *rand.Rand, least time.Duration) (n 
 	return n, seconds
 }
 
-// openBLAS measures the library of a Python's numpy or scipy, told which kernels to take.
+// openBLAS measures the OpenBLAS library of Python's numpy or scipy, with the kernels that core selects.
 func openBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, core string) error {
 	dir, err := os.MkdirTemp("", "tidemill-openblas-")
 	if err != nil {
@@ -169,7 +171,7 @@ func openBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, core st
 			Core    string
 		}
 		if err := json.Unmarshal([]byte(line), &x); err != nil {
-			return fmt.Errorf("OpenBLAS's script said %q: %w", line, tidemill.ErrCorrupt)
+			return fmt.Errorf("unexpected output from the OpenBLAS script: %q: %w", line, tidemill.ErrCorrupt)
 		}
 		p := Product{x.Op, x.M, x.N, x.K}
 		r.Add(kernelName("openblas-"+strings.ToLower(x.Core), p), 1, map[string]float64{"ns/op": p.flops() / x.Gflops, "GFLOP/s": x.Gflops})
@@ -177,7 +179,7 @@ func openBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, core st
 	return nil
 }
 
-// lastLine returns the last line of text that is not empty.
+// lastLine returns the last non-empty line of text.
 func lastLine(text string) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	return strings.TrimSpace(lines[len(lines)-1])

@@ -54,7 +54,7 @@ func Large(ctx context.Context, cfg LargeConfig) (*report.Report, error) {
 	_, known := quant.Parse(cfg.Values)
 	switch {
 	case cfg.Binary == "" || cfg.Dir == "":
-		return nil, tidemill.Invalid("a run without program or directory", "set Binary and Dir")
+		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	case slices.Min(cfg.Rows) < 100_000 || cfg.Dim < 1 || cfg.Rate < 1 || cfg.Lasts < time.Second:
 		return nil, tidemill.Invalid("a table of %v rows of %d floats, and %d rows/s for %v", "give at least 100,000 rows, one float, one row per second and one second", cfg.Rows, cfg.Dim, cfg.Rate, cfg.Lasts)
 	case !known:
@@ -84,7 +84,7 @@ type largeRun struct {
 	feed      *largeFeed
 }
 
-func (l *largeRun) say(format string, args ...any) {
+func (l *largeRun) logf(format string, args ...any) {
 	if l.Events != nil {
 		l.Events(Event{time.Since(l.report.Began), l.name + ": " + fmt.Sprintf(format, args...)})
 	}
@@ -131,13 +131,14 @@ func (l *largeRun) measure(ctx context.Context) error {
 		}
 	}
 	l.feed.close()
-	for _, s := range f.seats {
+	for _, s := range f.nodes {
 		s.kill()
 	}
 	return l.version(ctx)
 }
 
-// version measures the making of the newest version from the one before it. The processes have ended.
+// version measures the cost of building the newest version from its predecessor. The cluster's processes must have
+// ended.
 func (l *largeRun) version(ctx context.Context) error {
 	b, err := snapshot.OpenBucketFor(ctx, "file://"+l.job.fleet.storeDir(), snapshot.ReadAccess)
 	if err != nil {
@@ -195,7 +196,7 @@ func (l *largeRun) version(ctx context.Context) error {
 	return sameAsExport(ctx, b, m, thin)
 }
 
-// checkLoads does with a version what the judge and a replica do before they use it.
+// checkLoads loads and validates a version, as the judge and a replica do before they use it.
 func checkLoads(v *snapshot.VersionFiles) error {
 	m, err := predict.Load(v)
 	if err != nil {

@@ -30,15 +30,15 @@ const (
 	feedEvery       = 100 * time.Millisecond
 )
 
-// largeFeed appends the rows of Large, and asks the replica how many of them it knows.
+// largeFeed appends the rows of Large, and queries the replica for how many of them its model reflects.
 type largeFeed struct {
 	fleet  *fleet
 	clicks workload.Clicks
 	topic  source.Topic
 	store  *blob.Bucket
-	body   []byte // the request to the replica
+	body   []byte // body of the prediction request to the replica
 	close  func() // stops the stream; it may be called twice
-	stop   func() // cancels the goroutine of start
+	stop   func() // cancels the goroutine that start has launched
 
 	running sync.WaitGroup
 
@@ -71,7 +71,7 @@ func newLargeFeed(ctx context.Context, f *fleet, seed uint64) (*largeFeed, error
 		l.stop()
 		l.running.Wait()
 		closeTopic()
-		_ = l.store.Close() // it was only read
+		_ = l.store.Close() // the store was only read, so a close error does not matter
 	})
 	return l, nil
 }
@@ -105,7 +105,7 @@ func (l *largeFeed) appendUnique(ctx context.Context, rows int64) error {
 		rec := l.clicks.Batch(first, int(min(2048, rows-first)))
 		b := array.NewStringBuilder(memory.DefaultAllocator)
 		for i := range rec.NumRows() {
-			b.Append("u" + strconv.FormatInt(first+i, 36)) // ids differ between columns anyway
+			b.Append("u" + strconv.FormatInt(first+i, 36)) // the same value gets a different id in each column
 		}
 		unique, columns := b.NewArray(), slices.Clone(rec.Columns())
 		for i := len(columns) - workload.Categories; i < len(columns); i++ {
@@ -149,7 +149,8 @@ func (l *largeFeed) failure() error {
 	return l.err
 }
 
-// age returns how long the oldest row after the first known ones has been in the topic, or 0 if there is none.
+// age returns how long ago the row that follows the first known rows was appended. It returns 0 if there is no such
+// row.
 func (l *largeFeed) age(known int64) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,7 +163,7 @@ func (l *largeFeed) age(known int64) time.Duration {
 // served asks the replica for a prediction. It returns the number of rows that the answering version was trained on, without and with
 // its live updates. Both are 0 if there is no answer.
 func (l *largeFeed) served(ctx context.Context) (stored, known int64) {
-	_, info, _ := l.fleet.of(node.RoleServing)[0].process()
+	_, info, _ := l.fleet.withRole(node.RoleServing)[0].process()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+info.HTTP+"/v2/models/"+topicName+"/infer", bytes.NewReader(l.body))
 	if err != nil {
 		return 0, 0

@@ -18,8 +18,8 @@ import (
 
 // This file has the phases of Large in which the cluster runs.
 
-// largePoll is the time between two questions to the replica.
-const largePoll = 37 * time.Millisecond // not a divisor of the feed's interval
+// largePoll is the time between two requests to the replica.
+const largePoll = 37 * time.Millisecond // chosen so that it does not divide the feed's interval
 
 // await polls until done reports true, and returns the seconds that this took.
 func (l *largeRun) await(ctx context.Context, what string, done func() bool) (float64, error) {
@@ -29,7 +29,7 @@ func (l *largeRun) await(ctx context.Context, what string, done func() bool) (fl
 			return 0, err
 		}
 		if !retry.Sleep(ctx, 3*largePoll) {
-			return 0, over(ctx, "waiting for "+what)
+			return 0, ctxError(ctx, "waiting for "+what)
 		}
 	}
 	return time.Since(began).Seconds(), nil
@@ -53,7 +53,7 @@ func (l *largeRun) fill(ctx context.Context) error {
 	if err = cmp.Or(err, failed); err != nil {
 		return err
 	}
-	l.say("the table is filled after %.0f s", trained)
+	l.logf("the table is filled after %.0f s", trained)
 	l.feed.start(ctx, l.Rate)
 	served, err := l.await(ctx, "a version of the whole table", func() bool {
 		stored, _ := l.feed.served(ctx)
@@ -65,9 +65,9 @@ func (l *largeRun) fill(ctx context.Context) error {
 
 // steady measures freshness, the store's traffic and the memory of each role.
 func (l *largeRun) steady(ctx context.Context) error {
-	l.say("measuring for %v", l.Lasts)
+	l.logf("measuring for %v", l.Lasts)
 	f := l.job.fleet
-	trainer := f.of(node.RoleTrainer)[0].pid()
+	trainer := f.withRole(node.RoleTrainer)[0].pid()
 	seen := map[string]bool{}
 	newFiles(f.storeDir(), seen)
 	var versions, others int64
@@ -92,7 +92,7 @@ func (l *largeRun) steady(ctx context.Context) error {
 	})
 	for _, role := range []string{node.RoleTrainer, node.RolePS, node.RoleServing, node.RoleWorker, node.RoleStream} {
 		var resident, peak int64
-		for _, s := range f.of(role) {
+		for _, s := range f.withRole(role) {
 			resident, peak = max(resident, residentBytesOf(s.pid())), max(peak, peakRSSOf(s.pid()))
 		}
 		l.report.Add("memory/"+l.name+"/role="+role, 1, map[string]float64{"resident-MB": megabytes(resident), "peak-MB": megabytes(peak)})
@@ -100,7 +100,8 @@ func (l *largeRun) steady(ctx context.Context) error {
 	return l.feed.failure()
 }
 
-// newFiles adds the files of a store to seen, and returns the bytes of those that are new: of models, and of everything else.
+// newFiles adds the files of a store to seen. It returns the total size of the new files, separately for models and for
+// all other files.
 func newFiles(store string, seen map[string]bool) (models, others int64) {
 	_ = filepath.WalkDir(store, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || seen[path] || filepath.Base(filepath.Dir(path)) == ".tmp" {
@@ -122,7 +123,7 @@ func newFiles(store string, seen map[string]bool) (models, others int64) {
 func (l *largeRun) recovery(ctx context.Context) error {
 	f := l.job.fleet
 	restart := func(role string) (float64, error) {
-		s, began := f.of(role)[0], time.Now()
+		s, began := f.withRole(role)[0], time.Now()
 		s.kill()
 		if err := f.start(ctx, s); err != nil {
 			return 0, err
@@ -139,7 +140,7 @@ func (l *largeRun) recovery(ctx context.Context) error {
 		return err
 	}
 	before := map[int]int64{}
-	for _, s := range f.of(node.RolePS) {
+	for _, s := range f.withRole(node.RolePS) {
 		before[s.pid()] = residentBytesOf(s.pid())
 		resetPeakOf(s.pid())
 	}
@@ -157,8 +158,8 @@ func (l *largeRun) recovery(ctx context.Context) error {
 	return nil
 }
 
-// pid returns the id of the seat's process, or 0.
-func (s *seat) pid() int {
+// pid returns the id of the node's process, or 0 if none is running.
+func (s *fleetNode) pid() int {
 	if p, _, _ := s.process(); p != nil {
 		return p.PID()
 	}

@@ -19,14 +19,14 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// ledger is what was appended: for each partition, by offset, the ids of the row's features.
+// ledger records the appended rows. It holds the feature ids of each row, indexed by partition and offset.
 type ledger struct {
 	ids  [][][2]uint64
 	rows int64
 }
 
-// readLedger reads a topic with the rows of the counting job. Every row from 0 to rows−1 has to be there
-// exactly once; what is not is named in the error.
+// readLedger reads a topic with the rows of the counting job. Each row from 0 to rows−1 must occur exactly once. The
+// error lists the first rows that do not.
 func readLedger(ctx context.Context, streamURL, name string, m *model.Model, rows int64) (*ledger, error) {
 	nc, err := broker.Dial(ctx, streamURL, broker.DialConfig{Name: "ledger"})
 	if err != nil {
@@ -88,7 +88,7 @@ func (l *ledger) read(ctx context.Context, topic source.Topic, p int, next int64
 			}
 			err = m.Plan.Sparse(w, &in, batch.Rows, nil)
 		} else {
-			err = fmt.Errorf("column id is no int64: %w", tidemill.ErrCorrupt)
+			err = fmt.Errorf("column id is not of type int64: %w", tidemill.ErrCorrupt)
 		}
 		batch.Rows.Release()
 		if err != nil {
@@ -101,12 +101,12 @@ func (l *ledger) read(ctx context.Context, topic source.Topic, p int, next int64
 	return nil
 }
 
-// state is a counting job's parameters as a snapshot holds them. It is a snapshot.Sink.
+// state holds a counting job's parameters as read from a snapshot. It implements snapshot.Sink.
 type state struct {
 	width  int
 	counts map[uint64]float32
 	bias   float32
-	twice  int // ids that came more than once
+	twice  int // number of duplicate ids in the snapshot
 }
 
 func (s *state) Rows(_, _ int, ids []uint64, rows []float32) error {
@@ -137,8 +137,7 @@ func (s *state) inSteps() {
 
 func (s *state) Aux(int, string, []byte) error { return nil }
 
-// check compares one snapshot with the rows below its cut: each of them counted once, and
-// nothing else.
+// check reads a snapshot and verifies that it counts each row below its cut exactly once, and no other row.
 func (l *ledger) check(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest) error {
 	s := &state{width: m.Layout.Tables[0].Width(), counts: map[uint64]float32{}}
 	if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, nil, s); err != nil {
@@ -168,13 +167,13 @@ func (l *ledger) compare(s *state, m *snapshot.Manifest) error {
 	rows := m.Cut.Rows()
 	switch {
 	case m.Examples != rows:
-		return wrong("it says %d examples, and its cut holds %d", m.Examples, rows)
+		return wrong("it reports %d examples, but its cut holds %d", m.Examples, rows)
 	case s.bias != float32(rows):
-		return wrong("the bias was moved by %v rows of %d", s.bias, rows)
+		return wrong("its bias counts %v rows, not %d", s.bias, rows)
 	case s.twice > 0:
 		return wrong("%d ids are in it more than once", s.twice)
 	case len(m.BadRows) > 0:
-		return wrong("%d rows were put aside", len(m.BadRows))
+		return wrong("%d rows were skipped as bad rows", len(m.BadRows))
 	}
 	bad, first := 0, ""
 	for p, ids := range l.ids {
@@ -201,16 +200,16 @@ func (l *ledger) compare(s *state, m *snapshot.Manifest) error {
 	return nil
 }
 
-// audit is what audit found in a job's chain of snapshots.
+// audit holds the results of checking a job's chain of snapshots.
 type audit struct {
-	snapshots int   // committed
-	checked   int   // snapshots that were compared row by row
-	shared    int64 // rounds in them that had several pushes
+	snapshots int   // number of committed snapshots
+	checked   int   // number of snapshots that were compared row by row
+	shared    int64 // number of rounds in the snapshots that had several pushes
 	last      *snapshot.Manifest
 }
 
-// audit compares every snapshot of the chain that is still there with the ledger, the last one
-// with all of it, and sees that cuts only grow within a lineage.
+// audit compares every remaining snapshot of the chain with the ledger. It also checks that the last snapshot covers
+// the whole ledger, and that cuts never move backward within a lineage.
 func (l *ledger) audit(ctx context.Context, b *blob.Bucket) (audit, error) {
 	var a audit
 	chain, err := snapshot.Snapshots(b, countsJob)

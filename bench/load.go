@@ -21,41 +21,41 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// load asks serving for predictions as a client that knows all replicas does: a request goes to
-// one replica, and when that one does not answer within tryFor, or says that it cannot, to the
-// next. A prediction changes nothing, so asking again is always right.
+// load sends prediction requests like a client that has the addresses of all replicas. A request goes to one replica.
+// If that replica returns an error or does not answer within tryTimeout, the request goes to the next. Predictions have
+// no side effects, so retries are always safe.
 type load struct {
 	conns   []*grpc.ClientConn
 	clients []*oipclient.Client
-	ask     questions
+	queries querySpec
 
 	mu       sync.Mutex
 	requests int64
-	retried  int64 // not answered by the first replica asked
-	failed   int64 // answered by none
-	excusing bool  // requests may fail at present
-	excused  int64 // answered by none meanwhile
+	retried  int64 // number of requests that succeeded only on a retry
+	failed   int64 // number of requests that no replica answered
+	excusing bool  // true while requests are allowed to fail
+	excused  int64 // number of requests that failed while that was allowed
 	versions map[int64]bool
 	problems []string
 }
 
-// questions is what clients ask about a model.
-type questions struct {
+// querySpec describes how to generate requests for a model and how to check the answers.
+type querySpec struct {
 	model   string
 	columns []string
-	rows    func(r *rand.Rand) arrow.RecordBatch      // the caller releases it
-	wrong   func(a oipclient.Answer, rows int) string // "" when the answer may be right
+	rows    func(r *rand.Rand) arrow.RecordBatch      // generates the rows of a request; the caller releases them
+	check   func(a oipclient.Answer, rows int) string // describes the error in an answer; returns "" if the answer is plausible
 }
 
 const (
-	tryFor    = time.Second           // an answer takes milliseconds
-	askEvery  = 20 * time.Millisecond // between two requests
-	askedMost = 256                   // requests under way
+	tryTimeout      = time.Second           // timeout of one attempt; an answer normally takes milliseconds
+	requestInterval = 20 * time.Millisecond // time between two requests
+	maxInFlight     = 256                   // maximum number of concurrent requests
 )
 
 // newLoad prepares clients of the replicas at addrs. The caller closes it.
-func newLoad(addrs []string, ask questions) (*load, error) {
-	l := &load{ask: ask, versions: map[int64]bool{}}
+func newLoad(addrs []string, send querySpec) (*load, error) {
+	l := &load{queries: send, versions: map[int64]bool{}}
 	for _, a := range addrs {
 		conn, err := rpc.Dial(a, rpc.ClientConfig{})
 		if err != nil {
@@ -76,7 +76,7 @@ func (l *load) close() {
 
 // answers waits until every replica has answered once.
 func (l *load) answers(ctx context.Context) error {
-	rows := l.ask.rows(rand.New(rand.NewPCG(0, 0)))
+	rows := l.queries.rows(rand.New(rand.NewPCG(0, 0)))
 	defer rows.Release()
 	for i := range l.clients {
 		for {
@@ -84,7 +84,7 @@ func (l *load) answers(ctx context.Context) error {
 			if err == nil {
 				break
 			}
-			if !retry.Sleep(ctx, askEvery) {
+			if !retry.Sleep(ctx, requestInterval) {
 				return fmt.Errorf("replica %d never answered: %w", i+1, err)
 			}
 		}
@@ -92,12 +92,12 @@ func (l *load) answers(ctx context.Context) error {
 	return nil
 }
 
-// run asks at a steady rate until ctx ends and all that was asked is answered.
+// run sends requests at a steady rate until ctx ends, and then waits for the pending ones.
 func (l *load) run(ctx context.Context, r *rand.Rand) {
 	var asked sync.WaitGroup
 	defer asked.Wait()
-	room := make(chan struct{}, askedMost)
-	tick := time.NewTicker(askEvery)
+	inFlight := make(chan struct{}, maxInFlight)
+	tick := time.NewTicker(requestInterval)
 	defer tick.Stop()
 	for n := 0; ; n++ {
 		select {
@@ -106,20 +106,20 @@ func (l *load) run(ctx context.Context, r *rand.Rand) {
 		case <-tick.C:
 		}
 		select {
-		case room <- struct{}{}:
+		case inFlight <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		rows := l.ask.rows(r)
+		rows := l.queries.rows(r)
 		asked.Go(func() {
-			defer func() { <-room }()
+			defer func() { <-inFlight }()
 			defer rows.Release()
 			l.request(context.WithoutCancel(ctx), n, rows)
 		})
 	}
 }
 
-// request carries out request n: every replica is tried twice before it counts as failed.
+// request sends request number n. It tries every replica twice before it counts the request as failed.
 func (l *load) request(ctx context.Context, n int, rows arrow.RecordBatch) {
 	l.mu.Lock()
 	excused := l.excusing
@@ -140,7 +140,7 @@ func (l *load) request(ctx context.Context, n int, rows arrow.RecordBatch) {
 			l.retried++
 		}
 		l.versions[a.Version] = true
-		if what := l.ask.wrong(a, int(rows.NumRows())); what != "" {
+		if what := l.queries.check(a, int(rows.NumRows())); what != "" {
 			l.problem(what)
 		}
 		return
@@ -174,22 +174,22 @@ func (l *load) excusedTotal() int64 {
 	return l.excused
 }
 
-// reach connects to a replica, for at most tryFor. A connection that was refused is tried again only
-// after a while, and until then calls fail at once, though the replica may be there by now.
+// reach reconnects to a replica, waiting at most tryTimeout. After a refused connection gRPC backs off, and calls fail
+// at once even if the replica is up again.
 func (l *load) reach(ctx context.Context, replica int) {
-	ctx, cancel := context.WithTimeout(ctx, tryFor)
+	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	conn := l.conns[replica]
 	conn.ResetConnectBackoff()
 	for s := conn.GetState(); s != connectivity.Ready; s = conn.GetState() {
-		conn.Connect() // where it is idle
+		conn.Connect() // an idle connection does not reconnect by itself
 		if !conn.WaitForStateChange(ctx, s) {
 			return
 		}
 	}
 }
 
-// problem keeps a few. mu is held.
+// problem records a problem, up to a limit of 20. The caller must hold mu.
 func (l *load) problem(s string) {
 	if len(l.problems) < 20 {
 		l.problems = append(l.problems, s)
@@ -197,12 +197,12 @@ func (l *load) problem(s string) {
 }
 
 func (l *load) try(ctx context.Context, replica int, rows arrow.RecordBatch) (oipclient.Answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, tryFor)
+	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
-	return l.clients[replica].Predict(ctx, l.ask.model, "", l.ask.columns, rows)
+	return l.clients[replica].Predict(ctx, l.queries.model, "", l.queries.columns, rows)
 }
 
-// integers is rows of int64 columns, filled in by value.
+// integers returns a batch of int64 columns. It calls value for each cell.
 func integers(columns []string, rows int, value func(column int) int64) arrow.RecordBatch {
 	fields := make([]arrow.Field, len(columns))
 	for i, c := range columns {
@@ -218,7 +218,7 @@ func integers(columns []string, rows int, value func(column int) int64) arrow.Re
 	return b.NewRecordBatch()
 }
 
-// totals returns what was counted so far.
+// totals returns the request counts, the versions that answered, and the problems found so far.
 func (l *load) totals() (requests, retried, failed int64, versions []int64, problems []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -226,7 +226,7 @@ func (l *load) totals() (requests, retried, failed int64, versions []int64, prob
 	return l.requests, l.retried, l.failed, versions, slices.Clone(l.problems)
 }
 
-// unpublished returns those of versions that no champion record names.
+// unpublished returns the given versions that appear in no champion record.
 func unpublished(versions []int64, champions []tidemill.Champion) []int64 {
 	known := map[int64]bool{}
 	for _, c := range champions {

@@ -17,16 +17,17 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// The machine of role stream is lost for good while rows are produced and trained, with rows in a NATS cluster of three servers
-// and models in a bucket, or in a directory where no server of buckets is named. The others go on without it, and so they do
-// when all but serving are killed and started again. Each row counts once, versions go on, and every request is answered.
+// The stream node's machine is permanently lost while rows are being produced and trained. The rows are in a NATS
+// cluster of three servers. The models are in an S3 bucket, or in a directory if no S3 server is configured. The other
+// nodes continue without it, even after all but the replicas are killed and restarted. Each row is counted once, new
+// versions appear, and every request is answered.
 func TestTheStreamsMachineIsLost(t *testing.T) {
-	if os.Getenv("TIDEMILL_TEST_S3") == "" { // with a server of buckets it runs in any case
+	if os.Getenv("TIDEMILL_TEST_S3") == "" { // with an S3 server, the test also runs outside long mode
 		testrun.OnlyLong(t, "it builds the program and starts a cluster of processes")
 	}
 	dir := t.TempDir()
 	store, build := "file://"+filepath.ToSlash(t.TempDir()), []string{"build", "-o", filepath.Join(dir, "tidemill")}
-	if s3 := os.Getenv("TIDEMILL_TEST_S3"); s3 != "" { // .ci/run stores starts one
+	if s3 := os.Getenv("TIDEMILL_TEST_S3"); s3 != "" { // ".ci/run stores" starts an S3 server
 		store, build = "s3://chaos?endpoint="+s3, append(build, "-tags", "cloud")
 	}
 	if out, err := exec.CommandContext(t.Context(), "go", append(build, "github.com/tidemill/tidemill/cmd/tidemill")...).CombinedOutput(); err != nil {
@@ -34,12 +35,12 @@ func TestTheStreamsMachineIsLost(t *testing.T) {
 	}
 	servers := brokertest.Start(t, 3, "")
 
-	var before int64 // snapshots
+	var before int64 // number of the last snapshot before the loss
 	cfg := ChaosConfig{
 		Binary: filepath.Join(dir, "tidemill"), Dir: filepath.Join(dir, "run"), Seed: 8, Lasts: 12 * time.Second, Rate: 200, Store: store, Stream: servers.URL(""),
 		Patient: 10 * time.Minute, Events: func(e Event) { t.Logf("%7.2f s  %s", e.At.Seconds(), e.Text) },
 	}
-	res, err := chaosBy(t.Context(), cfg, func(c *chaos, ctx context.Context, prog *progress) {
+	res, err := chaosWith(t.Context(), cfg, func(c *chaos, ctx context.Context, prog *progress) {
 		trained := func(part int) {
 			t.Helper()
 			err := prog.until(ctx, "rows to be trained", func(_ tidemill.Assignment, rows int64) bool { return rows >= int64(c.rows/10*part) })
@@ -54,12 +55,12 @@ func TestTheStreamsMachineIsLost(t *testing.T) {
 				before = st.Snapshot
 			}
 		}
-		c.hit(ctx, fault{role: node.RoleStream, kind: faultLose}, c.fleet.seats[0], prog)
+		c.injectFault(ctx, fault{role: node.RoleStream, kind: faultLose}, c.fleet.nodes[0], prog)
 		trained(6)
-		if !c.takeAll() {
+		if !c.reserveAll() {
 			t.Error("somebody is still being hit")
 		}
-		c.hitAll(ctx, fault{kind: faultAll}, prog)
+		c.killAll(ctx, fault{kind: faultAll}, prog)
 		trained(8)
 	})
 	if err != nil {

@@ -20,16 +20,17 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// ManyJobsConfig says what ManyJobs measures. Binary and Dir are required.
+// ManyJobsConfig configures ManyJobs. Binary and Dir are required.
 type ManyJobsConfig struct {
 	Binary, Dir string
-	Jobs        int // each on a topic of its own; default 200
-	Rows        int // appended to each topic in a round; default 200
-	Rounds      int // default 3
+	Jobs        int // number of jobs, each with its own topic; default 200
+	Rows        int // rows appended to each topic per round; default 200
+	Rounds      int // number of rounds; default 3
 	Events      func(Event)
 }
 
-// ManyJobsResult is what a cluster with one process per role takes for many small jobs. CPU times and bytes are 0 where they are not known.
+// ManyJobsResult holds the resource use of many small jobs on a cluster with one process per role. CPU times and byte
+// counts are 0 if they are unknown.
 type ManyJobsResult struct {
 	Jobs int `json:"jobs"`
 	Rows int `json:"rows"`
@@ -39,14 +40,14 @@ type ManyJobsResult struct {
 	// TrainSeconds is the time from the first append of a round until all of its rows are applied. TrainCPU is the CPU time of all nodes meanwhile.
 	TrainSeconds Spread `json:"train_seconds"`
 	TrainCPU     Spread `json:"train_cpu_seconds"`
-	// Bytes is the most resident memory of each role after a round.
+	// Bytes is the largest resident memory of each role after a round.
 	Bytes map[string]int64 `json:"rss_bytes"`
 }
 
 const (
-	manyFirstRows = 3000 // of each topic, before the rounds
+	manyFirstRows = 3000 // rows appended to each topic before the first round
 	manySnapshots = 5 * time.Second
-	manyAtOnce    = 16 // topics or jobs that are being made or filled
+	manyAtOnce    = 16 // number of topics or jobs that are created or filled concurrently
 	// With gate.every, a new job makes no extra early versions, which would dominate a short run.
 	manySpec = `model: %[1]s
 stream: {topic: %[1]s}
@@ -63,7 +64,7 @@ type manyJobs struct {
 	cfg    ManyJobsConfig
 	fleet  *fleet
 	topics []source.Topic
-	rows   int64 // in all topics
+	rows   int64 // total number of rows in all topics
 }
 
 // ManyJobs starts a cluster of processes with many jobs. In each round it appends rows to every topic, waits until they are trained, and
@@ -97,7 +98,7 @@ func ManyJobs(ctx context.Context, cfg ManyJobsConfig) (*ManyJobsResult, error) 
 	defer stream.Close()
 	m := &manyJobs{cfg: cfg, fleet: f, topics: make([]source.Topic, cfg.Jobs)}
 	began := time.Now()
-	say := func(format string, args ...any) {
+	logf := func(format string, args ...any) {
 		if cfg.Events != nil {
 			cfg.Events(Event{time.Since(began), fmt.Sprintf(format, args...)})
 		}
@@ -105,8 +106,8 @@ func ManyJobs(ctx context.Context, cfg ManyJobsConfig) (*ManyJobsResult, error) 
 	if err := m.submit(ctx, stream); err != nil {
 		return nil, err
 	}
-	say("%d jobs have trained their first rows", cfg.Jobs)
-	return m.measure(ctx, say)
+	logf("%d jobs have trained their first rows", cfg.Jobs)
+	return m.measure(ctx, logf)
 }
 
 // each calls f for every job, several at a time.
@@ -167,10 +168,11 @@ func (m *manyJobs) trained(ctx context.Context) error {
 	}
 }
 
-// rest waits until the last rows are in snapshots and their versions are judged, which is when the nodes use little CPU time.
-func (m *manyJobs) rest(ctx context.Context) {
+// awaitIdle waits until the last rows are in snapshots and their versions are judged. It detects this from the nodes'
+// low CPU use.
+func (m *manyJobs) awaitIdle(ctx context.Context) {
 	retry.Sleep(ctx, manySnapshots)
-	for began := time.Now(); time.Since(began) < calmWithin; {
+	for began := time.Now(); time.Since(began) < idleTimeout; {
 		cpu := m.fleet.cpu()
 		if !retry.Sleep(ctx, time.Second) || m.fleet.cpu()-cpu < 0.15 {
 			return
@@ -179,13 +181,13 @@ func (m *manyJobs) rest(ctx context.Context) {
 }
 
 // measure runs the rounds.
-func (m *manyJobs) measure(ctx context.Context, say func(string, ...any)) (*ManyJobsResult, error) {
+func (m *manyJobs) measure(ctx context.Context, logf func(string, ...any)) (*ManyJobsResult, error) {
 	res := &ManyJobsResult{Jobs: m.cfg.Jobs, Rows: m.cfg.Rows, Bytes: map[string]int64{}}
 	rows := manyRows(m.cfg.Rows)
 	defer rows.Release()
 	var list, train timings
 	for range m.cfg.Rounds {
-		m.rest(ctx)
+		m.awaitIdle(ctx)
 		err := list.add(m.fleet, func() error {
 			out, err := m.fleet.run(ctx, "jobs", "--server", m.fleet.server())
 			if n := bytes.Count(out, []byte("\n")); err == nil && n != m.cfg.Jobs {
@@ -199,17 +201,17 @@ func (m *manyJobs) measure(ctx context.Context, say func(string, ...any)) (*Many
 		if err := train.add(m.fleet, func() error { return m.train(ctx, rows) }); err != nil {
 			return nil, err
 		}
-		for _, s := range m.fleet.seats {
+		for _, s := range m.fleet.nodes {
 			p, _, _ := s.process()
 			res.Bytes[s.role] = max(res.Bytes[s.role], residentBytesOf(p.PID()))
 		}
-		say("listed in %s, trained in %s", list.last(), train.last())
+		logf("listed in %s, trained in %s", list.last(), train.last())
 	}
 	res.ListSeconds, res.ListCPU, res.TrainSeconds, res.TrainCPU = spreadOf(list.wall), spreadOf(list.cpu), spreadOf(train.wall), spreadOf(train.cpu)
 	return res, nil
 }
 
-// timings are the wall times of some calls, and the CPU times of a fleet and of commands during each.
+// timings holds the wall times of several calls, and the CPU time that a fleet and its commands used during each.
 type timings struct{ wall, cpu []time.Duration }
 
 func (t *timings) add(f *fleet, call func() error) error {
@@ -225,7 +227,7 @@ func (t *timings) last() string {
 	return fmt.Sprintf("%.2f s (%.2f s of CPU)", t.wall[n].Seconds(), t.cpu[n].Seconds())
 }
 
-// manyRows returns rows whose label follows from one of 50 ids. The caller releases them.
+// manyRows returns n rows with 50 distinct ids, where the id determines the label. The caller releases them.
 func manyRows(n int) arrow.RecordBatch {
 	id := int64(0)
 	return integers([]string{"id", "y"}, n, func(column int) int64 {

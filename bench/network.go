@@ -17,10 +17,10 @@ type NetworkConfig struct {
 	Binary string // the program that the nodes run
 	Dir    string
 	Seed   uint64
-	// Tables are some of trips, speed, young and peers; default all.
+	// Tables lists the tables to measure: trips, speed, young or peers; default all.
 	Tables []string
-	// Models, for trips and speed, are some of auto, logistic, deepfm and windows, which is logistic regression with windowed
-	// aggregates. The default is all for trips, and the first three for speed.
+	// Models lists the models for the tables trips and speed: auto, logistic, deepfm, or windows, which is logistic
+	// regression with windowed aggregates. The default is all for trips, and the first three for speed.
 	Models []string
 	// Servers are the numbers of parameter servers, which the jobs state as train.ps. With 0, two servers run and the job does not
 	// state it. The default is 1, 2 and 4 for trips, and 2 for the other tables.
@@ -37,7 +37,7 @@ type NetworkConfig struct {
 	// Rows is the length of a pass of young (default 1,000,000) and of peers (default DefaultPeerRows).
 	Rows int64
 	Runs int // repetitions of each measurement in the table "speed"; default 3
-	// Pairs, Venv and Python are as in PeersConfig. Only has some of tensorflow and torch; default both.
+	// Pairs, Venv and Python are as in PeersConfig. Only selects the peers, tensorflow or torch; default both.
 	Pairs        int
 	Venv, Python string
 	Only         []string
@@ -61,15 +61,15 @@ const (
 	windowsModel = "windows"
 	// networkWorkers is the number of workers in every cluster of Network.
 	networkWorkers = 2
-	// defaultServers is the number of parameter servers where a table does not vary it.
+	// defaultServers is the number of parameter servers in the tables that do not vary it.
 	defaultServers = 2
-	// defaultDelay is the round-trip time where a table does not vary it.
+	// defaultDelay is the round-trip time in the tables that do not vary it.
 	defaultDelay = 2 * time.Millisecond
-	// autoRound is the size of the rounds of a default job of auto, from row 1,000 to row 65,000.
+	// autoRound is the number of rows per round of a default auto job, from row 1,000 to row 65,000.
 	autoRound = 32
 )
 
-// Network measures training by processes on this machine whose calls to each other pass a delay.
+// Network measures training by several processes on this machine, with an artificial delay on the calls between them.
 func Network(ctx context.Context, cfg NetworkConfig) (*report.Report, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func (cfg *NetworkConfig) complete() error {
 		orAll(&cfg.Tables, tableTrips, tableSpeed, tableYoung)
 		orAll(&cfg.Models, tidemill.Logistic)
 		orAll(&cfg.Servers, defaultServers)
-		orAll(&cfg.Delays, 10*time.Millisecond) // so that a short pass lasts long enough to be timed
+		orAll(&cfg.Delays, 10*time.Millisecond) // the delay makes a short pass last long enough to be timed
 		or(&cfg.Batch, 64)
 		or(&cfg.Runs, 1)
 		or(&cfg.Pairs, 1)
@@ -123,7 +123,7 @@ func (cfg *NetworkConfig) complete() error {
 	compares := slices.Contains(cfg.Tables, tablePeers)
 	switch {
 	case cfg.Binary == "" || cfg.Dir == "" || compares && cfg.Venv == "":
-		return tidemill.Invalid("a run without program, directory or environment", "set Binary and Dir, and Venv for the table peers")
+		return tidemill.Invalid("the program, the directory or the Python environment is missing", "set Binary and Dir, and Venv for the table peers")
 	case slices.ContainsFunc(cfg.Servers, func(n int) bool { return n < 0 || n > 16 }):
 		return tidemill.Invalid("%v parameter servers", "give 0 to 16", cfg.Servers)
 	case slices.ContainsFunc(cfg.Delays, func(d time.Duration) bool { return d < 0 || d > 200*time.Millisecond }):
@@ -148,7 +148,7 @@ type networkBench struct {
 	report *report.Report
 }
 
-func (b *networkBench) say(format string, args ...any) {
+func (b *networkBench) logf(format string, args ...any) {
 	if b.Events != nil {
 		b.Events(Event{time.Since(b.report.Began), fmt.Sprintf(format, args...)})
 	}
@@ -158,9 +158,9 @@ func (b *networkBench) say(format string, args ...any) {
 func (b *networkBench) fullRounds(model string, servers, staleness int) ClicksJobConfig {
 	job := ClicksJobConfig{Model: model, Batch: b.Batch, Lanes: b.Lanes, Round: b.Lanes * b.Batch, PS: servers, Staleness: staleness, Snapshots: "1h"}
 	switch model {
-	case tidemill.Auto: // it has one lane by default
+	case tidemill.Auto: // an auto job has one lane by default
 		job.Batch, job.Lanes, job.Round = 0, 1, autoRound
-	case windowsModel: // such a job has one lane
+	case windowsModel: // a job with windowed aggregates has one lane
 		job.Model, job.Remember, job.Lanes, job.Round = tidemill.Logistic, []int{2, 2, 2}, 1, b.Batch
 	}
 	return job
@@ -172,7 +172,8 @@ type networkCase struct {
 	job  ClicksJobConfig
 }
 
-// cases returns a job of full rounds for each model, number of servers and staleness. The arguments are the defaults.
+// cases returns a job with full rounds for each combination of model, number of servers and staleness. The arguments
+// apply if the configuration lists no models or servers.
 func (b *networkBench) cases(models []string, servers ...int) []networkCase {
 	var out []networkCase
 	for _, model := range given(b.Models, models...) {
@@ -191,7 +192,7 @@ func given[T any](list []T, def ...T) []T {
 	return list
 }
 
-// milliseconds returns a duration in that unit.
+// milliseconds converts a duration to milliseconds.
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // trips counts round trips and bytes per round.
@@ -209,7 +210,7 @@ func (b *networkBench) trips(ctx context.Context) error {
 		}
 		names, labels = append(names, "trips/"+c.name), append(labels, strings.TrimPrefix(c.name, "model="))
 		b.report.Add("trips/"+c.name, counted, m)
-		b.say("trips %s: %.2f round trips and %.0f kB per round, %.0f %% at the busiest server", c.name, m["trips/round"], m["B/round"]/1e3, 100*m["busiest-share"])
+		b.logf("trips %s: %.2f round trips and %.0f kB per round, %.0f %% at the busiest server", c.name, m["trips/round"], m["B/round"]/1e3, 100*m["busiest-share"])
 	}
 	b.report.Plots = append(b.report.Plots, report.Plot{
 		Title: "Round trips per round", YLabel: "round trips", Categories: labels, Series: []report.Series{medians(b.report, "", names, nil, "trips/round")},
@@ -225,7 +226,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 	for _, c := range b.cases(networkModels()[:3], defaultServers) {
 		rounds := int64(300)
 		if c.job.Model == tidemill.Auto {
-			rounds *= 2 // they are small
+			rounds *= 2 // the rounds of an auto job are small
 		}
 		rows := b.size(b.Rounds, rounds, 60) * int64(c.job.Round)
 		var names []string
@@ -253,7 +254,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 					m["of-no-delay"] = m["rows/s"] / undelayed
 				}
 				b.report.Add(names[i], s.rows, m)
-				b.say("%s: %.0f rows/s", names[i], m["rows/s"])
+				b.logf("%s: %.0f rows/s", names[i], m["rows/s"])
 			}
 		}
 		plot.Series = append(plot.Series, medians(b.report, c.name, names, x, "rows/s"))
@@ -279,7 +280,7 @@ func (b *networkBench) young(ctx context.Context) error {
 				return fmt.Errorf("%s: %w", name, err)
 			}
 			b.report.Add(name, rows, merge(s.metrics(), map[string]float64{"seconds": s.seconds, "MB": float64(s.serverBytes()) / 1e6}))
-			b.say("%s: %d rows in %.1f s, %.0f MB", name, rows, s.seconds, float64(s.serverBytes())/1e6)
+			b.logf("%s: %d rows in %.1f s, %.0f MB", name, rows, s.seconds, float64(s.serverBytes())/1e6)
 		}
 	}
 	b.report.Note(fmt.Sprintf("young: the first %d rows of a job whose rounds grow from one row, as they do by default. The time runs from the submission.", rows))

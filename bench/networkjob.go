@@ -19,13 +19,13 @@ import (
 type delayedJob struct {
 	*fleetJob
 	net             *delaynet.Network
-	servers, others []*delaynet.Proxy // the proxies in front of the parameter servers, and of all other nodes
-	submitted       sample            // taken just before the submission
+	servers, others []*delaynet.Proxy // proxies for the parameter servers, and proxies for all other nodes
+	submitted       sample            // counters sampled just before the job was submitted
 	checked         time.Time         // when the job's status was last read
 }
 
-// withCluster starts a cluster, submits a job over so many rows, calls measure, and kills the cluster. Every measurement gets new
-// processes, because gRPC sizes its windows by a connection's history.
+// withCluster starts a cluster, submits a job over the given number of rows, calls measure, and kills the cluster.
+// Every measurement gets new processes, because gRPC adapts its flow-control windows to a connection's history.
 func (b *networkBench) withCluster(ctx context.Context, job ClicksJobConfig, rows int64, delay time.Duration, measure func(context.Context, *delayedJob) error) error {
 	yaml, err := ClicksJob(job)
 	if err != nil {
@@ -42,7 +42,7 @@ func (b *networkBench) withCluster(ctx context.Context, job ClicksJobConfig, row
 	}
 	defer f.close()
 	f.slots = b.Slots
-	for _, s := range f.seats {
+	for _, s := range f.nodes {
 		p, err := d.net.Listen(s.rpc.Inside)
 		if err != nil {
 			return err
@@ -74,7 +74,7 @@ func (b *networkBench) withCluster(ctx context.Context, job ClicksJobConfig, row
 type sample struct {
 	at      time.Time
 	rows    int64
-	cpu     float64 // seconds, of all nodes and of this process, which runs the proxies
+	cpu     float64 // CPU seconds of all nodes and of this process, which runs the proxies
 	servers []int64 // bytes to and from each parameter server
 	others  int64   // bytes to and from all other nodes
 }
@@ -128,7 +128,7 @@ func (s *span) metrics() map[string]float64 {
 	return m
 }
 
-// check returns an error if the job has failed. It asks the leader at most every five seconds, and not if rows were trained.
+// check returns an error if the job has failed. It queries the leader only after five seconds without progress.
 func (d *delayedJob) check(ctx context.Context, progress bool) error {
 	if progress {
 		d.checked = time.Now()
@@ -141,7 +141,7 @@ func (d *delayedJob) check(ctx context.Context, progress bool) error {
 	return err
 }
 
-// shortestPoll is the least time between two samples, and so the accuracy of a span's end.
+// shortestPoll is the minimum time between two samples. It limits the accuracy of a span's end time.
 const shortestPoll = 4 * time.Millisecond
 
 // steadySpan measures from the first trained rows to the last. It leaves out the job's start and its final snapshot.
@@ -160,7 +160,7 @@ func (d *delayedJob) steadySpan(ctx context.Context) (span, error) {
 			return span{}, err
 		}
 		if !retry.Sleep(ctx, shortestPoll) {
-			return span{}, over(ctx, "the job did not start")
+			return span{}, ctxError(ctx, "the job did not start")
 		}
 	}
 }
@@ -170,7 +170,7 @@ func (d *delayedJob) spanFrom(ctx context.Context, first sample) (span, error) {
 	last, wait := first, shortestPoll
 	for last.rows < d.rows {
 		if !retry.Sleep(ctx, wait) {
-			return span{}, over(ctx, "the job did not end")
+			return span{}, ctxError(ctx, "the job did not end")
 		}
 		next, err := d.sample(ctx)
 		if err == nil {
@@ -190,13 +190,15 @@ func (d *delayedJob) spanFrom(ctx context.Context, first sample) (span, error) {
 	return last.since(&first), nil
 }
 
-// The rounds before and after those whose round trips are counted. They keep the job's start and end out of the count.
+// The numbers of uncounted rounds before and after the counted ones. They keep the job's start and end out of the count
+// of round trips.
 const (
 	warmRounds  = 8
 	spareRounds = 12
 )
 
-// countTrips runs the job in steps, and returns the round trips and bytes per round, over counted rounds of round rows each.
+// countTrips runs the job one network step at a time, and returns the round trips and bytes per round. round is the
+// number of rows per round, and counted is the number of rounds to count.
 func (d *delayedJob) countTrips(ctx context.Context, round, counted int64) (map[string]float64, error) {
 	d.net.Hold()
 	var first, last sample
@@ -213,7 +215,7 @@ func (d *delayedJob) countTrips(ctx context.Context, round, counted int64) (map[
 		if next.rows > last.rows {
 			advanced = next.at
 		}
-		// The leader cannot be asked why: its answer would wait for the held bytes.
+		// The job's status cannot be requested here, because the leader's reply would wait for the held bytes.
 		if next.at.Sub(advanced) > 30*time.Second || next.rows >= d.rows {
 			return nil, fmt.Errorf("the job stopped at %d rows of %d before its round trips were counted: %w", next.rows, d.rows, tidemill.ErrUnavailable)
 		}
@@ -231,14 +233,14 @@ func (d *delayedJob) countTrips(ctx context.Context, round, counted int64) (map[
 	}, nil
 }
 
-// awaitIdle returns when bytes are held and the nodes can do nothing more without them: two looks in a row find no thread
-// running and no new bytes.
+// awaitIdle waits until the proxies hold bytes and the nodes cannot proceed without them. This is the case when two
+// consecutive polls find no running thread and no new bytes.
 func (d *delayedJob) awaitIdle(ctx context.Context) error {
 	pids := d.fleet.pids()
-	slices.Reverse(pids) // the workers first, which are busy most often
+	slices.Reverse(pids) // check the workers first, because they are most often busy
 	for quiet, before := 0, int64(0); quiet < 2; {
 		if !retry.Sleep(ctx, settleTime/2) {
-			return over(ctx, "the nodes did not become idle")
+			return ctxError(ctx, "the nodes did not become idle")
 		}
 		held, moving := d.net.InFlight()
 		if quiet++; moving > 0 || held == 0 || held != before || slices.ContainsFunc(pids, busy) {

@@ -19,7 +19,7 @@ func (b *networkBench) peers(ctx context.Context) error {
 	if rows < 20*round {
 		return tidemill.Invalid("%d rows are fewer than 20 rounds of %d", "give more rows or a smaller batch", b.Rows, round)
 	}
-	env, err := setUp(ctx, b.Venv, b.Python, filepath.Join(b.Dir, "scripts"), b.Only, func(s string) { b.say("%s", s) })
+	env, err := setUp(ctx, b.Venv, b.Python, filepath.Join(b.Dir, "scripts"), b.Only, func(s string) { b.logf("%s", s) })
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,8 @@ func (b *networkBench) peers(ctx context.Context) error {
 	if err := WritePeerRows(ctx, arrays, &workload.Clicks{Seed: b.Seed}, rows, nil); err != nil {
 		return err
 	}
-	// Only a node in this process reveals the predictions. A cluster that ends with the same digest has made the same ones.
+	// The predictions are only accessible from a node in this process. A cluster that ends with the same digest has
+	// made the same predictions.
 	yaml, err := ClicksJob(b.fullRounds(tidemill.DeepFM, 0, 0))
 	if err != nil {
 		return err
@@ -39,11 +40,11 @@ func (b *networkBench) peers(ctx context.Context) error {
 	var all []PeerResult
 	for _, servers := range given(b.Servers, defaultServers) {
 		for _, delay := range given(b.Delays, defaultDelay) {
-			c, tasks := b.contest(servers, delay)
+			c, tasks := b.comparison(servers, delay)
 			results, err := c.run(ctx, b.report, env, turns{
-				pairs: b.Pairs, rows: rows, say: b.say,
+				pairs: b.Pairs, rows: rows, logf: b.logf,
 				own: func() (*pass, error) { return b.ownPass(ctx, c.job, local, delay) },
-				peer: func(p *rival) (*pass, error) {
+				peer: func(p *peerSystem) (*pass, error) {
 					return env.runDelayed(ctx, p, arrays, tasks[p.lock], delay, rows/round*denseBytes)
 				},
 			})
@@ -66,26 +67,27 @@ func (b *networkBench) peers(ctx context.Context) error {
 // denseBytes is the size of the weights of DeepFM's two hidden layers. Every optimizer step sends their gradient over the network.
 const denseBytes = 4 * ((workload.Categories*16+workload.Numbers)*256 + 256*128)
 
-// contest returns the comparison at one delay, and each peer's number of processes by the name of its lock file.
-func (b *networkBench) contest(servers int, delay time.Duration) (c *contest, tasks map[string]int) {
-	c = &contest{name: fmt.Sprintf("deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay)), job: b.fullRounds(tidemill.DeepFM, servers, 0)}
+// comparison returns the comparison at one delay. It also returns each peer's number of processes, keyed by the name of
+// its lock file.
+func (b *networkBench) comparison(servers int, delay time.Duration) (c *comparison, tasks map[string]int) {
+	c = &comparison{name: fmt.Sprintf("deepfm/ps=%d/rtt=%gms", servers, milliseconds(delay)), job: b.fullRounds(tidemill.DeepFM, servers, 0)}
 	or(&servers, defaultServers)
 	args := []string{"--batch", fmt.Sprint(c.job.Round), "--threads", fmt.Sprint(max(1, runtime.GOMAXPROCS(0)/networkWorkers))}
-	c.peers = slices.DeleteFunc([]rival{
+	c.peers = slices.DeleteFunc([]peerSystem{
 		{name: "TensorFlow, parameter servers", lock: "tensorflow", script: "tf_ps.py", args: append([]string{"--servers", fmt.Sprint(servers)}, args...)},
 		{name: "PyTorch, DDP over gloo", lock: "torch", script: "torch_ddp.py", args: args},
-	}, func(p rival) bool { return !slices.Contains(b.Only, p.lock) })
+	}, func(p peerSystem) bool { return !slices.Contains(b.Only, p.lock) })
 	return c, map[string]int{"tensorflow": 1 + networkWorkers + servers, "torch": networkWorkers}
 }
 
-// ownPass trains the rows of local in a cluster, and checks that it ends with the same digest.
+// ownPass trains the same rows as local in a cluster, and checks that the cluster ends with the same digest.
 func (b *networkBench) ownPass(ctx context.Context, job ClicksJobConfig, local *TrainResult, delay time.Duration) (p *pass, err error) {
 	err = b.withCluster(ctx, job, local.Rows, delay, func(ctx context.Context, d *delayedJob) error {
 		s, err := d.steadySpan(ctx)
 		if err != nil {
 			return err
 		}
-		whole := float64(local.Rows) / float64(s.rows) // the span lacks the first round or two
+		whole := float64(local.Rows) / float64(s.rows) // scale up, because the span omits the first round or two
 		p = &pass{
 			Speed: float64(s.rows) / s.seconds, CPU: s.cpu * whole, Bytes: float64(s.serverBytes()+s.others) * whole,
 			RSS: float64(sumOf(d.fleet.pids(), residentBytesOf)), Quality: local.AUC,

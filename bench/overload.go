@@ -23,21 +23,21 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// OverloadConfig says what Overload measures. Dir is required.
+// OverloadConfig configures Overload. Dir is required.
 type OverloadConfig struct {
 	Dir    string
 	Seed   uint64
-	Lasts  time.Duration // of each measurement; default 5 s
-	Times  []int         // how many times the callers that saturate the server; default 3 and 30
+	Lasts  time.Duration // duration of each measurement; default 5 s
+	Times  []int         // multiples of the number of callers that saturates the server; default 3 and 30
 	Events func(Event)
 }
 
-// overloaded are the models that callers ask: one whose requests take well below a millisecond, one whose take many, and one
-// whose requests are JSON.
+// overloaded lists the models to overload. A request to the first takes well under a millisecond, and a request to the
+// second takes many. The third receives JSON requests.
 var overloaded = []struct {
 	name string
 	job  ClicksJobConfig
-	rows int // of a request
+	rows int // rows per request
 	json bool
 }{
 	{"light", ClicksJobConfig{}, 16, false},
@@ -45,8 +45,9 @@ var overloaded = []struct {
 	{"json", ClicksJobConfig{}, 512, true},
 }
 
-// Overload measures what becomes of a server that more callers ask than it can answer: how many answers still come in time, and
-// how soon the others are refused. Each caller waits for its answer, and after it was refused for as long as the server says.
+// Overload measures a server that has more callers than it can handle: how many answers still arrive in time, and how
+// quickly the other requests are refused. Each caller waits for its answer. After a refusal it backs off for the time
+// that the server specifies.
 func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 	or(&cfg.Lasts, 5*time.Second)
 	if len(cfg.Times) == 0 {
@@ -73,12 +74,12 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live <- model }, OnRefused: refusals.note},
 	}, func(ctx context.Context, n *node.Node) error {
 		for _, m := range overloaded {
-			if err := madeUp(ctx, n.Bucket(), clicks, m.name, m.job, 1, 1<<20); err != nil {
+			if err := writeSynthetic(ctx, n.Bucket(), clicks, m.name, m.job, 1, 1<<20); err != nil {
 				return err
 			}
 			chain, err := registry.Champions(n.Bucket(), m.name)
 			if err == nil {
-				err = crown(ctx, chain, m.name, 1, 1)
+				err = promote(ctx, chain, m.name, 1, 1)
 			}
 			if err != nil {
 				return err
@@ -86,20 +87,20 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 			select {
 			case <-live:
 			case <-time.After(time.Minute):
-				return over(ctx, "the model "+m.name+" is not served")
+				return ctxError(ctx, "the model "+m.name+" is not served")
 			}
 			var rows []arrow.RecordBatch
 			for i := range prepared {
-				rows = append(rows, questionRows(clicks, int64(1000+i*m.rows), m.rows))
+				rows = append(rows, requestRows(clicks, int64(1000+i*m.rows), m.rows))
 			}
 			var (
-				ask  ask
+				send requestFunc
 				done func()
 			)
 			if m.json {
-				ask, done, err = askJSON(n.Info().HTTP, m.name, rows)
+				send, done, err = jsonRequester(n.Info().HTTP, m.name, rows)
 			} else {
-				ask, done, err = askGRPC(n.Info().GRPC, m.name, rows, connections)
+				send, done, err = grpcRequester(n.Info().GRPC, m.name, rows, connections)
 			}
 			for _, rec := range rows {
 				rec.Release()
@@ -107,7 +108,7 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 			if err != nil {
 				return err
 			}
-			err = cfg.model(ctx, r, m.name, ask, refusals, func(text string) {
+			err = cfg.model(ctx, r, m.name, send, refusals, func(text string) {
 				if cfg.Events != nil {
 					cfg.Events(Event{time.Since(began), "overload " + text})
 				}
@@ -122,17 +123,17 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("overload: %w", err)
 	}
-	r.Note("refused_p99_ms is by the clocks of callers, which share the processors with the server; server_refused_p99_ms is from a request's headers to its refusal.")
+	r.Note("refused_p99_ms is measured by the callers, which share the processors with the server; server_refused_p99_ms is the time in the server from a request's headers to its refusal.")
 	return r.Done(), nil
 }
 
-// connections is how many callers share: each counts as a client of its own.
+// connections is the number of connections that the callers share. The server treats each as a separate client.
 const connections = 16
 
-// refusals are those that the server noted itself: how long after a request's headers.
+// refusals collects the server's own measurements of the time from a request's headers to its refusal.
 type refusals struct {
 	mu   sync.Mutex
-	took []float64 // seconds
+	took []float64 // time to each refusal, in seconds
 }
 
 func (r *refusals) note(took time.Duration) {
@@ -141,7 +142,7 @@ func (r *refusals) note(took time.Duration) {
 	r.took = append(r.took, took.Seconds())
 }
 
-// take returns those since the last call.
+// take returns the times recorded since the last call.
 func (r *refusals) take() []float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -150,22 +151,22 @@ func (r *refusals) take() []float64 {
 	return took
 }
 
-// crowd is what became of the requests of some callers.
-type crowd struct {
-	took, refusals []float64 // seconds, of answers and of refusals
-	late           int64     // neither answered nor refused before their deadline
+// callerStats holds the outcomes of the requests of one or more callers.
+type callerStats struct {
+	took, refusals []float64 // latencies of answers and of refusals, in seconds
+	late           int64     // number of requests that were neither answered nor refused before their deadline
 	seconds        float64
 }
 
-func (c *crowd) rate() float64 { return float64(len(c.took)) / c.seconds }
+func (c *callerStats) rate() float64 { return float64(len(c.took)) / c.seconds }
 
-// afterRefusal is how long a caller waits that was refused and not told when to try again.
+// afterRefusal is a caller's back-off after a refusal that specifies no retry delay.
 const afterRefusal = 50 * time.Millisecond
 
-// ask has callers ask for a while, each request with a deadline.
-func (cfg *OverloadConfig) ask(ctx context.Context, ask ask, callers int, lasts, deadline time.Duration) (*crowd, error) {
+// runCallers runs concurrent callers for the given time. Each request has the given deadline.
+func (cfg *OverloadConfig) runCallers(ctx context.Context, send requestFunc, callers int, lasts, deadline time.Duration) (*callerStats, error) {
 	var (
-		all     crowd
+		all     callerStats
 		mu      sync.Mutex
 		g       sync.WaitGroup
 		failure error
@@ -173,11 +174,11 @@ func (cfg *OverloadConfig) ask(ctx context.Context, ask ask, callers int, lasts,
 	start := time.Now()
 	for caller := range callers {
 		g.Go(func() {
-			var own crowd
+			var own callerStats
 			for i := caller; time.Since(start) < lasts && ctx.Err() == nil; i += callers {
 				rctx, cancel := context.WithTimeout(ctx, deadline)
 				at := time.Now()
-				_, err := ask(rctx, i)
+				_, err := send(rctx, i)
 				took := time.Since(at)
 				cancel()
 				switch status.Code(err) {
@@ -212,12 +213,13 @@ func (cfg *OverloadConfig) ask(ctx context.Context, ask ask, callers int, lasts,
 	return &all, failure
 }
 
-// model finds how many callers saturate the server, and asks with more.
-func (cfg *OverloadConfig) model(ctx context.Context, r *report.Report, name string, ask ask, refusals *refusals, say func(string)) error {
+// model finds the number of callers that saturates the server for one model, and then measures multiples of that
+// number.
+func (cfg *OverloadConfig) model(ctx context.Context, r *report.Report, name string, send requestFunc, refusals *refusals, logf func(string)) error {
 	const patient = time.Minute
 	most, callers, tail := 0.0, 1, 0.0
 	for n := 1; n <= 16*runtime.GOMAXPROCS(0); n *= 2 {
-		c, err := cfg.ask(ctx, ask, n, max(cfg.Lasts/5, 50*time.Millisecond), patient)
+		c, err := cfg.runCallers(ctx, send, n, max(cfg.Lasts/5, 50*time.Millisecond), patient)
 		if err != nil {
 			return err
 		}
@@ -226,7 +228,7 @@ func (cfg *OverloadConfig) model(ctx context.Context, r *report.Report, name str
 		}
 	}
 	deadline := min(max(time.Duration(10*tail*float64(time.Second)), 100*time.Millisecond), 5*time.Second)
-	base, err := cfg.ask(ctx, ask, callers, cfg.Lasts, deadline)
+	base, err := cfg.runCallers(ctx, send, callers, cfg.Lasts, deadline)
 	if err != nil {
 		return err
 	}
@@ -236,7 +238,7 @@ func (cfg *OverloadConfig) model(ctx context.Context, r *report.Report, name str
 	before := residentBytes()
 	for _, times := range cfg.Times {
 		refusals.take()
-		c, err := cfg.ask(ctx, ask, times*callers, cfg.Lasts, deadline)
+		c, err := cfg.runCallers(ctx, send, times*callers, cfg.Lasts, deadline)
 		if err != nil {
 			return err
 		}
@@ -258,7 +260,7 @@ func (cfg *OverloadConfig) model(ctx context.Context, r *report.Report, name str
 		if len(here) > 0 {
 			f["server_refused_p99_ms"] = max(f["server_refused_p99_ms"], 1e3*report.Quantile(here, 0.99))
 		}
-		say(fmt.Sprintf("%s, %d callers: %.0f answers/s of %.0f, %d refused, %d late", name, times*callers, c.rate(), most, len(c.refusals), c.late))
+		logf(fmt.Sprintf("%s, %d callers: %.0f answers/s of %.0f, %d refused, %d late", name, times*callers, c.rate(), most, len(c.refusals), c.late))
 	}
 	return nil
 }

@@ -17,8 +17,9 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// askJSON asks over HTTP with tensors in JSON, which takes longer to decode than to predict.
-func askJSON(addr, model string, rows []arrow.RecordBatch) (a ask, done func(), err error) {
+// jsonRequester returns a function that sends requests over HTTP with JSON tensors. Decoding such a request takes
+// longer than the prediction.
+func jsonRequester(addr, model string, rows []arrow.RecordBatch) (a requestFunc, done func(), err error) {
 	var bodies [][]byte
 	for _, rec := range rows {
 		b, err := inferBody(rec)
@@ -34,7 +35,7 @@ func askJSON(addr, model string, rows []arrow.RecordBatch) (a ask, done func(), 
 		if err != nil {
 			return 0, err
 		}
-		if deadline, ok := ctx.Deadline(); ok { // as gRPC's clients and Envoy tell theirs
+		if deadline, ok := ctx.Deadline(); ok { // pass the deadline to the server, as gRPC clients and Envoy do
 			req.Header.Set("X-Envoy-Expected-Rq-Timeout-Ms", strconv.FormatInt(max(1, time.Until(deadline).Milliseconds()), 10))
 		}
 		resp, err := client.Do(req)
@@ -42,7 +43,8 @@ func askJSON(addr, model string, rows []arrow.RecordBatch) (a ask, done func(), 
 			if ctx.Err() != nil {
 				return 0, &rpc.Error{Code: codes.DeadlineExceeded, Message: err.Error()}
 			}
-			return 0, &rpc.Error{Code: codes.Unavailable, Message: err.Error()} // a server that refuses a body does not read it
+			// a server that refuses a request does not read its body, so sending can fail
+			return 0, &rpc.Error{Code: codes.Unavailable, Message: err.Error()}
 		}
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)

@@ -16,23 +16,23 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 )
 
-// ParamsConfig says what Params measures. Dir is required.
+// ParamsConfig configures Params. Dir is required.
 type ParamsConfig struct {
 	Dir        string
 	Seed       uint64
-	Rows       int64         // resident; default 2,000,000
-	Dims       []int         // floats of a row beside as many of Adagrad's state; default 1, 16
-	Skews      []float64     // exponents of Zipf's law, 0 for all ids alike; default 0, 1.05
-	Transports []string      // default all: inproc, grpc
-	Batch      int           // distinct ids of a request; default 8192
-	Workers    int           // at the same time; default one for each core
-	Least      time.Duration // of each measurement; default 1 s
-	Runs       int           // default 3
+	Rows       int64         // number of parameter rows in the table; default 2,000,000
+	Dims       []int         // floats per row, not counting Adagrad's state of the same size; default 1, 16
+	Skews      []float64     // Zipf exponents of the ids, where 0 is uniform; default 0, 1.05
+	Transports []string      // transports to measure, inproc or grpc; default both
+	Batch      int           // distinct ids per request; default 8192
+	Workers    int           // number of concurrent workers; default one per core
+	Least      time.Duration // minimum duration of each measurement; default 1 s
+	Runs       int           // repetitions of each measurement; default 3
 	Events     func(Event)
 }
 
-// Params measures how many rows a second a parameter server gives out and takes gradients for:
-// workers pull a batch's rows and push as many, again and again, on a table that is full.
+// Params measures how many rows per second a parameter server can return and update. On a pre-filled table, workers
+// repeatedly pull the rows of a batch and push gradients for them.
 func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 	or(&cfg.Rows, 2_000_000)
 	or(&cfg.Batch, 8192)
@@ -64,7 +64,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 			return nil, tidemill.Invalid("a skew of %v", "give 0 to 3", s)
 		}
 	}
-	r := report.New("ps", fmt.Sprintf("Rows pulled and pushed a second: %d workers, %d distinct ids a request, Adagrad, %d rows resident.", cfg.Workers, cfg.Batch, cfg.Rows))
+	r := report.New("ps", fmt.Sprintf("Rows pulled and pushed per second: %d workers, %d distinct ids per request, Adagrad, %d rows resident.", cfg.Workers, cfg.Batch, cfg.Rows))
 	began := time.Now()
 	for _, dim := range cfg.Dims {
 		for _, transport := range cfg.Transports {
@@ -73,7 +73,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 			}
 		}
 	}
-	p := report.Plot{Title: "Rows a second, pulled plus pushed", YLabel: "rows/s"}
+	p := report.Plot{Title: "Rows per second, pulled plus pushed", YLabel: "rows/s"}
 	for _, dim := range cfg.Dims {
 		for _, s := range cfg.Skews {
 			p.Categories = append(p.Categories, fmt.Sprintf("dim %d, skew %v", dim, s))
@@ -89,7 +89,7 @@ func Params(ctx context.Context, cfg ParamsConfig) (*report.Report, error) {
 		p.Series = append(p.Series, medians(r, transport, names, nil, "rows/s"))
 	}
 	r.Plots = append(r.Plots, p)
-	r.Note("rows/s counts a row that is pulled and pushed twice; pull-rows/s and push-rows/s are each by the time that the workers spent in that call.")
+	r.Note("rows/s counts each row twice, once pulled and once pushed; pull-rows/s and push-rows/s are based on the time that the workers spent in that call.")
 	return r.Done(), nil
 }
 
@@ -97,7 +97,7 @@ func paramsName(transport string, dim int, skew float64) string {
 	return fmt.Sprintf("transport=%s/dim=%d/skew=%v", transport, dim, skew)
 }
 
-// table measures one table by one transport.
+// table measures one row width over one transport.
 func (cfg *ParamsConfig) table(ctx context.Context, r *report.Report, dim int, transport string, began time.Time) error {
 	dir, err := os.MkdirTemp(cfg.Dir, "ps-")
 	if err != nil {
@@ -113,7 +113,7 @@ func (cfg *ParamsConfig) table(ctx context.Context, r *report.Report, dim int, t
 	if err := t.fill(ctx, uint64(cfg.Rows)); err != nil {
 		return err
 	}
-	// Key, values and state are what there is to hold.
+	// Compare the memory per row with its payload: the key, the values and the optimizer state.
 	perRow := float64(heap()-before) / float64(cfg.Rows)
 	r.Add(fmt.Sprintf("memory/transport=%s/dim=%d", transport, dim), cfg.Rows, map[string]float64{"B/row": perRow, "of-payload": perRow / float64(8+8*dim)})
 	for _, skew := range cfg.Skews {
@@ -131,7 +131,8 @@ func (cfg *ParamsConfig) table(ctx context.Context, r *report.Report, dim int, t
 	return nil
 }
 
-// heap is what is in use after a collection, in bytes. Pools let go of what they hold at the second.
+// heap returns the bytes in use after garbage collection. It collects twice, because a sync.Pool releases its contents
+// only in the second cycle.
 func heap() uint64 {
 	runtime.GC()
 	runtime.GC()
@@ -140,9 +141,9 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// pullPush lets all workers pull and push for a while. n is how many rows were pulled.
+// pullPush lets all workers pull and push for at least cfg.Least. n is the number of rows pulled.
 func (cfg *ParamsConfig) pullPush(ctx context.Context, t *pstable, z zipf, run uint64) (metrics map[string]float64, n int64, err error) {
-	const prepared = 16 // batches; drawing ids is not what is measured
+	const prepared = 16 // number of batches drawn in advance, so that drawing ids is not timed
 	type share struct {
 		rows       int64
 		pull, push time.Duration
@@ -155,7 +156,7 @@ func (cfg *ParamsConfig) pullPush(ctx context.Context, t *pstable, z zipf, run u
 		for range prepared {
 			ids := make([]uint64, cfg.Batch)
 			z.distinct(rng, ids, seen)
-			// Workers ask in the order of shards.
+			// Real workers send their ids sorted by shard.
 			slices.SortStableFunc(ids, func(a, b uint64) int {
 				return cmp.Compare(tidemill.ShardOf(a, tidemill.DefaultShards), tidemill.ShardOf(b, tidemill.DefaultShards))
 			})

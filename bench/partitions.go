@@ -42,12 +42,13 @@ type PartitionsConfig struct {
 	Seed       uint64   // seeds the Zipf keys
 	Models     []string // architectures among auto, logistic, linear and deepfm; default all
 	Partitions []int    // numbers of partitions to compare with one; default 4, 16, 64 and 256
-	// Layouts lists the ways in which rows are dealt to partitions: "turn", without a time column, or "zipf", by a skewed key and with a
-	// time column; default both.
+	// Layouts lists the ways to distribute rows over partitions: "turn" is round-robin without a time column, and
+	// "zipf" is by a skewed key with a time column; default both.
 	Layouts []string
-	// Arrivals say when the rows are produced: "backlog", before the jobs start, or "live", while they run; default both.
+	// Arrivals lists when the rows are produced: "backlog" is before the jobs start, and "live" is while they run;
+	// default both.
 	Arrivals []string
-	Rows     int // the first rows of Elec2 to train on; default 20,000
+	Rows     int // number of rows to train on, from the start of Elec2; default 20,000
 	Rate     int // rows per second of live topics; default 1,000
 	Rules    int // edition of the jobs, from 1; default tidemill.RulesNow
 	// Round is the number of rows in every round, so that all lanes share the rounds from the first row on.
@@ -67,7 +68,7 @@ type PartitionsResult struct {
 	Loss       float64 `json:"loss"`
 	OneLoss    float64 `json:"loss_one_partition"`
 	Ratio      float64 `json:"ratio"`       // Loss divided by OneLoss
-	SameDigest bool    `json:"same_digest"` // the two models have the same bits
+	SameDigest bool    `json:"same_digest"` // true if the two models are bit-identical
 	// Rate is the number of rows per second that the producer of a live topic reached. On a busy machine it is below PartitionsConfig.Rate.
 	Rate float64 `json:"rows_per_second,omitempty"`
 }
@@ -86,7 +87,7 @@ func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, 
 			if err != nil {
 				return nil, err
 			}
-			var runs []*partitionsRun // the first has one partition
+			var runs []*partitionsRun // the first run has one partition
 			for _, n := range append([]int{1}, cfg.Partitions...) {
 				run := &partitionsRun{cfg: &cfg, live: arrival == arrivalLive, keyed: layout == layoutZipf, partitions: n, lines: lines}
 				name := fmt.Sprintf("partitions %d, %s, %s", n, layout, arrival)
@@ -111,7 +112,7 @@ func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, 
 	return out, nil
 }
 
-// partitionsReport is Partitions as a benchmark of the suite.
+// partitionsReport runs Partitions and returns its results as a report for the suite.
 func partitionsReport(ctx context.Context, cfg PartitionsConfig) (*report.Report, error) {
 	r := report.New("partitions", "The progressive loss on Elec2 in many partitions, divided by that in one partition.")
 	all, err := Partitions(ctx, cfg)

@@ -20,20 +20,21 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// PeerBits is how many bits ids have that peers are given: they need a table of a fixed size.
+// PeerBits is the number of bits in the ids given to peers, which need a table of fixed size.
 const PeerBits = 22
 
-// peerChunk is how many rows are made at a time.
+// peerChunk is the number of rows generated at a time.
 const peerChunk = 4096
 
-// WritePeerRows writes rows [0, rows) of clicks to dir, once, in the forms that peers read:
+// WritePeerRows writes the rows [0, rows) of clicks to dir in the formats that peers read, unless they are already
+// there:
 //
 //	labels.npy   [rows] float32, 0 or 1
-//	numbers.npy  [rows × 13] float32, as the job's transforms make them
-//	ids.npy      [rows × 26] int32 below 2^PeerBits, the lower bits of the job's own ids
-//	rows.vw      the same rows as text; the values of categories are hashed by who reads it
+//	numbers.npy  [rows × 13] float32, after the job's transforms
+//	ids.npy      [rows × 26] int32 below 2^PeerBits, the low bits of the job's own ids
+//	rows.vw      the same rows as text; the reader hashes the categorical values
 //
-// progress, when given, is called now and then.
+// If progress is not nil, it is called periodically with the number of rows written.
 func WritePeerRows(ctx context.Context, dir string, clicks *workload.Clicks, rows int64, progress func(rows int64)) error {
 	whole := filepath.Join(dir, "whole")
 	if _, err := os.Stat(whole); err == nil {
@@ -94,10 +95,10 @@ type peerWriter struct {
 	outs   []*bufio.Writer
 }
 
-// npyHeader describes a little-endian array in C order (NumPy's format, version 1.0).
+// npyHeader returns the header of a NumPy file (format 1.0) for a little-endian array in C order.
 func npyHeader(kind string, shape string) []byte {
 	head := fmt.Sprintf("{'descr': '<%s', 'fortran_order': False, 'shape': (%s), }", kind, shape)
-	const before = 10 // magic, version, length
+	const before = 10 // bytes before the header text: magic, version and length
 	for (before+len(head)+1)%64 != 0 {
 		head += " "
 	}
@@ -173,13 +174,14 @@ func (w *peerWriter) write(ctx context.Context, rows int64, progress func(int64)
 				line = append(line, "-1 |"...)
 			}
 			for j, v := range in.Dense[i*in.Width : (i+1)*in.Width] {
-				if v != 0 { // a feature of value 0 says nothing
+				if v != 0 { // a feature with value 0 has no effect, so omit it
 					line = append(line, ' ', byte('a'+j), ':')
 					line = strconv.AppendFloat(line, float64(v), 'g', 6, 32)
 				}
 			}
 			for j := range workload.Categories {
-				// The column is a letter before the value; a missing value is one of its own.
+				// Each value is prefixed with a letter for its column. A missing value becomes the letter alone, which
+				// is a category of its own.
 				line = append(line, ' ', byte('A'+j))
 				if c := rec.Column(2 + workload.Numbers + j).(*array.String); c.IsValid(i) {
 					line = append(line, c.Value(i)...)

@@ -17,7 +17,8 @@ import (
 // historyModel is a DeepFM with attention over the last items that a user liked, on MovieLens. peers/torch_history.py is the same model.
 const historyModel = "history"
 
-// ratingsJob returns the job of historyModel, with or without its history. Like the peer, it takes whole batches from the first row on.
+// ratingsJob returns the job of historyModel, with or without its history feature. Like the peer, it uses full batches
+// from the first row on.
 func ratingsJob(batch int, seed uint64, history bool) string {
 	job := fmt.Sprintf(`model: ratings
 stream: {topic: ratings}
@@ -39,13 +40,13 @@ columns: [{name: history, recent: CASE WHEN rating >= 4 THEN item_id END, n: 20,
 	return job
 }
 
-// ranks reports whether historyModel is compared.
-func (cfg *PeersConfig) ranks() bool {
+// comparesHistory reports whether the run includes historyModel.
+func (cfg *PeersConfig) comparesHistory() bool {
 	return slices.Contains(cfg.Models, historyModel) && slices.Contains(cfg.Only, "torch")
 }
 
 // histories compares historyModel with PyTorch, and with the same job without the history.
-func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *environment, say func(string, ...any)) (out []PeerResult, err error) {
+func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *environment, logf func(string, ...any)) (out []PeerResult, err error) {
 	const torch = "PyTorch, compiled"
 	if cfg.Ratings == "" {
 		return []PeerResult{{Workload: historyModel, Metric: "rows/s", PeerName: torch, Error: "it needs the MovieLens ratings: give --ratings FILE"}}, nil
@@ -56,7 +57,7 @@ func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *en
 	}
 	rows := int64(bytes.Count(bytes.TrimSpace(data), []byte("\n")))
 	for _, batch := range cfg.Batches {
-		c := contest{name: fmt.Sprintf("%s/batch=%d", historyModel, batch), peers: []rival{
+		c := comparison{name: fmt.Sprintf("%s/batch=%d", historyModel, batch), peers: []peerSystem{
 			{torch, "torch", "torch_history.py", []string{"--batch", fmt.Sprint(batch), "--threads", fmt.Sprint(runtime.GOMAXPROCS(0))}},
 			{name: "Tidemill without the history"},
 		}}
@@ -67,11 +68,11 @@ func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *en
 			return cfg.Seed + passes[system]
 		}
 		results, err := c.run(ctx, r, env, turns{
-			pairs: cfg.Pairs, rows: rows, say: say,
-			own: func() (*pass, error) { return cfg.rate(ctx, ratingsJob(batch, seed(""), true), rows) },
-			peer: func(p *rival) (*pass, error) {
+			pairs: cfg.Pairs, rows: rows, logf: logf,
+			own: func() (*pass, error) { return cfg.trainRatings(ctx, ratingsJob(batch, seed(""), true), rows) },
+			peer: func(p *peerSystem) (*pass, error) {
 				if p.script == "" {
-					return cfg.rate(ctx, ratingsJob(batch, seed(p.name), false), rows)
+					return cfg.trainRatings(ctx, ratingsJob(batch, seed(p.name), false), rows)
 				}
 				seeded := *p
 				seeded.args = slices.Concat(p.args, []string{"--seed", fmt.Sprint(seed(p.name))})
@@ -87,8 +88,9 @@ func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *en
 	return out, nil
 }
 
-// rate trains a job on the ratings once. The speed leaves out the time in which the file is appended to the topic.
-func (cfg *PeersConfig) rate(ctx context.Context, job string, rows int64) (*pass, error) {
+// trainRatings runs one training pass over the ratings. The speed excludes the time needed to append the file to the
+// topic.
+func (cfg *PeersConfig) trainRatings(ctx context.Context, job string, rows int64) (*pass, error) {
 	path := filepath.Join(cfg.Dir, "ratings.yaml")
 	if err := os.WriteFile(path, []byte(job), 0o600); err != nil {
 		return nil, err

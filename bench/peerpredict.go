@@ -22,23 +22,24 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// predictModel is DeepFM that only predicts.
+// predictModel names the comparison of DeepFM inference, without training.
 const predictModel = "deepfm-predict"
 
-// predictRows is how many rows a request has when predictions are compared.
+// predictRows is the number of rows per request in the inference comparison.
 const predictRows = 128
 
-// predictFor is how long predictions are measured at a time.
+// predictFor is the duration of one inference measurement.
 const predictFor = 2 * time.Second
 
-// predicts reports whether predictions are compared.
-func (cfg *PeersConfig) predicts() bool {
+// comparesInference reports whether the run includes the inference comparison.
+func (cfg *PeersConfig) comparesInference() bool {
 	return slices.Contains(cfg.Models, predictModel) && slices.Contains(cfg.Only, "onnx")
 }
 
-// predictions compares the predictions of a DeepFM with those of ONNX Runtime, which has the same weights and threads. No server is between:
-// both are called in their own process. Tidemill is given columns, text among them, and ONNX Runtime where the rows of its table lie.
-func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, say func(string, ...any)) ([]PeerResult, error) {
+// predictions compares DeepFM inference with ONNX Runtime, using the same weights and number of threads. Both are
+// called in-process, without a server. Tidemill gets raw columns, including text. ONNX Runtime gets row indices into
+// its embedding table.
+func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, logf func(string, ...any)) ([]PeerResult, error) {
 	name := fmt.Sprintf("%s/rows=%d", predictModel, predictRows)
 	res := PeerResult{Workload: name, Metric: "rows/s", PeerName: "ONNX Runtime"}
 	if err := env.missing["onnx"]; err != nil {
@@ -46,7 +47,7 @@ func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, say f
 		return []PeerResult{res}, nil
 	}
 	clicks := &workload.Clicks{Seed: cfg.Seed}
-	files, err := madeUpFiles(clicks, "clicks", ClicksJobConfig{Model: tidemill.DeepFM}, 1, 64<<20)
+	files, err := syntheticFiles(clicks, "clicks", ClicksJobConfig{Model: tidemill.DeepFM}, 1, 64<<20)
 	if err != nil {
 		return nil, err
 	}
@@ -62,13 +63,13 @@ func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, say f
 		}
 	}()
 	for first := int64(0); first+predictRows <= knownRows; first += predictRows {
-		requests = append(requests, questionRows(clicks, first, predictRows))
+		requests = append(requests, requestRows(clicks, first, predictRows))
 	}
 	dir := filepath.Join(cfg.Dir, "predictions")
 	if err := writePredictions(dir, files, m, requests); err != nil {
 		return nil, err
 	}
-	rival := &rival{"ONNX Runtime", "onnx", "onnx_peer.py", []string{"--threads", fmt.Sprint(runtime.GOMAXPROCS(0)), "--seconds", fmt.Sprint(predictFor.Seconds())}}
+	rival := &peerSystem{"ONNX Runtime", "onnx", "onnx_peer.py", []string{"--threads", fmt.Sprint(runtime.GOMAXPROCS(0)), "--seconds", fmt.Sprint(predictFor.Seconds())}}
 	var own, other []*pass
 	for round := range cfg.Pairs {
 		speed, err := predicted(ctx, m, requests)
@@ -84,7 +85,7 @@ func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, say f
 			return []PeerResult{res}, nil
 		}
 		own, other = append(own, &pass{Speed: speed}), append(other, p)
-		say("%s: round %d of %d: %.0f rows/s, ONNX Runtime %.0f", name, round+1, cfg.Pairs, speed, p.Speed)
+		logf("%s: round %d of %d: %.0f rows/s, ONNX Runtime %.0f", name, round+1, cfg.Pairs, speed, p.Speed)
 	}
 	out := compare(own, other)
 	out.Workload, out.Metric, out.PeerName = res.Workload, res.Metric, res.PeerName
@@ -93,7 +94,7 @@ func (cfg *PeersConfig) predictions(ctx context.Context, env *environment, say f
 	return []PeerResult{out}, nil
 }
 
-// predicted returns how many rows a second a caller on each processor has predicted.
+// predicted runs one caller per processor and returns the total number of rows predicted per second.
 func predicted(ctx context.Context, m *predict.Model, requests []arrow.RecordBatch) (float64, error) {
 	var g errgroup.Group
 	callers := runtime.GOMAXPROCS(0)
@@ -121,8 +122,11 @@ func predicted(ctx context.Context, m *predict.Model, requests []arrow.RecordBat
 	return float64(all) / time.Since(start).Seconds(), err
 }
 
-// writePredictions writes what the peer needs to predict the same: the weights by their names, ids.npy [requests × rows × fields] int64,
-// which row of factors.npy each category has, x.npy, the numbers as the transforms make them, and want.npy, Tidemill's predictions.
+// writePredictions writes the files that the peer needs to compute the same predictions:
+//   - one file for each table and tensor of weights, under its name
+//   - ids.npy, [requests × rows × fields] int64, the row of factors.npy for each categorical value
+//   - x.npy, the numeric features after the transforms
+//   - want.npy, Tidemill's predictions
 func writePredictions(dir string, files *snapshot.VersionFiles, m *predict.Model, requests []arrow.RecordBatch) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("the rows for peers cannot be written: %w", err)
@@ -191,7 +195,7 @@ func (w *peerWriter) predictions(files *snapshot.VersionFiles, m *predict.Model,
 	return w.floats("want", []int{n, predictRows}, want)
 }
 
-// floats writes an array.
+// floats writes a float32 array to the file name.npy.
 func (w *peerWriter) floats(name string, shape []int, values []float32) error {
 	out, err := w.open(name+".npy", npyHeader("f4", shapeOf(shape...)))
 	if err != nil {
@@ -207,7 +211,7 @@ func (w *peerWriter) floats(name string, shape []int, values []float32) error {
 	return nil
 }
 
-// shapeOf writes a shape as Python does.
+// shapeOf formats a shape as the contents of a Python tuple.
 func shapeOf(n ...int) string {
 	var b strings.Builder
 	for _, n := range n {

@@ -26,35 +26,37 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// PeersConfig says what Peers compares. Binary, Dir and Venv are required.
+// PeersConfig configures Peers. Binary, Dir and Venv are required.
 type PeersConfig struct {
-	Binary string // the program; each of its runs is a process
-	Dir    string // for rows, stream and scripts
-	Venv   string // Python environment of the peers; made when missing, and kept
-	Python string // that makes it; "": the first that fits
+	Binary string // path of the tidemill program; each pass runs in a new process
+	Dir    string // directory for the rows, the stream and the scripts
+	Venv   string // directory of the peers' Python environment; created if missing, and kept
+	Python string // Python that creates the environment; empty selects the first supported version
 	Seed   uint64
-	Rows   int64    // default DefaultPeerRows
-	Pairs  int      // default DefaultPeerPairs
-	Models []string // some of PeerModels; default all
-	// Batches of DeepFM; default DefaultPeerBatch.
+	Rows   int64    // rows per pass; default DefaultPeerRows
+	Pairs  int      // passes per system; default DefaultPeerPairs
+	Models []string // models to compare, from PeerModels; default all
+	// Batches lists the batch sizes for DeepFM; default DefaultPeerBatch.
 	Batches []int
 	// Ratings is the CSV file of MovieLens ratings that the model history needs, as examples/ratings describes it.
 	Ratings string
 	// BFloat16 compares DeepFM once more, with Tidemill's layers in that precision.
 	BFloat16 bool
-	// Sources are some of prepared (a filled topic for Tidemill, the peers' own formats for them) and parquet (one file of raw values
-	// for Tidemill, TensorFlow and PyTorch). The default is both, or prepared without NewParquet.
+	// Sources lists the inputs to compare from. With "prepared", Tidemill reads a filled topic and each peer reads its
+	// own format. With "parquet", Tidemill, TensorFlow and PyTorch read one file of raw values. The default is both, or
+	// only "prepared" if NewParquet is nil.
 	Sources []string
-	// NewParquet begins a Parquet file.
+	// NewParquet creates a writer for a Parquet file.
 	NewParquet func(io.Writer, *arrow.Schema) (file.Writer, error)
-	// Only are the peers to run, by their names in PeerNames; default all.
+	// Only lists the peers to run, from PeerNames; default all.
 	Only   []string
 	Events func(Event)
 	// Compared, if set, gets the results of each comparison as soon as it has ended.
 	Compared func([]PeerResult)
 }
 
-// The default size of a comparison, chosen so that it takes about ten minutes on two cores with the installation.
+// The default size of a comparison. With these values a run takes about ten minutes on two cores, including the
+// installation.
 const (
 	DefaultPeerRows  = 500_000
 	DefaultPeerPairs = 3
@@ -70,23 +72,23 @@ const (
 	fromParquet  = "parquet"
 )
 
-// PeerModels are what can be compared.
+// PeerModels returns the names of the workloads that Peers can compare.
 func PeerModels() []string {
 	return []string{tidemill.Logistic, tidemill.DeepFM, engineModel, historyModel, predictModel, "gemm"}
 }
 
-// PeerNames are the peers.
+// PeerNames returns the names of the systems that Peers can compare with.
 func PeerNames() []string { return []string{"vw", "tensorflow", "torch", "onnx", "openblas"} }
 
-// PeerResult compares Tidemill and one peer at one thing. Figures that are nil were not measured;
-// Error then says why.
+// PeerResult compares Tidemill with one peer on one workload. A nil figure was not measured, and Error then gives the
+// reason.
 type PeerResult struct {
 	Workload string   `json:"workload"`
 	Metric   string   `json:"metric"`
-	Tidemill *float64 `json:"tidemill"` // median
-	Peer     *float64 `json:"peer"`     // median
+	Tidemill *float64 `json:"tidemill"` // median of Tidemill's passes
+	Peer     *float64 `json:"peer"`     // median of the peer's passes
 	PeerName string   `json:"peer_name"`
-	// Ratios of Tidemill's metric to the peer's, pair by pair.
+	// The minimum, median and maximum of Tidemill's metric divided by the peer's, computed for each pair of passes.
 	RatioMin        *float64 `json:"ratio_min"`
 	RatioMedian     *float64 `json:"ratio_median"`
 	RatioMax        *float64 `json:"ratio_max"`
@@ -94,7 +96,7 @@ type PeerResult struct {
 	QualityMetric   string   `json:"quality_metric,omitempty"`
 	TidemillQuality *float64 `json:"tidemill_quality"`
 	PeerQuality     *float64 `json:"peer_quality"`
-	// Most memory that was resident, in bytes, and processor time of the pass, in seconds; medians.
+	// The peak resident memory in bytes and the CPU time in seconds, as medians over the passes.
 	TidemillRSS *float64 `json:"tidemill_max_rss_bytes"`
 	PeerRSS     *float64 `json:"peer_max_rss_bytes"`
 	TidemillCPU *float64 `json:"tidemill_cpu_seconds"`
@@ -104,7 +106,7 @@ type PeerResult struct {
 	Error       string   `json:"error,omitempty"`
 }
 
-// pass is what one pass of one system was.
+// pass holds the measurements of one training pass of one system.
 type pass struct {
 	Speed   float64 `json:"rows_per_second"`
 	CPU     float64 `json:"cpu_seconds"`
@@ -112,22 +114,22 @@ type pass struct {
 	Quality float64 `json:"quality"`
 	Threads int     `json:"threads"`
 	Version string  `json:"version"`
-	// Bytes passed the delay proxies, in Network only.
+	// Bytes is the traffic through the delay proxies. Only Network sets it.
 	Bytes float64 `json:"-"`
 }
 
-// contest is one job of Tidemill's and the peers that do the same.
-type contest struct {
+// comparison is one Tidemill job and the peers that train an equivalent model.
+type comparison struct {
 	name  string
 	job   ClicksJobConfig
-	peers []rival
+	peers []peerSystem
 	// parquet is set if all systems start from the Parquet file.
 	parquet bool
 }
 
-// fromFile returns the contest from the Parquet file, with the peers that can read it.
-func (c *contest) fromFile() contest {
-	out := contest{name: c.name + "/" + fromParquet, job: c.job, parquet: true}
+// fromFile returns a variant of c that starts from the Parquet file. It includes only the peers that can read the file.
+func (c *comparison) fromFile() comparison {
+	out := comparison{name: c.name + "/" + fromParquet, job: c.job, parquet: true}
 	for _, p := range c.peers {
 		if p.script == "tf.py" || p.script == "torch_peer.py" {
 			p.args = slices.Concat(p.args, []string{"--source", fromParquet})
@@ -137,28 +139,28 @@ func (c *contest) fromFile() contest {
 	return out
 }
 
-// rival is a peer with its settings.
-type rival struct {
-	name   string // as printed
-	lock   string // that it needs, one of PeerNames
+// peerSystem is another system to compare with, and its settings.
+type peerSystem struct {
+	name   string // display name
+	lock   string // name of the lock file with its packages, one of PeerNames
 	script string
 	args   []string
 }
 
-// qualityMetric is what passes are judged by.
+// qualityMetric describes the figure that measures the model quality of a pass.
 const qualityMetric = "AUC over the last tenth, predicted before learned"
 
-// contests are those of a configuration.
-func (cfg *PeersConfig) contests() []contest {
-	var out []contest
+// comparisons returns the training comparisons that cfg selects.
+func (cfg *PeersConfig) comparisons() []comparison {
+	var out []comparison
 	threads := fmt.Sprint(runtime.GOMAXPROCS(0))
 	if slices.Contains(cfg.Models, tidemill.Logistic) {
-		vw := func(model, source string) rival {
-			return rival{fmt.Sprintf("VW %s, from %s", model, source), "vw", "vw.py", []string{"--model", model, "--source", source}}
+		vw := func(model, source string) peerSystem {
+			return peerSystem{fmt.Sprintf("VW %s, from %s", model, source), "vw", "vw.py", []string{"--model", model, "--source", source}}
 		}
 		out = append(out,
-			contest{name: "logistic/ftrl", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, peers: []rival{vw("ftrl", "cache"), vw("ftrl", "text")}},
-			contest{name: "logistic/adagrad", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1536}, peers: []rival{
+			comparison{name: "logistic/ftrl", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.FTRL, Batch: 1536}, peers: []peerSystem{vw("ftrl", "cache"), vw("ftrl", "text")}},
+			comparison{name: "logistic/adagrad", job: ClicksJobConfig{Model: tidemill.Logistic, Optimizer: tidemill.Adagrad, Batch: 1536}, peers: []peerSystem{
 				vw("adaptive", "cache"), vw("adaptive", "text"),
 				{"TensorFlow, batches of 512", "tensorflow", "tf.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},
 				{"PyTorch, batches of 512", "torch", "torch_peer.py", []string{"--model", "logistic", "--batch", "512", "--threads", threads}},
@@ -166,8 +168,8 @@ func (cfg *PeersConfig) contests() []contest {
 	}
 	if slices.Contains(cfg.Models, tidemill.DeepFM) {
 		for _, b := range cfg.Batches {
-			// A batch may begin before the one before it is in the tables: the processors need not wait for each
-			// other. Large batches have little to gain, and a quality that suffers.
+			// At staleness 1 a batch can start before the previous one is applied, so processors do not wait for each
+			// other. Large batches gain little speed from that, and lose quality.
 			staleness := 0
 			if b < 1024 {
 				staleness = 1
@@ -175,30 +177,30 @@ func (cfg *PeersConfig) contests() []contest {
 			args := []string{"--model", "deepfm", "--batch", fmt.Sprint(b), "--threads", threads}
 			precisions := []string{""}
 			if cfg.BFloat16 {
-				precisions = append(precisions, tidemill.BFloat16) // the peers compute in float32 in both
+				precisions = append(precisions, tidemill.BFloat16) // the peers always compute in float32
 			}
 			for _, precision := range precisions {
 				name := fmt.Sprintf("deepfm/batch=%d", b)
 				if precision != "" {
 					name += "/" + precision
 				}
-				out = append(out, contest{name: name, job: ClicksJobConfig{Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b, Precision: precision, Staleness: staleness}, peers: []rival{
+				out = append(out, comparison{name: name, job: ClicksJobConfig{Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b, Precision: precision, Staleness: staleness}, peers: []peerSystem{
 					{"TensorFlow, XLA", "tensorflow", "tf.py", args}, {"PyTorch, compiled", "torch", "torch_peer.py", args},
 				}})
 			}
 		}
 	}
 	if slices.Contains(cfg.Models, engineModel) {
-		// What the system around it costs: the same library in both.
+		// Both sides use TensorFlow here, so this comparison shows the overhead of Tidemill itself.
 		for _, b := range cfg.Batches {
-			out = append(out, contest{name: fmt.Sprintf("%s/batch=%d", engineModel, b), job: ClicksJobConfig{Engine: "tensorflow", Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b}, peers: []rival{
+			out = append(out, comparison{name: fmt.Sprintf("%s/batch=%d", engineModel, b), job: ClicksJobConfig{Engine: "tensorflow", Model: tidemill.DeepFM, Optimizer: tidemill.Adagrad, Batch: b}, peers: []peerSystem{
 				{"TensorFlow, a bare tf.function loop", "tensorflow", "tf_bare.py", []string{"--batch", fmt.Sprint(b), "--threads", threads}},
 			}})
 		}
 	}
-	var chosen []contest
+	var chosen []comparison
 	for _, c := range out {
-		c.peers = slices.DeleteFunc(c.peers, func(p rival) bool { return !slices.Contains(cfg.Only, p.lock) })
+		c.peers = slices.DeleteFunc(c.peers, func(p peerSystem) bool { return !slices.Contains(cfg.Only, p.lock) })
 		if slices.Contains(cfg.Sources, fromPrepared) {
 			chosen = append(chosen, c)
 		}
@@ -206,52 +208,52 @@ func (cfg *PeersConfig) contests() []contest {
 			chosen = append(chosen, c.fromFile())
 		}
 	}
-	return slices.DeleteFunc(chosen, func(c contest) bool { return len(c.peers) == 0 })
+	return slices.DeleteFunc(chosen, func(c comparison) bool { return len(c.peers) == 0 })
 }
 
-// Peers runs Tidemill and other systems on the same rows, each run a process of its own, in turns,
-// and compares speed, quality, memory and processor time. A peer that cannot be set up or run is
-// in the results with its error; only what keeps all of them away is an error.
+// Peers runs Tidemill and other systems on the same rows, and compares speed, quality, memory and CPU time. The systems
+// take turns, and each pass runs in its own process. If a peer cannot be installed or run, its result holds the error.
+// Peers itself fails only if no comparison is possible.
 func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, nil, err
 	}
-	r := report.New("peers", fmt.Sprintf("One pass over the same %d rows of clicks by Tidemill and by others, in turns, %d times; each run is a process of its own.", cfg.Rows, cfg.Pairs))
-	say := func(format string, args ...any) {
+	r := report.New("peers", fmt.Sprintf("Tidemill and other systems take turns making one pass over the same %d rows of clicks, %d times each; every pass runs in its own process.", cfg.Rows, cfg.Pairs))
+	logf := func(format string, args ...any) {
 		if cfg.Events != nil {
 			cfg.Events(Event{time.Since(r.Began), fmt.Sprintf(format, args...)})
 		}
 	}
-	contests := cfg.contests()
+	comparisons := cfg.comparisons()
 	var locks []string
-	for _, c := range contests {
+	for _, c := range comparisons {
 		for _, p := range c.peers {
 			if !slices.Contains(locks, p.lock) {
 				locks = append(locks, p.lock)
 			}
 		}
 	}
-	parquet := slices.ContainsFunc(contests, func(c contest) bool { return c.parquet })
+	parquet := slices.ContainsFunc(comparisons, func(c comparison) bool { return c.parquet })
 	if parquet {
 		locks = append(locks, fromParquet)
 	}
 	gemm := slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")
 	if gemm && !slices.Contains(locks, "vw") {
-		locks = append(locks, "vw") // the smallest that brings numpy, and with it OpenBLAS
+		locks = append(locks, "vw") // vw is the smallest lock file that includes numpy, and thus OpenBLAS
 	}
-	if cfg.predicts() {
+	if cfg.comparesInference() {
 		locks = append(locks, "onnx")
 	}
-	if cfg.ranks() && cfg.Ratings != "" && !slices.Contains(locks, "torch") {
+	if cfg.comparesHistory() && cfg.Ratings != "" && !slices.Contains(locks, "torch") {
 		locks = append(locks, "torch")
 	}
-	env, err := setUp(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, func(s string) { say("%s", s) })
+	env, err := setUp(ctx, cfg.Venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), locks, func(s string) { logf("%s", s) })
 	if err != nil {
 		return nil, nil, err
 	}
 	rows := filepath.Join(cfg.Dir, "rows")
-	if len(contests) > 0 && len(env.missing) < len(locks) {
-		say("writes %d rows for the peers", cfg.Rows)
+	if len(comparisons) > 0 && len(env.missing) < len(locks) {
+		logf("writing %d rows for the peers", cfg.Rows)
 		if err := WritePeerRows(ctx, rows, &workload.Clicks{Seed: cfg.Seed}, cfg.Rows, nil); err != nil {
 			return nil, nil, err
 		}
@@ -267,40 +269,40 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 			cfg.Compared(results)
 		}
 	}
-	for _, c := range contests {
+	for _, c := range comparisons {
 		results, err := c.run(ctx, r, env, turns{
-			pairs: cfg.Pairs, rows: cfg.Rows, say: say,
+			pairs: cfg.Pairs, rows: cfg.Rows, logf: logf,
 			own:  func() (*pass, error) { return cfg.tidemill(ctx, &c, rows) },
-			peer: func(p *rival) (*pass, error) { return env.run(ctx, p, rows) },
+			peer: func(p *peerSystem) (*pass, error) { return env.run(ctx, p, rows) },
 		})
 		if err != nil {
 			return nil, nil, err
 		}
 		add(results)
 	}
-	if cfg.ranks() {
-		results, err := cfg.histories(ctx, r, env, say)
+	if cfg.comparesHistory() {
+		results, err := cfg.histories(ctx, r, env, logf)
 		if err != nil {
 			return nil, nil, err
 		}
 		add(results)
 	}
-	if cfg.predicts() {
-		results, err := cfg.predictions(ctx, env, say)
+	if cfg.comparesInference() {
+		results, err := cfg.predictions(ctx, env, logf)
 		if err != nil {
 			return nil, nil, err
 		}
 		add(results)
 	}
 	if gemm {
-		results, err := cfg.gemm(ctx, env, say)
+		results, err := cfg.gemm(ctx, env, logf)
 		if err != nil {
 			return nil, nil, err
 		}
 		add(results)
 	}
 	addRatios(r, out)
-	r.Note("A ratio is Tidemill's rows a second by the peer's in the same turn. Tidemill reads a durable stream, transforms, keeps count of every row and writes a snapshot every 10 s; VW reads text or its own cache; TensorFlow and PyTorch have hashed arrays in memory. Peers have 2^22 weights or rows, Tidemill one for each value. Its job is synchronous, but for DeepFM on its own engine in batches of fewer than 1,024, which has staleness 1.")
+	r.Note("A ratio is Tidemill's rows per second divided by the peer's in the same round. Tidemill reads a durable stream, transforms the rows, counts each exactly once and writes a snapshot every 10 s; VW reads text or its own cache; TensorFlow and PyTorch get hashed arrays in memory. Peers have 2^22 weights or rows; Tidemill has one for each value. Tidemill's jobs are synchronous, except DeepFM on the native engine with batches under 1,024 rows, which has staleness 1.")
 	if parquet {
 		r.Note("In the comparisons named parquet, all systems start from one Parquet file of raw values. The peers read and hash it in a thread while they train. Tidemill first appends it to a durable topic and then trains, and both are timed.")
 	}
@@ -312,7 +314,7 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 
 func (cfg *PeersConfig) complete() error {
 	if cfg.Binary == "" || cfg.Dir == "" || cfg.Venv == "" {
-		return tidemill.Invalid("a comparison without program, directory or environment", "set Binary, Dir and Venv")
+		return tidemill.Invalid("the program, the directory or the Python environment is missing", "set Binary, Dir and Venv")
 	}
 	or(&cfg.Rows, DefaultPeerRows)
 	or(&cfg.Pairs, DefaultPeerPairs)
@@ -337,41 +339,41 @@ func (cfg *PeersConfig) complete() error {
 	}
 	for _, m := range cfg.Models {
 		if !slices.Contains(PeerModels(), m) {
-			return tidemill.Invalid("nothing to compare is called %q", "use "+strings.Join(PeerModels(), ", "), m)
+			return tidemill.Invalid("nothing to compare: unknown model %q", "use "+strings.Join(PeerModels(), ", "), m)
 		}
 	}
 	for _, p := range cfg.Only {
 		if !slices.Contains(PeerNames(), p) {
-			return tidemill.Invalid("no peer is called %q", "use "+strings.Join(PeerNames(), ", "), p)
+			return tidemill.Invalid("unknown peer %q", "use "+strings.Join(PeerNames(), ", "), p)
 		}
 	}
 	for _, b := range cfg.Batches {
 		if b < 1 || int64(b) > cfg.Rows {
-			return tidemill.Invalid("batches of %d of %d rows", "give fewer, and at least 1", b, cfg.Rows)
+			return tidemill.Invalid("a batch size of %d is out of range for %d rows", "give a size from 1 to the number of rows", b, cfg.Rows)
 		}
 	}
 	if cfg.Rows < 1000 || cfg.Pairs < 1 {
-		return tidemill.Invalid("%d pairs over %d rows", "give at least 1, and 1000", cfg.Pairs, cfg.Rows)
+		return tidemill.Invalid("%d pairs over %d rows", "give at least 1 pair and 1000 rows", cfg.Pairs, cfg.Rows)
 	}
-	if len(cfg.contests()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.predicts() && !cfg.ranks() {
-		return tidemill.Invalid("no peer of those that are named does %s", "name others", strings.Join(cfg.Models, " or "))
+	if len(cfg.comparisons()) == 0 && !(slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")) && !cfg.comparesInference() && !cfg.comparesHistory() {
+		return tidemill.Invalid("none of the selected peers supports %s", "select other peers or models", strings.Join(cfg.Models, " or "))
 	}
 	return nil
 }
 
-// turns holds the size of a contest and the functions that run one pass of each system.
+// turns holds the size of a comparison and the functions that run one pass of each system.
 type turns struct {
-	pairs int   // passes of each system
+	pairs int   // number of passes per system
 	rows  int64 // rows per pass
 	own   func() (*pass, error)
-	peer  func(*rival) (*pass, error)
-	say   func(format string, args ...any)
+	peer  func(*peerSystem) (*pass, error)
+	logf  func(format string, args ...any)
 }
 
-// run runs all systems of a contest, each round beginning with the next of them.
-func (c *contest) run(ctx context.Context, r *report.Report, env *environment, t turns) ([]PeerResult, error) {
+// run runs all systems of the comparison in rounds. The system that goes first rotates from round to round.
+func (c *comparison) run(ctx context.Context, r *report.Report, env *environment, t turns) ([]PeerResult, error) {
 	n := 1 + len(c.peers)
-	passes := make([][]*pass, n) // by system, Tidemill first; nil where one failed
+	passes := make([][]*pass, n) // indexed by system, Tidemill first, and by round; nil for a failed pass
 	failed := make([]error, n)
 	for i, p := range c.peers {
 		if failed[i+1] = env.missing[p.lock]; c.parquet {
@@ -380,7 +382,7 @@ func (c *contest) run(ctx context.Context, r *report.Report, env *environment, t
 	}
 	rounds := t.pairs
 	if _, err := model.Driver(&tidemill.Spec{Engine: c.job.Engine}); err != nil {
-		rounds = 0 // there is nothing to compare the peers with
+		rounds = 0 // Tidemill's engine is unavailable, so skip the peers too
 		for i := range c.peers {
 			failed[i+1] = cmp.Or(failed[i+1], err)
 		}
@@ -408,14 +410,14 @@ func (c *contest) run(ctx context.Context, r *report.Report, env *environment, t
 					return nil, fmt.Errorf("%s: %s: %w", c.name, name, err)
 				}
 				failed[i] = err
-				t.say("%s: %s: %v", c.name, name, err)
+				t.logf("%s: %s: %v", c.name, name, err)
 			} else {
 				m := map[string]float64{"rows/s": p.Speed, "AUC": p.Quality, "max-rss-MB": p.RSS / 1e6, "cpu-s/Mrow": p.CPU / float64(t.rows) * 1e6}
 				if p.Bytes > 0 {
 					m["B/row"] = p.Bytes / float64(t.rows)
 				}
 				r.Add(fmt.Sprintf("work=%s/system=%s", strings.ReplaceAll(c.name, "/", "-"), name), t.rows, m)
-				t.say("%s: %-28s %8.0f rows/s, AUC %.4f, %5.2f s of processor", c.name, name, p.Speed, p.Quality, p.CPU)
+				t.logf("%s: %-28s %8.0f rows/s, AUC %.4f, %5.2f s of CPU", c.name, name, p.Speed, p.Quality, p.CPU)
 			}
 			passes[i] = append(passes[i], p)
 		}
@@ -432,7 +434,8 @@ func (c *contest) run(ctx context.Context, r *report.Report, env *environment, t
 	return out, nil
 }
 
-// compare compares passes of equal rounds. Rounds in which either is missing have no ratio.
+// compare pairs the passes of two systems by round and summarizes them. A round in which either pass is missing yields
+// no ratio.
 func compare(own, other []*pass) PeerResult {
 	var ratios []float64
 	for k := range own {
@@ -440,7 +443,7 @@ func compare(own, other []*pass) PeerResult {
 			ratios = append(ratios, own[k].Speed/other[k].Speed)
 		}
 	}
-	res := PeerResult{Pairs: len(ratios), RatioMin: some(report.Quantile(ratios, 0)), RatioMedian: some(report.Median(ratios)), RatioMax: some(report.Quantile(ratios, 1))}
+	res := PeerResult{Pairs: len(ratios), RatioMin: nilIfNaN(report.Quantile(ratios, 0)), RatioMedian: nilIfNaN(report.Median(ratios)), RatioMax: nilIfNaN(report.Quantile(ratios, 1))}
 	of := func(passes []*pass, figure func(*pass) float64) *float64 {
 		var v []float64
 		for _, p := range passes {
@@ -448,7 +451,7 @@ func compare(own, other []*pass) PeerResult {
 				v = append(v, figure(p))
 			}
 		}
-		return some(report.Median(v))
+		return nilIfNaN(report.Median(v))
 	}
 	speed := func(p *pass) float64 { return p.Speed }
 	quality := func(p *pass) float64 { return p.Quality }
@@ -466,20 +469,20 @@ func compare(own, other []*pass) PeerResult {
 	return res
 }
 
-// some is a figure, or nil for none.
-func some(v float64) *float64 {
+// nilIfNaN returns a pointer to v, or nil if v is NaN.
+func nilIfNaN(v float64) *float64 {
 	if v != v {
 		return nil
 	}
 	return &v
 }
 
-// tidemill runs one pass by a process of this program. rows is the folder of the peers' rows.
-func (cfg *PeersConfig) tidemill(ctx context.Context, c *contest, rows string) (*pass, error) {
+// tidemill runs one pass of Tidemill in a new process. rows is the directory that holds the peers' rows.
+func (cfg *PeersConfig) tidemill(ctx context.Context, c *comparison, rows string) (*pass, error) {
 	cores := fmt.Sprint(runtime.GOMAXPROCS(0))
 	precision := cmp.Or(c.job.Precision, tidemill.Float32)
 	args := []string{"bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
-		"--round", fmt.Sprint(2 * c.job.Batch), // two lanes compute from the first row on
+		"--round", fmt.Sprint(2 * c.job.Batch), // each round has two batches, so both lanes work from the first row on
 		"--precision", precision, "--staleness", fmt.Sprint(c.job.Staleness), "--rows", fmt.Sprint(cfg.Rows), "--seed", fmt.Sprint(cfg.Seed), "--partitions", "2", "--slots", cores, "--dir", filepath.Join(cfg.Dir, "stream")}
 	if c.parquet {
 		args = append(args, "--data", filepath.Join(rows, parquetName))
@@ -491,7 +494,7 @@ func (cfg *PeersConfig) tidemill(ctx context.Context, c *contest, rows string) (
 	return &pass{Speed: t.RowsPerSecond, CPU: t.CPUSeconds, RSS: float64(t.PeakBytes), Quality: t.AUC}, nil
 }
 
-// train runs this program with the arguments of a bench train that prints JSON, and checks the number of rows.
+// train runs "tidemill bench train --json" with the full argument list args, and checks the number of rows trained.
 func (cfg *PeersConfig) train(ctx context.Context, rows int64, args []string) (*TrainResult, error) {
 	out, err := process.Run(ctx, cfg.Binary, args...)
 	if err != nil {
@@ -499,13 +502,13 @@ func (cfg *PeersConfig) train(ctx context.Context, rows int64, args []string) (*
 	}
 	var t TrainResult
 	if err := json.Unmarshal([]byte(lastLine(string(out))), &t); err != nil || t.Rows != rows {
-		return nil, fmt.Errorf("it said %q: %w", lastLine(string(out)), tidemill.ErrCorrupt)
+		return nil, fmt.Errorf("unexpected output %q: %w", lastLine(string(out)), tidemill.ErrCorrupt)
 	}
 	return &t, nil
 }
 
-// command returns the command of a peer's script, with more arguments if any are given.
-func (e *environment) command(ctx context.Context, p *rival, rows string, more ...string) *exec.Cmd {
+// command returns the command that runs a peer's script. It appends more to the script's arguments.
+func (e *environment) command(ctx context.Context, p *peerSystem, rows string, more ...string) *exec.Cmd {
 	args := slices.Concat([]string{filepath.Join(e.scripts, p.script), "--rows", rows, "--bits", fmt.Sprint(PeerBits)}, p.args, more)
 	cmd := exec.CommandContext(ctx, e.python, args...)
 	cmd.Env = append(os.Environ(), "TF_CPP_MIN_LOG_LEVEL=2")
@@ -513,7 +516,7 @@ func (e *environment) command(ctx context.Context, p *rival, rows string, more .
 }
 
 // run runs one pass of a peer.
-func (e *environment) run(ctx context.Context, p *rival, rows string) (*pass, error) {
+func (e *environment) run(ctx context.Context, p *peerSystem, rows string) (*pass, error) {
 	cmd := e.command(ctx, p, rows)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -523,12 +526,13 @@ func (e *environment) run(ctx context.Context, p *rival, rows string) (*pass, er
 	}
 	var got pass
 	if err := json.Unmarshal([]byte(lastLine(string(out))), &got); err != nil || got.Speed <= 0 {
-		return nil, fmt.Errorf("it said %q: %w", lastLine(string(out)), tidemill.ErrCorrupt)
+		return nil, fmt.Errorf("unexpected output %q: %w", lastLine(string(out)), tidemill.ErrCorrupt)
 	}
 	return &got, nil
 }
 
-// whyFailed explains the end of a peer's process. Python's last line names its exception, but a signal leaves none.
+// whyFailed explains why a peer's process failed. Python prints its exception on the last line of stderr, but prints
+// nothing if a signal kills it.
 func whyFailed(err error, stderr string) string {
 	last := lastLine(stderr)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() && last != "" {
@@ -544,8 +548,8 @@ func whyFailed(err error, stderr string) string {
 	return why
 }
 
-// gemm compares matrix products with OpenBLAS's, told to take the kernels of the same instructions.
-func (cfg *PeersConfig) gemm(ctx context.Context, env *environment, say func(string, ...any)) ([]PeerResult, error) {
+// gemm compares Tidemill's matrix products with those of OpenBLAS at the same instruction level.
+func (cfg *PeersConfig) gemm(ctx context.Context, env *environment, logf func(string, ...any)) ([]PeerResult, error) {
 	var levels []kernel.Level
 	for _, l := range kernel.Levels() {
 		if coreTypes[l] != "" {
@@ -569,7 +573,7 @@ func (cfg *PeersConfig) gemm(ctx context.Context, env *environment, say func(str
 			return []PeerResult{{Workload: "gemm", Metric: "GFLOP/s", PeerName: "OpenBLAS", Error: err.Error()}}, nil
 		}
 		rounds = append(rounds, r)
-		say("gemm: round %d of %d", round+1, cfg.Pairs)
+		logf("gemm: round %d of %d", round+1, cfg.Pairs)
 	}
 	var out []PeerResult
 	for _, l := range levels {
@@ -577,7 +581,7 @@ func (cfg *PeersConfig) gemm(ctx context.Context, env *environment, say func(str
 			var own, other []*pass
 			for _, r := range rounds {
 				for s, to := range map[string]*[]*pass{l.String(): &own, "openblas-" + strings.ToLower(coreTypes[l]): &other} {
-					if v := some(r.Median(kernelName(s, p), "GFLOP/s")); v != nil {
+					if v := nilIfNaN(r.Median(kernelName(s, p), "GFLOP/s")); v != nil {
 						*to = append(*to, &pass{Speed: *v})
 					} else {
 						*to = append(*to, nil)
@@ -588,7 +592,7 @@ func (cfg *PeersConfig) gemm(ctx context.Context, env *environment, say func(str
 			res.Workload, res.Metric, res.PeerName = "gemm/"+kernelName(l.String(), p), "GFLOP/s", "OpenBLAS "+coreTypes[l]
 			res.TidemillQuality, res.PeerQuality, res.TidemillRSS, res.PeerRSS, res.TidemillCPU, res.PeerCPU = nil, nil, nil, nil, nil, nil
 			if res.Pairs == 0 {
-				res.Error = "OpenBLAS did not take the kernels of this level"
+				res.Error = "OpenBLAS did not select the kernels of this level"
 			}
 			out = append(out, res)
 		}
@@ -596,9 +600,9 @@ func (cfg *PeersConfig) gemm(ctx context.Context, env *environment, say func(str
 	return out, nil
 }
 
-// addRatios puts the comparison into the report.
+// addRatios adds the speed ratios, and a plot of them, to the report.
 func addRatios(r *report.Report, all []PeerResult) {
-	p := report.Plot{Title: "Tidemill's speed by the peer's, median", YLabel: "ratio"}
+	p := report.Plot{Title: "Tidemill's speed relative to the peer's, median", YLabel: "ratio"}
 	var s report.Series
 	for _, x := range all {
 		if x.Error != "" {

@@ -22,7 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// Ratios are pair by pair, and those of rounds that one side did not finish do not count.
+// Ratios are computed for each pair of passes. Rounds that one side did not finish are ignored.
 func TestComparePasses(t *testing.T) {
 	own := []*pass{{Speed: 10, Quality: 0.7, RSS: 1, CPU: 2}, {Speed: 30, Quality: 0.7, RSS: 3, CPU: 4}, {Speed: 20, Quality: 0.7, RSS: 5, CPU: 6}}
 	other := []*pass{{Speed: 5, Quality: 0.6}, nil, {Speed: 40, Quality: 0.6, Threads: 2, Version: "1"}}
@@ -53,7 +53,7 @@ func TestComparePasses(t *testing.T) {
 	})
 }
 
-// What peers are given are the rows of the generator, in forms that agree with each other.
+// The files for the peers contain the generator's rows, and the formats agree with each other.
 func TestPeerRows(t *testing.T) {
 	const n = peerChunk + 10
 	dir := filepath.Join(t.TempDir(), "rows")
@@ -91,7 +91,7 @@ func TestPeerRows(t *testing.T) {
 	if len(lines) != n {
 		t.Fatalf("%d lines", len(lines))
 	}
-	known := map[string]uint32{} // the text of a value to its id
+	known := map[string]uint32{} // maps the text of a value to its id
 	var row workload.Click
 	for i, line := range lines {
 		clicks.Row(int64(i), &row)
@@ -117,14 +117,14 @@ func TestPeerRows(t *testing.T) {
 			}
 		}
 	}
-	// Once written they stay.
+	// A second call keeps the existing files.
 	if err := WritePeerRows(t.Context(), dir, nil, n, nil); err != nil {
 		t.Error(err)
 	}
 }
 
-// fake writes a program that a comparison takes for Python, or for this program: pip fails where
-// pip says so.
+// fake writes scripts that stand in for Python and for the tidemill program. The argument pip sets the behaviour of the
+// fake pip, such as a failure.
 func fake(t *testing.T, pip string) (python, binary string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -179,7 +179,8 @@ func TestPeers(t *testing.T) {
 	}
 }
 
-// From Parquet, Tidemill and the peer are both given the file, and Train learns from it what it learns from a filled topic.
+// With the source parquet, Tidemill and the peer both get the file. Train learns the same model from the file as from a
+// filled topic.
 func TestPeersFromParquet(t *testing.T) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		t.Skip("peers are pinned for Linux on x86-64")
@@ -229,11 +230,11 @@ func TestDelayedPeer(t *testing.T) {
 		}
 	}
 	env := &environment{python: "sh", scripts: dir}
-	if p, err := env.runDelayed(t.Context(), &rival{script: "direct"}, dir, 2, 0, 0); err != nil || p.Speed != 5 {
+	if p, err := env.runDelayed(t.Context(), &peerSystem{script: "direct"}, dir, 2, 0, 0); err != nil || p.Speed != 5 {
 		t.Errorf("%+v, %v", p, err)
 	}
 	for script, want := range map[string]string{"direct": "bypassed the delay", "fails": "ValueError"} {
-		if _, err := env.runDelayed(t.Context(), &rival{script: script}, dir, 2, 0, 1); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := env.runDelayed(t.Context(), &peerSystem{script: script}, dir, 2, 0, 1); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", script, err)
 		}
 	}
@@ -246,7 +247,7 @@ func TestAKilledPeerIsExplained(t *testing.T) {
 	}
 }
 
-// What a peer needs to predict the same is written, and it is asked as often as Tidemill.
+// The files that a peer needs for the same predictions are written, and the peer runs as many rounds as Tidemill.
 func TestPredictionsOfPeers(t *testing.T) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		t.Skip("peers are pinned for Linux on x86-64")
@@ -265,7 +266,7 @@ func TestPredictionsOfPeers(t *testing.T) {
 	}
 }
 
-// A peer that cannot be installed is named with what pip said; without any peer the run fails.
+// The result of a peer that cannot be installed includes pip's error. The run fails if no peer is available.
 func TestPeersThatCannotBeHad(t *testing.T) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		t.Skip("peers are pinned for Linux on x86-64")
@@ -297,7 +298,7 @@ func TestPeersThatCannotBeHad(t *testing.T) {
 	}
 }
 
-// The job with the history and the one without it differ in nothing else.
+// The jobs with and without the history feature are otherwise identical.
 func TestRatingsJobs(t *testing.T) {
 	var specs []*tidemill.Spec
 	for _, history := range []bool{true, false} {

@@ -15,21 +15,22 @@ import (
 	"github.com/tidemill/tidemill/bench/peers"
 )
 
-// environment is a Python environment with the peers' packages, and their scripts unpacked.
+// environment is a Python environment with the peers' packages and their unpacked scripts.
 type environment struct {
-	python  string // of the environment
-	scripts string // folder
-	// missing says why what a lock file names is not there, by the lock file.
+	python  string // path of the environment's interpreter
+	scripts string // directory that holds the scripts
+	// missing holds the error for each lock file whose packages could not be installed.
 	missing map[string]error
 }
 
 // pythons are the versions of Python that the lock files have wheels for.
 var pythons = []string{"3.11", "3.12", "3.13"}
 
-// setUp makes the environment in venv, unless it is there, by the Python given ("": the first of
-// python3 and python3.N that fits), and installs what the lock files name into it by pip as it
-// is configured here. A lock file that cannot be installed is in missing. scripts gets the scripts.
-func setUp(ctx context.Context, venv, python, scripts string, locks []string, say func(string)) (*environment, error) {
+// setUp creates the Python environment in venv, unless it exists, and unpacks the peers' scripts into the directory
+// scripts. If python is empty, it uses the first supported version among python3 and python3.N. It installs the
+// packages of the lock files with pip, using the local pip configuration. Lock files that fail to install are recorded
+// in the result's missing field.
+func setUp(ctx context.Context, venv, python, scripts string, locks []string, logf func(string)) (*environment, error) {
 	if err := os.MkdirAll(scripts, 0o755); err != nil {
 		return nil, fmt.Errorf("the peers' scripts cannot be written: %w", err)
 	}
@@ -38,24 +39,24 @@ func setUp(ctx context.Context, venv, python, scripts string, locks []string, sa
 	}
 	e := &environment{python: filepath.Join(venv, "bin", "python"), scripts: scripts, missing: map[string]error{}}
 	if _, err := os.Stat(e.python); err != nil {
-		if err := makeVenv(ctx, venv, python, say); err != nil {
+		if err := makeVenv(ctx, venv, python, logf); err != nil {
 			return nil, err
 		}
 	}
 	for _, lock := range locks {
-		if err := e.install(ctx, venv, lock, say); err != nil {
+		if err := e.install(ctx, venv, lock, logf); err != nil {
 			if ctx.Err() != nil {
 				return nil, ctx.Err()
 			}
 			e.missing[lock] = err
-			say(err.Error())
+			logf(err.Error())
 		}
 	}
 	return e, nil
 }
 
-// makeVenv makes the environment.
-func makeVenv(ctx context.Context, venv, python string, say func(string)) error {
+// makeVenv creates a Python virtual environment in venv.
+func makeVenv(ctx context.Context, venv, python string, logf func(string)) error {
 	candidates := []string{python}
 	if python == "" {
 		candidates = []string{"python3"}
@@ -73,8 +74,8 @@ func makeVenv(ctx context.Context, venv, python string, say func(string)) error 
 		found = append(found, v)
 		for _, fits := range pythons {
 			if v == fits {
-				say(fmt.Sprintf("makes a Python %s environment for the peers", v))
-				return command(ctx, "making the environment", "install Python's venv module (python3-venv on some systems)", c, "-m", "venv", venv)
+				logf(fmt.Sprintf("creating a Python %s environment for the peers", v))
+				return command(ctx, "cannot create the Python environment", "install Python's venv module (python3-venv on some systems)", c, "-m", "venv", venv)
 			}
 		}
 	}
@@ -82,11 +83,11 @@ func makeVenv(ctx context.Context, venv, python string, say func(string)) error 
 	if len(found) == 0 {
 		return tidemill.Invalid("no Python was found", need)
 	}
-	return tidemill.Invalid("the Python here is %s, and the peers' packages are pinned for others", need, strings.Join(found, ", "))
+	return tidemill.Invalid("found Python %s, but the peers' packages are pinned for other versions", need, strings.Join(found, ", "))
 }
 
-// install installs what a lock file names, unless it did before.
-func (e *environment) install(ctx context.Context, venv, lock string, say func(string)) error {
+// install installs the packages of a lock file, unless they are already installed.
+func (e *environment) install(ctx context.Context, venv, lock string, logf func(string)) error {
 	data, err := peers.Lock(lock + ".lock")
 	if err != nil {
 		return err
@@ -101,10 +102,10 @@ func (e *environment) install(ctx context.Context, venv, lock string, say func(s
 	}
 	size := ""
 	if lock == "torch" {
-		size = "; with the CUDA packages that it links about 2.5 GB to fetch and 5 GB on disk"
+		size = "; with its CUDA packages this downloads about 2.5 GB and needs 5 GB on disk"
 	}
-	say("installs " + lock + " by pip" + size)
-	err = command(ctx, "pip could not install "+lock, "see that pip reaches its index and that there is room on disk, then run this again; pip's own configuration says where packages come from",
+	logf("installs " + lock + " with pip" + size)
+	err = command(ctx, "pip could not install "+lock, "check that pip can reach its index and that the disk has free space, then run this again; pip's own configuration selects the index",
 		e.python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-cache-dir", "--no-compile", "--only-binary=:all:", "--require-hashes", "-r", filepath.Join(e.scripts, lock+".lock"))
 	if err != nil {
 		return err
@@ -112,7 +113,7 @@ func (e *environment) install(ctx context.Context, venv, lock string, say func(s
 	return os.WriteFile(done, nil, 0o644)
 }
 
-// command runs a program to its end. Its failure has the last line of what it said.
+// command runs a program and waits for it. If the program fails, the error includes the last line of its output.
 func command(ctx context.Context, what, remedy, name string, args ...string) error {
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err == nil {

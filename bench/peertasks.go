@@ -24,7 +24,7 @@ type peerTask struct {
 	stderr strings.Builder
 }
 
-// taskMessage is a line that a task has printed, or the task's end.
+// taskMessage is a line that a task has printed, or a notice that the task has exited.
 type taskMessage struct {
 	Proxy string `json:"proxy"`
 	Clock string `json:"clock"`
@@ -36,7 +36,7 @@ type taskMessage struct {
 
 // runDelayed runs one pass of a peer that has several processes, behind a delay. It is an error if fewer than leastBytes pass the
 // proxies during the timed part.
-func (e *environment) runDelayed(ctx context.Context, p *rival, rows string, tasks int, delay time.Duration, leastBytes int64) (*pass, error) {
+func (e *environment) runDelayed(ctx context.Context, p *peerSystem, rows string, tasks int, delay time.Duration, leastBytes int64) (*pass, error) {
 	shared, err := os.MkdirTemp(e.scripts, "shared-")
 	if err != nil {
 		return nil, err
@@ -66,7 +66,8 @@ func (e *environment) runDelayed(ctx context.Context, p *rival, rows string, tas
 }
 
 func (t *peerTask) start() (err error) {
-	// Otherwise glibc returns the large tensors of each step to the kernel, and the next step pays for page faults.
+	// Without these settings glibc returns the large tensors of each step to the kernel, and the next step pays for
+	// page faults.
 	t.cmd.Env = append(t.cmd.Env, "MALLOC_TRIM_THRESHOLD_=1073741824", "MALLOC_MMAP_THRESHOLD_=33554432")
 	t.cmd.Stderr, t.cmd.WaitDelay = &t.stderr, time.Second // a compiler that the task has started may keep the pipes open
 	if t.stdin, err = t.cmd.StdinPipe(); err != nil {
@@ -78,7 +79,7 @@ func (t *peerTask) start() (err error) {
 	return t.cmd.Start()
 }
 
-// read sends the task's messages, and last its end. It returns when the process is gone.
+// read forwards the task's messages, followed by a notice of its exit. It returns when the process has exited.
 func (t *peerTask) read(ctx context.Context, messages chan<- taskMessage) {
 	send := func(m taskMessage) {
 		select {
@@ -108,9 +109,9 @@ func serveTasks(ctx context.Context, messages <-chan taskMessage, network *delay
 		select {
 		case m = <-messages:
 		case <-ctx.Done():
-			return nil, over(ctx, "the peer did not end")
+			return nil, ctxError(ctx, "the peer did not end")
 		}
-		// A failed answer needs no handling: the task's end is the next message.
+		// Write errors are ignored here: if a task has exited, its exit notice is the next message.
 		switch {
 		case m.ended != "":
 			return nil, fmt.Errorf("it failed: %s: %w", m.ended, tidemill.ErrUnavailable)

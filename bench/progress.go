@@ -19,34 +19,34 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// progress follows a job: its record, and how many examples each ps has applied.
+// progress tracks a job's record and the number of examples that each parameter server has applied.
 type progress struct {
 	f     *fleet
 	job   string
 	every time.Duration
 
 	mu       sync.Mutex
-	asg      tidemill.Assignment // newest
-	applied  map[string]int64    // by seat of a ps, as last read
-	rows     int64               // most ever seen
+	asg      tidemill.Assignment // newest record of the job
+	applied  map[string]int64    // last example count read from each parameter server, by node name
+	rows     int64               // highest example count seen so far
 	waiters  map[*recovery]bool
 	changed  chan struct{} // closed and replaced when asg or rows change
 	follower sync.WaitGroup
 }
 
-// sampled is how often processes are asked where something is timed.
-const sampled = 20 * time.Millisecond
+// sampleInterval is the polling interval for measurements of time.
+const sampleInterval = 20 * time.Millisecond
 
-// recovery is a fault whose end is waited for: training goes on without those it hit.
+// recovery is a pending wait for training to resume without the processes that a fault has ended.
 type recovery struct {
 	since   time.Time
-	gone    map[string]bool // members that may own nothing any more
-	settled bool            // the record names none of them
+	gone    map[string]bool // members that must no longer own any lane or shard
+	settled bool            // true once the job's record names none of the members in gone
 	done    chan time.Duration
 }
 
-// follow begins to follow; it ends with ctx. The parameter servers are asked once in every, which is the
-// resolution of recovery times; each answer costs about a millisecond of processor time.
+// follow tracks a job's progress until ctx ends. It polls the parameter servers at the interval every, which sets the
+// resolution of recovery times. Each poll costs about a millisecond of CPU time.
 func follow(ctx context.Context, f *fleet, job string, every time.Duration) (*progress, error) {
 	p := &progress{f: f, job: job, every: every, applied: map[string]int64{}, waiters: map[*recovery]bool{}, changed: make(chan struct{})}
 	nc, err := broker.Dial(ctx, f.streamURL(), broker.DialConfig{Name: "progress"})
@@ -75,13 +75,13 @@ func follow(ctx context.Context, f *fleet, job string, every time.Duration) (*pr
 			p.assigned(a)
 		}
 	})
-	for _, s := range f.of(node.RolePS) {
+	for _, s := range f.withRole(node.RolePS) {
 		p.follower.Go(func() { p.sample(ctx, s) })
 	}
 	return p, nil
 }
 
-// wait returns when nothing is followed any more.
+// wait blocks until all tracking goroutines have exited.
 func (p *progress) wait() { p.follower.Wait() }
 
 func (p *progress) assigned(a tidemill.Assignment) {
@@ -109,7 +109,8 @@ func (p *progress) assigned(a tidemill.Assignment) {
 	p.signal()
 }
 
-// rewind forgets how far the job was: a restore takes its record and its examples back.
+// rewind resets the tracked progress. A restore needs this, because it moves the job's record and example count
+// backward.
 func (p *progress) rewind() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -117,8 +118,8 @@ func (p *progress) rewind() {
 	clear(p.applied)
 }
 
-// sample reads how far a ps is.
-func (p *progress) sample(ctx context.Context, s *seat) {
+// sample polls the example count of one parameter server until ctx ends.
+func (p *progress) sample(ctx context.Context, s *fleetNode) {
 	for retry.Sleep(ctx, p.every) {
 		_, info, up := s.process()
 		if !up || info.HTTP == "" {
@@ -143,7 +144,7 @@ func (p *progress) at(name string, examples int64, now time.Time) {
 		p.signal()
 	}
 	if !known || examples <= was || examples <= p.asg.Examples {
-		return // nothing new, or shards came back to where they had been
+		return // no new examples, or the shards were only reloaded from a snapshot
 	}
 	for w := range p.waiters {
 		if w.settled {
@@ -153,13 +154,13 @@ func (p *progress) at(name string, examples int64, now time.Time) {
 	}
 }
 
-// signal wakes whoever waits. mu is held.
+// signal wakes all waiting goroutines. The caller must hold mu.
 func (p *progress) signal() {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-// members returns the processes of the given seats that own something in the job or lead it.
+// members returns the member ids of the named nodes that lead the job or own one of its lanes or shards.
 func (p *progress) members(names ...string) map[string]bool {
 	a := p.assignment()
 	out := map[string]bool{}
@@ -174,15 +175,15 @@ func (p *progress) members(names ...string) map[string]bool {
 	return out
 }
 
-// memberOf reports whether a member is a process of a seat; its name begins with the seat's.
-func memberOf(id, seat string) bool { return strings.HasPrefix(id, seat+"-") }
+// memberOf reports whether a member id belongs to a process of the named node. Member ids begin with the node's name.
+func memberOf(id, name string) bool { return strings.HasPrefix(id, name+"-") }
 
-// ownersOf returns the processes of a seat that own a partition or shard.
-func ownersOf(a *tidemill.Assignment, seat string) []string {
+// ownersOf returns the member ids of the named node that own a partition or shard.
+func ownersOf(a *tidemill.Assignment, name string) []string {
 	var out []string
 	for _, owners := range [][]tidemill.Owner{a.Partitions, a.Shards} {
 		for _, o := range owners {
-			if memberOf(o.Member, seat) && !slices.Contains(out, o.Member) {
+			if memberOf(o.Member, name) && !slices.Contains(out, o.Member) {
 				out = append(out, o.Member)
 			}
 		}
@@ -190,15 +191,14 @@ func ownersOf(a *tidemill.Assignment, seat string) []string {
 	return out
 }
 
-// after begins to wait for training to go on without the members gone. The channel gets the
-// time from since to the first batch applied after the record had named others in their place;
-// stop gives up.
+// after starts waiting for training to resume without the members in gone. When the job's record has replaced them and
+// a further batch is applied, done receives the time elapsed from since. Calling stop cancels the wait.
 func (p *progress) after(since time.Time, gone map[string]bool) (done <-chan time.Duration, stop func()) {
 	w := &recovery{since: since, gone: gone, settled: len(gone) == 0, done: make(chan time.Duration, 1)}
 	p.mu.Lock()
 	p.waiters[w] = true
 	if w.settled {
-		clear(p.applied) // only what is read from now on counts
+		clear(p.applied) // count only the samples taken from now on
 	}
 	p.mu.Unlock()
 	return w.done, func() {
@@ -208,7 +208,7 @@ func (p *progress) after(since time.Time, gone map[string]bool) (done <-chan tim
 	}
 }
 
-// until waits until holds does, which is called with the newest record and the most examples seen.
+// until waits until holds returns true. It calls holds with the newest record and the highest example count seen.
 func (p *progress) until(ctx context.Context, what string, holds func(a tidemill.Assignment, rows int64) bool) error {
 	for {
 		p.mu.Lock()
@@ -249,7 +249,7 @@ func (p *progress) trained(ctx context.Context, want int64, patience time.Durati
 	return nil
 }
 
-// assignment returns the newest record known.
+// assignment returns the newest known record of the job.
 func (p *progress) assignment() tidemill.Assignment {
 	p.mu.Lock()
 	defer p.mu.Unlock()

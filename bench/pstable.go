@@ -24,22 +24,22 @@ import (
 	"github.com/tidemill/tidemill/ps"
 )
 
-// pstable is one parameter server with one job of one table, and workers that ask it. There is no
-// stream and no trainer: each worker has a partition of its own and pushes what it likes.
+// pstable is one parameter server with a job that has one table, and the workers that use it. There is no stream and no
+// trainer: each worker has its own partition and pushes arbitrary gradients.
 type pstable struct {
 	asg     tidemill.Assignment
 	model   *model.Model
 	bucket  *blob.Bucket
 	server  *ps.Server
-	ps      wire.PS // the server itself, or a client of it
-	applied []int64 // offsets by partition
+	ps      wire.PS // the server itself, or a gRPC client for it
+	applied []int64 // next offset of each partition
 	down    []func()
 }
 
 const psJob = "bench"
 
-// psSpec is a job whose table has rows of dim floats and Adagrad's state beside them: a linear
-// model, or a factorisation machine of dim-1 factors.
+// psSpec returns a job whose table has rows of dim floats, plus Adagrad's state. The model is linear if dim is 1, and
+// otherwise a factorisation machine with dim-1 factors.
 func psSpec(dim int) string {
 	architecture := "{kind: logistic}"
 	if dim > 1 {
@@ -56,8 +56,8 @@ train: {batch: 512, staleness: -1}
 `, psJob, architecture)
 }
 
-// newPSTable starts a parameter server for a table of rows of dim floats, with snapshots under
-// dir. remote puts gRPC over loopback between it and the workers. The caller closes it.
+// newPSTable starts a parameter server for a table with rows of dim floats, and stores its snapshots under dir. If
+// remote is true, the workers reach the server by gRPC over loopback. The caller must close the result.
 func newPSTable(ctx context.Context, dir string, dim, workers int, remote bool) (*pstable, error) {
 	doc, err := spec.Parse([]byte(psSpec(dim)), "job")
 	if err != nil {
@@ -101,7 +101,7 @@ func newPSTable(ctx context.Context, dir string, dim, workers int, remote bool) 
 	return t, nil
 }
 
-// run runs the server until close.
+// run runs the server in the background until close is called.
 func (t *pstable) run(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	assignments := make(chan tidemill.Assignment, 1)
@@ -114,7 +114,7 @@ func (t *pstable) run(ctx context.Context) {
 	})
 }
 
-// connect puts gRPC over loopback before the server.
+// connect exposes the server by gRPC on a loopback port, and makes the workers use that connection.
 func (t *pstable) connect(ctx context.Context) error {
 	lis, err := (&net.ListenConfig{}).Listen(ctx, "tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -137,15 +137,15 @@ func (t *pstable) connect(ctx context.Context) error {
 	return nil
 }
 
-// ready waits until the job's shards are there.
+// ready waits until the server has loaded all shards of the job.
 func (t *pstable) ready(ctx context.Context) error {
 	for {
 		st, err := t.ps.Status(ctx, psJob)
 		if err == nil && st.Ready && st.Shards == len(t.asg.Shards) {
 			return nil
 		}
-		if !retry.Sleep(ctx, sampled) {
-			return over(ctx, "the parameter server never was ready")
+		if !retry.Sleep(ctx, sampleInterval) {
+			return ctxError(ctx, "the parameter server did not become ready")
 		}
 	}
 }
@@ -157,7 +157,7 @@ func (t *pstable) close() {
 	t.down = nil
 }
 
-// psWorker pulls and pushes as the worker of a partition does. It belongs to one goroutine.
+// psWorker pulls and pushes like the worker of one partition. It is not safe for concurrent use.
 type psWorker struct {
 	t         *pstable
 	partition int
@@ -180,12 +180,12 @@ func (w *psWorker) header() wire.Header {
 	return wire.Header{Job: psJob, Generation: 1, Partition: w.partition, Epoch: 1, Routes: w.t.asg.Routes()}
 }
 
-// pull pulls the rows of ids.
+// pull pulls the parameter rows for w.ids.
 func (w *psWorker) pull(ctx context.Context) error {
 	return w.t.ps.Pull(ctx, &wire.PullRequest{Header: w.header(), IDs: w.ids}, &w.reply)
 }
 
-// push pushes a gradient for the rows of ids.
+// push pushes a gradient for the parameter rows of w.ids.
 func (w *psWorker) push(ctx context.Context) error {
 	first := w.t.applied[w.partition]
 	next := first + 1
@@ -199,7 +199,7 @@ func (w *psWorker) push(ctx context.Context) error {
 	return err
 }
 
-// fill makes rows 0 to n-1, by rank.
+// fill creates the parameter rows for the ids of rank 0 to n-1.
 func (t *pstable) fill(ctx context.Context, n uint64) error {
 	const batch = 8192
 	g, ctx := errgroup.WithContext(ctx)
@@ -223,23 +223,24 @@ func (t *pstable) fill(ctx context.Context, n uint64) error {
 	return g.Wait()
 }
 
-// cut is where the workers are.
+// cut returns the workers' current offsets.
 func (t *pstable) cut() tidemill.Cut { return append(tidemill.Cut{}, t.applied...) }
 
-// snapshot writes snapshot number, of what changed since base (0: everything).
+// snapshot writes the snapshot with the given number. It holds the changes since snapshot base, or all rows if base is
+// 0.
 func (t *pstable) snapshot(ctx context.Context, number, base int64, marked func()) (wire.Written, error) {
 	return t.ps.Snapshot(ctx, &wire.SnapshotRequest{
 		Job: psJob, Generation: 1, Number: number, Cut: t.cut(), Base: base, Routes: t.asg.Routes(),
 	}, marked)
 }
 
-// transports are the ways to a parameter server.
+// transports lists the ways to connect to a parameter server.
 var transports = []string{"inproc", "grpc"}
 
 func checkTransports(given []string) error {
 	for _, s := range given {
 		if s != transports[0] && s != transports[1] {
-			return tidemill.Invalid("the transport %q", "use "+strings.Join(transports, " or "), s)
+			return tidemill.Invalid("unknown transport %q", "use "+strings.Join(transports, " or "), s)
 		}
 	}
 	return nil

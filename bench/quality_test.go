@@ -30,19 +30,19 @@ func TestPeersCache(t *testing.T) {
 	if err := peers.Unpack(dir); err != nil {
 		t.Fatal(err)
 	}
-	// The loss that this Python reports is the number of its runs.
+	// The fake Python reports its number of runs as the loss.
 	env := &environment{scripts: dir, python: write("python", "#!/bin/sh\necho \"$*\" >>\"$0.runs\"\necho \"{\\\"losses\\\": {\\\"peer\\\": $(wc -l <\"$0.runs\")}}\"\n")}
 	cfg := &QualityConfig{Dir: dir, Cache: t.TempDir()}
 	s := set{Set: "table", Label: "y", IDs: []string{"shop"}}
 	s.File = write("table.csv", "humid,user_id,shop,y\n1,7,3,a\n2,8,4,b\n3,7,3,a\n")
 	expect := func(when, chunk string, runs float64) {
 		t.Helper()
-		var said peerLosses
+		var reply peerLosses
 		p := protocol{run: func(tr *trial, ctx context.Context, _ *QualityResult) error {
-			return tr.askPeers(ctx, streamPeers, &said, "--ids", tr.idColumns(), "--chunk", chunk)
+			return tr.runPeers(ctx, streamPeers, &reply, "--ids", tr.idColumns(), "--chunk", chunk)
 		}}
-		if err := env.measure(t.Context(), cfg, s, p, &QualityResult{}); err != nil || said.Losses["peer"] != runs {
-			t.Fatalf("%s: the result of run %v, want that of run %v: %v", when, said.Losses["peer"], runs, err)
+		if err := env.measure(t.Context(), cfg, s, p, &QualityResult{}); err != nil || reply.Losses["peer"] != runs {
+			t.Fatalf("%s: the result of run %v, want that of run %v: %v", when, reply.Losses["peer"], runs, err)
 		}
 	}
 	expect("at first", "50", 1)
@@ -62,7 +62,7 @@ func TestPeersCache(t *testing.T) {
 	}
 }
 
-// A table that is known to be a series keeps its order, even if it looks sorted by its label.
+// A table that is known to be a time series keeps its order, even if it appears to be sorted by its label.
 func TestSeriesKeepsItsOrder(t *testing.T) {
 	text := "x,y\n"
 	for i := range 1000 {
@@ -112,7 +112,8 @@ func TestPredictionsInTheTablesOrder(t *testing.T) {
 	}
 }
 
-// The last row of a chunk is predicted before the labels of all its other rows are known.
+// The job's label delay is chunk-1 rows, because the last row of a chunk is predicted without the labels of the chunk's
+// other rows.
 func TestStreamJobStatesItsDelay(t *testing.T) {
 	for _, chunk := range []int{1, 2, 50} {
 		job, err := streamJobFile(tidemill.LabelSpec{Column: "y", Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, chunk)

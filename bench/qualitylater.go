@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/tableload"
 )
 
-// firstRows is how many of n rows are learned before the others are asked about.
+// firstRows returns how many of n rows are used for training. The remaining rows are the holdout set.
 func firstRows(n int64) int64 { return n * 7 / 10 }
 
 // holdout measures gradient boosting and Tidemill on the last rows of a table, after training on the others.
@@ -24,29 +24,29 @@ func (t *trial) holdout(ctx context.Context, r *QualityResult) error {
 	if err != nil {
 		return err
 	}
-	var said struct {
+	var reply struct {
 		Chosen     string             `json:"chosen"`
 		Loss       *float64           `json:"loss"`
 		Constant   *float64           `json:"constant"`
 		Validation map[string]float64 `json:"validation"`
 		Missing    map[string]string  `json:"missing"`
 	}
-	peersErr := t.askPeers(ctx, holdoutPeers, &said, "--ids", t.idColumns(), "--first", fmt.Sprint(first))
-	r.Booster, r.BoostingLoss, r.LaterConstant, r.ValidationLosses = said.Chosen, said.Loss, said.Constant, said.Validation
-	r.noteMissing(said.Missing)
-	loss, err := later(ctx, t.cfg, t.set, t.table, &t.label)
+	peersErr := t.runPeers(ctx, holdoutPeers, &reply, "--ids", t.idColumns(), "--first", fmt.Sprint(first))
+	r.Booster, r.BoostingLoss, r.LaterConstant, r.ValidationLosses = reply.Chosen, reply.Loss, reply.Constant, reply.Validation
+	r.noteMissing(reply.Missing)
+	loss, err := holdoutLoss(ctx, t.cfg, t.set, t.table, &t.label)
 	if err != nil {
-		return errors.Join(peersErr, fmt.Errorf("the first rows alone: %w", err))
+		return errors.Join(peersErr, fmt.Errorf("training on the first rows: %w", err))
 	}
-	if r.LaterLoss = loss; loss == nil { // the constant serves
+	if r.LaterLoss = loss; loss == nil { // no version serves, so clients get the constant baseline
 		r.LaterLoss = r.LaterConstant
 	}
 	return peersErr
 }
 
-// later has a process learn the first rows of a table, as if there were no others yet, and returns the mean loss of what it serves then
-// on the rest; nil where nothing serves. No delay is stated, so the model expects no further labels.
-func later(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec) (*float64, error) {
+// holdoutLoss runs `tidemill learn` on the first rows of a table, and returns the served model's mean loss on the
+// remaining rows. It returns nil if no version serves. No label delay is given, so the model expects no further labels.
+func holdoutLoss(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Table, label *tidemill.LabelSpec) (*float64, error) {
 	cut := firstRows(table.Rows())
 	name := filepath.Join(cfg.Dir, s.Set+".arrow")
 	defer os.Remove(name)
@@ -58,20 +58,20 @@ func later(ctx context.Context, cfg *QualityConfig, s set, table *tableload.Tabl
 		return nil, err
 	}
 	defer func() { _ = l.end() }()
-	version := l.said.Served
+	version := l.summary.Served
 	if version == 0 {
 		return nil, nil
 	}
-	scale, end, err := l.scale(table, label)
+	scale, end, err := l.newEvaluator(table, label)
 	if err != nil {
 		return nil, err
 	}
 	defer end()
 	scale.newest, scale.first = version, cut
-	if err := scale.remember(ctx, version); err != nil {
+	if err := scale.loadWindows(ctx, version); err != nil {
 		return nil, err
 	}
-	loss, err := scale.pass(ctx, table, []reign{{version, cut, cut}})
+	loss, err := scale.pass(ctx, table, []servingPeriod{{version, cut, cut}})
 	return &loss, err
 }
 
@@ -90,7 +90,8 @@ func labelled(ctx context.Context, table *tableload.Table, label *tidemill.Label
 	return have, err
 }
 
-// writeFirst writes the first n rows to an Arrow file, with the types that they have, but for columns that count the rows of a shuffled table.
+// writeFirst writes the first n rows to an Arrow file, keeping their types. It omits columns that merely number the
+// rows of a shuffled table.
 func writeFirst(ctx context.Context, name string, table *tableload.Table, n int64) error {
 	counting := map[string]bool{}
 	for _, c := range table.Counting {

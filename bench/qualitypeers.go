@@ -44,9 +44,9 @@ func (t *trial) idColumns() string {
 	return strings.Join(ids, ",")
 }
 
-// askPeers runs a script on the labelled rows and decodes its result into out. A result in the cache is used instead if the rows, the
-// arguments, the scripts and the lock files are the same.
-func (t *trial) askPeers(ctx context.Context, script peerScript, out any, args ...string) error {
+// runPeers runs a script on the labelled rows and decodes its result into out. It uses a cached result instead if the
+// rows, the arguments, the scripts and the lock files are unchanged.
+func (t *trial) runPeers(ctx context.Context, script peerScript, out any, args ...string) error {
 	rows := filepath.Join(t.cfg.Dir, "peer.csv")
 	defer os.Remove(rows)
 	if err := t.table.WriteNumbered(ctx, rows, &t.label); err != nil {
@@ -59,7 +59,7 @@ func (t *trial) askPeers(ctx context.Context, script peerScript, out any, args .
 		if entry, err = t.cacheEntry(script, rows, args); err != nil {
 			return err
 		}
-		if text, err := os.ReadFile(entry); err == nil && json.Valid(text) { // an interrupted write is not valid
+		if text, err := os.ReadFile(entry); err == nil && json.Valid(text) { // an interrupted write leaves invalid JSON, which is ignored
 			return json.Unmarshal(text, out)
 		}
 	}
@@ -74,7 +74,7 @@ func (t *trial) askPeers(ctx context.Context, script peerScript, out any, args .
 	if err := json.Unmarshal(text, out); err != nil {
 		return fmt.Errorf("%s: %w", script.name, err)
 	}
-	// A result without the peers that could not be installed would outlive their installation.
+	// Do not cache a result that lacks a peer, or it would still be used after that peer is installed.
 	if entry == "" || slices.ContainsFunc(script.locks, func(lock string) bool { return t.env.missing[lock] != nil }) {
 		return nil
 	}
@@ -138,13 +138,13 @@ func (t *trial) onlinePeers(ctx context.Context, r *QualityResult) error {
 		r.noteMissing(map[string]string{"vw": err.Error()})
 		return nil
 	}
-	var said peerLosses
-	if err := t.askPeers(ctx, onlinePeers, &said); err != nil {
+	var reply peerLosses
+	if err := t.runPeers(ctx, onlinePeers, &reply); err != nil {
 		return err
 	}
-	r.Peers = said.Losses
-	r.noteMissing(said.Missing)
-	for peer, loss := range said.Losses {
+	r.Peers = reply.Losses
+	r.noteMissing(reply.Missing)
+	for peer, loss := range reply.Losses {
 		if t.label.Type == tidemill.Regression {
 			loss /= 2
 			r.Peers[peer] = loss

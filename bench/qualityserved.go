@@ -28,26 +28,27 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// reign is from which row on a version answered, which had learned the rows before cut.
-type reign struct {
+// servingPeriod records that a version served from the row from on, and was trained on the rows before cut.
+type servingPeriod struct {
 	version   int64
 	cut, from int64
 }
 
-// served is what clients would have got for each row at its time.
+// served summarizes the predictions that clients would have received for each row when it arrived.
 type served struct {
-	loss     float64 // the constant of the whole table until a version serves, then the predictions of that one
-	newest   float64 // the same, if every version had served from its cut on
-	p50, p90 *int64  // rows between a row and the version that knew it; nil: too many were never known
+	loss     float64 // mean loss of the serving version, or of the whole table's constant baseline while none serves
+	newest   float64 // mean loss if every version had served from its cut on
+	p50, p90 *int64  // percentiles of the lag in rows until a version trained on a row serves; nil if too many rows never got there
 }
 
-// whatWasServed scores the versions that learn has made. One that was published serves from behind the rows that it was judged on.
-func (l *learning) whatWasServed(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*served, error) {
-	published, all, err := reignsOf(ctx, l.binary, l.dir, l.said.Model)
+// scoreServed scores the versions that learn has made. A published version is taken to serve from the end of the rows
+// on which it was judged.
+func (l *learning) scoreServed(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*served, error) {
+	published, all, err := servingPeriods(ctx, l.binary, l.dir, l.summary.Model)
 	if err != nil {
 		return nil, err
 	}
-	s, end, err := l.scale(table, label)
+	s, end, err := l.newEvaluator(table, label)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +57,7 @@ func (l *learning) whatWasServed(ctx context.Context, table *tableload.Table, la
 		s.newest = published[len(published)-1].version
 	}
 	if len(all) > 0 {
-		if err := s.remember(ctx, all[len(all)-1].version); err != nil {
+		if err := s.loadWindows(ctx, all[len(all)-1].version); err != nil {
 			return nil, err
 		}
 	}
@@ -75,9 +76,10 @@ func (l *learning) whatWasServed(ctx context.Context, table *tableload.Table, la
 	return out, nil
 }
 
-// scale returns what asks the process about the rows of a table, and what ends that.
-func (l *learning) scale(table *tableload.Table, label *tidemill.LabelSpec) (*scale, func(), error) {
-	if (label.Type == tidemill.Regression) != (len(l.said.Classes) == 0) {
+// newEvaluator returns an evaluator that queries this process about the rows of a table, and a function that closes the
+// evaluator.
+func (l *learning) newEvaluator(table *tableload.Table, label *tidemill.LabelSpec) (*evaluator, func(), error) {
+	if (label.Type == tidemill.Regression) != (len(l.summary.Classes) == 0) {
 		return nil, nil, fmt.Errorf("the whole table's task is %s, but learn chose another", label.Type)
 	}
 	info, err := node.ReadInfo(l.dir)
@@ -93,22 +95,23 @@ func (l *learning) scale(table *tableload.Table, label *tidemill.LabelSpec) (*sc
 		conn.Close()
 		return nil, nil, err
 	}
-	s := &scale{client: oipclient.New(conn), store: store, model: l.said.Model, label: label, classes: l.said.Classes, constant: table.Constant(label), former: map[int64]*predict.Scorer{}}
+	s := &evaluator{client: oipclient.New(conn), store: store, model: l.summary.Model, label: label, classes: l.summary.Classes, constant: table.Constant(label), former: map[int64]*predict.Scorer{}}
 	return s, func() { store.Close(); conn.Close() }, nil
 }
 
-// pass returns the mean loss of a table's rows, each answered by the version that reigns.
-func (s *scale) pass(ctx context.Context, table *tableload.Table, reigns []reign) (float64, error) {
+// pass returns the mean loss over a table's rows. Each row is predicted by the version whose serving period contains
+// it.
+func (s *evaluator) pass(ctx context.Context, table *tableload.Table, periods []servingPeriod) (float64, error) {
 	s.row, s.sum, s.n = 0, 0, 0
-	if s.memory != nil {
-		s.pages = s.memory.Pages(1 << 24)
+	if s.windows != nil {
+		s.pages = s.windows.Pages(1 << 24)
 	}
 	err := table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
-		if s.memory != nil {
-			if bad := s.memory.Check(rec); len(bad) > 0 {
+		if s.windows != nil {
+			if bad := s.windows.Check(rec); len(bad) > 0 {
 				return fmt.Errorf("row %d: %s", s.row+int64(bad[0].Row), bad[0].Reason)
 			}
-			with, err := s.memory.Batch(s.pages, rec)
+			with, err := s.windows.Batch(s.pages, rec)
 			if err != nil {
 				return err
 			}
@@ -118,7 +121,7 @@ func (s *scale) pass(ctx context.Context, table *tableload.Table, reigns []reign
 		for done := int64(0); done < rec.NumRows(); {
 			at := s.row + done
 			end, version := s.row+rec.NumRows(), int64(0)
-			for _, r := range reigns {
+			for _, r := range periods {
 				if r.from > at {
 					end = min(end, r.from)
 					break
@@ -145,11 +148,12 @@ func (s *scale) pass(ctx context.Context, table *tableload.Table, reigns []reign
 	return s.sum / max(1, s.n), err
 }
 
-// reignsOf lists which versions served, in order, and how all would have without a gate.
-func reignsOf(ctx context.Context, binary, dir, model string) (published, all []reign, err error) {
+// servingPeriods returns the serving periods of the published versions, in order. It also returns the periods that all
+// versions would have had without a gate.
+func servingPeriods(ctx context.Context, binary, dir, model string) (published, all []servingPeriod, err error) {
 	text, err := exec.CommandContext(ctx, binary, "versions", model, "--json", "--evidence", "--data-dir", dir).Output()
 	if err != nil {
-		return nil, nil, nil // none was made
+		return nil, nil, nil // the job has made no version
 	}
 	for line := range bytes.Lines(text) {
 		var v struct {
@@ -164,7 +168,7 @@ func reignsOf(ctx context.Context, binary, dir, model string) (published, all []
 		if len(v.Cut) != 1 {
 			continue
 		}
-		r := reign{v.Version, v.Cut[0], v.Cut[0]}
+		r := servingPeriod{v.Version, v.Cut[0], v.Cut[0]}
 		all = append(all, r)
 		if v.Decision != tidemill.Published {
 			continue
@@ -173,7 +177,7 @@ func reignsOf(ctx context.Context, binary, dir, model string) (published, all []
 			switch c.Name {
 			case "fresh_rows":
 				r.from += int64(c.Values["rows"])
-			case "line": // it was judged on rows after the first version's cut, whichever of the line's versions answered them
+			case "line": // the line was judged on the rows after the first version's cut, whichever version predicted them
 				r.from = max(r.from, all[0].cut+int64(c.Values["rows"]))
 			}
 		}
@@ -182,35 +186,36 @@ func reignsOf(ctx context.Context, binary, dir, model string) (published, all []
 		}
 		published = append(published, r)
 	}
-	for _, list := range [][]reign{published, all} {
-		slices.SortFunc(list, func(a, b reign) int { return int(a.version - b.version) })
+	for _, list := range [][]servingPeriod{published, all} {
+		slices.SortFunc(list, func(a, b servingPeriod) int { return int(a.version - b.version) })
 	}
 	return published, all, nil
 }
 
-// scale sums losses.
-type scale struct {
+// evaluator scores a model's versions on the rows of a table and sums the losses.
+type evaluator struct {
 	client   *oipclient.Client
 	store    *blob.Bucket
 	model    string
-	newest   int64 // version that was published
+	newest   int64 // number of the newest published version
 	label    *tidemill.LabelSpec
-	classes  []string  // of the model, which may have seen only a part of the table
-	constant []float64 // prediction, by output
+	classes  []string  // the model's classes; the model may have seen only part of the table
+	constant []float64 // the constant baseline's prediction, indexed by output
 
-	row    int64 // of the table
-	first  int64 // row from which losses count
+	row    int64 // current row of the table
+	first  int64 // first row whose loss is counted
 	sum, n float64
-	// Columns that remember are made here, of the rows before each: the node knows those after it too by now. Nil: there are none.
-	memory *windowed.Plan
-	pages  *windowed.Pages
+	// windows is the plan of the windowed aggregates, or nil if there are none. The evaluator computes them from the
+	// rows before each row, because the node's own aggregates already include later rows.
+	windows *windowed.Plan
+	pages   *windowed.Pages
 
-	columns map[int64][]string        // by version
-	former  map[int64]*predict.Scorer // versions that the node no longer has loaded
+	columns map[int64][]string        // input columns, by version
+	former  map[int64]*predict.Scorer // local scorers for the versions that the node has unloaded
 }
 
-// remember finds out what the versions' columns remember.
-func (s *scale) remember(ctx context.Context, version int64) error {
+// loadWindows reads the plan of the windowed aggregates from a version.
+func (s *evaluator) loadWindows(ctx context.Context, version int64) error {
 	files, err := snapshot.ReadVersion(ctx, s.store, s.model, version)
 	if err != nil {
 		return err
@@ -220,17 +225,17 @@ func (s *scale) remember(ctx context.Context, version int64) error {
 		return err
 	}
 	defer m.Close()
-	s.memory = m.Memory()
+	s.windows = m.Memory()
 	return nil
 }
 
-// add adds the losses of rows that a version answered, or the constant (0).
-func (s *scale) add(ctx context.Context, version int64, rows arrow.RecordBatch) error {
+// add adds the losses of a version on the given rows. Version 0 stands for the constant baseline.
+func (s *evaluator) add(ctx context.Context, version int64, rows arrow.RecordBatch) error {
 	labels := tableload.Numbers(s.label, rows)
 	var answer []float64
 	if version > 0 {
 		var err error
-		if answer, err = s.ask(ctx, version, rows); err != nil {
+		if answer, err = s.predict(ctx, version, rows); err != nil {
 			return err
 		}
 		if len(labels) == 0 || len(answer)%len(labels) != 0 {
@@ -251,12 +256,13 @@ func (s *scale) add(ctx context.Context, version int64, rows arrow.RecordBatch) 
 	return nil
 }
 
-// inOrderOf converts the prediction of a model with the given classes to the outputs that label has. A class that the model lacks gets 0.
+// inOrderOf reorders the prediction of a model with the given classes to match the outputs of label. A class that the
+// model lacks gets probability 0.
 func inOrderOf(label *tidemill.LabelSpec, classes []string, p []float64) []float64 {
 	if label.Type == tidemill.Regression {
 		return p
 	}
-	if len(p) == 1 { // the probability of the second class
+	if len(p) == 1 { // a binary model predicts only the probability of the second class
 		p = []float64{1 - p[0], p[0]}
 	}
 	wanted := label.Classes
@@ -272,8 +278,9 @@ func inOrderOf(label *tidemill.LabelSpec, classes []string, p []float64) []float
 	return out
 }
 
-// ask returns what a version says about rows: from the node that serves it, or as that node did, where it has let go of it since.
-func (s *scale) ask(ctx context.Context, version int64, rows arrow.RecordBatch) ([]float64, error) {
+// predict returns a version's predictions for rows. It queries the node, or computes them locally if the node has
+// unloaded that version.
+func (s *evaluator) predict(ctx context.Context, version int64, rows arrow.RecordBatch) ([]float64, error) {
 	name := strconv.FormatInt(version, 10)
 	for begun := time.Now(); s.columns[version] == nil && s.former[version] == nil; {
 		in, err := s.client.Describe(ctx, s.model, name)
@@ -283,7 +290,7 @@ func (s *scale) ask(ctx context.Context, version int64, rows arrow.RecordBatch) 
 			for _, i := range in.Wants {
 				names = append(names, i.Name)
 			}
-			for _, i := range in.Fills { // the table's own times, and what its columns remember
+			for _, i := range in.Fills { // send the table's own timestamps and the locally computed windowed aggregates
 				if rows.Schema().HasField(i.Name) {
 					names = append(names, i.Name)
 				}
@@ -319,7 +326,7 @@ func (s *scale) ask(ctx context.Context, version int64, rows arrow.RecordBatch) 
 	return widened(answer.Predictions, 0), err
 }
 
-// widened returns predictions with the label's offset added, which float32 has too few digits for.
+// widened converts predictions to float64 and adds the label's offset. float32 has too few digits for the sum.
 func widened(values []float32, offset float64) []float64 {
 	out := make([]float64, len(values))
 	for i, x := range values {

@@ -33,18 +33,19 @@ const (
 	streamFirst = 2000
 	// streamModel names the topic, the job and the model.
 	streamModel = "quality"
-	// The client waits this long for rows that the job has trained to reach the served model. It waits less if the last chunk did not get
-	// there either, because the gate then holds the updates back.
+	// The client waits up to updateWait for trained rows to reach the served model. It waits only heldBackWait if the
+	// previous chunk did not reach it either, because the gate is then holding the updates back.
 	updateWait, heldBackWait = 5 * time.Second, 300 * time.Millisecond
 )
 
 // QualityStream is the result of the stream protocol. Its losses are means over the rows that were predicted.
 type QualityStream struct {
-	Rows  int `json:"rows"`  // that were predicted
-	Chunk int `json:"chunk"` // rows that were predicted before their labels were appended
-	// Loss is that of the answers of an endless job with its gate; nil if the job failed.
+	Rows  int `json:"rows"`  // number of rows predicted
+	Chunk int `json:"chunk"` // number of rows predicted at a time, before their labels are appended
+	// Loss is the loss of the predictions served by an endless job with its gate on; nil if the job failed.
 	Loss *float64 `json:"loss"`
-	// Stale is the share of the rows that were answered by the constant, or by a model that lacked earlier chunks.
+	// Stale is the share of the rows that were predicted by the constant baseline, or by a model that lacked earlier
+	// chunks.
 	Stale float64 `json:"stale"`
 	// Peers has the losses of "constant", "last label", "LightGBM", "River linear", "River tree" and "River forest".
 	Peers map[string]float64 `json:"peers"`
@@ -62,10 +63,10 @@ func (t *trial) stream(ctx context.Context, r *QualityResult) error {
 		r.noteMissing(map[string]string{"stream": fmt.Sprintf("the protocol needs more than %d rows with a label", streamFirst)})
 		return nil
 	}
-	var said peerLosses
-	err = t.askPeers(ctx, streamPeers, &said, "--ids", t.idColumns(), "--first", fmt.Sprint(streamFirst), "--chunk", fmt.Sprint(t.cfg.Chunk), "--rows", fmt.Sprint(n))
-	r.Stream = &QualityStream{Rows: n - streamFirst, Chunk: t.cfg.Chunk, Peers: said.Losses}
-	r.noteMissing(said.Missing)
+	var reply peerLosses
+	err = t.runPeers(ctx, streamPeers, &reply, "--ids", t.idColumns(), "--first", fmt.Sprint(streamFirst), "--chunk", fmt.Sprint(t.cfg.Chunk), "--rows", fmt.Sprint(n))
+	r.Stream = &QualityStream{Rows: n - streamFirst, Chunk: t.cfg.Chunk, Peers: reply.Losses}
+	r.noteMissing(reply.Missing)
 	return errors.Join(err, t.withStreamJob(ctx, all, func(j *streamJob) error { return j.score(ctx, all, &t.label, r.Stream) }))
 }
 
@@ -102,10 +103,10 @@ func (t *trial) labelledRows(ctx context.Context, limit int) (arrow.RecordBatch,
 // streamJob is a node with an endless job, and its client.
 type streamJob struct {
 	binary, dir string
-	label       string // column
+	label       string // name of the label column
 	feed        *produce.Feed
 	client      *oipclient.Client
-	cuts        map[int64]int64 // rows that each stored version has learned
+	cuts        map[int64]int64 // number of rows that each stored version was trained on, by version
 }
 
 // withStreamJob starts a node, appends the first rows, submits a job without features, and calls f.
@@ -167,7 +168,8 @@ func (t *trial) withStreamJob(ctx context.Context, all arrow.RecordBatch, f func
 	return f(j)
 }
 
-// streamJobFile returns the job as JSON, which is YAML too. It states the task and the classes, as the peers are told them.
+// streamJobFile returns the job as JSON, which is valid YAML. It states the task and the classes, because the peers are
+// given them too.
 func streamJobFile(label tidemill.LabelSpec, chunk int) ([]byte, error) {
 	delay := "0"
 	if chunk > 1 {
@@ -189,7 +191,8 @@ func streamJobFile(label tidemill.LabelSpec, chunk int) ([]byte, error) {
 	})
 }
 
-// score predicts each chunk and then appends it. Without a served model the answer is the best constant of the earlier rows.
+// score predicts each chunk and then appends it. While no model serves, the prediction is the constant baseline of the
+// earlier rows.
 func (j *streamJob) score(ctx context.Context, all arrow.RecordBatch, label *tidemill.LabelSpec, out *QualityStream) error {
 	labels := tableload.Numbers(label, all)
 	sum, stale, heldBack := 0.0, 0, false
@@ -223,7 +226,7 @@ func (j *streamJob) score(ctx context.Context, all arrow.RecordBatch, label *tid
 	return nil
 }
 
-// constantOf returns the best constant prediction for labels, by output.
+// constantOf returns the constant baseline's prediction for labels, indexed by output.
 func constantOf(label *tidemill.LabelSpec, labels []float64) []float64 {
 	out := make([]float64, max(1, len(label.Classes)))
 	for _, y := range labels {
@@ -253,7 +256,7 @@ func (j *streamJob) predictAfter(ctx context.Context, before int64, chunk arrow.
 	}
 	wait := heldBackWait
 	if !heldBack {
-		if wait = updateWait; poll(time.Second) == nil && fresh { // the usual case needs no command
+		if wait = updateWait; poll(time.Second) == nil && fresh { // usually the model is already fresh, so the wait command can be skipped
 			return answer, true, nil
 		}
 	}
@@ -266,7 +269,8 @@ func (j *streamJob) predictAfter(ctx context.Context, before int64, chunk arrow.
 	return answer, fresh, err
 }
 
-// predict returns the served model's predictions, and the number of rows that it has learned. They are nil if no model serves.
+// predict returns the served model's predictions and the number of rows that it was trained on. The predictions are nil
+// if no model serves.
 func (j *streamJob) predict(ctx context.Context, chunk arrow.RecordBatch) (values []float64, learned int64, err error) {
 	var answer oipclient.Answer
 	in, err := j.client.Describe(ctx, streamModel, "")
@@ -293,7 +297,7 @@ func (j *streamJob) predict(ctx context.Context, chunk arrow.RecordBatch) (value
 		return values, learned, err
 	}
 	if _, known := j.cuts[answer.Version]; !known && answer.Version > 0 {
-		_, versions, err := reignsOf(ctx, j.binary, j.dir, streamModel)
+		_, versions, err := servingPeriods(ctx, j.binary, j.dir, streamModel)
 		if err != nil {
 			return nil, 0, err
 		}

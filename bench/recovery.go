@@ -20,27 +20,27 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// RecoveryConfig says what a run of Recovery does. Binary and Dir are required.
+// RecoveryConfig configures Recovery. Binary and Dir are required.
 type RecoveryConfig struct {
-	Binary  string        // the program
-	Dir     string        // for data and logs; empty or new
-	Seed    uint64        // of the rows
-	Rows    int           // of the sparse table, each of 16 floats; default 2,000,000: a million on each of two ps
-	Repeat  int           // kills of each role; default 10
-	Roles   []string      // to kill; default worker, ps, trainer and all
-	Rate    int           // rows appended per second while it runs; default 500
-	Events  func(Event)   // called for each thing that happens; may be nil
-	Patient time.Duration // bounds each wait; default 3 minutes
+	Binary  string        // path of the tidemill program
+	Dir     string        // directory for data and logs; must be empty or new
+	Seed    uint64        // seeds the generated rows
+	Rows    int           // rows of 16 floats in the sparse table; default 2,000,000, a million on each of two parameter servers
+	Repeat  int           // number of kills per role; default 10
+	Roles   []string      // roles to kill; default worker, ps, trainer and all
+	Rate    int           // rows appended per second during the run; default 500
+	Events  func(Event)   // called for each event; may be nil
+	Patient time.Duration // timeout for each wait; default 3 minutes
 }
 
-// RoleAll stands for everybody but serving, killed at once.
+// RoleAll is a pseudo-role that kills all nodes except the replicas at once.
 const RoleAll = faultAll
 
-// RecoveryResult is what a run of Recovery measured.
+// RecoveryResult holds the measurements of a run of Recovery.
 type RecoveryResult struct {
-	Rows            int                  `json:"rows"` // of the table, when the kills began
+	Rows            int                  `json:"rows"` // number of rows in the table when the kills began
 	RecoverySeconds map[string]Spread    `json:"recovery_seconds"`
-	Seconds         map[string][]float64 `json:"seconds"` // each of them, ascending
+	Seconds         map[string][]float64 `json:"seconds"` // individual recovery times by role, in ascending order
 	Requests        int64                `json:"requests"`
 	RequestsRetried int64                `json:"requests_retried"`
 	RequestsFailed  int64                `json:"requests_failed"`
@@ -48,8 +48,8 @@ type RecoveryResult struct {
 	Dir             string               `json:"dir,omitempty"`
 }
 
-// The model whose state is restored: a factorisation machine over eight columns, so that each
-// row of its table is one linear weight and 15 factors.
+// Recovery trains a factorisation machine over eight columns. Each row of its table holds one linear weight and 15
+// factors.
 const (
 	recoveryJob     = "recovery"
 	recoveryColumns = 8
@@ -60,7 +60,7 @@ func recoverySpec() string {
 	for _, c := range recoveryNames() {
 		s += fmt.Sprintf("  - {name: %s, column: %s, hash: {}}\n", c, c)
 	}
-	// Rounds are so small that all lanes share the rows which arrive at once. A killed worker then always holds up training.
+	// Rounds are so small that all lanes share each burst of rows. A killed worker then always stalls training.
 	return s + `architecture: {kind: fm, dim: 15}
 optimizer: {sparse: {sgd: {lr: 0.01}}, dense: {sgd: {lr: 0.01}}}
 train: {lanes: 4, round: 64, first_batch: 64, linger: 20ms, staleness: 0, snapshot: {every: 10s}}
@@ -76,7 +76,7 @@ func recoveryNames() []string {
 	return names
 }
 
-// writeRecovery writes rows whose column c holds value(row, c), and labels at random.
+// writeRecovery writes a CSV file in which column c holds value(row, c). The labels are random.
 func writeRecovery(name string, rows int, r *rand.Rand, value func(row, column int) int) (err error) {
 	out, err := os.Create(name)
 	if err != nil {
@@ -97,22 +97,22 @@ func writeRecovery(name string, rows int, r *rand.Rand, value func(row, column i
 	return w.Flush()
 }
 
-// meter is one run of Recovery.
-type meter struct {
+// recoveryRun holds the state of one run of Recovery.
+type recoveryRun struct {
 	cfg   RecoveryConfig
 	fleet *fleet
 	began time.Time
 	res   RecoveryResult
 	took  map[string][]time.Duration
-	waits time.Duration // so far, between kills
+	waits time.Duration // grows with each kill, to vary the pause before the next one
 }
 
-// Recovery fills a model, then kills a worker, a ps, the leading trainer and everybody but serving,
-// one after the other and again and again, and measures each time how long it takes until a
-// batch is applied without those who were killed. Clients ask serving all the while.
+// Recovery fills a model and then repeatedly kills, in turn, a worker, a parameter server, the leading trainer, and all
+// nodes except the replicas. After each kill it measures the time until a batch is applied without the killed
+// processes. Clients request predictions throughout.
 func Recovery(ctx context.Context, cfg RecoveryConfig) (*RecoveryResult, error) {
 	if cfg.Binary == "" || cfg.Dir == "" {
-		return nil, tidemill.Invalid("a run without program or directory", "set Binary and Dir")
+		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
 	or(&cfg.Rows, 2_000_000)
 	or(&cfg.Repeat, 10)
@@ -121,7 +121,7 @@ func Recovery(ctx context.Context, cfg RecoveryConfig) (*RecoveryResult, error) 
 	if len(cfg.Roles) == 0 {
 		cfg.Roles = []string{node.RoleWorker, node.RolePS, node.RoleTrainer, RoleAll}
 	}
-	m := &meter{
+	m := &recoveryRun{
 		cfg: cfg, began: time.Now(), took: map[string][]time.Duration{},
 		res: RecoveryResult{Rows: cfg.Rows, RecoverySeconds: map[string]Spread{}, Seconds: map[string][]float64{}, Problems: []string{}, Dir: cfg.Dir},
 	}
@@ -145,32 +145,32 @@ func Recovery(ctx context.Context, cfg RecoveryConfig) (*RecoveryResult, error) 
 	return &m.res, nil
 }
 
-func (m *meter) say(format string, args ...any) {
+func (m *recoveryRun) logf(format string, args ...any) {
 	if m.cfg.Events != nil {
 		m.cfg.Events(Event{time.Since(m.began), fmt.Sprintf(format, args...)})
 	}
 }
 
-func (m *meter) patient(ctx context.Context) (context.Context, context.CancelFunc) {
+func (m *recoveryRun) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, m.cfg.Patient)
 }
 
-func (m *meter) run(ctx context.Context) error {
+func (m *recoveryRun) run(ctx context.Context) error {
 	r := rand.New(rand.NewPCG(m.cfg.Seed, 1))
 	fill := filepath.Join(m.cfg.Dir, "fill.csv")
 	rows := (m.cfg.Rows + recoveryColumns - 1) / recoveryColumns
 	if err := writeRecovery(fill, rows, r, func(row, _ int) int { return row }); err != nil {
 		return fmt.Errorf("the rows cannot be written: %w", err)
 	}
-	up, cancel := m.patient(ctx)
+	up, cancel := m.withTimeout(ctx)
 	defer cancel()
-	if err := m.fleet.start(up, m.fleet.seats[0]); err != nil {
+	if err := m.fleet.start(up, m.fleet.nodes[0]); err != nil {
 		return err
 	}
 	if err := m.fleet.startAll(up); err != nil {
 		return err
 	}
-	m.say("up: %d processes", len(m.fleet.seats))
+	m.logf("up: %d processes", len(m.fleet.nodes))
 	if _, err := m.fleet.run(up, "produce", recoveryJob, fill, "--partitions", "4", "--no-check", "--stream-url", m.fleet.streamURL()); err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (m *meter) run(ctx context.Context) error {
 	}
 	all, end := context.WithCancel(ctx)
 	defer end()
-	prog, err := follow(all, m.fleet, recoveryJob, sampled)
+	prog, err := follow(all, m.fleet, recoveryJob, sampleInterval)
 	if err != nil {
 		return err
 	}
@@ -193,11 +193,11 @@ func (m *meter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	m.say("%d rows of 16 floats are learned", rows*recoveryColumns)
+	m.logf("%d rows of 16 floats are learned", rows*recoveryColumns)
 	if err := m.feed(all, rows); err != nil {
 		return err
 	}
-	load, err := newLoad([]string{m.fleet.of(node.RoleServing)[0].grpc.Inside}, recoveryQuestions(rows))
+	load, err := newLoad([]string{m.fleet.withRole(node.RoleServing)[0].grpc.Inside}, recoveryQueries(rows))
 	if err != nil {
 		return err
 	}
@@ -217,16 +217,16 @@ func (m *meter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	stop, cancel := m.patient(ctx)
+	stop, cancel := m.withTimeout(ctx)
 	defer cancel()
 	return m.fleet.stopAll(stop)
 }
 
-// feed appends rows at a steady pace until ctx ends. They touch what is there already.
-func (m *meter) feed(ctx context.Context, known int) error {
+// feed appends rows at a steady rate until ctx ends. The rows use only ids that are already in the table.
+func (m *recoveryRun) feed(ctx context.Context, known int) error {
 	r := rand.New(rand.NewPCG(m.cfg.Seed, 3))
 	file := filepath.Join(m.cfg.Dir, "feed.csv")
-	// Enough for any run; what is left of it is not produced.
+	// An hour of rows is enough for any run. The unused rest is never appended.
 	rows := m.cfg.Rate * 60 * 60
 	if err := writeRecovery(file, min(rows, 4_000_000), r, func(int, int) int { return r.IntN(known) }); err != nil {
 		return fmt.Errorf("the rows cannot be written: %w", err)
@@ -244,7 +244,7 @@ func (m *meter) feed(ctx context.Context, known int) error {
 				return
 			case <-p.Done():
 			}
-			// The stream was away for longer than the producer waits.
+			// The producer fails if the stream is unavailable for longer than its timeout. Restart it in that case.
 			if ctx.Err() != nil || p.Err() == nil {
 				return
 			}
@@ -258,8 +258,8 @@ func (m *meter) feed(ctx context.Context, known int) error {
 	return nil
 }
 
-// kills kills and measures.
-func (m *meter) kills(ctx context.Context, prog *progress) error {
+// kills kills each role cfg.Repeat times and records the recovery times.
+func (m *recoveryRun) kills(ctx context.Context, prog *progress) error {
 	for i := range m.cfg.Repeat {
 		for _, role := range m.cfg.Roles {
 			if err := m.settled(ctx, prog); err != nil {
@@ -270,16 +270,16 @@ func (m *meter) kills(ctx context.Context, prog *progress) error {
 				return err
 			}
 			m.took[role] = append(m.took[role], took)
-			m.say("%-8s killed: trains again after %.2f s", role, took.Seconds())
+			m.logf("%-8s killed: training resumed after %.2f s", role, took.Seconds())
 		}
 	}
 	return nil
 }
 
-// settled waits until everybody owns something, a snapshot was committed since, and batches
-// are applied.
-func (m *meter) settled(ctx context.Context, prog *progress) error {
-	ctx, cancel := m.patient(ctx)
+// settled restarts the killed nodes. It waits until every worker and parameter server owns part of the job and batches
+// are being applied, and then pauses for a few seconds.
+func (m *recoveryRun) settled(ctx context.Context, prog *progress) error {
+	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
 	if err := m.fleet.startAll(ctx); err != nil {
 		return err
@@ -289,7 +289,7 @@ func (m *meter) settled(ctx context.Context, prog *progress) error {
 			return false
 		}
 		for _, role := range []string{node.RoleWorker, node.RolePS} {
-			for _, s := range m.fleet.of(role) {
+			for _, s := range m.fleet.withRole(role) {
 				if len(ownersOf(&a, s.name)) == 0 {
 					return false
 				}
@@ -305,9 +305,9 @@ func (m *meter) settled(ctx context.Context, prog *progress) error {
 	select {
 	case <-done:
 	case <-ctx.Done():
-		return fmt.Errorf("training does not go on: %w", ctx.Err())
+		return fmt.Errorf("training did not resume: %w", ctx.Err())
 	}
-	// Not always at the same moment between two cuts.
+	// Vary the pause, so that kills fall at different times between two snapshots.
 	m.waits += 1700 * time.Millisecond
 	if !retry.Sleep(ctx, 2*time.Second+m.waits%(3*time.Second)) {
 		return ctx.Err()
@@ -315,32 +315,32 @@ func (m *meter) settled(ctx context.Context, prog *progress) error {
 	return nil
 }
 
-// kill kills a role once and returns how long training stood still.
-func (m *meter) kill(ctx context.Context, prog *progress, role string, i int) (time.Duration, error) {
-	ctx, cancel := m.patient(ctx)
+// kill kills one process of a role, or all for RoleAll, and returns how long training stalled.
+func (m *recoveryRun) kill(ctx context.Context, prog *progress, role string, i int) (time.Duration, error) {
+	ctx, cancel := m.withTimeout(ctx)
 	defer cancel()
-	var victims []*seat
+	var victims []*fleetNode
 	var names []string
 	a := prog.assignment()
 	switch role {
 	case RoleAll:
-		for _, s := range m.fleet.seats {
+		for _, s := range m.fleet.nodes {
 			if s.role != node.RoleServing {
 				victims = append(victims, s)
 			}
 		}
 	case node.RoleTrainer:
-		for _, s := range m.fleet.of(role) {
+		for _, s := range m.fleet.withRole(role) {
 			if memberOf(a.Leader.ID, s.name) {
 				victims = append(victims, s)
 			}
 		}
 	default:
-		seats := m.fleet.of(role)
-		victims = append(victims, seats[i%len(seats)])
+		nodes := m.fleet.withRole(role)
+		victims = append(victims, nodes[i%len(nodes)])
 	}
 	if len(victims) == 0 {
-		return 0, fmt.Errorf("no process of role %q does anything: %w", role, tidemill.ErrNotReady)
+		return 0, fmt.Errorf("no active process has the role %q: %w", role, tidemill.ErrNotReady)
 	}
 	for _, s := range victims {
 		names = append(names, s.name)
@@ -362,18 +362,18 @@ func (m *meter) kill(ctx context.Context, prog *progress, role string, i int) (t
 	case took := <-done:
 		return took, nil
 	case <-ctx.Done():
-		return 0, fmt.Errorf("training did not go on after a %s was killed: %w", role, ctx.Err())
+		return 0, fmt.Errorf("training did not resume after a %s was killed: %w", role, ctx.Err())
 	}
 }
 
-// recoveryQuestions asks about rows that were learned.
-func recoveryQuestions(known int) questions {
-	return questions{
+// recoveryQueries returns requests for rows whose ids are in the table.
+func recoveryQueries(known int) querySpec {
+	return querySpec{
 		model: recoveryJob, columns: recoveryNames(),
 		rows: func(r *rand.Rand) arrow.RecordBatch {
 			return integers(recoveryNames(), 1+r.IntN(4), func(int) int64 { return r.Int64N(int64(known)) })
 		},
-		wrong: func(a oipclient.Answer, rows int) string {
+		check: func(a oipclient.Answer, rows int) string {
 			if len(a.Predictions) != rows {
 				return fmt.Sprintf("version %d answers %d rows with %d predictions", a.Version, rows, len(a.Predictions))
 			}

@@ -24,36 +24,38 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// pairs is how often the time with swaps is compared with as long a time without.
-const pairs = 5
+// swapPairs is the number of pairs of equally long periods, one with swaps and one without.
+const swapPairs = 5
 
-// ring is how many versions take turns: more than stay loaded, so that each is read and loaded anew.
-const ring = 6
+// ringSize is the number of versions that take turns serving. It exceeds the number that stay loaded, so each swap
+// reads and loads its version again.
+const ringSize = 6
 
-// wave is how versions come.
-type wave struct {
-	name, prefix string // of results, and of figures
+// swapPattern describes how versions differ from each other and how often they are swapped.
+type swapPattern struct {
+	name, prefix string // name is used in result names, and prefix in figure names
 	every, lasts time.Duration
-	write        func(ctx context.Context, b *blob.Bucket) error // the ring
+	write        func(ctx context.Context, b *blob.Bucket) error // writes the ringSize versions to the store
 }
 
-// waves are those of whole versions, one each cfg.Every, and of such that differ in a few rows, ten times as often.
-func (cfg *SwapConfig) waves(clicks *workload.Clicks) []wave {
-	return []wave{
+// swapPatterns returns two patterns: whole versions at the interval cfg.Every, and versions that differ in a few rows,
+// ten times as often.
+func (cfg *SwapConfig) swapPatterns(clicks *workload.Clicks) []swapPattern {
+	return []swapPattern{
 		{"whole", "", cfg.Every, cfg.Lasts, func(ctx context.Context, b *blob.Bucket) error {
-			for v := int64(1); v <= ring; v++ {
-				if err := madeUp(ctx, b, clicks, servedModel, ClicksJobConfig{}, v, cfg.Size); err != nil {
+			for v := int64(1); v <= ringSize; v++ {
+				if err := writeSynthetic(ctx, b, clicks, servedModel, ClicksJobConfig{}, v, cfg.Size); err != nil {
 					return err
 				}
 			}
 			return nil
 		}},
 		{"deltas", "delta_", cfg.Every / 10, cfg.Lasts / 2, func(ctx context.Context, b *blob.Bucket) error {
-			f, err := madeUpFiles(clicks, servedModel, ClicksJobConfig{}, 1, cfg.Size)
+			f, err := syntheticFiles(clicks, servedModel, ClicksJobConfig{}, 1, cfg.Size)
 			if err != nil {
 				return err
 			}
-			for v := int64(1); v <= ring && err == nil; v++ {
+			for v := int64(1); v <= ringSize && err == nil; v++ {
 				f := vary(f, v)
 				f.Over = v - 1
 				err = snapshot.WriteVersion(ctx, b, f)
@@ -61,7 +63,7 @@ func (cfg *SwapConfig) waves(clicks *workload.Clicks) []wave {
 			if err != nil {
 				return err
 			}
-			// The first one follows the last: it is written once more, with what differs from that.
+			// Version 1 follows the last version in the cycle, so rewrite it as a difference from that version.
 			dir, err := snapshot.VersionPrefix(servedModel, 1)
 			if err == nil {
 				err = b.Delete(ctx, dir+"manifest.json")
@@ -70,15 +72,15 @@ func (cfg *SwapConfig) waves(clicks *workload.Clicks) []wave {
 				return err
 			}
 			first := vary(f, 1)
-			first.Over = ring
+			first.Over = ringSize
 			return snapshot.WriteVersion(ctx, b, first)
 		}},
 	}
 }
 
-// large has versions of cfg.Size bytes take over while clients ask at half of what the server can answer, and
-// compares each answer with what its version gives.
-func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, clicks *workload.Clicks, w wave) error {
+// large swaps in versions of cfg.Size bytes while clients send requests at half the server's capacity. It checks each
+// answer against the expected predictions of its version.
+func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, clicks *workload.Clicks, w swapPattern) error {
 	dir, err := os.MkdirTemp(dir, "large-")
 	if err != nil {
 		return err
@@ -90,7 +92,8 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 	}
 	live := make(chan event, 1000)
 	return withNode(ctx, node.Config{
-		DataDir: dir, Roles: []string{node.RoleStream, node.RoleServing}, ServePoll: time.Hour, // hints come, as from a trainer in the process
+		// hints replace polling, as with a trainer in the same process
+		DataDir: dir, Roles: []string{node.RoleStream, node.RoleServing}, ServePoll: time.Hour,
 		Serving: serving.Events{OnLive: func(_ string, v int64, _ tidemill.Cut, at time.Time) { live <- event{v, at} }},
 	}, func(ctx context.Context, n *node.Node) error {
 		if err := w.write(ctx, n.Bucket()); err != nil {
@@ -103,7 +106,7 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 		seq := int64(0)
 		offer := func(version int64) (time.Time, error) {
 			seq++
-			if err := crown(ctx, chain, servedModel, seq, version); err != nil {
+			if err := promote(ctx, chain, servedModel, seq, version); err != nil {
 				return time.Time{}, err
 			}
 			at := time.Now()
@@ -118,7 +121,7 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 						return e.at, nil
 					}
 				case <-time.After(time.Minute):
-					return time.Time{}, over(ctx, "a version is not served")
+					return time.Time{}, ctxError(ctx, "a version is not served")
 				}
 			}
 		}
@@ -127,16 +130,16 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 			return err
 		}
 		defer conn.Close()
-		rows := questionRows(clicks, 100, 16)
+		rows := requestRows(clicks, 100, 16)
 		defer rows.Release()
 		client := oipclient.New(conn)
 		request, err := oipclient.Prepare(servedModel, "", columnsOf(rows), rows)
 		if err != nil {
 			return err
 		}
-		// What each version answers, by itself.
+		// Record each version's predictions without concurrent swaps.
 		want := map[int64][]float32{}
-		for v := int64(1); v <= ring; v++ {
+		for v := int64(1); v <= ringSize; v++ {
 			if _, err := offer(v); err != nil {
 				return err
 			}
@@ -163,7 +166,7 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 			}
 			return a.Version, nil
 		}
-		c, err := (&OverloadConfig{}).ask(ctx, one, 2*runtime.GOMAXPROCS(0), 2*time.Second, time.Minute)
+		c, err := (&OverloadConfig{}).runCallers(ctx, one, 2*runtime.GOMAXPROCS(0), 2*time.Second, time.Minute)
 		if err != nil {
 			return err
 		}
@@ -173,12 +176,12 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 		var ratios, memory []float64
 		offered, served := 0, 0
 		next := int64(1)
-		for range pairs {
-			quiet, err := paced(ctx, one, half, w.lasts/pairs)
+		for range swapPairs {
+			quiet, err := paced(ctx, one, half, w.lasts/swapPairs)
 			if err != nil {
 				return err
 			}
-			swapping, stop := context.WithTimeout(ctx, w.lasts/pairs)
+			swapping, stop := context.WithTimeout(ctx, w.lasts/swapPairs)
 			var swaps sync.WaitGroup
 			swaps.Go(func() {
 				tick := time.NewTicker(w.every)
@@ -187,7 +190,7 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 					if _, err := offer(next); err != nil {
 						return
 					}
-					offered, next = offered+1, next%ring+1
+					offered, next = offered+1, next%ringSize+1
 					select {
 					case <-tick.C:
 					case <-swapping.Done():
@@ -196,7 +199,7 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 					memory = append(memory, float64(residentBytes()))
 				}
 			})
-			busy, err := paced(ctx, one, half, w.lasts/pairs)
+			busy, err := paced(ctx, one, half, w.lasts/swapPairs)
 			stop()
 			swaps.Wait()
 			if err != nil {
@@ -205,21 +208,21 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 			ratios = append(ratios, report.Quantile(busy, 0.999)/report.Quantile(quiet, 0.999))
 			r.Add("versions="+w.name+"/when=quiet", int64(len(quiet)), merge(latencies(quiet, ""), map[string]float64{"p999-ms": 1e3 * report.Quantile(quiet, 0.999)}))
 			r.Add("versions="+w.name+"/when=swapping", int64(len(busy)), merge(latencies(busy, ""), map[string]float64{"p999-ms": 1e3 * report.Quantile(busy, 0.999)}))
-			// The last one is waited for, so that the next quiet time is one.
-			for n.Serving().Live(servedModel) != (next+ring-2)%ring+1 {
+			// Wait for the last swap, so that it does not fall into the next quiet period.
+			for n.Serving().Live(servedModel) != (next+ringSize-2)%ringSize+1 {
 				if !retry.Sleep(ctx, 10*time.Millisecond) {
 					return ctx.Err()
 				}
 			}
-			retry.Sleep(ctx, 50*time.Millisecond) // until it has been told, too
+			retry.Sleep(ctx, 50*time.Millisecond) // allow time for the OnLive event to arrive
 			for ; len(live) > 0; served++ {
 				<-live
 			}
 		}
-		// Back to the version before, which is still loaded.
+		// Measure rollbacks to the previous version, which is still loaded.
 		var back []float64
-		last := (next+ring-2)%ring + 1
-		before := (last+ring-2)%ring + 1
+		last := (next+ringSize-2)%ringSize + 1
+		before := (last+ringSize-2)%ringSize + 1
 		for i := range 21 {
 			to := []int64{before, last}[i%2]
 			from, err := offer(to)
@@ -247,15 +250,16 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 	})
 }
 
-// paced asks at a rate, not waiting for answers, and returns how many seconds each took, counted from when it was due.
-func paced(ctx context.Context, ask ask, rate float64, lasts time.Duration) ([]float64, error) {
+// paced sends requests at a fixed rate without waiting for answers. It returns the latency of each in seconds, counted
+// from its scheduled time.
+func paced(ctx context.Context, send requestFunc, rate float64, lasts time.Duration) ([]float64, error) {
 	var mu sync.Mutex
 	var took []float64
 	var g sync.WaitGroup
-	const hands = 64 // that send; a server that stalls finds them all busy, and later requests count what they waited
+	const senders = 64 // number of sending goroutines; if a stall blocks them all, later latencies include the wait
 	start := time.Now()
 	var sent atomic.Int64
-	for range hands {
+	for range senders {
 		g.Go(func() {
 			var own []float64
 			for {
@@ -264,7 +268,7 @@ func paced(ctx context.Context, ask ask, rate float64, lasts time.Duration) ([]f
 				if due.Sub(start) > lasts || !pauseUntil(ctx, due) {
 					break
 				}
-				if _, err := ask(ctx, int(i)); err == nil {
+				if _, err := send(ctx, int(i)); err == nil {
 					own = append(own, time.Since(due).Seconds())
 				}
 			}
@@ -284,7 +288,7 @@ func pauseUntil(ctx context.Context, at time.Time) bool {
 	return ctx.Err() == nil
 }
 
-// slope is how much y grows from one value to the next, by least squares.
+// slope returns the least-squares slope of y over its index.
 func slope(y []float64) float64 {
 	if len(y) < 2 {
 		return 0

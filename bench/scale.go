@@ -16,30 +16,30 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// ScaleConfig says what Scale measures. Binary and Dir are required.
+// ScaleConfig configures Scale. Binary and Dir are required.
 type ScaleConfig struct {
 	Binary string
 	Dir    string
 	Seed   uint64
-	Model  string // one of ClicksModels; default deepfm
-	Hidden []int  // widths of its layers; default 1024 and 512, which compute much more than they send
-	Batch  int    // default 8192
-	Rows   int64  // default 200,000
-	// Staleness is the job's. At 0 every run must end with the same digest.
+	Model  string // architecture, one of ClicksModels; default deepfm
+	Hidden []int  // widths of the hidden layers; default 1024 and 512, at which computation far outweighs traffic
+	Batch  int    // rows per batch; default 8192
+	Rows   int64  // rows per pass; default 200,000
+	// Staleness is the job's train.staleness. At 0 every run must end with the same digest.
 	Staleness int
-	// Workers are how many workers there are, and as many parameter servers, each a process of its
-	// own; default 1, 2, 4.
+	// Workers lists the numbers of worker processes to measure; default 1, 2, 4. Each cluster has as many parameter
+	// server processes as workers.
 	Workers []int
-	Runs    int // default 3
+	Runs    int // repetitions of each measurement; default 3
 	Events  func(Event)
 }
 
-// Scale measures training by several processes over gRPC on this machine: as many workers as
-// parameter servers beside a stream and a trainer. The first results are of one process in all roles
-// with as many slots as the machine has cores.
+// Scale measures training by several processes over gRPC on this machine. Each cluster has a stream node, a trainer,
+// and equally many workers and parameter servers. The first results are for a single process with all roles and one
+// slot per core.
 func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	if cfg.Binary == "" || cfg.Dir == "" {
-		return nil, tidemill.Invalid("a run without program or directory", "set Binary and Dir")
+		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
 	or(&cfg.Model, tidemill.DeepFM)
 	if cfg.Hidden == nil {
@@ -56,8 +56,8 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 			return nil, tidemill.Invalid("%d workers", "give 1 to 16", n)
 		}
 	}
-	// One snapshot, in the end: of those between, a slower pass would have more.
-	// Every round has a batch for each worker of the largest cluster.
+	// Take only a final snapshot, because a slower pass would take more periodic ones. Every round has a batch for each
+	// worker of the largest cluster.
 	most := slices.Max(cfg.Workers)
 	job, err := ClicksJob(ClicksJobConfig{Model: cfg.Model, Hidden: cfg.Hidden, Batch: cfg.Batch, Lanes: most, Round: most * cfg.Batch, Staleness: cfg.Staleness, Snapshots: "1h"})
 	if err != nil {
@@ -68,7 +68,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 		model += fmt.Sprintf(" with layers of %v", cfg.Hidden)
 	}
 	r := report.New("scale", fmt.Sprintf("%s over %d rows of clicks in batches of %d: one process, and workers and parameter servers as processes, all on this machine.", model, cfg.Rows, cfg.Batch))
-	say := func(name string, speed float64) {
+	logf := func(name string, speed float64) {
 		if cfg.Events != nil {
 			cfg.Events(Event{time.Since(r.Began), fmt.Sprintf("scale %s: %.0f rows/s", name, speed)})
 		}
@@ -81,7 +81,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 		r.Add("processes=one", res.Rows, map[string]float64{
 			"ns/op": 1e9 * res.Seconds / float64(res.Rows), "rows/s": res.RowsPerSecond, "cpu-ns/row": 1e9 * res.CPUSeconds / float64(res.Rows),
 		})
-		say("processes=one", res.RowsPerSecond)
+		logf("processes=one", res.RowsPerSecond)
 		for _, n := range cfg.Workers {
 			dir := filepath.Join(cfg.Dir, fmt.Sprintf("scale-%d-%d", n, run))
 			name := fmt.Sprintf("workers=%d/ps=%d", n, n)
@@ -94,13 +94,13 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 			}
 			m["of-one-process"] = m["rows/s"] / res.RowsPerSecond
 			r.Add(name, cfg.Rows, m)
-			say(name, m["rows/s"])
+			logf(name, m["rows/s"])
 			if err := os.RemoveAll(dir); err != nil {
 				return nil, err
 			}
 		}
 	}
-	p := report.Plot{Title: "Rows a second", YLabel: "rows/s", Categories: []string{"one process"}}
+	p := report.Plot{Title: "Rows per second", YLabel: "rows/s", Categories: []string{"one process"}}
 	names := []string{"processes=one"}
 	for _, n := range cfg.Workers {
 		p.Categories, names = append(p.Categories, fmt.Sprintf("%d workers, %d ps", n, n)), append(names, fmt.Sprintf("workers=%d/ps=%d", n, n))
@@ -111,12 +111,11 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	if cfg.Staleness != 0 {
 		same = fmt.Sprintf("trained each row once, at staleness %d", cfg.Staleness)
 	}
-	r.Note(fmt.Sprintf("The topic has %d partitions and the job as many lanes in every run, and %s. More processes than cores share them: this shows what going over gRPC costs, not what more machines bring. loopback-B/row is all that went over the loopback device while training, stream and leases included, and cpu-ns/row the processor time of all processes.", most, same))
+	r.Note(fmt.Sprintf("In every run the topic has %d partitions and the job has as many lanes; the runs %s. The processes share this machine's cores, so the results show the cost of gRPC, not the gain from more machines. loopback-B/row is all loopback traffic during training, including the stream and leases. cpu-ns/row is the CPU time of all processes.", most, same))
 	return r.Done(), nil
 }
 
-// fleet trains once with n workers and n parameter servers and returns what was measured,
-// and the digest that it ended with.
+// fleet runs one pass with n workers and n parameter servers. It returns the measurements and the final digest.
 func (cfg *ScaleConfig) fleet(ctx context.Context, dir string, job []byte, n, partitions int) (metrics map[string]float64, digest string, err error) {
 	f, err := newFleet(cfg.Binary, dir, cfg.Seed, map[string]int{node.RoleStream: 1, node.RoleTrainer: 1, node.RolePS: n, node.RoleWorker: n}, false)
 	if err != nil {
@@ -152,8 +151,8 @@ func (cfg *ScaleConfig) fleet(ctx context.Context, dir string, job []byte, n, pa
 	return metrics, st.Digest, f.stopAll(ctx)
 }
 
-// loopback returns how many bytes went over the loopback device so far; known is false where the
-// system does not say.
+// loopback returns the number of bytes that have passed the loopback device so far. known is false if the system does
+// not report it.
 func loopback() (n int64, known bool) {
 	data, err := os.ReadFile("/sys/class/net/lo/statistics/rx_bytes")
 	if err != nil {

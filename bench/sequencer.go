@@ -20,10 +20,10 @@ type SequencerConfig struct {
 	Seed       uint64
 	Rows       int64 // rows in the backlog; default 500,000
 	Partitions []int // numbers of partitions; default 8 and 256
-	// Writes are the numbers of rows that the producer deals to the partitions at a time; default 4,096 and 65,536.
-	// Small writes to many partitions make small messages, which cost more per row.
+	// Writes lists the numbers of rows that the producer distributes over the partitions at a time; default 4,096 and
+	// 65,536. Small writes to many partitions make small messages, which cost more per row.
 	Writes []int
-	Runs   int // default 3
+	Runs   int // repetitions of each measurement; default 3
 	Events func(Event)
 }
 
@@ -97,7 +97,7 @@ func orderClicks(ctx context.Context, stream source.Stream, rows int64) error {
 		return err
 	}
 	defer seq.Close()
-	const spanRows = 1 << 15 // as the trainer asks for
+	const spanRows = 1 << 15 // the same span size that the trainer requests
 	var ordered int64
 	for !seq.Done() {
 		next, err := seq.Next(ctx, spanRows, time.Time{})

@@ -23,29 +23,31 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 )
 
-// ServeConfig says what Serve measures. Dir is required.
+// ServeConfig configures Serve. Dir is required.
 type ServeConfig struct {
 	Dir     string
 	Seed    uint64
-	Model   string        // one of ClicksModels; default logistic
-	Rows    int64         // that the model is trained on; default 100,000
-	Batches []int         // rows of a request; default 1, 16, 256
-	Clients int           // that ask at the same time, each waiting for its answer; default twice the cores
-	Least   time.Duration // of each measurement; default 2 s
-	Runs    int           // default 3
+	Model   string        // architecture, one of ClicksModels; default logistic
+	Rows    int64         // number of rows that the model is trained on; default 100,000
+	Batches []int         // rows per request; default 1, 16, 256
+	Clients int           // number of concurrent clients, each of which waits for its answer; default twice the cores
+	Least   time.Duration // minimum duration of each measurement; default 2 s
+	Runs    int           // repetitions of each measurement; default 3
 	Events  func(Event)
 }
 
-// protocols are the ways to ask for predictions; bare is gRPC to a server that predicts nothing.
+// protocols lists the protocols for prediction requests. The additional protocol bare is gRPC to a server that computes
+// nothing.
 var protocols = []string{"grpc", "http"}
 
 const bare = "bare"
 
-// ask sends request number i and returns the version that answered, 0 where the protocol was not asked.
-type ask func(ctx context.Context, i int) (version int64, err error)
+// requestFunc sends request number i and returns the version that answered, or 0 if the client does not decode the
+// version.
+type requestFunc func(ctx context.Context, i int) (version int64, err error)
 
-// Serve measures requests a second and their latency, by protocol and by rows of a request, of a
-// model over clicks. Clients and server share the machine.
+// Serve measures the throughput and latency of prediction requests to a model over clicks, for each protocol and
+// request size. The clients and the server share the machine.
 func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 	or(&cfg.Rows, 100_000)
 	or(&cfg.Clients, 2*runtime.GOMAXPROCS(0))
@@ -89,12 +91,12 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 					if protocol == bare && batch != 1 {
 						continue
 					}
-					ask, done, err := cfg.asker(s, protocol, clicks, batch)
+					send, done, err := cfg.requester(s, protocol, clicks, batch)
 					if err != nil {
 						return err
 					}
 					name := fmt.Sprintf("protocol=%s/rows=%d", protocol, batch)
-					n, m, err := cfg.load(ctx, ask, batch)
+					n, m, err := cfg.load(ctx, send, batch)
 					done()
 					if err != nil {
 						return fmt.Errorf("%s: %w", name, err)
@@ -115,7 +117,7 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 		r.Figures = map[string]float64{"of_bare_grpc": r.Median("protocol=grpc/rows=1", "requests/s") / of}
 		r.Note("of_bare_grpc compares requests of one row with those to a server of grpc-go alone, which decodes the same message and answers with one of the same size.")
 	}
-	speed, tail := report.Plot{Title: "Rows predicted a second", YLabel: "rows/s"}, report.Plot{Title: "Latency, 99th percentile", YLabel: "ms"}
+	speed, tail := report.Plot{Title: "Rows predicted per second", YLabel: "rows/s"}, report.Plot{Title: "Latency, 99th percentile", YLabel: "ms"}
 	for _, b := range cfg.Batches {
 		speed.Categories = append(speed.Categories, fmt.Sprintf("%d rows", b))
 	}
@@ -132,8 +134,8 @@ func Serve(ctx context.Context, cfg ServeConfig) (*report.Report, error) {
 	return r.Done(), nil
 }
 
-// load asks from all clients for a while.
-func (cfg *ServeConfig) load(ctx context.Context, ask ask, batch int) (n int64, metrics map[string]float64, err error) {
+// load sends requests from all clients for at least cfg.Least, and returns their number and metrics.
+func (cfg *ServeConfig) load(ctx context.Context, send requestFunc, batch int) (n int64, metrics map[string]float64, err error) {
 	took := make([][]float64, cfg.Clients)
 	c, err := timed(func() error {
 		g, ctx := errgroup.WithContext(ctx)
@@ -142,7 +144,7 @@ func (cfg *ServeConfig) load(ctx context.Context, ask ask, batch int) (n int64, 
 			g.Go(func() error {
 				for i := client; time.Since(start) < cfg.Least || i == client; i += cfg.Clients {
 					at := time.Now()
-					if _, err := ask(ctx, i); err != nil {
+					if _, err := send(ctx, i); err != nil {
 						return err
 					}
 					took[client] = append(took[client], time.Since(at).Seconds())
@@ -163,20 +165,20 @@ func (cfg *ServeConfig) load(ctx context.Context, ask ask, batch int) (n int64, 
 	return n, merge(c.metrics(n, "requests"), latencies(all, ""), map[string]float64{"rows/s": float64(n) * float64(batch) / c.seconds}), nil
 }
 
-// prepared is how many different requests clients send in turn.
+// prepared is the number of distinct requests that the clients cycle through.
 const prepared = 32
 
-// asker connects to the node and prepares requests; done ends both.
-func (cfg *ServeConfig) asker(s *servedNode, protocol string, clicks *workload.Clicks, batch int) (a ask, done func(), err error) {
-	return cfg.askerOf(s, servedModel, protocol, clicks, batch)
+// requester connects to the node and prepares requests. Calling done closes the connections.
+func (cfg *ServeConfig) requester(s *servedNode, protocol string, clicks *workload.Clicks, batch int) (a requestFunc, done func(), err error) {
+	return cfg.requesterFor(s, servedModel, protocol, clicks, batch)
 }
 
-// askerOf is asker for another model than the one that is trained.
-func (cfg *ServeConfig) askerOf(s *servedNode, model, protocol string, clicks *workload.Clicks, batch int) (a ask, done func(), err error) {
-	// Rows that the model was not trained on.
+// requesterFor is like requester, but sends the requests to the given model.
+func (cfg *ServeConfig) requesterFor(s *servedNode, model, protocol string, clicks *workload.Clicks, batch int) (a requestFunc, done func(), err error) {
+	// Use rows that the model was not trained on.
 	var rows []arrow.RecordBatch
 	for i := range prepared {
-		rows = append(rows, questionRows(clicks, cfg.Rows+int64(1000+i*batch), batch))
+		rows = append(rows, requestRows(clicks, cfg.Rows+int64(1000+i*batch), batch))
 	}
 	release := func() {
 		for _, rec := range rows {
@@ -189,7 +191,7 @@ func (cfg *ServeConfig) askerOf(s *servedNode, model, protocol string, clicks *w
 		if protocol == bare {
 			addr = s.bare
 		}
-		return askGRPC(addr, model, rows, 1)
+		return grpcRequester(addr, model, rows, 1)
 	}
 	var bodies [][]byte
 	for _, rec := range rows {
@@ -220,8 +222,8 @@ func (cfg *ServeConfig) askerOf(s *servedNode, model, protocol string, clicks *w
 	}, transport.CloseIdleConnections, nil
 }
 
-// askGRPC sends requests for rows, which are encoded beforehand, over so many connections in turn.
-func askGRPC(addr, model string, rows []arrow.RecordBatch, conns int) (a ask, done func(), err error) {
+// grpcRequester returns a function that sends pre-encoded requests for rows, round-robin over conns connections.
+func grpcRequester(addr, model string, rows []arrow.RecordBatch, conns int) (a requestFunc, done func(), err error) {
 	var requests []*oipclient.Prepared
 	for _, rec := range rows {
 		p, err := oipclient.Prepare(model, "", columnsOf(rec), rec)
@@ -255,7 +257,7 @@ func askGRPC(addr, model string, rows []arrow.RecordBatch, conns int) (a ask, do
 	}, done, nil
 }
 
-// inferBody is a request of the Open Inference Protocol in JSON.
+// inferBody encodes rec as a JSON request of the Open Inference Protocol.
 func inferBody(rec arrow.RecordBatch) ([]byte, error) {
 	type tensor struct {
 		Name     string  `json:"name"`
@@ -276,7 +278,7 @@ func inferBody(rec arrow.RecordBatch) ([]byte, error) {
 			}
 			t.Datatype, t.Data = "BYTES", values
 		default:
-			return nil, tidemill.Invalid("column %q is %s", "a request has numbers and text", name, c.DataType())
+			return nil, tidemill.Invalid("column %q is %s", "requests support only int64 and string columns", name, c.DataType())
 		}
 		inputs = append(inputs, t)
 	}

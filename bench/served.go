@@ -21,10 +21,10 @@ import (
 	"github.com/tidemill/tidemill/trainer"
 )
 
-// servedModel is the model that a served node trains.
+// servedModel is the name of the model that a servedNode trains.
 const servedModel = "clicks"
 
-// liveEvent is a version that began to answer.
+// liveEvent records that a version or a live update began to serve.
 type liveEvent struct {
 	version int64
 	cut     tidemill.Cut
@@ -36,15 +36,16 @@ type servedNode struct {
 	n    *node.Node
 	feed *produce.Feed
 	over chan end
-	bare string // address of a server to compare with
+	bare string // address of the bare gRPC server used for comparison
 
 	mu      sync.Mutex
 	live    []liveEvent         // guarded by mu
 	decided []tidemill.Decision // guarded by mu
-	changed chan struct{}       // guarded by mu; closed and replaced when live or decided grow
+	changed chan struct{}       // closed and replaced when live or decided grows; guarded by mu
 }
 
-// withServed runs a node in all roles with a job, whose spec change may alter, until f returns.
+// withServed runs a node with all roles and one job until f returns. It calls change to adjust the job's spec before
+// submitting it.
 func withServed(ctx context.Context, dir string, clicks *workload.Clicks, partitions int, job ClicksJobConfig, change func(*tidemill.Spec), f func(ctx context.Context, s *servedNode) error) error {
 	yaml, err := ClicksJob(job)
 	if err != nil {
@@ -100,14 +101,14 @@ func (s *servedNode) note(what func()) {
 	s.changed = make(chan struct{})
 }
 
-// events returns what happened so far.
+// events returns copies of the live events and decisions recorded so far.
 func (s *servedNode) events() ([]liveEvent, []tidemill.Decision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]liveEvent(nil), s.live...), append([]tidemill.Decision(nil), s.decided...)
 }
 
-// until waits until a version that holds the rows below offset answers.
+// until waits until the serving model reflects all rows below offset.
 func (s *servedNode) until(ctx context.Context, offset int64) error {
 	for {
 		s.mu.Lock()
@@ -134,7 +135,8 @@ func (s *servedNode) fill(ctx context.Context, clicks *workload.Clicks, first, n
 	return putClicks(ctx, s.feed, clicks, first, next, n)
 }
 
-// clicksFeed creates the topic of clicks and returns a feed that deals rows to its partitions in turn. The caller closes the feed.
+// clicksFeed creates the topic of clicks and returns a feed that distributes rows round-robin over its partitions. The
+// caller closes the feed.
 func clicksFeed(ctx context.Context, n *node.Node, clicks *workload.Clicks, partitions int) (*produce.Feed, error) {
 	feed, err := produce.NewFeed(n.Stream(), produce.Config{Topic: topicName, Partitions: partitions}, "", "")
 	if err != nil {
@@ -160,9 +162,9 @@ func putClicks(ctx context.Context, feed *produce.Feed, clicks *workload.Clicks,
 	return nil
 }
 
-// questionRows is n rows of clicks as a client asks about them: without label and time, and with a
-// value where the stream has none, as a request carries no nulls.
-func questionRows(clicks *workload.Clicks, first int64, n int) arrow.RecordBatch {
+// requestRows returns n rows of clicks in the form of a prediction request, without the label and the time. Missing
+// values are filled in, because a request cannot contain nulls.
+func requestRows(clicks *workload.Clicks, first int64, n int) arrow.RecordBatch {
 	schema := clicks.Schema()
 	b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema(schema.Fields()[2:], nil))
 	defer b.Release()
@@ -179,7 +181,7 @@ func questionRows(clicks *workload.Clicks, first int64, n int) arrow.RecordBatch
 	return b.NewRecordBatch()
 }
 
-// columnsOf are the names of all columns.
+// columnsOf returns the names of rec's columns.
 func columnsOf(rec arrow.RecordBatch) []string {
 	var out []string
 	for _, f := range rec.Schema().Fields() {
@@ -188,7 +190,7 @@ func columnsOf(rec arrow.RecordBatch) []string {
 	return out
 }
 
-// replaceLines replaces whole lines of text by their beginning.
+// replaceLines replaces each line of text that starts with a key of by with that key's value.
 func replaceLines(text string, by map[string]string) string {
 	lines := strings.Split(text, "\n")
 	for i, l := range lines {

@@ -11,23 +11,23 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// bareServer answers requests for predictions without looking at them.
+// bareServer answers every prediction request with a fixed result.
 type bareServer struct {
 	pb.UnimplementedGRPCInferenceServiceServer
 }
 
-// serveBare runs a server of grpc-go alone, to compare with; stop ends it.
+// serveBare starts a plain grpc-go server as a baseline for comparison. Calling stop shuts it down.
 func serveBare() (addr string, stop func(), err error) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return "", nil, fmt.Errorf("a server to compare with: %w: %w", tidemill.ErrUnavailable, err)
+		return "", nil, fmt.Errorf("cannot start the bare gRPC server: %w: %w", tidemill.ErrUnavailable, err)
 	}
 	srv := grpc.NewServer()
 	pb.RegisterGRPCInferenceServiceServer(srv, bareServer{})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_ = srv.Serve(lis) // until it is stopped
+		_ = srv.Serve(lis) // Serve returns when the server is stopped
 	}()
 	return lis.Addr().String(), func() {
 		srv.Stop()
@@ -35,7 +35,7 @@ func serveBare() (addr string, stop func(), err error) {
 	}, nil
 }
 
-// ModelInfer answers one row.
+// ModelInfer returns a prediction of zero for one row.
 func (bareServer) ModelInfer(_ context.Context, in *pb.ModelInferRequest) (*pb.ModelInferResponse, error) {
 	return &pb.ModelInferResponse{
 		ModelName: in.GetModelName(), ModelVersion: "1",

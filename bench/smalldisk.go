@@ -20,45 +20,47 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// SmallDiskConfig says what a run of SmallDisk does. Binary and Dir are required.
+// SmallDiskConfig configures SmallDisk. Binary and Dir are required.
 type SmallDiskConfig struct {
-	Binary  string        // the program
-	Dir     string        // for data and logs; empty or new
+	Binary  string        // path of the tidemill program
+	Dir     string        // directory for data and logs; must be empty or new
 	Disk    int64         // bytes that the node may use; default 128 MiB
-	Lasts   time.Duration // of production, and longer until rows for two disks were taken; default 30 s
-	Rate    int64         // bytes of rows per second; 0: as fast as they are taken
-	Kills   int           // SIGKILLs, each when the disk is as full as it gets; default 1
-	Events  func(Event)   // called for each thing that happens, one at a time; may be nil
-	Patient time.Duration // bounds what has to happen, such as the next version; default 4 minutes
+	Lasts   time.Duration // minimum time to produce rows, extended until they amount to twice Disk; default 30 s
+	Rate    int64         // bytes of rows per second; 0 means as fast as the node accepts them
+	Kills   int           // number of SIGKILLs, each sent at peak disk use; default 1
+	Events  func(Event)   // called for each event, never concurrently; may be nil
+	Patient time.Duration // timeout for each expected step, such as the next version; default 4 minutes
 }
 
-// SmallDiskResult is what a run of SmallDisk measured.
+// SmallDiskResult holds the measurements of a run of SmallDisk.
 type SmallDiskResult struct {
 	Seconds  float64 `json:"seconds"`
 	Disk     int64   `json:"disk_bytes"`
-	Rows     int64   `json:"rows"`       // acknowledged
-	Produced int64   `json:"rows_bytes"` // of text in them
-	// Refused counts the appends that found no room within the time that produce waits; each was made again.
+	Rows     int64   `json:"rows"`       // number of acknowledged rows
+	Produced int64   `json:"rows_bytes"` // bytes of text in the acknowledged rows
+	// Refused counts the appends that found no free space within the producer's timeout. Each was retried.
 	Refused int64 `json:"refused"`
-	// Most and Last are the bytes of the data directory's files; Mean is their mean since rows for one disk were taken.
+	// Most and Last are the peak and final sizes of the data directory, in bytes. Mean is its mean size from the time
+	// at which the produced rows exceeded Disk.
 	Most      int64           `json:"used_most"`
 	Mean      int64           `json:"used_mean"`
 	Last      int64           `json:"used_last"`
 	Kills     []SmallDiskKill `json:"kills"`
 	Snapshots int64           `json:"snapshots"`
-	Versions  int             `json:"versions"` // that answered a request
+	Versions  int             `json:"versions"` // number of versions that answered a request
 	Requests  int64           `json:"requests"`
-	// The longest times without an answer, a trained row and a new version that answers, away from the kills.
+	// The longest waits for an answer, for a trained row and for a new serving version, excluding the time around
+	// kills.
 	LongestAnswer   float64  `json:"longest_answer_seconds"`
 	LongestTraining float64  `json:"longest_training_pause_seconds"`
 	LongestVersion  float64  `json:"longest_version_pause_seconds"`
-	LedgerExact     bool     `json:"ledger_exact"` // each acknowledged row counts once in the last snapshot
-	Problems        []string `json:"problems"`     // what must not happen; empty in a run that passes
+	LedgerExact     bool     `json:"ledger_exact"` // true if the last snapshot counts each acknowledged row exactly once
+	Problems        []string `json:"problems"`     // violations found; empty if the run passed
 	Dir             string   `json:"dir,omitempty"`
 }
 
-// SmallDiskKill is one kill: how full the disk was, and the time until the node was ready, trained on and answered
-// with a newer version.
+// SmallDiskKill describes one kill. It holds the disk use at that moment, and the times until the node was ready,
+// resumed training, and served a newer version.
 type SmallDiskKill struct {
 	Used    int64   `json:"used"`
 	Ready   float64 `json:"ready_seconds"`
@@ -66,46 +68,48 @@ type SmallDiskKill struct {
 	Version float64 `json:"version_seconds"`
 }
 
-// Passed reports whether nothing happened that must not.
+// Passed reports whether every row was counted exactly once and the run found no problems.
 func (r *SmallDiskResult) Passed() bool { return r.LedgerExact && len(r.Problems) == 0 }
 
-// smallDisk is one run: a node with all roles, which may be killed, and what is known of it.
+// smallDisk holds the state of one run of SmallDisk: a node with all roles, and the measurements taken from it.
 type smallDisk struct {
 	cfg    SmallDiskConfig
-	args   []string // of the node
-	server string   // for commands
+	args   []string // the node's command-line arguments
+	server string   // the node's RPC address, for commands
 	stream string
 	began  time.Time
 
 	mu       sync.Mutex
-	node     *process.Process // guarded by mu; nil while it is being started
-	http     string           // guarded by mu
-	used     int64            // guarded by mu; newest
-	examples int64            // guarded by mu; most seen
-	version  int64            // guarded by mu; newest that has answered
-	trained  time.Time        // guarded by mu; when examples last rose
-	renewed  time.Time        // guarded by mu; when version last rose
-	peak     float64          // guarded by mu; the most of used lately: it fades
-	sum, n   int64            // guarded by mu; of used, for its mean
+	node     *process.Process // the node's process, or nil during a restart; guarded by mu
+	http     string           // the node's HTTP address; guarded by mu
+	used     int64            // latest measured disk use, in bytes; guarded by mu
+	examples int64            // highest example count seen; guarded by mu
+	version  int64            // newest version that has answered; guarded by mu
+	trained  time.Time        // time at which examples last increased; guarded by mu
+	renewed  time.Time        // time at which version last increased; guarded by mu
+	peak     float64          // recent maximum of used, which decays over time; guarded by mu
+	sum, n   int64            // sum and count of the samples of used, for their mean; guarded by mu
 	res      SmallDiskResult  // guarded by mu
 }
 
 const (
-	lookEvery    = 100 * time.Millisecond // at the data directory
-	smallWait    = 200 * time.Millisecond
-	nearlyMost   = 0.98    // of the peak is the fullest moment
-	fades        = 0.99995 // what is left of a peak at the next look: a tenth is gone after some minutes
-	disksToTake  = 2       // so many of them are produced at least
-	smallDiskMin = 64 << 20
+	diskPollInterval = 100 * time.Millisecond // time between measurements of the data directory
+	smallWait        = 200 * time.Millisecond
+	nearPeak         = 0.98    // fraction of the peak at which the disk counts as fullest
+	peakDecay        = 0.99995 // factor applied to the peak at each poll; it loses a tenth in a few minutes
+	disksToTake      = 2       // minimum volume of rows to produce, in multiples of the disk size
+	smallDiskMin     = 64 << 20
 )
 
-// SmallDisk runs a node that may use little of its disk, with a topic that never ends, a job that trains it and a
-// client that asks once a second, kills the node when the disk is fullest, and checks that the disk levels off,
-// that all goes on, and that each row counts once. The error says why there is no result; a node that did wrong
-// has a result that has not Passed.
+// SmallDisk runs a node with a low disk limit, an endless topic, a job that trains on it, and a client that sends one
+// request per second. It kills the node at peak disk use. It checks that disk use levels off, that training and serving
+// continue, and that each row is counted exactly once.
+//
+// An error means that the run produced no result. If the node misbehaved, the error is nil and the result's Passed
+// method returns false.
 func SmallDisk(ctx context.Context, cfg SmallDiskConfig) (*SmallDiskResult, error) {
 	if cfg.Binary == "" || cfg.Dir == "" {
-		return nil, tidemill.Invalid("a run without program or directory", "set Binary and Dir")
+		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
 	or(&cfg.Disk, 128<<20)
 	or(&cfg.Lasts, 30*time.Second)
@@ -114,7 +118,7 @@ func SmallDisk(ctx context.Context, cfg SmallDiskConfig) (*SmallDiskResult, erro
 		return nil, tidemill.Invalid("a disk of %d bytes, %d bytes a second and %d kills", "give at least 64MiB, and no negative number", cfg.Disk, cfg.Rate, cfg.Kills)
 	}
 	s := &smallDisk{cfg: cfg, began: time.Now(), res: SmallDiskResult{Disk: cfg.Disk, Problems: []string{}, Kills: []SmallDiskKill{}, Dir: cfg.Dir}}
-	if err := s.furnish(); err != nil {
+	if err := s.prepareNode(); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -128,8 +132,8 @@ func SmallDisk(ctx context.Context, cfg SmallDiskConfig) (*SmallDiskResult, erro
 	return &s.res, nil
 }
 
-// furnish chooses the node's addresses, which stay when it is started again.
-func (s *smallDisk) furnish() error {
+// prepareNode chooses the node's addresses, which stay the same across restarts.
+func (s *smallDisk) prepareNode() error {
 	f := &fleet{}
 	defer f.release()
 	var ports [3]faultnet.Port
@@ -149,10 +153,10 @@ func (s *smallDisk) furnish() error {
 
 func (s *smallDisk) data() string { return filepath.Join(s.cfg.Dir, "data") }
 
-// grpc is where predictions are asked for.
+// grpc returns the node's address for prediction requests.
 func (s *smallDisk) grpc() string { return s.args[len(s.args)-1] }
 
-func (s *smallDisk) say(format string, args ...any) {
+func (s *smallDisk) logf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.cfg.Events != nil {
@@ -162,7 +166,7 @@ func (s *smallDisk) say(format string, args ...any) {
 
 func (s *smallDisk) problem(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	s.say("PROBLEM: %s", text)
+	s.logf("PROBLEM: %s", text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.res.Problems) < 50 {
@@ -202,7 +206,7 @@ func (s *smallDisk) start(ctx context.Context) error {
 	return nil
 }
 
-// command runs one and reads what it prints.
+// command runs a tidemill command against the node and decodes its JSON output into out, unless out is nil.
 func (s *smallDisk) command(ctx context.Context, out any, args ...string) error {
 	b, err := process.Run(ctx, s.cfg.Binary, append(args, "--server", s.server, "--json")...)
 	if err != nil || out == nil {
@@ -229,7 +233,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 	if err := s.command(up, nil, "submit", file); err != nil {
 		return err
 	}
-	questions := countsQuestions(endlessSlots)
+	questions := countsQueries(endlessSlots)
 	client, err := newLoad([]string{s.grpc()}, questions)
 	if err != nil {
 		return err
@@ -244,13 +248,13 @@ func (s *smallDisk) run(ctx context.Context) error {
 		return err
 	}
 	s.began = time.Now()
-	s.say("up: a disk of %d MiB, and rows without end", s.cfg.Disk>>20)
+	s.logf("up: a disk of %d MiB, and an endless topic", s.cfg.Disk>>20)
 
 	watching, quiet := context.WithCancel(ctx)
 	var watchers sync.WaitGroup
 	watchers.Go(func() { s.watchDisk(watching, rows) })
 	watchers.Go(func() { s.watchTraining(watching) })
-	watchers.Go(func() { s.ask(watching, client) })
+	watchers.Go(func() { s.sendRequests(watching, client) })
 	if err = s.drive(ctx, rows); err != nil {
 		halt()
 	}
@@ -260,7 +264,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 	s.res.Rows, s.res.Produced, s.res.Refused = rows.totals()
 	s.mu.Unlock()
 	if err == nil {
-		s.say("%d rows were acknowledged, %d MiB of text; %d appends were refused and made again", s.res.Rows, s.res.Produced>>20, s.res.Refused)
+		s.logf("%d rows were acknowledged, %d MiB of text; %d appends were refused and retried", s.res.Rows, s.res.Produced>>20, s.res.Refused)
 		err = s.finish(ctx)
 	}
 	quiet()
@@ -281,7 +285,7 @@ func (s *smallDisk) run(ctx context.Context) error {
 	return s.check(ctx, rows)
 }
 
-// drive lets time pass, and kills the node whenever that is due and the disk is fullest.
+// drive waits for the end of the run. Whenever a kill is due, it kills the node at the next peak of disk use.
 func (s *smallDisk) drive(ctx context.Context, rows *endless) error {
 	for kill := 1; kill <= s.cfg.Kills; kill++ {
 		due := s.began.Add(s.cfg.Lasts * time.Duration(kill) / time.Duration(s.cfg.Kills+1))
@@ -289,22 +293,22 @@ func (s *smallDisk) drive(ctx context.Context, rows *endless) error {
 			_, produced, _ := rows.totals()
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return time.Now().After(due) && produced > s.cfg.Disk && float64(s.used) >= nearlyMost*s.peak
+			return time.Now().After(due) && produced > s.cfg.Disk && float64(s.used) >= nearPeak*s.peak
 		}
-		if err := s.until(ctx, "a disk that is full", s.cfg.Lasts+s.cfg.Patient, full); err != nil {
+		if err := s.until(ctx, "the disk to fill up", s.cfg.Lasts+s.cfg.Patient, full); err != nil {
 			return err
 		}
 		if err := s.kill(ctx); err != nil {
 			return err
 		}
 	}
-	return s.until(ctx, "rows for two disks", s.cfg.Lasts+s.cfg.Patient, func() bool {
+	return s.until(ctx, "rows of twice the disk's size", s.cfg.Lasts+s.cfg.Patient, func() bool {
 		n, produced, _ := rows.totals()
-		return time.Since(s.began) >= s.cfg.Lasts && produced >= disksToTake*s.cfg.Disk || n >= countsMost
+		return time.Since(s.began) >= s.cfg.Lasts && produced >= disksToTake*s.cfg.Disk || n >= countsMaxRows
 	})
 }
 
-// until waits for a condition, for at most so long.
+// until waits until holds returns true, for at most the duration most.
 func (s *smallDisk) until(ctx context.Context, what string, most time.Duration, holds func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
@@ -312,7 +316,7 @@ func (s *smallDisk) until(ctx context.Context, what string, most time.Duration, 
 		if p, _ := s.process(); p != nil {
 			select {
 			case <-p.Done():
-				return fmt.Errorf("the node ended by itself (%w); the last it said:\n%s", p.Err(), p.Tail(20))
+				return fmt.Errorf("the node exited unexpectedly (%w); its last output:\n%s", p.Err(), p.Tail(20))
 			default:
 			}
 		}
@@ -323,7 +327,7 @@ func (s *smallDisk) until(ctx context.Context, what string, most time.Duration, 
 	return nil
 }
 
-// kill ends the node as a crash does, starts it again, and waits until it trains and answers with a newer version.
+// kill kills the node, restarts it, and waits until it trains again and serves a newer version.
 func (s *smallDisk) kill(ctx context.Context) error {
 	s.mu.Lock()
 	p, k, examples, version := s.node, SmallDiskKill{Used: s.used}, s.examples, s.version
@@ -331,7 +335,7 @@ func (s *smallDisk) kill(ctx context.Context) error {
 	s.mu.Unlock()
 	began := time.Now()
 	p.Kill()
-	s.say("killed with %.1f MiB of the disk in use", float64(k.Used)/(1<<20))
+	s.logf("killed with %.1f MiB of the disk in use", float64(k.Used)/(1<<20))
 	up, cancel := context.WithTimeout(ctx, s.cfg.Patient)
 	defer cancel()
 	if err := s.start(up); err != nil {
@@ -351,7 +355,7 @@ func (s *smallDisk) kill(ctx context.Context) error {
 		}
 		*w.took = time.Since(began).Seconds()
 	}
-	s.say("ready after %.1f s, trained on after %.1f s, answered with a newer version after %.1f s", k.Ready, k.Trained, k.Version)
+	s.logf("ready after %.1f s, resumed training after %.1f s, answered with a newer version after %.1f s", k.Ready, k.Trained, k.Version)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.res.Kills = append(s.res.Kills, k)
@@ -359,16 +363,16 @@ func (s *smallDisk) kill(ctx context.Context) error {
 	return nil
 }
 
-// watchDisk measures the files of the data directory.
+// watchDisk periodically measures the size of the data directory.
 func (s *smallDisk) watchDisk(ctx context.Context, rows *endless) {
-	said, over := time.Now(), false
-	for retry.Sleep(ctx, lookEvery) {
+	logged, over := time.Now(), false
+	for retry.Sleep(ctx, diskPollInterval) {
 		used := diskspace.Used(s.data())
 		_, produced, refused := rows.totals()
 		s.mu.Lock()
 		s.used = used
 		s.res.Most = max(s.res.Most, used)
-		s.peak = max(s.peak*fades, float64(used))
+		s.peak = max(s.peak*peakDecay, float64(used))
 		if produced > s.cfg.Disk {
 			s.sum, s.n = s.sum+used, s.n+1
 		}
@@ -378,14 +382,14 @@ func (s *smallDisk) watchDisk(ctx context.Context, rows *endless) {
 			over = true
 			s.problem("%d bytes of a disk of %d are in use", used, s.cfg.Disk)
 		}
-		if time.Since(said) > s.cfg.Lasts/20+5*time.Second {
-			said = time.Now()
-			s.say("%d MiB in use, %d MiB produced, %d refused, %d rows trained, version %d", used>>20, produced>>20, refused, examples, version)
+		if time.Since(logged) > s.cfg.Lasts/20+5*time.Second {
+			logged = time.Now()
+			s.logf("%d MiB in use, %d MiB produced, %d refused, %d rows trained, version %d", used>>20, produced>>20, refused, examples, version)
 		}
 	}
 }
 
-// watchTraining sees that training goes on.
+// watchTraining tracks the example count and records the longest pause in training.
 func (s *smallDisk) watchTraining(ctx context.Context) {
 	for retry.Sleep(ctx, smallWait) {
 		p, addr := s.process()
@@ -408,11 +412,11 @@ func (s *smallDisk) watchTraining(ctx context.Context) {
 	}
 }
 
-// ask asks for a prediction once a second. While the node is being started again nobody can answer.
-func (s *smallDisk) ask(ctx context.Context, client *load) {
+// sendRequests requests a prediction once per second. It ignores failures while the node is restarting.
+func (s *smallDisk) sendRequests(ctx context.Context, client *load) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for retry.Sleep(ctx, time.Second) {
-		rows := client.ask.rows(r)
+		rows := client.queries.rows(r)
 		for began, first := time.Now(), true; ; first = false {
 			up, _ := s.process()
 			a, err := client.try(ctx, 0, rows)
@@ -421,7 +425,7 @@ func (s *smallDisk) ask(ctx context.Context, client *load) {
 				break
 			}
 			if err == nil {
-				s.answered(a.Version, time.Since(began), client.ask.wrong(a, int(rows.NumRows())))
+				s.answered(a.Version, time.Since(began), client.queries.check(a, int(rows.NumRows())))
 				break
 			}
 			if !first && time.Since(began) > s.cfg.Patient {
@@ -450,14 +454,14 @@ func (s *smallDisk) answered(version int64, took time.Duration, wrong string) {
 	}
 }
 
-// finish lets the job train what is there, and ends it and the node.
+// finish waits until the job has trained all rows, and then ends the job and stops the node.
 func (s *smallDisk) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Patient)
 	defer cancel()
 	var st jobs.Status
 	for n := 1; st.SnapshotExamples < s.res.Rows; n++ {
 		if st.Examples >= s.res.Rows {
-			// The cadence may be one that no more rows will meet.
+			// Without new rows the next snapshot may never be due, so request a savepoint.
 			_ = s.command(ctx, nil, "job", countsJob, "savepoint", fmt.Sprintf("end-%d", n))
 		}
 		if err := s.command(ctx, &st, "job", countsJob); err != nil && ctx.Err() == nil {

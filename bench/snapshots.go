@@ -15,24 +15,24 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// SnapshotsConfig says what Snapshots measures. Dir is required, on the disk that is measured.
+// SnapshotsConfig configures Snapshots. Dir is required, and must be on the disk to be measured.
 type SnapshotsConfig struct {
 	Dir     string
 	Seed    uint64
-	Rows    int64   // of 16 floats and Adagrad's state; default 1,000,000
-	Touched float64 // share of the rows that change before an incremental one; default 0.01
-	Runs    int     // default 3
+	Rows    int64   // number of parameter rows, each with 16 floats plus Adagrad's state; default 1,000,000
+	Touched float64 // share of the rows that change before an incremental snapshot; default 0.01
+	Runs    int     // repetitions of each measurement; default 3
 	Events  func(Event)
 }
 
-// Snapshots measures full and incremental snapshots of a parameter server that is being trained
-// on, and beside each full one what the disk does with as many bytes.
+// Snapshots measures full and incremental snapshots of a parameter server during training. For comparison, it also
+// times a plain write of as many bytes as each full snapshot has.
 func Snapshots(ctx context.Context, cfg SnapshotsConfig) (*report.Report, error) {
 	or(&cfg.Rows, 1_000_000)
 	or(&cfg.Touched, 0.01)
 	cfg.Runs = orRuns(cfg.Runs)
 	if cfg.Rows < 1000 || cfg.Touched < 0 || cfg.Touched > 1 {
-		return nil, tidemill.Invalid("%d rows of which a share of %v changes", "give at least 1000, and 0 to 1", cfg.Rows, cfg.Touched)
+		return nil, tidemill.Invalid("%d rows with a changed share of %v", "give at least 1000 rows, and a share from 0 to 1", cfg.Rows, cfg.Touched)
 	}
 	const dim = 16
 	r := report.New("snapshot", fmt.Sprintf("Snapshots of %d rows of %d floats with Adagrad's state, while training goes on; dd writes and flushes as many bytes to one file.", cfg.Rows, dim))
@@ -49,7 +49,7 @@ func Snapshots(ctx context.Context, cfg SnapshotsConfig) (*report.Report, error)
 		Title: "To disk, flushed", YLabel: "MB/s", Categories: []string{"full", "incremental", "dd"},
 		Series: []report.Series{medians(r, "", []string{"kind=full", "kind=incremental", "kind=dd"}, nil, "MB/s")},
 	})
-	r.Note("stall-ms is from asking for the snapshot, everything before its cut being applied, until training may go on. peak-heap is the most heap while one is written, by the heap before.")
+	r.Note("stall-ms is the time from the snapshot request, with all rows before its cut applied, until training can continue. peak-heap is the largest heap size during a snapshot, divided by the size before it.")
 	return r.Done(), nil
 }
 
@@ -59,7 +59,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		return err
 	}
 	defer os.RemoveAll(dir)
-	const trainers = 1 // beside the one who fills
+	const trainers = 1 // number of workers that push during a snapshot
 	t, err := newPSTable(ctx, dir, dim, trainers, false)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		var stall time.Duration
 		var applied []float64
 		var written wire.Written
-		// Training goes on once the state is captured, and is watched.
+		// Training resumes once the state is captured. Measure its push latency and the heap size.
 		marked, done := make(chan struct{}), make(chan struct{})
 		var trained sync.WaitGroup
 		var touched error
@@ -151,7 +151,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 		return err
 	}
 	r.Add("kind=dd", 1, map[string]float64{"MB/s": float64(bytes) / 1e6 / c.seconds, "ns/op": 1e9 * c.seconds, "MB": float64(bytes) / 1e6})
-	// What was trained beside the full one goes into one that is not measured.
+	// Take an unmeasured snapshot to flush the rows that changed during the full one.
 	settle := number
 	number++
 	if _, err := t.snapshot(ctx, number, settle, func() {}); err != nil {
@@ -166,8 +166,7 @@ func (cfg *SnapshotsConfig) run(ctx context.Context, r *report.Report, dim, run 
 	return err
 }
 
-// writeFlushed writes n bytes to a file in pieces of a megabyte and flushes it, as dd with
-// conv=fsync does.
+// writeFlushed writes n bytes to a file in 1 MiB pieces and syncs it, like dd with conv=fsync.
 func writeFlushed(name string, n int64) error {
 	piece := make([]byte, 1<<20)
 	for i := range piece {

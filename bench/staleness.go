@@ -25,21 +25,21 @@ import (
 // mostStalenessLanes is the largest value of train.lanes.
 const mostStalenessLanes = 256
 
-// StalenessConfig says what Staleness compares.
+// StalenessConfig configures Staleness.
 type StalenessConfig struct {
-	Dir        string   // where data go; made, and left to the caller
-	Data       []string // names of the demo's streams
-	Staleness  []int    // as train.staleness
+	Dir        string   // directory for data; created if missing, and removed by the caller
+	Data       []string // names of the demo streams to train on
+	Staleness  []int    // values of train.staleness to compare
 	Partitions int      // the number of partitions and of lanes; at least 1
-	Slots      int      // batches computed at the same time; at least 1
-	Batch      int      // rows per batch; 0: the example's
-	Rows       int      // only the first so many; 0: all
-	Runs       int      // of each; at least 1
-	// Done, when given, is called with each result as it comes.
+	Slots      int      // number of batches computed concurrently; at least 1
+	Batch      int      // rows per batch; 0 uses the value in the example's job
+	Rows       int      // number of initial rows to train on; 0 means all
+	Runs       int      // repetitions of each measurement; at least 1
+	// Done, if set, is called with each result as soon as it is available.
 	Done func(StalenessResult)
 }
 
-// StalenessResult is what one staleness gave on one data set: the run of median speed.
+// StalenessResult is the result for one staleness on one data set. Its figures come from the run with the median speed.
 type StalenessResult struct {
 	Data       string `json:"data"`
 	Staleness  int    `json:"staleness"`
@@ -47,26 +47,26 @@ type StalenessResult struct {
 	Partitions int    `json:"partitions"`
 	Slots      int    `json:"slots"`
 	Runs       int    `json:"runs"`
-	// Rows is how many were trained: all, whatever the staleness.
+	// Rows is the number of rows trained. It does not depend on the staleness.
 	Rows          int64   `json:"rows"`
-	Seconds       float64 `json:"seconds"` // from submit to the end of the job
+	Seconds       float64 `json:"seconds"` // time from the submission to the end of the job
 	RowsPerSecond float64 `json:"rows_per_second"`
 	Slowest       float64 `json:"rows_per_second_slowest"`
 	Fastest       float64 `json:"rows_per_second_fastest"`
-	// Loss is progressive, over all rows; LastLoss over the last 5000 or so; PriorLoss that of
-	// knowing the labels only. LossSpread is the largest Loss of the runs minus the smallest.
+	// Loss is the progressive loss over all rows, and LastLoss over roughly the last 5000. PriorLoss is the constant
+	// baseline's loss. LossSpread is the largest Loss among the runs minus the smallest.
 	Loss       float64 `json:"loss"`
 	LossSpread float64 `json:"loss_spread"`
 	LastLoss   float64 `json:"loss_last_5000"`
 	Accuracy   float64 `json:"accuracy"`
 	PriorLoss  float64 `json:"prior_loss"`
-	// Digests is how many different ones the runs ended with.
+	// Digests is the number of distinct final digests among the runs.
 	Digests int `json:"digests"`
 }
 
-// Staleness trains the demo's streams, which are full from the start, with each staleness, in
-// one process that plays all roles, and returns a result for each. Only training is measured:
-// there is one snapshot, at the end, and no gate.
+// Staleness trains on the demo's streams with each staleness and returns a result for each. It uses one process with
+// all roles, and fills the topics before training starts. Only training is measured: there is no gate, and only a final
+// snapshot.
 func Staleness(ctx context.Context, cfg StalenessConfig) ([]StalenessResult, error) {
 	cfg.Partitions, cfg.Slots, cfg.Runs = max(1, cfg.Partitions), max(1, cfg.Slots), max(1, cfg.Runs)
 	var out []StalenessResult
@@ -83,7 +83,7 @@ func Staleness(ctx context.Context, cfg StalenessConfig) ([]StalenessResult, err
 				if err != nil {
 					return out, fmt.Errorf("%s at staleness %d: %w", w.Name, staleness, err)
 				}
-				_ = os.RemoveAll(dir) // the caller removes what is left
+				_ = os.RemoveAll(dir) // the caller removes any leftovers
 				runs = append(runs, r)
 			}
 			r := median(runs)
@@ -97,7 +97,7 @@ func Staleness(ctx context.Context, cfg StalenessConfig) ([]StalenessResult, err
 	return out, nil
 }
 
-// staleRun is one run.
+// staleRun is the outcome of one training run.
 type staleRun struct {
 	status  jobs.Status
 	batch   int
@@ -106,7 +106,7 @@ type staleRun struct {
 
 func (r *staleRun) speed() float64 { return float64(r.status.Examples) / r.seconds }
 
-// median returns the run of median speed and what the others say beside it.
+// median returns the result of the run with the median speed, together with the range of speed and loss over all runs.
 func median(runs []staleRun) StalenessResult {
 	slices.SortFunc(runs, func(a, b staleRun) int {
 		if a.speed() < b.speed() {
@@ -128,11 +128,11 @@ func median(runs []staleRun) StalenessResult {
 	}
 }
 
-// train runs one job over a full stream.
+// train runs one job over a pre-filled topic.
 func train(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out staleRun, err error) {
 	over := make(chan end, 1)
 	err = withNode(ctx, node.Config{
-		Trainer: tellEnd(over),
+		Trainer: notifyEnd(over),
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots,
 	}, func(ctx context.Context, n *node.Node) error {
 		doc, err := fill(ctx, cfg, n, w, staleness)
@@ -145,7 +145,7 @@ func train(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness
 	return out, err
 }
 
-// fill produces the rows and returns the job.
+// fill appends the workload's rows to its topic and returns the job.
 func fill(ctx context.Context, cfg *StalenessConfig, n *node.Node, w demo.Workload, staleness int) (*spec.Document, error) {
 	yaml, err := examples.FS.ReadFile(w.Job)
 	if err != nil {
@@ -175,7 +175,7 @@ func fill(ctx context.Context, cfg *StalenessConfig, n *node.Node, w demo.Worklo
 		return nil, err
 	}
 	if cfg.Rows > 0 {
-		// The rows are dealt out in turn.
+		// The rows are distributed round-robin over the partitions.
 		s.Train.End = make(tidemill.Cut, cfg.Partitions)
 		for p := range s.Train.End {
 			s.Train.End[p] = int64((min(cfg.Rows, w.Rows) + cfg.Partitions - 1 - p) / cfg.Partitions)
@@ -199,7 +199,7 @@ func exampleRows(name string) ([]byte, error) {
 	return io.ReadAll(z)
 }
 
-// end is the end of a job.
+// end records a job's change of state, normally its end.
 type end struct {
 	state, reason string
 	at            time.Time
@@ -212,12 +212,12 @@ func leader(ctx context.Context, n *node.Node) (*jobs.Service, error) {
 			return t, nil
 		}
 		if !retry.Sleep(ctx, 5*time.Millisecond) {
-			return nil, over(ctx, "no trainer leads")
+			return nil, ctxError(ctx, "waiting for a leading trainer")
 		}
 	}
 }
 
-// finish submits the job and measures until it is over.
+// finish submits the job, waits for its end, and returns its status and duration.
 func finish(ctx context.Context, n *node.Node, doc *spec.Document, over <-chan end) (staleRun, error) {
 	out := staleRun{batch: doc.Spec.Train.Batch}
 	t, err := leader(ctx, n)

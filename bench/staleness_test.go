@@ -2,7 +2,7 @@ package bench
 
 import "testing"
 
-// Every staleness trains every row once; at 0 all runs end with the same bits.
+// At every staleness, each row is trained once. At staleness 0, all runs end with identical bits.
 func TestStaleness(t *testing.T) {
 	const rows = 403
 	var seen []StalenessResult

@@ -24,16 +24,17 @@ import (
 
 // This file has the faults that an operator causes with the stream's data directory: it is copied, moved or restored.
 
-// copyStream starts a second node on a copy of the stream's directory. That node has to end by itself and say why.
-func (c *chaos) copyStream(ctx context.Context, original *seat) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyFor)
+// copyStream starts a second node on a copy of the stream's directory. That node must exit by itself and report that it
+// is a copy.
+func (c *chaos) copyStream(ctx context.Context, original *fleetNode) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyTimeout)
 	defer cancel()
-	s := &seat{name: "copy", role: node.RoleStream}
+	s := &fleetNode{name: "copy", role: node.RoleStream}
 	dir := c.fleet.dataDir(s.name)
 	if err := copyLive(dir, c.fleet.streamDir()); err != nil {
 		return fmt.Errorf("the directory of %s was not copied: %w", original.name, err)
 	}
-	if err := c.fleet.furnish(s); err != nil {
+	if err := c.fleet.prepareNode(s); err != nil {
 		return err
 	}
 	defer s.logs.Close()
@@ -45,12 +46,12 @@ func (c *chaos) copyStream(ctx context.Context, original *seat) error {
 	select {
 	case <-p.Done():
 	case <-ctx.Done():
-		return fmt.Errorf("a copy of the stream still runs after %v: %w", readyFor, tidemill.ErrConflict)
+		return fmt.Errorf("a copy of the stream still runs after %v: %w", readyTimeout, tidemill.ErrConflict)
 	}
 	if !strings.Contains(p.Tail(3), "another copy of it") {
-		return fmt.Errorf("a copy of the stream ended (%v) and did not say that it is one: %s: %w", p.Err(), p.Tail(3), tidemill.ErrConflict)
+		return fmt.Errorf("a copy of the stream exited (%v) without reporting that it is a copy: %s: %w", p.Err(), p.Tail(3), tidemill.ErrConflict)
 	}
-	c.say("      the copy was refused")
+	c.logf("      the copy was refused")
 	return os.RemoveAll(dir)
 }
 
@@ -73,22 +74,22 @@ func copyLive(to, from string) error {
 	})
 }
 
-// hitStream moves or restores the stream. The caller has taken all seats.
-func (c *chaos) hitStream(ctx context.Context, f fault, prog *progress) {
+// disruptStream moves or restores the stream. The caller must have reserved the nodes with reserveAll.
+func (c *chaos) disruptStream(ctx context.Context, f fault, prog *progress) {
 	defer func() {
-		for _, s := range c.fleet.seats {
-			c.give(s.name)
+		for _, s := range c.fleet.nodes {
+			c.release(s.name)
 		}
 	}()
 	c.count(f.role, f.kind)
-	c.say("%-5s stream, %v", f.kind, f.lasts.Round(10*time.Millisecond))
+	c.logf("%-5s stream, %v", f.kind, f.lasts.Round(10*time.Millisecond))
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Patient)
 	defer cancel()
 	var err error
 	if f.kind == faultMove {
 		err = c.moveStream(undo, f)
 	} else if _, err = c.backUp(undo); err == nil {
-		retry.Sleep(ctx, f.lasts) // what happens meanwhile is lost
+		retry.Sleep(ctx, f.lasts) // the restore loses everything written during this pause
 		_, err = c.restoreStream(undo, f.pick%2 == 0, prog)
 	}
 	if err != nil {
@@ -98,7 +99,7 @@ func (c *chaos) hitStream(ctx context.Context, f fault, prog *progress) {
 
 // moveStream kills or stops the stream's node, and starts it at other addresses.
 func (c *chaos) moveStream(ctx context.Context, f fault) error {
-	s := c.fleet.seats[0]
+	s := c.fleet.nodes[0]
 	if f.pick%2 == 0 {
 		s.kill()
 	} else if err := s.stop(ctx); err != nil {
@@ -108,10 +109,11 @@ func (c *chaos) moveStream(ctx context.Context, f fault) error {
 	return c.startStream(ctx, true)
 }
 
-// startStream starts the stream's node so that it joins the trainers, at new addresses if it has moved. It returns once a trainer
-// answers from that stream. The addresses at which this process reaches the node stay.
+// startStream starts the stream node and makes it join the trainers. If moved is true, the node advertises new
+// addresses, but this process still reaches it at the old ones. startStream returns once a trainer answers using that
+// stream.
 func (c *chaos) startStream(ctx context.Context, moved bool) error {
-	f, s := c.fleet, c.fleet.seats[0]
+	f, s := c.fleet, c.fleet.nodes[0]
 	if moved && f.net != nil {
 		rpc, err1 := f.net.Move(s.name, false, s.rpc)
 		gossip, err2 := f.net.Move(s.name, true, s.gossip)
@@ -120,10 +122,10 @@ func (c *chaos) startStream(ctx context.Context, moved bool) error {
 			return err
 		}
 		s.rpc.Outside, s.gossip.Outside, s.stream.Outside = rpc.Outside, gossip.Outside, stream.Outside
-		c.say("      the stream is at %s now", s.stream.Outside)
+		c.logf("      the stream is at %s now", s.stream.Outside)
 	}
 	var seeds []string
-	for _, t := range f.of(node.RoleTrainer) {
+	for _, t := range f.withRole(node.RoleTrainer) {
 		seeds = append(seeds, t.gossip.Outside)
 	}
 	if err := f.launch(s, "--join", strings.Join(seeds, ",")); err != nil {
@@ -136,11 +138,11 @@ func (c *chaos) startStream(ctx context.Context, moved bool) error {
 	if _, err := c.status(ctx, countsJob); err != nil {
 		return err
 	}
-	c.say("      a trainer answers %v after the stream was ready", time.Since(began).Round(10*time.Millisecond))
+	c.logf("      a trainer answers %v after the stream was ready", time.Since(began).Round(10*time.Millisecond))
 	return nil
 }
 
-// status asks how a job stands until a trainer answers.
+// status requests a job's status, retrying until a trainer answers.
 func (c *chaos) status(ctx context.Context, job string) (st jobs.Status, err error) {
 	for {
 		out, err := c.fleet.run(ctx, "job", job, "--server", c.fleet.server())
@@ -155,37 +157,38 @@ func (c *chaos) status(ctx context.Context, job string) (st jobs.Status, err err
 
 func (c *chaos) backupDir() string { return filepath.Join(c.cfg.Dir, "backup") }
 
-// backUp adds a backup to those of the run.
+// backUp takes a backup into the run's backup directory.
 func (c *chaos) backUp(ctx context.Context) (t backup.Taken, err error) {
-	out, err := c.fleet.run(ctx, "backup", c.backupDir(), "--server", c.fleet.seats[0].rpc.Inside, "--stream-url", c.fleet.streamURL())
+	out, err := c.fleet.run(ctx, "backup", c.backupDir(), "--server", c.fleet.nodes[0].rpc.Inside, "--stream-url", c.fleet.streamURL())
 	if err != nil {
 		return t, err
 	}
 	return t, json.Unmarshal(out, &t)
 }
 
-// restoreStream kills the stream's node, replaces its directory by the last backup, starts it, and produces all rows again. The other nodes
-// run on. It returns how many snapshots were restored, each with the digest of its original.
+// restoreStream kills the stream node, replaces its directory with the last backup, restarts it, and produces all rows
+// again. The other nodes keep running. It returns the number of restored snapshots, after checking that each has the
+// digest of its original.
 func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progress) (snapshots int, err error) {
 	f := c.fleet
 	defer c.load.excuse()()
-	f.seats[0].kill()
-	lost, published, err := readStore(ctx, f.storeDir(), c.ask.model)
+	f.nodes[0].kill()
+	lost, published, err := readStore(ctx, f.storeDir(), c.queries.model)
 	if err != nil {
-		return 0, fmt.Errorf("the store that is lost: %w", err)
+		return 0, fmt.Errorf("the store before the restore: %w", err)
 	}
 	c.replaced = append(c.replaced, published...)
 	if err := empty(f.streamDir()); err != nil {
 		return 0, err
 	}
-	command := []string{f.binary, "restore", c.backupDir(), "--data-dir", f.dataDir(f.seats[0].name)}
+	command := []string{f.binary, "restore", c.backupDir(), "--data-dir", f.dataDir(f.nodes[0].name)}
 	if f.disk != nil {
 		command = append(f.disk.enter(), command...)
 	}
 	if _, err := process.Run(ctx, command[0], command[1:]...); err != nil {
 		return 0, err
 	}
-	restored, _, err := readStore(ctx, f.storeDir(), c.ask.model)
+	restored, _, err := readStore(ctx, f.storeDir(), c.queries.model)
 	if err != nil {
 		return 0, fmt.Errorf("the restored store: %w", err)
 	}
@@ -194,12 +197,12 @@ func (c *chaos) restoreStream(ctx context.Context, moved bool, prog *progress) (
 			return 0, fmt.Errorf("restored snapshot %d has digest %s, and had %s: %w", n, digest, lost[n], tidemill.ErrCorrupt)
 		}
 	}
-	c.say("      %d of %d snapshots are restored, with equal digests", len(restored), len(lost))
+	c.logf("      %d of %d snapshots are restored, with equal digests", len(restored), len(lost))
 	prog.rewind()
 	if err := c.startStream(ctx, moved); err != nil {
 		return 0, err
 	}
-	// The producer has run on until now, and must not have left a gap that this one cannot fill.
+	// The old producer has kept running until now. It must not have left a gap that the new producer cannot fill.
 	if err := c.produceAgain(); err != nil {
 		return 0, err
 	}
@@ -212,17 +215,19 @@ func (c *chaos) produceAgain() error {
 	p := c.producer
 	c.busy[roleProducer] = true
 	c.mu.Unlock()
-	defer c.give(roleProducer)
+	defer c.release(roleProducer)
 	p.Kill()
 	return c.produce()
 }
 
-// agreeFor is how long replicas have to answer before they count as settled: more than a replica takes to notice a restored store.
+// agreeFor is how long the replicas must answer without errors to count as settled. It exceeds the time that a replica
+// needs to notice a restored store.
 const agreeFor = 5 * time.Second
 
-// replicasAgree waits until every replica has answered for agreeFor, and then with a version that is not newer than the store's champion.
+// replicasAgree waits until every replica has answered without errors for agreeFor, and none serves a version newer
+// than the store's champion.
 func (c *chaos) replicasAgree(ctx context.Context) error {
-	rows := c.load.ask.rows(rand.New(rand.NewPCG(0, 0)))
+	rows := c.load.queries.rows(rand.New(rand.NewPCG(0, 0)))
 	defer rows.Release()
 	for since := time.Now(); ; {
 		newest, err := int64(0), error(nil)
@@ -234,8 +239,8 @@ func (c *chaos) replicasAgree(ctx context.Context) error {
 			since = time.Now()
 		} else if time.Since(since) >= agreeFor {
 			var st jobs.Status
-			if st, err = c.status(ctx, c.ask.model); err == nil && (newest <= st.Champion || st.Constant != nil) {
-				c.say("      the replicas serve the restored store")
+			if st, err = c.status(ctx, c.queries.model); err == nil && (newest <= st.Champion || st.Constant != nil) {
+				c.logf("      the replicas serve the restored store")
 				return nil
 			}
 		}
@@ -245,8 +250,8 @@ func (c *chaos) replicasAgree(ctx context.Context) error {
 	}
 }
 
-// readStore returns the digests of the counting job's snapshots by number, and the champions of the model served, from a store that no process uses.
-// It verifies the files of the newest snapshot.
+// readStore reads a store that no process is using. It returns the digests of the counting job's snapshots by number,
+// and the champion records of the served model. It also verifies the files of the newest snapshot.
 func readStore(ctx context.Context, dir, served string) (map[int64]string, []tidemill.Champion, error) {
 	b, err := fileblob.Open(dir, fileblob.Options{})
 	if err != nil {

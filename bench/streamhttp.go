@@ -17,14 +17,14 @@ import (
 	"github.com/tidemill/tidemill/internal/topics"
 )
 
-// The load of the HTTP cases of Stream.
+// The request size and number of clients in the HTTP cases of Stream.
 const (
-	postRows    = 1000 // in a request
+	postRows    = 1000 // rows per request
 	postClients = 2
 )
 
 // posted appends rows over HTTP in each format, with an idempotency key for each request. The CPU time includes that of the clients.
-func posted(ctx context.Context, r *report.Report, n *node.Node, cfg *StreamConfig, say func(string, map[string]float64)) error {
+func posted(ctx context.Context, r *report.Report, n *node.Node, cfg *StreamConfig, logf func(string, map[string]float64)) error {
 	batches, err := cut(cfg.Source, min(cfg.Rows, 100*postRows), postRows)
 	defer func() {
 		for _, rec := range batches {
@@ -68,7 +68,7 @@ func posted(ctx context.Context, r *report.Report, n *node.Node, cfg *StreamConf
 		name, total := fmt.Sprintf("op=http/format=%s/rows=%d", f.name, postRows), totalRows(batches)
 		m := c.metrics(total, "rows")
 		r.Add(name, total, m)
-		say(name, m)
+		logf(name, m)
 	}
 	return nil
 }

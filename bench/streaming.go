@@ -26,19 +26,21 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// StreamConfig says what Stream measures. Dir is required.
+// StreamConfig configures Stream. Dir is required.
 type StreamConfig struct {
 	Dir     string
-	Source  workload.Source // where rows come from; default clicks
-	Rows    int64           // default 200,000; fewer where the source has fewer
-	Batches []int           // rows of an append and of a read; default 512, 2048
-	Runs    int             // default 3
+	Source  workload.Source // source of the rows; default clicks
+	Rows    int64           // number of rows; default 200,000, limited to the size of the source
+	Batches []int           // rows per append and per read; default 512, 2048
+	Runs    int             // repetitions of each measurement; default 3
 	Events  func(Event)
 }
 
-// Stream measures how fast rows are appended to the durable embedded stream, each append flushed,
-// directly and over HTTP, read from it into Arrow batches, read from files of both kinds, and, for clicks, transformed into
-// a model's inputs.
+// Stream measures the speed of these operations on rows:
+//   - appending them to the durable embedded stream, directly and over HTTP, with a flush after each append
+//   - reading them from the stream into Arrow batches
+//   - parsing them from CSV and Arrow files
+//   - transforming them into a model's inputs, if the source is clicks
 func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	or(&cfg.Rows, 200_000)
 	cfg.Runs = orRuns(cfg.Runs)
@@ -46,7 +48,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 		cfg.Source = &workload.Clicks{Seed: 1}
 	}
 	if len(cfg.Batches) == 0 {
-		cfg.Batches = []int{512, 2048} // 4,096 clicks exceed one append
+		cfg.Batches = []int{512, 2048} // 4,096 clicks would exceed the size limit of one append
 	}
 	if most := cfg.Source.Rows(); most > 0 {
 		cfg.Rows = min(cfg.Rows, most)
@@ -62,7 +64,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	schema := cfg.Source.Schema()
 	r := report.New("stream", fmt.Sprintf("%d rows of %d columns through the embedded stream, one partition, one core at each end.", cfg.Rows, schema.NumFields()))
 	began := time.Now()
-	say := func(name string, m map[string]float64) {
+	logf := func(name string, m map[string]float64) {
 		if cfg.Events != nil {
 			cfg.Events(Event{time.Since(began), fmt.Sprintf("stream %s: %.0f rows/s", name, m["rows/s"])})
 		}
@@ -75,7 +77,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 				if err != nil {
 					return err
 				}
-				err = streamed(ctx, r, n.Stream(), fmt.Sprint("rows", batch), rows, batch, say)
+				err = streamed(ctx, r, n.Stream(), fmt.Sprint("rows", batch), rows, batch, logf)
 				for _, rec := range rows {
 					rec.Release()
 				}
@@ -83,7 +85,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 					return err
 				}
 			}
-			return posted(ctx, r, n, &cfg, say)
+			return posted(ctx, r, n, &cfg, logf)
 		})
 		if err == nil {
 			err = os.RemoveAll(dir)
@@ -91,12 +93,12 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 		if err != nil {
 			return nil, fmt.Errorf("stream: %w", err)
 		}
-		if err := parsed(r, &cfg, say); err != nil {
+		if err := parsed(r, &cfg, logf); err != nil {
 			return nil, fmt.Errorf("stream: %w", err)
 		}
 	}
 	if clicks, ok := cfg.Source.(*workload.Clicks); ok {
-		if err := transformed(r, clicks, cfg.Rows, cfg.Runs, say); err != nil {
+		if err := transformed(r, clicks, cfg.Rows, cfg.Runs, logf); err != nil {
 			return nil, fmt.Errorf("stream: %w", err)
 		}
 	}
@@ -104,7 +106,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	return r.Done(), nil
 }
 
-// cut makes rows [0, n) in batches.
+// cut reads the rows [0, n) of src, in batches of the given size.
 func cut(src workload.Source, n int64, batch int) ([]arrow.RecordBatch, error) {
 	var out []arrow.RecordBatch
 	for first := int64(0); first < n; first += int64(batch) {
@@ -125,7 +127,7 @@ func totalRows(rows []arrow.RecordBatch) (n int64) {
 }
 
 // streamed appends rows to a new topic and reads them back.
-func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic string, rows []arrow.RecordBatch, batch int, say func(string, map[string]float64)) error {
+func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic string, rows []arrow.RecordBatch, batch int, logf func(string, map[string]float64)) error {
 	t, err := stream.Create(ctx, topic, 1, rows[0].Schema())
 	if err != nil {
 		return err
@@ -146,7 +148,7 @@ func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic
 	name := fmt.Sprintf("op=append/rows=%d", batch)
 	m := c.metrics(n, "rows")
 	r.Add(name, n, m)
-	say(name, m)
+	logf(name, m)
 	c, err = timed(func() error {
 		rd, err := t.Reader(ctx, 0, 0)
 		if err != nil {
@@ -167,12 +169,12 @@ func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic
 	name = fmt.Sprintf("op=read/rows=%d", batch)
 	m = c.metrics(n, "rows")
 	r.Add(name, n, m)
-	say(name, m)
+	logf(name, m)
 	return nil
 }
 
-// parsed reads the rows from files in memory.
-func parsed(r *report.Report, cfg *StreamConfig, say func(string, map[string]float64)) error {
+// parsed measures how fast the rows are parsed from CSV and Arrow files in memory.
+func parsed(r *report.Report, cfg *StreamConfig, logf func(string, map[string]float64)) error {
 	const batch = 4096
 	rows, err := cut(cfg.Source, min(cfg.Rows, 10*batch), batch)
 	defer func() {
@@ -214,7 +216,7 @@ func parsed(r *report.Report, cfg *StreamConfig, say func(string, map[string]flo
 		m["MB/s"] = float64(len(data)) / 1e6 / c.seconds
 		name := fmt.Sprintf("op=parse/format=%s", format)
 		r.Add(name, n, m)
-		say(name, m)
+		logf(name, m)
 	}
 	return nil
 }
@@ -254,11 +256,11 @@ func writeArrow(w io.Writer, rows []arrow.RecordBatch) error {
 	return out.Close()
 }
 
-// writeOnly hides what else a writer can do.
+// writeOnly hides all methods of a writer except Write.
 type writeOnly struct{ io.Writer }
 
-// transformed turns clicks into the inputs of the benchmark's logistic regression.
-func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, say func(string, map[string]float64)) error {
+// transformed measures how fast clicks are converted into the inputs of the benchmark's logistic regression.
+func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, logf func(string, map[string]float64)) error {
 	yaml, err := ClicksJob(ClicksJobConfig{})
 	if err != nil {
 		return err
@@ -283,7 +285,7 @@ func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, s
 	}()
 	ws := m.Plan.NewWorkspace()
 	var in engine.Inputs
-	var look []engine.Lookup
+	var lookups []engine.Lookup
 	var scratch engine.Scratch
 	count := totalRows(rows)
 	for range runs {
@@ -296,7 +298,7 @@ func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, s
 			}},
 			{"lookup", func(rec arrow.RecordBatch) error {
 				err := m.Plan.Sparse(ws, &in, rec, nil)
-				look = engine.Lookups(look, &scratch, &in, m.Engine)
+				lookups = engine.Lookups(lookups, &scratch, &in, m.Engine)
 				return err
 			}},
 		} {
@@ -314,15 +316,15 @@ func transformed(r *report.Report, clicks *workload.Clicks, n int64, runs int, s
 			name := fmt.Sprintf("op=%s/rows=%d", op.name, batch)
 			metrics := c.metrics(count, "rows")
 			r.Add(name, count, metrics)
-			say(name, metrics)
+			logf(name, metrics)
 		}
 	}
-	r.Note("op=transform makes ids, numbers and labels of rows in memory; op=lookup makes the ids and finds the distinct ones of a batch.")
+	r.Note("op=transform computes the ids, numbers and labels of rows in memory; op=lookup computes the ids and finds the distinct ones in a batch.")
 	return nil
 }
 
 func streamPlot(r *report.Report) report.Plot {
-	p := report.Plot{Title: "Rows a second", YLabel: "rows/s"}
+	p := report.Plot{Title: "Rows per second", YLabel: "rows/s"}
 	var s report.Series
 	seen := map[string]bool{}
 	for _, x := range r.Results {

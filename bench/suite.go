@@ -11,20 +11,20 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 )
 
-// cost is what something took.
+// cost is the wall time and CPU time of an operation.
 type cost struct {
 	seconds float64
-	cpu     float64 // seconds of the whole process, 0 where that is not known
+	cpu     float64 // CPU seconds of the whole process; 0 if unknown
 }
 
-// timed runs f and returns what it took.
+// timed runs f and returns its wall time and CPU time.
 func timed(f func() error) (cost, error) {
 	cpu, start := cpuSeconds(), time.Now()
 	err := f()
 	return cost{time.Since(start).Seconds(), cpuSeconds() - cpu}, err
 }
 
-// metrics are the speed of n things called unit, and what one of them cost.
+// metrics returns the throughput and the time per item, for n items. unit names the items, as in "rows".
 func (c cost) metrics(n int64, unit string) map[string]float64 {
 	m := map[string]float64{"ns/op": c.seconds * 1e9 / float64(n), unit + "/s": float64(n) / c.seconds}
 	if c.cpu > 0 {
@@ -33,7 +33,7 @@ func (c cost) metrics(n int64, unit string) map[string]float64 {
 	return m
 }
 
-// orRuns is how often something is measured.
+// orRuns returns n, or the default of 3 repetitions if n is not positive.
 func orRuns(n int) int {
 	if n < 1 {
 		return 3
@@ -41,7 +41,8 @@ func orRuns(n int) int {
 	return n
 }
 
-// latencies are the usual figures of how long requests took, in milliseconds. Of none there are none.
+// latencies returns the median, 99th percentile and maximum of took, converted from seconds to milliseconds. It returns
+// an empty map if took is empty.
 func latencies(took []float64, prefix string) map[string]float64 {
 	if len(took) == 0 {
 		return map[string]float64{}
@@ -59,8 +60,8 @@ func merge(m map[string]float64, others ...map[string]float64) map[string]float6
 	return m
 }
 
-// medians makes a series of medians of a unit, one for each name; X are the values beside them. A
-// name without a figure is left out.
+// medians returns a series with the median of the given unit for each name. x holds the corresponding X values and may
+// be nil. Names without a result are omitted.
 func medians(r *report.Report, series string, names []string, x []float64, unit string) report.Series {
 	s := report.Series{Name: series}
 	for i, n := range names {
@@ -74,8 +75,8 @@ func medians(r *report.Report, series string, names []string, x []float64, unit 
 	return s
 }
 
-// over is the error of a measurement that ctx ended, or nil.
-func over(ctx context.Context, what string) error {
+// ctxError returns ctx's error with the given description as its prefix, or nil if ctx has not ended.
+func ctxError(ctx context.Context, what string) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// checked looks for what every report has.
+// checked verifies the properties that every report must have.
 func checked(t *testing.T, r *report.Report, err error, atLeast int) {
 	t.Helper()
 	if err != nil {
@@ -68,7 +68,8 @@ func TestFreshnessTiny(t *testing.T) {
 	checked(t, r, err, 2+2*5)
 }
 
-// What answers a row is the newest version that was there, and all ways to publish begin alike.
+// Each row is served by the newest version available at its time, and all publishing variants start with the same
+// version.
 func TestSchedule(t *testing.T) {
 	cfg := FreshnessConfig{Rows: 1000 * 100, StreamRate: 1000, Intervals: []time.Duration{time.Second, 10 * time.Second}, LabelDelays: []time.Duration{0, 5 * time.Second}, KillEvery: 30 * time.Second}
 	if err := cfg.complete(); err != nil {
@@ -85,7 +86,7 @@ func TestSchedule(t *testing.T) {
 	}
 	for _, v := range variants {
 		late := delay + v.row.LabelDelay.Seconds()
-		for row := cfg.taught(); row < cfg.Rows; row += 100 {
+		for row := cfg.warmUpRows(); row < cfg.Rows; row += 100 {
 			now := float64(row) / 1000
 			knows := float64(m[v.use[v.at(row)]].Examples) / 1000
 			if knows+late > now+1e-9 {
@@ -96,9 +97,9 @@ func TestSchedule(t *testing.T) {
 				oldest -= standstill
 			}
 			if v.row.Interval == 0 {
-				oldest = float64(cfg.taught())/1000 - late - 1
+				oldest = float64(cfg.warmUpRows())/1000 - late - 1
 			} else {
-				oldest = min(oldest, max(oldest, float64(cfg.taught())/1000-late-1))
+				oldest = min(oldest, max(oldest, float64(cfg.warmUpRows())/1000-late-1))
 			}
 			if knows < oldest {
 				t.Fatalf("%s: at %v s a version of %v s answers", v.row.name(), now, knows)
@@ -112,7 +113,7 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
-// Ids come as often as Zipf's law says, whatever its exponent.
+// The frequencies of ids follow Zipf's law for every exponent.
 func TestZipf(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for _, s := range []float64{0, 0.8, 1, 1.5} {
@@ -122,7 +123,7 @@ func TestZipf(t *testing.T) {
 		for range n {
 			counts[z.rank(r)]++
 		}
-		// The continuous law gives rank k what lies between k and k+1.
+		// The continuous distribution gives rank k the probability mass between k+1 and k+2.
 		var all, first float64
 		for k := range z.n {
 			lo, hi := float64(k+1), float64(k+2)
@@ -137,7 +138,7 @@ func TestZipf(t *testing.T) {
 				first = mass
 			}
 		}
-		// Five deviations of a binomial count.
+		// Allow five standard deviations of a binomial count.
 		want := n * first / all
 		if d := math.Abs(counts[0] - want); d > 5*math.Sqrt(want) {
 			t.Errorf("exponent %v: the most frequent came %v times, want %.0f", s, counts[0], want)

@@ -16,32 +16,31 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 )
 
-// SwapConfig says what Swap measures. Dir is required.
+// SwapConfig configures Swap. Dir is required.
 type SwapConfig struct {
 	Dir   string
 	Seed  uint64
-	Lasts time.Duration // default 15 s
-	Every time.Duration // between versions; default 1 s
-	Rate  int           // rows appended a second, and trained; default 2,000
-	Asked int           // requests a second, 16 rows each; default 200
-	// Near is how close to a swap a request is that counts as one around it; default 100 ms.
+	Lasts time.Duration // duration of the measurement; default 15 s
+	Every time.Duration // time between versions; default 1 s
+	Rate  int           // rows appended and trained per second; default 2,000
+	Asked int           // requests per second, each of 16 rows; default 200
+	// Near is the maximum distance in time at which a request counts as near a swap; default 100 ms.
 	Near time.Duration
-	// Size of versions, in bytes, that take over in a second part, which lasts twice as long and compares latency with that of as
-	// long times without swaps; 0 leaves it out.
+	// Size is the size in bytes of the versions in a second phase; 0 skips that phase. The phase lasts twice as long,
+	// and compares the latency in periods with swaps to that in equally long periods without.
 	Size   int64
 	Events func(Event)
 }
 
-// asked is one request.
-type asked struct {
+// timedRequest records the start, latency and answering version of one request.
+type timedRequest struct {
 	at      time.Time
 	took    time.Duration
 	version int64
 }
 
-// Swap measures what requests feel of a version that takes over: latency around swaps and away
-// from them, while the model is trained and published again and again in the same process. A
-// request that fails ends the run.
+// Swap measures how a change of the serving version affects requests. It compares the latency near swaps with that at
+// other times, while the same process trains and publishes the model repeatedly. A failed request makes the run fail.
 func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 	or(&cfg.Lasts, 15*time.Second)
 	or(&cfg.Every, time.Second)
@@ -57,8 +56,8 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 	}
 	defer os.RemoveAll(dir)
 	clicks := &workload.Clicks{Seed: cfg.Seed}
-	r := report.New("swap", fmt.Sprintf("Requests of 16 rows, %d a second, while a version takes over about every %v; rows are trained beside at %d a second in the same process.", cfg.Asked, cfg.Every, cfg.Rate))
-	var all []asked
+	r := report.New("swap", fmt.Sprintf("Requests of 16 rows, %d per second, while a new version takes over about every %v; the same process trains %d rows per second.", cfg.Asked, cfg.Every, cfg.Rate))
+	var all []timedRequest
 	var live []liveEvent
 	var start time.Time
 	err = withServed(ctx, dir, clicks, 1, ClicksJobConfig{}, func(s *tidemill.Spec) {
@@ -71,14 +70,14 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 		if err := s.until(ctx, 1); err != nil {
 			return err
 		}
-		ask, done, err := (&ServeConfig{Rows: 20_000}).asker(s, "grpc", clicks, 16)
+		send, done, err := (&ServeConfig{Rows: 20_000}).requester(s, "grpc", clicks, 16)
 		if err != nil {
 			return err
 		}
 		defer done()
 		start = time.Now()
-		for i := range prepared { // connections are up, buffers have their size
-			if _, err := ask(ctx, i); err != nil {
+		for i := range prepared { // warm up the connections and buffers
+			if _, err := send(ctx, i); err != nil {
 				return err
 			}
 		}
@@ -91,12 +90,12 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 		var g errgroup.Group
 		g.Go(func() error { return steady(feeding, s, clicks, 20_000, cfg.Rate) })
 		g.Go(func() (err error) {
-			all, err = cfg.askAll(feeding, ctx, ask)
+			all, err = cfg.sendAll(feeding, ctx, send)
 			return err
 		})
 		err = g.Wait()
 		live, _ = s.events()
-		live = slices.CompactFunc(live, func(a, b liveEvent) bool { return a.version == b.version }) // without what was learned between
+		live = slices.CompactFunc(live, func(a, b liveEvent) bool { return a.version == b.version }) // drop the live updates between versions
 		return err
 	})
 	if err != nil {
@@ -104,7 +103,7 @@ func Swap(ctx context.Context, cfg SwapConfig) (*report.Report, error) {
 	}
 	cfg.fill(r, all, live, start)
 	if cfg.Size > 0 {
-		for _, w := range cfg.waves(clicks) {
+		for _, w := range cfg.swapPatterns(clicks) {
 			if err := cfg.large(ctx, r, dir, clicks, w); err != nil {
 				return nil, fmt.Errorf("swap: %w", err)
 			}
@@ -135,10 +134,10 @@ func steady(ctx context.Context, s *servedNode, clicks *workload.Clicks, first i
 	}
 }
 
-// askAll asks at a steady rate, not waiting for answers, until until ends.
-func (cfg *SwapConfig) askAll(until, ctx context.Context, ask ask) ([]asked, error) {
+// sendAll sends requests at a steady rate, without waiting for answers, until the context named until ends.
+func (cfg *SwapConfig) sendAll(until, ctx context.Context, send requestFunc) ([]timedRequest, error) {
 	var mu sync.Mutex
-	var out []asked
+	var out []timedRequest
 	var errs []error
 	var under sync.WaitGroup
 	tick := time.NewTicker(time.Second / time.Duration(cfg.Asked))
@@ -152,10 +151,10 @@ func (cfg *SwapConfig) askAll(until, ctx context.Context, ask ask) ([]asked, err
 		}
 		at := time.Now()
 		under.Go(func() {
-			version, err := ask(ctx, i)
+			version, err := send(ctx, i)
 			mu.Lock()
 			defer mu.Unlock()
-			out = append(out, asked{at, time.Since(at), version})
+			out = append(out, timedRequest{at, time.Since(at), version})
 			if err != nil && len(errs) < 5 {
 				errs = append(errs, err)
 			}
@@ -163,9 +162,9 @@ func (cfg *SwapConfig) askAll(until, ctx context.Context, ask ask) ([]asked, err
 	}
 }
 
-// fill fills in the report.
-func (cfg *SwapConfig) fill(r *report.Report, all []asked, live []liveEvent, start time.Time) {
-	slices.SortFunc(all, func(a, b asked) int { return a.at.Compare(b.at) })
+// fill adds the latencies near swaps and away from swaps to the report.
+func (cfg *SwapConfig) fill(r *report.Report, all []timedRequest, live []liveEvent, start time.Time) {
+	slices.SortFunc(all, func(a, b timedRequest) int { return a.at.Compare(b.at) })
 	swaps := slices.DeleteFunc(slices.Clone(live), func(e liveEvent) bool { return e.at.Before(start) })
 	var near, away []float64
 	series := report.Series{Name: "requests"}
@@ -187,6 +186,6 @@ func (cfg *SwapConfig) fill(r *report.Report, all []asked, live []liveEvent, sta
 	r.Plots = append(r.Plots, report.Plot{Title: "Latency of each request", XLabel: "seconds", YLabel: "ms", Series: []report.Series{series}})
 	r.Note(fmt.Sprintf("%d swaps, %d versions answered, no request failed. Around means within %v of a swap.", len(swaps), len(versions), cfg.Near))
 	if len(swaps) == 0 {
-		r.Note("No version took over while requests were measured; let it last longer.")
+		r.Note("No new version took over during the measurement; use a longer duration.")
 	}
 }

@@ -29,92 +29,90 @@ import (
 	"github.com/tidemill/tidemill/worker"
 )
 
-// TrainConfig says what Train trains.
+// TrainConfig configures Train.
 type TrainConfig struct {
-	// Dir keeps the stream, which is made once for each seed, drift, number of rows and of
-	// partitions, and what the runs write. It is made when missing and left to the caller; one
-	// Train at a time uses it.
+	// Dir holds the stream and the files that runs write. The stream is generated once for each combination of seed,
+	// drift, rows and partitions. Train creates Dir if it is missing, and the caller removes it. Only one Train at a
+	// time may use it.
 	Dir  string
-	Rows int64 // of the stream; at least 1
+	Rows int64 // number of rows in the stream; at least 1
 	Seed uint64
-	// Drift is workload.Clicks'.
+	// Drift is as in workload.Clicks.
 	Drift      float64
-	Partitions int // of the topic; at least 1
-	Slots      int // batches computed at the same time; at least 1
-	// Job is the job's YAML. Its model gets another name in each run, and its topic, its end
-	// and its gate are Train's own. ClicksJob makes one.
+	Partitions int // number of partitions of the topic; at least 1
+	Slots      int // number of batches computed concurrently; at least 1
+	// Job is the job's YAML, such as ClicksJob returns. Train gives the model a new name in each run, and overrides the
+	// job's topic, end and gate.
 	Job []byte
-	// File, if given, has the generated rows of Seed, as Peers writes them. Each run then appends it to an empty topic, as tidemill
-	// produce --no-check does, and that is part of the measured time. Parquet opens it if it is a Parquet file.
+	// File, if set, holds the generated rows of Seed, as Peers writes them. Each run then appends the file to an empty
+	// topic, like tidemill produce --no-check, and the measured time includes that. Parquet is the function that opens
+	// it if it is a Parquet file.
 	File    string
 	Parquet file.Opener
 	// Models are the files that the job's score columns read, by their names in the job.
 	Models map[string][]byte
-	// Snapshot is how often one is taken; 0: as the job says.
+	// Snapshot is the time between snapshots; 0 uses the job's setting.
 	Snapshot time.Duration
-	// MemoryLimit, in bytes, is what the runtime tries to stay below while the job is trained, by
-	// collecting garbage more often; 0: as it is set.
+	// MemoryLimit is the Go runtime's soft memory limit during training, in bytes; 0 keeps the current limit.
 	MemoryLimit int64
-	// Profile, when given, receives a CPU profile of the training, Memory one of what was
-	// allocated since the program began.
+	// Profile, if set, receives a CPU profile of the training. Memory, if set, receives a profile of all allocations
+	// since the program started.
 	Profile, Memory io.Writer
-	// Producing is called now and then while rows are made and appended.
+	// Producing, if set, is called periodically with the number of rows generated and appended so far.
 	Producing func(rows int64)
 }
 
-// TrainResult is one pass over the stream, from its submission to its end, by one process in all
-// roles, with the stream on disk and every snapshot written.
+// TrainResult holds the measurements of one pass over the stream, from the job's submission to its end. One process
+// runs all roles, keeps the stream on disk and writes every snapshot.
 type TrainResult struct {
 	Architecture  string  `json:"architecture"`
-	Optimizer     string  `json:"optimizer"` // of the sparse tables
+	Optimizer     string  `json:"optimizer"` // optimizer of the sparse tables
 	Batch         int     `json:"batch"`
 	Staleness     int     `json:"staleness"`
 	Partitions    int     `json:"partitions"`
 	Slots         int     `json:"slots"`
-	Profile       string  `json:"profile"` // numeric
-	Rows          int64   `json:"rows"`    // trained
+	Profile       string  `json:"profile"` // the engine's numeric profile
+	Rows          int64   `json:"rows"`    // number of rows trained
 	Seconds       float64 `json:"seconds"`
 	RowsPerSecond float64 `json:"rows_per_second"`
 	// LoadSeconds is the part of Seconds in which TrainConfig.File was read and appended.
 	LoadSeconds float64 `json:"load_seconds,omitempty"`
-	// CPUSeconds is of the whole process, in user and system mode; 0 where it is not known.
+	// CPUSeconds is the user and system time of the whole process, or 0 if it is unknown.
 	CPUSeconds       float64 `json:"cpu_seconds"`
 	CPUSecondsPerMil float64 `json:"cpu_seconds_per_million_rows"`
-	GCCPUShare       float64 `json:"gc_cpu_share"` // of CPUSeconds
-	// Gradients says where they were computed, where the job names a device.
+	GCCPUShare       float64 `json:"gc_cpu_share"` // share of CPUSeconds spent on garbage collection
+	// Gradients describes where the gradients were computed. It is set only if the job names a device.
 	Gradients string `json:"gradients,omitempty"`
 	// DeviceFailures is how many batches a GPU failed to compute.
 	DeviceFailures int64 `json:"device_failures,omitempty"`
-	// Loss is progressive, over all rows. AUC is exact, over the predictions of the last tenth of
-	// the rows, made before their labels were used; BestAUC is what the probabilities that
-	// the labels were drawn from reach there.
+	// Loss is the progressive loss over all rows. AUC is the exact AUC on the last tenth of the rows, each predicted
+	// before its label was used. BestAUC is the AUC of the true probabilities on the same rows.
 	Loss    float64 `json:"loss"`
 	AUC     float64 `json:"auc_last_tenth"`
 	BestAUC float64 `json:"best_auc_last_tenth"`
-	// PeakBytes is the most memory that the process had resident while it trained, the stream's
-	// server included; 0 where it is not known.
+	// PeakBytes is the peak resident memory during training, including the stream's server, or 0 if it is unknown.
 	PeakBytes       int64   `json:"peak_rss_bytes"`
-	MemoryLimit     int64   `json:"memory_limit_bytes"` // as in TrainConfig
+	MemoryLimit     int64   `json:"memory_limit_bytes"` // copy of TrainConfig.MemoryLimit
 	AllocsPerBatch  float64 `json:"allocations_per_batch"`
 	AllocatedPerRow float64 `json:"allocated_bytes_per_row"`
 	Snapshots       int64   `json:"snapshots"`
 	Digest          string  `json:"digest"`
 }
 
-// topicName is the topic that Train makes.
+// topicName is the name of the topic that Train creates.
 const topicName = "clicks"
 
-// appendRows is how many rows one append has.
+// appendRows is the usual number of rows per append.
 const appendRows = 2048
 
-// chunkOf is how many rows one append of a stream has: fewer where some partition had none else.
+// chunkOf returns the number of rows per append. It is less than appendRows if some partition would otherwise stay
+// empty.
 func chunkOf(rows int64, partitions int) int64 {
 	n := int64(partitions)
 	return min(appendRows, (rows+n-1)/n)
 }
 
-// Train makes the stream of clicks unless it is there already, trains a job over it once, and
-// measures that.
+// Train generates the stream of clicks unless it already exists, and measures one training pass of a job over it.
 func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	if cfg.Rows < 1 {
 		return nil, tidemill.Invalid("%d rows", "give at least 1", cfg.Rows)
@@ -128,8 +126,8 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 		return nil, err
 	}
 	if cfg.Profile != nil && model.Isolated(doc.Spec) {
-		// The signals of Go's profiler corrupt its memory; why is not known.
-		return nil, tidemill.Invalid("a CPU profile of the engine %s, whose library does not survive it", "use perf record, or profile the native engine", doc.Spec.Engine)
+		// The signals of Go's profiler corrupt the memory of the engine's library. The cause is unknown.
+		return nil, tidemill.Invalid("cannot take a CPU profile with the engine %s, because profiling crashes its library", "use perf record, or profile the native engine", doc.Spec.Engine)
 	}
 	clicks := &workload.Clicks{Seed: cfg.Seed, Drift: cfg.Drift}
 	dir := filepath.Join(cfg.Dir, fmt.Sprintf("clicks-%d-%g-%d-%d", cfg.Seed, cfg.Drift, cfg.Rows, cfg.Partitions))
@@ -150,7 +148,7 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	s.Model = fmt.Sprintf("run-%d", time.Now().UnixNano())
 	s.Stream = tidemill.StreamSpec{Topic: topicName, From: "earliest"}
 	s.Train.UntilEnd, s.Gate.Mode = true, tidemill.GateOff
-	s.Gate.Every = 24 * time.Hour // training is measured, and not the making of versions
+	s.Gate.Every = 24 * time.Hour // avoid making versions, so that only training is measured
 	if cfg.Snapshot > 0 {
 		s.Train.Snapshot = tidemill.Interval{Time: cfg.Snapshot, Keep: max(1, s.Train.Snapshot.Keep)}
 	}
@@ -164,7 +162,7 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	over := make(chan end, 1)
 	var failures atomic.Int64
 	err = withNode(ctx, node.Config{
-		Trainer: tellEnd(over),
+		Trainer: notifyEnd(over),
 		Worker:  worker.Events{Device: func(string, error) { failures.Add(1) }},
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.record,
 	}, func(ctx context.Context, n *node.Node) error {
@@ -186,15 +184,15 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	}
 	res.DeviceFailures = failures.Load()
 	res.AUC, res.BestAUC = tail.auc(clicks)
-	// The runs' snapshots; nobody reads them again.
+	// Delete the run's snapshots, which are never read again.
 	if err := emptyStore(filepath.Join(dir, "store")); err != nil {
-		return nil, fmt.Errorf("what the run wrote is left behind: %w", err)
+		return nil, fmt.Errorf("cannot delete the run's snapshots: %w", err)
 	}
 	return res, nil
 }
 
-// emptyStore removes the folders of a store, which have all that jobs wrote. The files beside them say what it is and of which
-// cluster: without them the next run would be refused the stream.
+// emptyStore removes the subdirectories of a store, which hold all job data. It keeps the top-level files, which
+// identify the store and its cluster. Without them the next run would be refused access to the stream.
 func emptyStore(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -205,8 +203,8 @@ func emptyStore(dir string) error {
 	return err
 }
 
-// tellEnd returns events that send a job's change of state to over, unless one is waiting there.
-func tellEnd(over chan<- end) trainer.Events {
+// notifyEnd returns event handlers that send a job's state changes to over. A change is dropped if the channel is full.
+func notifyEnd(over chan<- end) trainer.Events {
 	return trainer.Events{State: func(_, state, reason string) {
 		select {
 		case over <- end{state, reason, time.Now()}:
@@ -215,7 +213,7 @@ func tellEnd(over chan<- end) trainer.Events {
 	}}
 }
 
-// withNode runs a node on free loopback ports for as long as f takes.
+// withNode runs a node on free loopback ports until f returns.
 func withNode(ctx context.Context, cfg node.Config, f func(ctx context.Context, n *node.Node) error) error {
 	cfg.RPC, cfg.HTTP, cfg.Gossip, cfg.Stream = "127.0.0.1:0", "127.0.0.1:0", "-", "-"
 	if slices.Contains(cfg.Roles, node.RoleServing) {
@@ -279,7 +277,7 @@ func measure(ctx context.Context, cfg *TrainConfig, n *node.Node, doc *spec.Docu
 	}
 	if cfg.Memory != nil {
 		if err := pprof.Lookup("allocs").WriteTo(cfg.Memory, 0); err != nil {
-			return fmt.Errorf("profile of memory: %w", err)
+			return fmt.Errorf("memory profile: %w", err)
 		}
 	}
 	st := run.status
@@ -314,7 +312,7 @@ func loadFile(ctx context.Context, cfg *TrainConfig, n *node.Node) (seconds floa
 	return time.Since(begin).Seconds(), err
 }
 
-// produceClicks fills the stream in dir. What is there already is not added again.
+// produceClicks fills the stream in dir. It does not append rows that are already there.
 func produceClicks(ctx context.Context, cfg *TrainConfig, clicks *workload.Clicks, dir string) error {
 	full := filepath.Join(dir, "full")
 	if _, err := os.Stat(full); err == nil {

@@ -10,8 +10,8 @@ import (
 	outcome "github.com/tidemill/tidemill/internal/progress"
 )
 
-// Every row is trained once, a second run over the stream that is there ends with the same bits,
-// and what is said of the last tenth is of it.
+// Every row is trained once, and a second run over the existing stream ends with identical bits. The figures for the
+// last tenth refer to those rows.
 func TestTrain(t *testing.T) {
 	const rows = 3*appendRows + 77
 	job, err := ClicksJob(ClicksJobConfig{Batch: 100})

@@ -11,16 +11,16 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 )
 
-// ClicksModels are the architectures that ClicksJob knows.
+// ClicksModels returns the architectures that ClicksJob supports.
 func ClicksModels() []string { return []string{tidemill.Logistic, tidemill.DeepFM, tidemill.Auto} }
 
-// ClicksJobConfig says what ClicksJob makes; zero values are the defaults that are named.
+// ClicksJobConfig configures ClicksJob. A zero field selects the stated default.
 type ClicksJobConfig struct {
-	Engine    string // native or tensorflow; native
-	Device    string // that gradients are computed on, as device; the processor
-	Model     string // one of ClicksModels; logistic. auto has no optimizer and takes columns as they are
-	Optimizer string // of the sparse tables: ftrl or adagrad; adagrad
-	Batch     int    // rows; 1024 for logistic, 512 for deepfm, its own for auto
+	Engine    string // engine of the job, native or tensorflow; default native
+	Device    string // the job's device key, which selects where gradients are computed; default the CPU
+	Model     string // architecture, one of ClicksModels; default logistic. auto ignores Optimizer and uses untransformed columns
+	Optimizer string // optimizer of the sparse tables, ftrl or adagrad; default adagrad
+	Batch     int    // rows per batch; default 1024 for logistic, 512 for deepfm, and the job's default for auto
 	Staleness int
 	// Lanes is train.lanes; 0: the default for the topic.
 	Lanes int
@@ -30,41 +30,42 @@ type ClicksJobConfig struct {
 	FromOneRow bool
 	// PS is train.ps; 0 leaves it out.
 	PS int
-	// Buckets is how many ids each category is hashed to; 0: all 64 bits, so that no two values
-	// share a weight.
+	// Buckets is the number of ids into which each categorical column is hashed. 0 uses all 64 bits, so that no two
+	// values share a weight.
 	Buckets int
-	Hidden  []int // widths of DeepFM's layers; 256 and 128
-	// Precision of DeepFM's layers, as architecture.precision; float32.
+	Hidden  []int // widths of DeepFM's hidden layers; default 256 and 128
+	// Precision is the architecture.precision of DeepFM's layers; default float32.
 	Precision string
-	Snapshots string // train.snapshot.every; 10s
-	// Remember adds columns that remember: so many keys, for each so many windows, and in each so many counts, sums and means; nil:
-	// none.
+	Snapshots string // value of train.snapshot.every; default 10s
+	// Remember adds windowed aggregates. It has three numbers: the keys, the windows per key, and the aggregates
+	// (counts, sums and means) per window. nil adds none.
 	Remember []int
 }
 
-// remembered are the categories of workload.Clicks that have about as many values as there are cards or shops, and windows windows.
+// These are the keys, window lengths and aggregates that Remember selects from. The keys are columns of workload.Clicks
+// with about as many distinct values as there are cards or shops in real data.
 var (
-	remembered = []string{"c10", "c7", "c15", "c18", "c1"}
+	windowKeys = []string{"c10", "c7", "c15", "c18", "c1"}
 	windows    = []string{"1h", "1d", "7d", "30d"}
 	measures   = []struct{ how, column, of string }{{"count", "*", "rows"}, {"sum", "i1", "i1"}, {"mean", "i1", "i1"}, {"sum", "i2", "i2"}, {"mean", "i2", "i2"}}
 )
 
-// memory returns the columns of a job that remember, as YAML, and their names.
-func (cfg *ClicksJobConfig) memory() (yaml string, names []string, err error) {
+// windowedColumns returns the job's windowed aggregates as YAML, and their names.
+func (cfg *ClicksJobConfig) windowedColumns() (yaml string, names []string, err error) {
 	if cfg.Remember == nil {
 		return "", nil, nil
 	}
-	most := []int{len(remembered), len(windows), len(measures)}
+	most := []int{len(windowKeys), len(windows), len(measures)}
 	if len(cfg.Remember) != 3 || slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool { return cfg.Remember[i] < 1 || cfg.Remember[i] > most[i] }) {
-		return "", nil, tidemill.Invalid("no %v columns that remember",
+		return "", nil, tidemill.Invalid("invalid numbers of windowed aggregates: %v",
 			fmt.Sprintf("give up to %d keys, %d windows and %d columns of each, such as 5,4,5", most[0], most[1], most[2]), cfg.Remember)
 	}
 	var b strings.Builder
 	b.WriteString("columns:\n")
-	for _, key := range remembered[:cfg.Remember[0]] {
+	for _, key := range windowKeys[:cfg.Remember[0]] {
 		for w, within := range windows[:cfg.Remember[1]] {
 			for m := range cfg.Remember[2] {
-				what := measures[(w+m)%len(measures)] // with one column of each window the first is a count, the next a sum
+				what := measures[(w+m)%len(measures)] // rotate by window, so that even one aggregate per window gives a mix of kinds
 				name := fmt.Sprintf("%s_%s_%s_%s", key, within, what.of, what.how)
 				fmt.Fprintf(&b, "  - {name: %s, %s: %q, by: [%s], within: %s}\n", name, what.how, what.column, key, within)
 				names = append(names, name)
@@ -78,7 +79,7 @@ func (cfg *ClicksJobConfig) memory() (yaml string, names []string, err error) {
 // categories, and hyper-parameters that suit one pass.
 func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	cfg.Model = cmp.Or(cfg.Model, tidemill.Logistic)
-	memory, names, err := cfg.memory()
+	memory, names, err := cfg.windowedColumns()
 	if err != nil {
 		return nil, err
 	}
@@ -101,14 +102,14 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	cfg.Snapshots = cmp.Or(cfg.Snapshots, "10s")
 	cfg.Precision = cmp.Or(cfg.Precision, tidemill.Float32)
 	if cfg.Precision != tidemill.Float32 && (cfg.Precision != tidemill.BFloat16 && cfg.Precision != tidemill.TF32 || cfg.Model != tidemill.DeepFM) {
-		return nil, tidemill.Invalid("the precision %q of %s", "use float32, or bfloat16 or tf32 for deepfm", cfg.Precision, cfg.Model)
+		return nil, tidemill.Invalid("the precision %q is not supported for %s", "use float32, or bfloat16 or tf32 for deepfm", cfg.Precision, cfg.Model)
 	}
 	architecture := map[string]string{
 		tidemill.Logistic: "{kind: logistic}",
 		tidemill.DeepFM:   fmt.Sprintf("{kind: deepfm, dim: 16, hidden: %s, init: uniform, precision: %s}", strings.ReplaceAll(fmt.Sprint(cfg.Hidden), " ", ", "), cfg.Precision),
 	}[cfg.Model]
 	if architecture == "" {
-		return nil, tidemill.Invalid("no benchmark trains %q", "use "+strings.Join(ClicksModels(), " or "), cfg.Model)
+		return nil, tidemill.Invalid("unknown model %q", "use "+strings.Join(ClicksModels(), " or "), cfg.Model)
 	}
 	var sparse, dense string
 	switch cfg.Optimizer {
@@ -117,11 +118,11 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	case tidemill.Adagrad:
 		sparse, dense = "{adagrad: {lr: 0.1, initial: 1}}", "{adagrad: {lr: 0.05}}"
 	default:
-		return nil, tidemill.Invalid("the optimizer %q", "use ftrl or adagrad", cfg.Optimizer)
+		return nil, tidemill.Invalid("unknown optimizer %q", "use ftrl or adagrad", cfg.Optimizer)
 	}
 	if cfg.Model == tidemill.DeepFM {
-		// A first step of an id's weight by about 0.02 of its gradient: more, or an accumulator that
-		// begins smaller, fits embeddings to the one row that an id occurs in.
+		// The first step changes an id's weight by about 0.02 times its gradient. A larger rate, or a smaller initial
+		// accumulator, overfits the embeddings of ids that occur in only one row.
 		dense = "{adam: {lr: 0.0005}}"
 		if cfg.Optimizer == tidemill.Adagrad {
 			sparse = "{adagrad: {lr: 0.02, initial: 1}}"
@@ -136,10 +137,11 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	}
 	fmt.Fprintf(&b, "model: clicks\nstream: {topic: %s, from: earliest}\nlabel: {column: clicked, positive: 1}\ntime: {column: ts}\n%sfeatures:\n", topicName, memory)
 	for _, name := range names {
-		fmt.Fprintf(&b, "  - {column: %s, log1p: %t, standardize: false}\n", name, !strings.HasSuffix(name, "_mean")) // means are small
+		// means are small, so they need no logarithm
+		fmt.Fprintf(&b, "  - {column: %s, log1p: %t, standardize: false}\n", name, !strings.HasSuffix(name, "_mean"))
 	}
 	for i := range workload.Numbers {
-		// A number that is missing is one like most: its logarithm is 1+0.3·i in the middle.
+		// Replace a missing number with a typical value, whose log1p is 1+0.3·i.
 		fmt.Fprintf(&b, "  - {name: i%d, column: i%[1]d, impute: %.3g, log1p: true, standardize: false}\n", i+1, math.Exp(1+0.3*float64(i))-1)
 	}
 	hash := "{}"
@@ -150,7 +152,8 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 		fmt.Fprintf(&b, "  - {name: c%d, column: c%[1]d, hash: %s}\n", i+1, hash)
 	}
 	fmt.Fprintf(&b, "architecture: %s\noptimizer: {sparse: %s, dense: %s}\n", architecture, sparse, dense)
-	// A row counts the same in batches of any size; Adam takes gradients of any size alike.
+	// With reduction: sum, a row has the same weight at any batch size. Adam is insensitive to the scale of the
+	// gradients.
 	rounds := cfg.rounds()
 	if cfg.Round == 0 && !cfg.FromOneRow {
 		rounds += fmt.Sprintf(", first_batch: %d", cfg.Batch)
@@ -173,7 +176,8 @@ func (cfg *ClicksJobConfig) rounds() (keys string) {
 	return keys
 }
 
-// autoJob names the columns and leaves the rest to the architecture.
+// autoJob returns a job with the architecture auto. It only lists the columns, and uses the default transforms and
+// optimizer.
 func autoJob(cfg ClicksJobConfig, memory string, names []string) []byte {
 	var b strings.Builder
 	fmt.Fprintf(&b, "model: clicks\nstream: {topic: %s, from: earliest}\nlabel: {column: clicked, positive: 1}\ntime: {column: ts}\n%sfeatures:\n", topicName, memory)

@@ -9,17 +9,17 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 )
 
-// TrainsConfig says what Trains measures. Dir is required.
+// TrainsConfig configures Trains. Dir is required.
 type TrainsConfig struct {
 	Dir    string
 	Seed   uint64
-	Rows   int64 // default 1,000,000
-	Runs   int   // default 3
+	Rows   int64 // rows per pass; default 1,000,000
+	Runs   int   // repetitions of each measurement; default 3
 	Events func(Event)
 }
 
-// Trains measures Train with the jobs that matter most: logistic regression by both optimizers, and
-// DeepFM by batch.
+// Trains runs Train for the most important jobs: logistic regression with each optimizer, and DeepFM at two batch
+// sizes.
 func Trains(ctx context.Context, cfg TrainsConfig) (*report.Report, error) {
 	or(&cfg.Rows, 1_000_000)
 	cfg.Runs = orRuns(cfg.Runs)
@@ -53,7 +53,7 @@ func Trains(ctx context.Context, cfg TrainsConfig) (*report.Report, error) {
 		}
 	}
 	r.Plots = append(r.Plots,
-		report.Plot{Title: "Rows a second", YLabel: "rows/s", Categories: labels, Series: []report.Series{medians(r, "", names, nil, "rows/s")}},
+		report.Plot{Title: "Rows per second", YLabel: "rows/s", Categories: labels, Series: []report.Series{medians(r, "", names, nil, "rows/s")}},
 		report.Plot{Title: "AUC over the last tenth, predicted before learned", YLabel: "AUC", Categories: labels, Series: []report.Series{medians(r, "", names, nil, "AUC")}})
 	return r.Done(), nil
 }

@@ -15,14 +15,14 @@ type tail struct {
 	from, next int64 // the last tenth is the rows [from, next)
 
 	mu      sync.Mutex
-	applied int64     // rows so far; guarded by mu
+	applied int64     // number of rows applied so far; guarded by mu
 	scores  []float64 // guarded by mu
 	labels  []bool    // guarded by mu
 }
 
 func newTail(rows int64) *tail { return &tail{from: rows - rows/10, next: rows} }
 
-// record is a node's RecordPS.
+// record collects the predictions of applied pushes. It is used as node.Config.RecordPS.
 func (t *tail) record(_ string, _ *pscore.Event, effects []pscore.Effect) {
 	for _, e := range effects {
 		if req, ok := e.Payload.(*ps.Pushed); ok && e.Kind == pscore.Apply && req.Tag != nil {
@@ -31,7 +31,7 @@ func (t *tail) record(_ string, _ *pscore.Event, effects []pscore.Effect) {
 	}
 }
 
-// add takes the outcomes of the next rows.
+// add records the outcomes of the next applied rows.
 func (t *tail) add(rows int64, outcomes []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

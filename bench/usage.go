@@ -2,10 +2,10 @@ package bench
 
 import "runtime/metrics"
 
-// usage is what the process has used since it began.
+// usage holds the resources that this process has used since it started.
 type usage struct {
-	cpu, gc            float64 // seconds
-	mallocs, allocated uint64  // objects, bytes
+	cpu, gc            float64 // total CPU seconds, and CPU seconds of garbage collection
+	mallocs, allocated uint64  // number of objects allocated, and number of bytes allocated
 }
 
 func readUsage() usage {

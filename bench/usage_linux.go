@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// cpuSeconds is what this process has used, in user and system mode.
+// cpuSeconds returns the user and system CPU time of this process.
 func cpuSeconds() float64 { return rusageSeconds(syscall.RUSAGE_SELF) }
 
 // childSeconds is the CPU time of all child processes that have ended.
@@ -23,14 +23,14 @@ func rusageSeconds(who int) float64 {
 	return of(u.Utime) + of(u.Stime)
 }
 
-// cpuSecondsOf is what the process with that PID has used so far; 0: not known.
+// cpuSecondsOf returns the CPU time of the process with the given PID, or 0 if it is unknown.
 func cpuSecondsOf(pid int) float64 {
 	data, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
 		return 0
 	}
-	// After the name in brackets, which may hold anything, come the state, 10 other fields, and user and
-	// system time in hundredths of a second, whatever the kernel's own clock is (proc(5)).
+	// The process name in parentheses may contain any character. It is followed by the state, 10 other fields, and the
+	// user and system times. These are in hundredths of a second, regardless of the kernel's tick rate (proc(5)).
 	f := bytes.Fields(data[bytes.LastIndexByte(data, ')')+1:])
 	if len(f) < 13 {
 		return 0
@@ -56,10 +56,10 @@ func busy(pid int) bool {
 // settleTime is how long all processes must be seen idle before they count as waiting for the network.
 const settleTime = 2 * time.Millisecond
 
-// residentBytes is how much memory of the process is resident; 0: not known.
+// residentBytes returns the resident memory of this process, or 0 if it is unknown.
 func residentBytes() int64 { return residentBytesOf(os.Getpid()) }
 
-// residentBytesOf is residentBytes of the process with that PID.
+// residentBytesOf is like residentBytes, for the process with the given PID.
 func residentBytesOf(pid int) int64 {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/statm")
 	if f := bytes.Fields(b); err == nil && len(f) > 1 {
@@ -69,17 +69,17 @@ func residentBytesOf(pid int) int64 {
 	return 0
 }
 
-// resetPeak makes peakRSS begin anew. Where the system does not let it, the peak is of the
-// process's whole life.
+// resetPeak resets the peak that peakRSS reports. If the system does not allow that, the peak covers the whole life of
+// the process.
 func resetPeak() { resetPeakOf(os.Getpid()) }
 
-// resetPeakOf is resetPeak for the process with that PID.
+// resetPeakOf is like resetPeak, for the process with the given PID.
 func resetPeakOf(pid int) { _ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/clear_refs", []byte("5"), 0) }
 
-// peakRSS is the most memory that was resident, in bytes; 0: not known.
+// peakRSS returns the peak resident memory of this process in bytes, or 0 if it is unknown.
 func peakRSS() int64 { return peakRSSOf(os.Getpid()) }
 
-// peakRSSOf is peakRSS of the process with that PID.
+// peakRSSOf is like peakRSS, for the process with the given PID.
 func peakRSSOf(pid int) int64 {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 	if err != nil {

@@ -4,31 +4,32 @@ package bench
 
 import "time"
 
-// cpuSeconds is not known here.
+// cpuSeconds returns 0, because CPU time is measured only on Linux.
 func cpuSeconds() float64 { return 0 }
 
-// childSeconds is not known here.
+// childSeconds returns 0, because CPU time is measured only on Linux.
 func childSeconds() float64 { return 0 }
 
-// cpuSecondsOf is not known here.
+// cpuSecondsOf returns 0, because CPU time is measured only on Linux.
 func cpuSecondsOf(int) float64 { return 0 }
 
-// busy is not known here.
+// busy returns false, because thread states are read only on Linux.
 func busy(int) bool { return false }
 
-// settleTime is long, because silence is the only sign here that the processes are waiting for the network.
+// settleTime is long on this system, because the absence of traffic is the only sign that the processes are waiting for
+// the network.
 const settleTime = 50 * time.Millisecond
 
-// residentBytes is not known here.
+// residentBytes returns 0, because memory use is measured only on Linux.
 func residentBytes() int64 { return 0 }
 
-// residentBytesOf is not known here.
+// residentBytesOf returns 0, because memory use is measured only on Linux.
 func residentBytesOf(int) int64 { return 0 }
 
-// resetPeak does nothing here.
+// resetPeak does nothing, because memory use is measured only on Linux.
 func resetPeak() {}
 
-// peakRSS is not known here.
+// peakRSS returns 0, because memory use is measured only on Linux.
 func peakRSS() int64 { return 0 }
 
 func resetPeakOf(int) {}

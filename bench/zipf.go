@@ -7,14 +7,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// zipf draws ids of a population whose k-th most frequent member comes about as often as k^-s
-// says. It inverts the continuous distribution on [1, n+1), so a draw costs the same whatever n.
+// zipf draws from n values, of which the k-th most frequent has a probability roughly proportional to k^-s. It inverts
+// the continuous distribution on [1, n+1), so the cost of a draw does not depend on n.
 type zipf struct {
 	n uint64
 	s float64
 }
 
-// rank draws a member, 0 the most frequent. s 0 draws all alike.
+// rank draws a value and returns its rank, where 0 is the most frequent. If s is 0, the draw is uniform.
 func (z zipf) rank(r *rand.Rand) uint64 {
 	u, n := r.Float64(), float64(z.n)
 	var x float64
@@ -29,11 +29,11 @@ func (z zipf) rank(r *rand.Rand) uint64 {
 	return min(z.n-1, uint64(x)-1)
 }
 
-// id is the id of a member: spread over all 64 bits, as hashed values are.
+// id maps a rank to an id. The ids are spread over all 64 bits, like hashed values.
 func id(rank uint64) uint64 { return tidemill.Mix(rank + 1) }
 
-// distinct draws until dst is full of different ids, as a batch asks for each id once, and
-// returns how many draws that took. dst is at most a quarter of the population.
+// distinct fills dst with distinct ids, as in a pull request, and returns the number of draws needed. len(dst) must be
+// at most a quarter of z.n.
 func (z zipf) distinct(r *rand.Rand, dst []uint64, seen map[uint64]struct{}) (draws int) {
 	clear(seen)
 	for i := 0; i < len(dst); draws++ {

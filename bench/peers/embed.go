@@ -1,9 +1,8 @@
-// Package peers carries the scripts that run other systems on the benchmark's rows, and the lock
-// files of the versions that they are run with: one for each system, all into one environment.
+// Package peers embeds the scripts that run other systems on the benchmark's rows, and the lock files that pin their
+// versions. Each system has its own lock file, and all are installed into one Python environment.
 //
-// Each script runs one system once, as a process of its own, and prints one line of JSON. What they
-// have in common is in peer.py. The distributed peers run as several processes, which delayed.py describes.
-// lock.py makes the lock files.
+// Each script runs one system once, in its own process, and prints one line of JSON. Their shared code is in peer.py.
+// The distributed peers run as several processes, as delayed.py describes. lock.py generates the lock files.
 package peers
 
 import (
@@ -34,5 +33,5 @@ func Unpack(dir string) error {
 	return nil
 }
 
-// Lock returns a lock file.
+// Lock returns the contents of the named lock file.
 func Lock(name string) ([]byte, error) { return files.ReadFile(name) }

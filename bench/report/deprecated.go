@@ -7,7 +7,8 @@ import (
 	"text/tabwriter"
 )
 
-// Text writes a report for people: the median of each result, and its range if it has several values.
+// Text writes a report as a human-readable table. It shows the median of each result, and its range if it has several
+// values.
 //
 // Deprecated: Use GoLines or HTML.
 func Text(w io.Writer, r *Report) error {

@@ -1,7 +1,8 @@
-// Package report holds what a benchmark found and writes it down: as Go benchmark lines, which
-// benchstat reads, as JSON, and as one HTML page with plots that needs nothing from elsewhere.
+// Package report holds benchmark results and formats them: as Go benchmark lines for benchstat, as JSON, or as a
+// self-contained HTML page with plots.
 //
-// A [Report] is what one benchmark found in one run: [Result] lines, several of one name where a
-// thing was measured several times, and [Plot]s over them. Its law: a figure that was not
-// measured is not there; none stands for one that failed.
+// A [Report] holds the results of one run of one benchmark. It has a [Result] for each measurement, so repeated
+// measurements share a name, and [Plot]s of the results.
+//
+// Invariant: a figure that was not measured is absent. No placeholder value stands for a failed measurement.
 package report

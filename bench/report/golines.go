@@ -10,7 +10,7 @@ import (
 	"unicode"
 )
 
-// units lists the units of a result: time first, then by name.
+// units returns the units of a result: ns/op first, and the others sorted by name.
 func (x *Result) units() []string {
 	return slices.SortedFunc(maps.Keys(x.Metrics), func(a, b string) int {
 		if (a == "ns/op") != (b == "ns/op") {
@@ -23,8 +23,8 @@ func (x *Result) units() []string {
 	})
 }
 
-// GoLines writes reports in the Go benchmark format: configuration lines, then a line for each
-// result. Results without any metric have none.
+// GoLines writes reports in the Go benchmark format: configuration lines, and then one line per result. It skips
+// results without metrics.
 func GoLines(w io.Writer, reports ...*Report) error {
 	var err error
 	print := func(format string, args ...any) {
@@ -50,7 +50,7 @@ func GoLines(w io.Writer, reports ...*Report) error {
 	return err
 }
 
-// goName makes a benchmark's name of a result's: an upper-case letter first, no space.
+// goName converts a result's name to a Go benchmark name, which starts with an upper-case letter and has no spaces.
 func goName(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) {
@@ -61,7 +61,7 @@ func goName(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// plain writes a number with at least four significant digits, without an exponent.
+// plain formats a number with at least four significant digits and no exponent.
 func plain(v float64) string {
 	switch a := max(v, -v); {
 	case a == 0 || a >= 1000:

@@ -17,8 +17,8 @@ svg{width:100%;height:auto;font:11px system-ui,sans-serif;fill:#333}.grid{stroke
 .key span{display:inline-block;margin-right:1rem}.key i{display:inline-block;width:.8em;height:.8em;margin-right:.3em}
 .note{color:#555}`
 
-// HTML writes reports as one page that loads nothing from elsewhere and runs no script. Where
-// a thing was measured several times the table shows the median, and least and most.
+// HTML writes reports as one self-contained page without scripts. For repeated measurements the table shows the median,
+// with the minimum and maximum in a tooltip.
 func HTML(w io.Writer, reports ...*Report) error {
 	var b strings.Builder
 	b.WriteString("<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\"><title>Tidemill benchmarks</title><style>")

@@ -9,13 +9,13 @@ import (
 	"strings"
 )
 
-// Plot is a picture of some results. With Categories it has bars: Y of a series holds a value
-// for each. Without, it has lines over X.
+// Plot is a chart of results. If Categories is set, it is a bar chart, and each series has one Y value per category.
+// Otherwise it is a line chart over X.
 type Plot struct {
 	Title      string   `json:"title"`
 	XLabel     string   `json:"x_label,omitempty"`
 	YLabel     string   `json:"y_label"`
-	LogX       bool     `json:"log_x,omitempty"` // X is above 0
+	LogX       bool     `json:"log_x,omitempty"` // use a logarithmic X axis; all X values must be positive
 	Categories []string `json:"categories,omitempty"`
 	Series     []Series `json:"series"`
 }
@@ -29,17 +29,17 @@ type Series struct {
 }
 
 const (
-	plotWidth, plotHeight  = 720.0, 300.0
-	leftRim, rightRim      = 70.0, 16.0
-	topRim, bottomRim      = 12.0, 48.0
-	barCategoryWidth       = 0.8 // of the room for one category
-	pointRadius            = 3.0
-	labelledPointsAtMost   = 8 // of the X axis of a line plot
-	categoryTextAtMost     = 22
-	plotArea, plotAreaHigh = plotWidth - leftRim - rightRim, plotHeight - topRim - bottomRim
+	plotWidth, plotHeight   = 720.0, 300.0
+	leftMargin, rightMargin = 70.0, 16.0
+	topMargin, bottomMargin = 12.0, 48.0
+	barCategoryWidth        = 0.8 // share of a category's width that its bars fill
+	pointRadius             = 3.0
+	labelledPointsAtMost    = 8 // maximum number of labels on the X axis of a line plot
+	categoryTextAtMost      = 22
+	plotArea, plotAreaHigh  = plotWidth - leftMargin - rightMargin, plotHeight - topMargin - bottomMargin
 )
 
-// colours are distinguishable also to those who do not see red and green apart (Okabe, Ito 2008).
+// colours is a palette that readers with red-green colour blindness can also distinguish (Okabe, Ito 2008).
 var colours = []string{"#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000", "#999933"}
 
 // svg draws the plot. It returns "" when there is nothing to draw.
@@ -71,17 +71,17 @@ func (p *Plot) svg() string {
 	if highX <= lowX {
 		lowX, highX = lowX-1, highX+1
 	}
-	y := func(v float64) float64 { return topRim + plotAreaHigh*(1-(v-lowY)/(highY-lowY)) }
-	x := func(v float64) float64 { return leftRim + plotArea*(p.at(v)-lowX)/(highX-lowX) }
+	y := func(v float64) float64 { return topMargin + plotAreaHigh*(1-(v-lowY)/(highY-lowY)) }
+	x := func(v float64) float64 { return leftMargin + plotArea*(p.at(v)-lowX)/(highX-lowX) }
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg viewBox="0 0 %g %g" role="img" aria-label="%s">`, plotWidth, plotHeight, html.EscapeString(p.Title))
 	for i := 0; lowY+float64(i)*step <= highY+step/2; i++ {
 		v := lowY + float64(i)*step
-		fmt.Fprintf(&b, `<line class="grid" x1="%g" x2="%g" y1="%.1f" y2="%.1f"/>`, leftRim, plotWidth-rightRim, y(v), y(v))
-		fmt.Fprintf(&b, `<text x="%g" y="%.1f" text-anchor="end">%s</text>`, leftRim-6, y(v)+4, short(v))
+		fmt.Fprintf(&b, `<line class="grid" x1="%g" x2="%g" y1="%.1f" y2="%.1f"/>`, leftMargin, plotWidth-rightMargin, y(v), y(v))
+		fmt.Fprintf(&b, `<text x="%g" y="%.1f" text-anchor="end">%s</text>`, leftMargin-6, y(v)+4, short(v))
 	}
-	fmt.Fprintf(&b, `<text transform="translate(14 %.1f) rotate(-90)" text-anchor="middle">%s</text>`, topRim+plotAreaHigh/2, html.EscapeString(p.YLabel))
-	fmt.Fprintf(&b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, leftRim+plotArea/2, plotHeight-6, html.EscapeString(p.XLabel))
+	fmt.Fprintf(&b, `<text transform="translate(14 %.1f) rotate(-90)" text-anchor="middle">%s</text>`, topMargin+plotAreaHigh/2, html.EscapeString(p.YLabel))
+	fmt.Fprintf(&b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, leftMargin+plotArea/2, plotHeight-6, html.EscapeString(p.XLabel))
 	if len(p.Categories) > 0 {
 		p.bars(&b, y, lowY)
 	} else {
@@ -91,7 +91,7 @@ func (p *Plot) svg() string {
 	return b.String()
 }
 
-// at places a value of X on its axis.
+// at maps an X value to its linear or logarithmic axis coordinate.
 func (p *Plot) at(v float64) float64 {
 	if p.LogX {
 		return math.Log(v)
@@ -99,8 +99,8 @@ func (p *Plot) at(v float64) float64 {
 	return v
 }
 
-// floor returns where the Y axis of lines begins: at 0, unless all values lie so close to each
-// other that nothing could be seen then.
+// floor returns the lower end of a line plot's Y axis. It is normally 0, but is raised if the values are too close
+// together to be distinguished otherwise.
 func (p *Plot) floor(high float64) float64 {
 	low := high
 	for _, s := range p.Series {
@@ -115,10 +115,10 @@ func (p *Plot) floor(high float64) float64 {
 }
 
 func (p *Plot) bars(b *strings.Builder, y func(float64) float64, low float64) {
-	room := plotArea / float64(len(p.Categories))
-	width := room * barCategoryWidth / float64(max(1, len(p.Series)))
+	slot := plotArea / float64(len(p.Categories))
+	width := slot * barCategoryWidth / float64(max(1, len(p.Series)))
 	for c, name := range p.Categories {
-		left := leftRim + room*float64(c) + room*(1-barCategoryWidth)/2
+		left := leftMargin + slot*float64(c) + slot*(1-barCategoryWidth)/2
 		for i, s := range p.Series {
 			if c >= len(s.Y) {
 				continue
@@ -131,7 +131,7 @@ func (p *Plot) bars(b *strings.Builder, y func(float64) float64, low float64) {
 		if r := []rune(name); len(r) > categoryTextAtMost {
 			name = string(r[:categoryTextAtMost-1]) + "…"
 		}
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, leftRim+room*(float64(c)+0.5), plotHeight-bottomRim+16, html.EscapeString(name))
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, leftMargin+slot*(float64(c)+0.5), plotHeight-bottomMargin+16, html.EscapeString(name))
 	}
 }
 
@@ -158,11 +158,11 @@ func (p *Plot) lines(b *strings.Builder, x, y func(float64) float64) {
 	slices.Sort(marks)
 	every := (len(marks) + labelledPointsAtMost - 1) / labelledPointsAtMost
 	for i := 0; i < len(marks); i += every {
-		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, x(marks[i]), plotHeight-bottomRim+16, short(marks[i]))
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, x(marks[i]), plotHeight-bottomMargin+16, short(marks[i]))
 	}
 }
 
-// niceStep returns the least of 1, 2 and 5 times a power of ten that is at least v.
+// niceStep returns the smallest number of the form 1, 2 or 5 times a power of ten that is at least v.
 func niceStep(v float64) float64 {
 	if v <= 0 {
 		return 1
@@ -176,7 +176,7 @@ func niceStep(v float64) float64 {
 	return 10 * power
 }
 
-// short writes a number with about four digits and a unit prefix.
+// short formats a number with about four digits and a suffix of k, M or G.
 func short(v float64) string {
 	for _, u := range []struct {
 		over float64

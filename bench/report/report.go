@@ -13,17 +13,18 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Report is what one benchmark found in one run.
+// Report holds the results of one run of one benchmark.
 type Report struct {
 	Bench   string    `json:"bench"`
-	About   string    `json:"about"` // what was measured, one sentence
+	About   string    `json:"about"` // one sentence that describes the measurement
 	Machine Machine   `json:"machine"`
 	Began   time.Time `json:"began"`
-	Seconds float64   `json:"seconds"` // that the whole benchmark took
+	Seconds float64   `json:"seconds"` // duration of the whole benchmark
 	Results []Result  `json:"results"`
 	Plots   []Plot    `json:"plots,omitempty"`
-	Notes   []string  `json:"notes,omitempty"` // what a reader has to know beside the figures
-	// Figures are what the whole run comes to, by name. JSON has them beside the other members.
+	Notes   []string  `json:"notes,omitempty"` // explanations needed to interpret the figures
+	// Figures holds summary figures of the whole run, by name. In JSON they appear at the top level, next to the other
+	// fields.
 	Figures map[string]float64 `json:"-"`
 }
 
@@ -47,13 +48,13 @@ func (r *Report) MarshalJSON() ([]byte, error) {
 	return append(append(figures[:len(figures)-1], ','), data[1:]...), nil
 }
 
-// Machine is where figures come from.
+// Machine describes the machine on which the figures were measured.
 type Machine struct {
 	OS        string `json:"os"`
 	Arch      string `json:"arch"`
-	CPU       string `json:"cpu,omitempty"` // model; "" where the system does not say
+	CPU       string `json:"cpu,omitempty"` // processor model; empty if the system does not report it
 	Cores     int    `json:"cores"`
-	Level     string `json:"level"` // highest instruction level of internal/kernel
+	Level     string `json:"level"` // highest instruction level that internal/kernel supports on this machine
 	GoVersion string `json:"go"`
 }
 
@@ -62,7 +63,7 @@ func ThisMachine() Machine {
 	return Machine{OS: runtime.GOOS, Arch: runtime.GOARCH, CPU: cpuModel(), Cores: runtime.GOMAXPROCS(0), Level: kernel.Best().String(), GoVersion: runtime.Version()}
 }
 
-// cpuModel reads the processor's name where Linux tells it.
+// cpuModel returns the processor's name from /proc/cpuinfo, or "" if it is unavailable.
 func cpuModel() string {
 	f, err := os.Open("/proc/cpuinfo")
 	if err != nil {
@@ -79,19 +80,19 @@ func cpuModel() string {
 
 // Result is one measurement.
 type Result struct {
-	// Name is the benchmark's and its settings: "stream/op=read/rows=4096".
+	// Name consists of the benchmark's name and its settings, such as "stream/op=read/rows=4096".
 	Name string `json:"name"`
-	N    int64  `json:"n"` // operations that were timed, at least 1
-	// Metrics by unit: "rows/s", "ns/op". All are finite.
+	N    int64  `json:"n"` // number of timed operations; at least 1
+	// Metrics holds the measured values by unit, such as "rows/s" or "ns/op". All values are finite.
 	Metrics map[string]float64 `json:"metrics"`
 }
 
-// New begins a report.
+// New returns an empty report whose start time is now.
 func New(bench, about string) *Report {
 	return &Report{Bench: bench, About: about, Machine: ThisMachine(), Began: time.Now(), Results: []Result{}}
 }
 
-// Add appends a result. Metrics that are no finite number were not measured, and are left out.
+// Add appends a result. It omits metrics that are NaN or infinite, because those were not measured.
 func (r *Report) Add(name string, n int64, metrics map[string]float64) {
 	kept := map[string]float64{}
 	for unit, v := range metrics {
@@ -102,16 +103,16 @@ func (r *Report) Add(name string, n int64, metrics map[string]float64) {
 	r.Results = append(r.Results, Result{Name: r.Bench + "/" + name, N: max(1, n), Metrics: kept})
 }
 
-// Note appends a sentence that a reader has to know.
+// Note appends an explanation to the report's notes.
 func (r *Report) Note(s string) { r.Notes = append(r.Notes, s) }
 
-// Done notes how long the benchmark took. It returns r.
+// Done records the duration of the benchmark and returns r.
 func (r *Report) Done() *Report {
 	r.Seconds = time.Since(r.Began).Seconds()
 	return r
 }
 
-// Values returns the values of a unit in all results of a name (without the benchmark's).
+// Values returns the values of a unit in all results with the given name. The name excludes the benchmark's prefix.
 func (r *Report) Values(name, unit string) []float64 {
 	var out []float64
 	for _, x := range r.Results {
@@ -125,8 +126,8 @@ func (r *Report) Values(name, unit string) []float64 {
 // Median returns the median of Values, or NaN when there are none.
 func (r *Report) Median(name, unit string) float64 { return Median(r.Values(name, unit)) }
 
-// Median returns the middle value, the mean of both middle ones where their number is even,
-// or NaN of none. It keeps v as it is.
+// Median returns the median of v, or NaN if v is empty. For an even count it is the mean of the two middle values. It
+// does not modify v.
 func Median(v []float64) float64 {
 	if len(v) == 0 {
 		return math.NaN()
@@ -135,7 +136,8 @@ func Median(v []float64) float64 {
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }
 
-// Quantile returns the q-th quantile, q in [0, 1], by the nearest rank, or NaN of none. It keeps v.
+// Quantile returns the q-th quantile of v by the nearest-rank method, or NaN if v is empty. q must be in [0, 1]. It
+// does not modify v.
 func Quantile(v []float64, q float64) float64 {
 	if len(v) == 0 {
 		return math.NaN()

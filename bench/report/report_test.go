@@ -90,7 +90,7 @@ func TestHTMLIsOnePage(t *testing.T) {
 	if strings.Contains(page, "NaN") || strings.Contains(page, "Inf") {
 		t.Error("a number that is none was written")
 	}
-	// What is drawn is well formed.
+	// Every plot must be well-formed XML.
 	for _, svg := range regexp.MustCompile(`(?s)<svg.*?</svg>`).FindAllString(page, -1) {
 		if err := xml.Unmarshal([]byte(svg), new(struct{})); err != nil {
 			t.Errorf("%v in %s", err, svg)

@@ -6,9 +6,8 @@ import (
 	"slices"
 )
 
-// AUC is the area under the receiver operating characteristic: the probability that a
-// positive scores above a negative, ties counting half (Mann, Whitney 1947). It is NaN
-// without both.
+// AUC returns the area under the ROC curve: the probability that a positive row scores higher than a negative one, with
+// ties counting half (Mann, Whitney 1947). It returns NaN unless both classes occur.
 func AUC(scores []float64, positive []bool) float64 {
 	order := make([]int, len(scores))
 	for i := range order {

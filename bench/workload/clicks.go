@@ -14,36 +14,36 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Numbers and Categories are the columns of Clicks beside its label and time.
+// Numbers and Categories are the counts of numeric and categorical columns in Clicks, not including the label and the
+// time.
 const (
 	Numbers    = 13
 	Categories = 26
 )
 
-// cardinality of each category, as in the display advertising set that Criteo gave to Kaggle
-// in 2014.
+// cardinality is the number of distinct values of each categorical column, as in the display advertising data set that
+// Criteo gave to Kaggle in 2014.
 var cardinality = [Categories]int{
 	1460, 583, 10131227, 2202608, 305, 24, 12517, 633, 3, 93145, 5683, 8351593, 3194,
 	27, 14992, 5461306, 10, 5652, 2173, 4, 7046547, 18, 15, 286181, 105, 142572,
 }
 
-// pairs of categories that matter together beyond what each says by itself.
+// pairs lists the pairs of categorical columns that have an interaction effect.
 var pairs = [][2]int{{0, 4}, {1, 7}, {6, 8}, {10, 13}, {12, 16}, {17, 19}, {18, 21}, {14, 22}}
 
-// Clicks is a click stream in the shape of Criteo's: 13 numbers with gaps and 26 categories,
-// Zipf-distributed over up to ten million values. Whether a row was clicked is drawn from a
-// logistic model with planted effects: linear ones of every value, pairwise ones of some
-// categories, and, where Drift says so, ones that turn with time. The zero value but for its
-// seed is ready.
+// Clicks generates a click stream shaped like Criteo's. It has 13 numeric columns with missing values, and 26
+// categorical columns that are Zipf-distributed over up to ten million values. Labels are drawn from a logistic model
+// with known effects: a linear effect for every value, interactions between some columns, and, if Drift is set, effects
+// that change over time. The zero value is ready to use, with any seed.
 type Clicks struct {
 	Seed uint64
-	// Drift is the share of the linear effects, from 0 to 1, that turns once in Period rows.
+	// Drift is the share of the linear effects, from 0 to 1, that varies periodically with a cycle of Period rows.
 	Drift float64
-	// Period in rows; 0 means 1,000,000.
+	// Period is the length of a drift cycle, in rows; 0 means 1,000,000.
 	Period int64
 }
 
-// Schema is clicked (int8), ts (timestamp, one row a millisecond), i1 … i13 (int64, nullable),
+// Schema returns the columns: clicked (int8), ts (timestamp, one row per millisecond), i1 … i13 (int64, nullable), and
 // c1 … c26 (eight hexadecimal digits, nullable).
 func (c *Clicks) Schema() *arrow.Schema {
 	fields := []arrow.Field{
@@ -62,21 +62,21 @@ func (c *Clicks) Schema() *arrow.Schema {
 // Start is the time of row 0, in Unix milliseconds.
 const Start = 1_700_000_000_000
 
-// Click is one row. A number below 0 and a category of rank -1 are missing.
+// Click is one row of Clicks. A negative number or a rank of -1 marks a missing value.
 type Click struct {
 	Clicked     bool
 	Probability float64
 	Numbers     [Numbers]int64
-	// Ranks of the category's values, 0 the most frequent.
+	// Ranks holds the frequency rank of each categorical value, where 0 is the most frequent.
 	Ranks [Categories]int
 }
 
-// uniform returns the n-th number in [0, 1) of a row.
+// uniform returns the n-th pseudo-random number in [0, 1) of the row with the given key.
 func uniform(key uint64, n int) float64 {
 	return float64(tidemill.Mix(key+uint64(n)*0x9e3779b97f4a7c15)>>11) / (1 << 53)
 }
 
-// effect returns a roughly normal number with deviation 1 that belongs to a value.
+// effect returns the fixed effect of a column's value. Effects are roughly normal, with standard deviation 1.
 func (c *Clicks) effect(kind, field, rank int) float64 { return effect(c.Seed, kind, field, rank) }
 
 func effect(seed uint64, kind, field, rank int) float64 {
@@ -90,7 +90,7 @@ func effect(seed uint64, kind, field, rank int) float64 {
 const (
 	linear = iota
 	turned
-	latent // and those that follow, one for each dimension
+	latent // first latent dimension; the other dimensions use the following numbers
 )
 
 const dimensions = 3
@@ -104,7 +104,7 @@ func (c *Clicks) Row(row int64, dst *Click) {
 			dst.Numbers[i] = -1
 			continue
 		}
-		// Log-normal counts, as clicks and impressions are.
+		// The counts are log-normal, like real counts of clicks and impressions.
 		z := (uniform(key, 200+i) + uniform(key, 300+i) + uniform(key, 400+i) - 1.5) * 2
 		dst.Numbers[i] = int64(kernel.Exp(1 + 0.3*float64(i) + z))
 		score += 0.16 * z * c.effect(linear, 1000+i, 0)
@@ -142,7 +142,7 @@ func (c *Clicks) Row(row int64, dst *Click) {
 	dst.Clicked = uniform(key, 999) < dst.Probability
 }
 
-// Value returns the text of a category's value of a rank.
+// Value returns the text of the value with the given rank in a categorical column.
 func (c *Clicks) Value(category, rank int) string {
 	var b [8]byte
 	c.value(&b, category, rank)
@@ -190,14 +190,13 @@ func (c *Clicks) Batch(first int64, n int) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// Rows is 0: there is no end.
+// Rows returns 0, because the stream is endless.
 func (c *Clicks) Rows() int64 { return 0 }
 
-// Read is Batch.
+// Read implements Source by calling Batch.
 func (c *Clicks) Read(first int64, n int) (arrow.RecordBatch, error) { return c.Batch(first, n), nil }
 
-// BestAUC is the area under the curve that the true probabilities reach over rows
-// [first, first+n).
+// BestAUC returns the AUC of the true probabilities on the rows [first, first+n).
 func (c *Clicks) BestAUC(first int64, n int) float64 {
 	scores, labels := make([]float64, n), make([]bool, n)
 	var row Click

@@ -7,7 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 )
 
-// However it is cut, the stream is the same.
+// The stream's rows do not depend on how it is split into batches.
 func TestClicksOfParts(t *testing.T) {
 	c := &Clicks{Seed: 5, Drift: 0.5}
 	whole := c.Batch(100, 50)
@@ -26,7 +26,7 @@ func TestClicksOfParts(t *testing.T) {
 	}
 }
 
-// The planted effects leave room between guessing and certainty, as in real click streams.
+// The best possible predictions are better than guessing but far from certain, as in real click streams.
 func TestClicksHaveAShape(t *testing.T) {
 	const n = 20000
 	for _, c := range []*Clicks{{Seed: 1}, {Seed: 2, Drift: 0.7}} {

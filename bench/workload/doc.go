@@ -1,7 +1,7 @@
-// Package workload makes the streams that benchmarks train on. A generator is a function of
-// its seed and a row's number: the same rows come out on every machine, in any order and cut
-// in any way, so that peers can be given the same ones.
+// Package workload generates the streams that benchmarks train on. Each row depends only on the seed and the row's
+// number. The rows are therefore the same on every machine, in any order and with any batch size, so peers can be given
+// identical data.
 //
-// Each generator draws labels from probabilities it knows, and can say which AUC a model that
-// knew them too would reach: no score means anything without the best possible one beside it.
+// Each generator draws its labels from known probabilities. That gives the best score that any model could reach, which
+// is needed to interpret a measured score.
 package workload

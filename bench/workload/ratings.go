@@ -9,21 +9,21 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Ratings is users' ratings of films, from 1 to 5 in halves: a mean, what a user and a film are
-// like in general, how their tastes fit, and noise. The zero value but for its seed is ready.
+// Ratings generates users' film ratings, from 1 to 5 in steps of a half. A rating is the sum of a global mean, a user
+// effect, a film effect, their interaction, and noise. The zero value is ready to use, with any seed.
 type Ratings struct {
 	Seed uint64
-	// Users and Items are how many there are; 0 means 100,000 and 20,000.
+	// Users and Items are the numbers of users and films; 0 means 100,000 and 20,000.
 	Users, Items int
 }
 
-// RatingNoise is the deviation of the noise in a rating before it is rounded and clipped: no model
-// has a smaller error.
+// RatingNoise is the standard deviation of the noise in a rating before it is rounded and clipped. No model can have a
+// smaller error.
 const RatingNoise = 0.7
 
 const tastes = 4
 
-// Schema is user, item (int64), ts (timestamp, one row a millisecond), rating (float64).
+// Schema returns the columns: user and item (int64), ts (timestamp, one row per millisecond), and rating (float64).
 func (g *Ratings) Schema() *arrow.Schema {
 	return arrow.NewSchema([]arrow.Field{
 		{Name: "user", Type: arrow.PrimitiveTypes.Int64},
@@ -33,7 +33,7 @@ func (g *Ratings) Schema() *arrow.Schema {
 	}, nil)
 }
 
-// Rating is one row.
+// Rating is one row of Ratings.
 type Rating struct {
 	User, Item int64
 	Rating     float64
@@ -49,7 +49,7 @@ func (g *Ratings) Row(row int64) Rating {
 		items = 20_000
 	}
 	key := tidemill.Mix(g.Seed ^ tidemill.Mix(uint64(row)+1))
-	// Users and items come log-uniformly: a few often, most seldom.
+	// Users and items are drawn log-uniformly, so a few are frequent and most are rare.
 	zipf := func(n, count int) int {
 		return min(count-1, int(kernel.Exp(uniform(key, n)*kernel.Log(float64(count)+1)))-1)
 	}
@@ -58,12 +58,12 @@ func (g *Ratings) Row(row int64) Rating {
 	for d := range tastes {
 		score += 0.25 * effect(g.Seed, 2+d, 0, user) * effect(g.Seed, 2+d, 1, item)
 	}
-	noise := (uniform(key, 2) + uniform(key, 3) + uniform(key, 4) - 1.5) * 2 // deviation 1
+	noise := (uniform(key, 2) + uniform(key, 3) + uniform(key, 4) - 1.5) * 2 // this sum has standard deviation 1
 	score += RatingNoise * noise
 	return Rating{int64(user), int64(item), min(5, max(1, float64(int(2*score+0.5))/2))}
 }
 
-// Rows is 0: there is no end.
+// Rows returns 0, because the stream is endless.
 func (g *Ratings) Rows() int64 { return 0 }
 
 // Read returns rows [first, first+n); the caller releases it.

@@ -11,26 +11,26 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Sensor is readings of machines: channels that swing by the hour, machine by machine, and a load
-// that is a function of them, of the machine and of the hour, with noise. A channel is missing now
-// and then. The zero value but for its seed is ready.
+// Sensor generates readings of machines. Each reading has channels that vary by machine and time of day, and are
+// occasionally missing. Its load is a function of the channels, the machine and the time of day, plus noise. The zero
+// value is ready to use, with any seed.
 type Sensor struct {
 	Seed uint64
-	// Machines is how many there are; 0 means 500.
+	// Machines is the number of machines; 0 means 500.
 	Machines int
 }
 
-// Channels is how many numbers a reading has beside its load.
+// Channels is the number of numeric inputs in a reading, not counting the load.
 const Channels = 8
 
-// SensorNoise is the deviation of the noise in a load: no model has a smaller error.
+// SensorNoise is the standard deviation of the noise in a load. No model can have a smaller error.
 const SensorNoise = 0.5
 
-// sensorHour is how many rows of the stream an hour has.
+// sensorHour is the number of rows per hour of event time.
 const sensorHour = 10_000
 
-// Schema is machine (int64), ts (timestamp, sensorHour rows an hour), x1 … x8 (float64, nullable),
-// load (float64).
+// Schema returns the columns: machine (int64), ts (timestamp, sensorHour rows per hour), x1 … x8 (float64, nullable),
+// and load (float64).
 func (g *Sensor) Schema() *arrow.Schema {
 	fields := []arrow.Field{{Name: "machine", Type: arrow.PrimitiveTypes.Int64}, {Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms}}
 	for i := range Channels {
@@ -39,7 +39,7 @@ func (g *Sensor) Schema() *arrow.Schema {
 	return arrow.NewSchema(append(fields, arrow.Field{Name: "load", Type: arrow.PrimitiveTypes.Float64}), nil)
 }
 
-// Reading is one row; a channel whose Missing is set has no value.
+// Reading is one row of Sensor. A channel has no value if its entry in Missing is true.
 type Reading struct {
 	Machine int64
 	X       [Channels]float64
@@ -68,7 +68,7 @@ func (g *Sensor) Row(row int64, dst *Reading) {
 	dst.Load += SensorNoise * noise
 }
 
-// Rows is 0: there is no end.
+// Rows returns 0, because the stream is endless.
 func (g *Sensor) Rows() int64 { return 0 }
 
 // Read returns rows [first, first+n); the caller releases it.

@@ -15,19 +15,19 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// Source is rows by number: a generator, or a file.
+// Source provides rows by their number. It is a generator or a file.
 type Source interface {
 	Schema() *arrow.Schema
-	// Rows is how many there are; 0: no end.
+	// Rows returns the number of rows, or 0 if the source is endless.
 	Rows() int64
-	// Read returns rows [first, first+n), all of which there are; the caller releases it.
+	// Read returns the rows [first, first+n), all of which must exist. The caller releases the batch.
 	Read(first int64, n int) (arrow.RecordBatch, error)
 }
 
-// Names are the generators that Find knows.
+// Names returns the generator names that Find accepts.
 func Names() []string { return []string{"clicks", "ratings", "sensor"} }
 
-// Find returns the generator of a name. Drift is clicks' alone.
+// Find returns the generator with the given name. Only clicks uses drift.
 func Find(name string, seed uint64, drift float64) (Source, error) {
 	switch name {
 	case "clicks":
@@ -41,25 +41,25 @@ func Find(name string, seed uint64, drift float64) (Source, error) {
 	if n := tidemill.Nearest(name, Names()); n != "" {
 		hint = "did you mean " + n + "?"
 	}
-	return nil, tidemill.Invalid("no generator is called %q", hint, name)
+	return nil, tidemill.Invalid("unknown generator %q", hint, name)
 }
 
-// File is the rows of a file, in memory.
+// File is a Source that holds the rows of a file in memory.
 type File struct {
 	table []arrow.RecordBatch
 	first []int64 // number of the first row of each batch, ascending
 	rows  int64
 }
 
-// fileChunk is how many rows of a file one batch has at most.
+// fileChunk is the maximum number of rows in one batch of a File.
 const fileChunk = 16384
 
-// OpenFile reads a file of any format that is known by its name into memory, at most limit rows of
-// it (0: all). parquet opens Parquet files; nil: they are refused. The caller closes it.
+// OpenFile reads up to limit rows of a file into memory, or all rows if limit is 0. The file's name determines its
+// format. parquet opens Parquet files; if it is nil, they are refused. The caller must close the result.
 func OpenFile(path string, limit int64, parquet file.Opener) (*File, error) {
 	in, err := os.Open(path)
 	if err != nil {
-		return nil, tidemill.Invalid("the file %q cannot be opened", "check its name and rights", filepath.Base(path))
+		return nil, tidemill.Invalid("the file %q cannot be opened", "check its name and permissions", filepath.Base(path))
 	}
 	defer in.Close()
 	rows, err := file.OpenRows(filepath.Base(path), in, file.Options{Parquet: parquet})
@@ -98,16 +98,16 @@ func (f *File) Close() {
 	f.table = nil
 }
 
-// Schema is that of all rows.
+// Schema returns the schema of the file's rows.
 func (f *File) Schema() *arrow.Schema { return f.table[0].Schema() }
 
-// Rows is how many the file has.
+// Rows returns the number of rows that were read from the file.
 func (f *File) Rows() int64 { return f.rows }
 
 // Read returns rows [first, first+n).
 func (f *File) Read(first int64, n int) (arrow.RecordBatch, error) {
 	if first < 0 || n < 1 || first+int64(n) > f.rows {
-		return nil, tidemill.Invalid("rows %d to %d of %d", "ask for rows that there are", first, first+int64(n), f.rows)
+		return nil, tidemill.Invalid("rows %d to %d are out of range for a file of %d rows", "request rows that exist", first, first+int64(n), f.rows)
 	}
 	at, found := slices.BinarySearch(f.first, first)
 	if !found {

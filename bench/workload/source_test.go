@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// However it is cut, the stream of each generator is the same.
+// For every generator, the rows do not depend on how the stream is split into batches.
 func TestSourcesOfParts(t *testing.T) {
 	for _, name := range Names() {
 		src, err := Find(name, 5, 0)
@@ -49,12 +49,12 @@ func TestSourcesOfParts(t *testing.T) {
 		slice.Release()
 		another.Release()
 	}
-	if _, err := Find("click", 1, 0); !errors.Is(err, tidemill.ErrInvalid) || err.Error() != `no generator is called "click" (did you mean clicks?)` {
+	if _, err := Find("click", 1, 0); !errors.Is(err, tidemill.ErrInvalid) || err.Error() != `unknown generator "click" (did you mean clicks?)` {
 		t.Error(err)
 	}
 }
 
-// Ratings spread over the whole scale, and what is known of user and item explains a part of them.
+// Ratings cover the whole scale, and the user and the item explain part of their variance.
 func TestRatingsHaveAShape(t *testing.T) {
 	g := &Ratings{Seed: 3, Users: 50, Items: 20}
 	const n = 20000
@@ -104,7 +104,7 @@ func TestSensorHasAShape(t *testing.T) {
 	}
 }
 
-// A file gives the rows it has, across its batches, and refuses others.
+// A File returns any range of its rows, even across batch boundaries, and rejects ranges beyond its end.
 func TestFile(t *testing.T) {
 	g := &Sensor{Seed: 1}
 	rows, err := g.Read(0, 100)

@@ -17,11 +17,11 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// busyMost is how many seats may be hit at a time.
-const busyMost = 3
+// maxBusy is the maximum number of nodes with a fault in progress.
+const maxBusy = 3
 
-// strike carries out the schedule, and returns when the time is over and every fault undone.
-func (c *chaos) strike(ctx context.Context, prog *progress) {
+// injectFaults runs the fault schedule. It returns when the time is up and every fault has been undone.
+func (c *chaos) injectFaults(ctx context.Context, prog *progress) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Lasts)
 	defer cancel()
 	var faults sync.WaitGroup
@@ -34,41 +34,41 @@ func (c *chaos) strike(ctx context.Context, prog *progress) {
 		}
 		switch {
 		case f.role == roleProducer:
-			if c.take(roleProducer, "") {
-				faults.Go(func() { c.hitProducer(ctx, f) })
+			if c.reserve(roleProducer, "") {
+				faults.Go(func() { c.disruptProducer(ctx, f) })
 			}
 		case f.kind == faultAll || f.kind == faultMove || f.kind == faultRestore:
-			// Everybody has to be there, to be killed or to learn the stream's new address.
-			for !c.takeAll() {
+			// All nodes must be up, either to be killed or to learn the stream's new address.
+			for !c.reserveAll() {
 				if !retry.Sleep(ctx, 50*time.Millisecond) {
 					return
 				}
 			}
 			if f.kind == faultAll {
-				c.hitAll(ctx, f, prog)
+				c.killAll(ctx, f, prog)
 			} else {
-				c.hitStream(ctx, f, prog)
+				c.disruptStream(ctx, f, prog)
 			}
 		default:
-			seats := c.fleet.of(f.role)
-			s := seats[f.pick%len(seats)]
-			if !s.isIdle() && c.take(s.name, f.role) {
-				faults.Go(func() { c.hit(ctx, f, s, prog) })
+			nodes := c.fleet.withRole(f.role)
+			s := nodes[f.pick%len(nodes)]
+			if !s.isIdle() && c.reserve(s.name, f.role) {
+				faults.Go(func() { c.injectFault(ctx, f, s, prog) })
 			}
 		}
 	}
 }
 
-// take marks a seat as being hit; false when it is already, or too many are, or the last replica
-// that serves would be.
-func (c *chaos) take(name, role string) bool {
+// reserve marks a node as the target of a fault. It returns false if the node already has a fault, if too many nodes
+// have one, or if the node is the last working replica.
+func (c *chaos) reserve(name, role string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.busy[name] || len(c.busy) >= busyMost {
+	if c.busy[name] || len(c.busy) >= maxBusy {
 		return false
 	}
 	if role == node.RoleServing {
-		for _, s := range c.fleet.of(role) {
+		for _, s := range c.fleet.withRole(role) {
 			if c.busy[s.name] {
 				return false
 			}
@@ -79,14 +79,14 @@ func (c *chaos) take(name, role string) bool {
 	return true
 }
 
-// takeAll takes every seat but serving's, when nobody is being hit.
-func (c *chaos) takeAll() bool {
+// reserveAll reserves every node except the replicas. It returns false if any fault is in progress.
+func (c *chaos) reserveAll() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.busy) > 0 {
 		return false
 	}
-	for _, s := range c.fleet.seats {
+	for _, s := range c.fleet.nodes {
 		if s.role != node.RoleServing {
 			c.busy[s.name] = true
 		}
@@ -95,7 +95,7 @@ func (c *chaos) takeAll() bool {
 	return true
 }
 
-func (c *chaos) give(names ...string) {
+func (c *chaos) release(names ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range names {
@@ -103,7 +103,7 @@ func (c *chaos) give(names ...string) {
 	}
 }
 
-// count counts a fault and returns how many have begun so far.
+// count records a fault in the result, and returns the number of faults started so far.
 func (c *chaos) count(role, kind string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -114,28 +114,28 @@ func (c *chaos) count(role, kind string) int {
 	return c.faults
 }
 
-// hit carries out a fault at a seat.
-func (c *chaos) hit(ctx context.Context, f fault, s *seat, prog *progress) {
+// injectFault injects a fault into a reserved node, measures the recovery from a kill, and releases the node.
+func (c *chaos) injectFault(ctx context.Context, f fault, s *fleetNode, prog *progress) {
 	nth := c.count(f.role, f.kind)
 	gone := prog.members(s.name)
-	c.say("%-5s %s, %v", f.kind, s.name, f.lasts.Round(10*time.Millisecond))
+	c.logf("%-5s %s, %v", f.kind, s.name, f.lasts.Round(10*time.Millisecond))
 	begun := time.Now()
 	var measured <-chan time.Duration
 	giveUp := func() {}
 	if f.kind == faultKill && f.role != node.RoleServing && len(gone) > 0 {
 		measured, giveUp = prog.after(begun, gone)
 	}
-	if err := c.carry(ctx, f, s); err != nil {
+	if err := c.applyFault(ctx, f, s); err != nil {
 		giveUp()
 		c.problem("%v", err)
-		c.give(s.name)
+		c.release(s.name)
 		return
 	}
 	if f.kind == faultKill || f.kind == faultTerm || f.kind == faultLose && !s.isIdle() {
-		c.say("      %s is ready again after %v", s.name, time.Since(begun).Round(10*time.Millisecond))
+		c.logf("      %s is ready again after %v", s.name, time.Since(begun).Round(10*time.Millisecond))
 	}
 	if f.kind == faultKill && f.role == node.RoleStream {
-		// What was read ahead is trained without the stream: only batches from now on count.
+		// Workers can train prefetched rows without the stream, so only batches from now on show recovery.
 		measured, giveUp = prog.after(begun, nil)
 	}
 	if measured != nil {
@@ -143,12 +143,13 @@ func (c *chaos) hit(ctx context.Context, f fault, s *seat, prog *progress) {
 	}
 	giveUp()
 	if f.role == node.RoleServing {
-		c.settle(ctx, s)
+		c.awaitReplica(ctx, s)
 	}
-	c.give(s.name)
+	c.release(s.name)
 }
 
-// measure waits for training to go on; it counts when no other fault has begun meanwhile.
+// measure waits for training to resume. It records the recovery time only if no other fault has started in the
+// meantime.
 func (c *chaos) measure(ctx context.Context, role string, nth int, measured <-chan time.Duration) {
 	late := time.NewTimer(20 * time.Second)
 	defer late.Stop()
@@ -161,38 +162,39 @@ func (c *chaos) measure(ctx context.Context, role string, nth int, measured <-ch
 			c.recovered[role] = append(c.recovered[role], d)
 		}
 		c.mu.Unlock()
-		c.say("      training goes on %v after the %s was killed", d.Round(10*time.Millisecond), role)
+		c.logf("      training resumed %v after the %s was killed", d.Round(10*time.Millisecond), role)
 	case <-ctx.Done():
 	case <-late.C:
 	}
 }
 
-// settle gives a replica that was hit time to serve again before the other one is.
-func (c *chaos) settle(ctx context.Context, s *seat) {
-	l, err := newLoad([]string{s.grpc.Inside}, c.ask)
+// awaitReplica waits until a replica answers again after a fault, so that the other replica is not disrupted before
+// that.
+func (c *chaos) awaitReplica(ctx context.Context, s *fleetNode) {
+	l, err := newLoad([]string{s.grpc.Inside}, c.queries)
 	if err != nil {
 		return
 	}
 	defer l.close()
-	ctx, cancel := context.WithTimeout(ctx, readyFor)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	if l.answers(ctx) == nil {
-		c.say("      %s answers again", s.name)
+		c.logf("      %s answers again", s.name)
 	}
 }
 
-// hitAll kills everybody but serving, and starts them again.
-func (c *chaos) hitAll(ctx context.Context, f fault, prog *progress) {
+// killAll kills all nodes except the replicas, and restarts them.
+func (c *chaos) killAll(ctx context.Context, f fault, prog *progress) {
 	nth := c.count(faultAll, faultKill)
-	var hit []*seat
+	var hit []*fleetNode
 	var names []string
-	for _, s := range c.fleet.seats {
+	for _, s := range c.fleet.nodes {
 		if s.role != node.RoleServing && !s.isIdle() {
 			hit, names = append(hit, s), append(names, s.name)
 		}
 	}
-	defer c.give(names...)
-	c.say("kill  everybody but serving, %v", f.lasts.Round(10*time.Millisecond))
+	defer c.release(names...)
+	c.logf("kill  all nodes except serving, %v", f.lasts.Round(10*time.Millisecond))
 	measured, giveUp := prog.after(time.Now(), prog.members(names...))
 	defer giveUp()
 	var killed sync.WaitGroup
@@ -201,30 +203,30 @@ func (c *chaos) hitAll(ctx context.Context, f fault, prog *progress) {
 	}
 	killed.Wait()
 	retry.Sleep(ctx, f.lasts)
-	rctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyFor)
+	rctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyTimeout)
 	err := c.fleet.startAll(rctx)
 	cancel()
 	if err != nil {
-		c.problem("everybody was started again: %v", err)
+		c.problem("cannot restart the nodes: %v", err)
 		return
 	}
-	c.say("      all are ready again")
+	c.logf("      all are ready again")
 	c.measure(ctx, "", nth, measured)
 }
 
-// hitProducer kills the producer and starts it again, or pauses it.
-func (c *chaos) hitProducer(ctx context.Context, f fault) {
-	defer c.give(roleProducer)
+// disruptProducer kills and restarts the producer, or pauses it.
+func (c *chaos) disruptProducer(ctx context.Context, f fault) {
+	defer c.release(roleProducer)
 	c.mu.Lock()
 	p := c.producer
 	c.mu.Unlock()
 	select {
 	case <-p.Done():
-		return // it has come to its end
+		return // the producer has already finished
 	default:
 	}
 	c.count(roleProducer, f.kind)
-	c.say("%-5s producer, %v", f.kind, f.lasts.Round(10*time.Millisecond))
+	c.logf("%-5s producer, %v", f.kind, f.lasts.Round(10*time.Millisecond))
 	if f.kind == faultStop {
 		p.Signal(syscall.SIGSTOP)
 		retry.Sleep(ctx, min(f.lasts, 5*time.Second))
@@ -234,11 +236,11 @@ func (c *chaos) hitProducer(ctx context.Context, f fault) {
 	p.Kill()
 	retry.Sleep(ctx, f.lasts)
 	if err := c.produce(); err != nil {
-		c.problem("the producer was started again: %v", err)
+		c.problem("cannot restart the producer: %v", err)
 	}
 }
 
-// champions reads the chain of a model.
+// champions reads all champion records of a model, in order.
 func champions(ctx context.Context, b *blob.Bucket, model string) ([]tidemill.Champion, error) {
 	chain, err := registry.Champions(b, model)
 	if err != nil {

@@ -17,21 +17,22 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// madeUp writes version number of a model over clicks that nobody trained: what serving does with it depends on its size and kind
-// alone. Its weights come from the number, so that answers tell versions apart. bytes is about how large it is.
-func madeUp(ctx context.Context, b *blob.Bucket, clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) error {
-	f, err := madeUpFiles(clicks, name, job, number, bytes)
+// writeSynthetic writes a version of an untrained model over clicks, of about the given size in bytes. That suffices
+// for serving benchmarks, where only a model's size and kind matter. The weights are derived from the version number,
+// so different versions give different answers.
+func writeSynthetic(ctx context.Context, b *blob.Bucket, clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) error {
+	f, err := syntheticFiles(clicks, name, job, number, bytes)
 	if err != nil {
-		return fmt.Errorf("a version to serve: %w", err)
+		return fmt.Errorf("cannot build a synthetic version: %w", err)
 	}
 	return snapshot.WriteVersion(ctx, b, f)
 }
 
-// knownRows is how many of the first clicks have only ids that a version of madeUp knows.
+// knownRows is the number of initial clicks whose ids are all present in a synthetic version.
 const knownRows = 2000
 
-// madeUpFiles returns what madeUp writes.
-func madeUpFiles(clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) (*snapshot.VersionFiles, error) {
+// syntheticFiles returns the files that writeSynthetic writes.
+func syntheticFiles(clicks *workload.Clicks, name string, job ClicksJobConfig, number, bytes int64) (*snapshot.VersionFiles, error) {
 	yaml, err := ClicksJob(job)
 	if err != nil {
 		return nil, err
@@ -70,10 +71,10 @@ func madeUpFiles(clicks *workload.Clicks, name string, job ClicksJobConfig, numb
 	for _, t := range m.Layout.Tables {
 		widths += int64(8 + 4*t.Dim)
 	}
-	for t, look := range engine.Lookups(nil, &engine.Scratch{}, &in, m.Engine) {
-		table := snapshot.Frozen{TableSpec: m.Layout.Tables[t].TableSpec, IDs: append([]uint64(nil), look.Unique...)}
+	for t, lookups := range engine.Lookups(nil, &engine.Scratch{}, &in, m.Engine) {
+		table := snapshot.Frozen{TableSpec: m.Layout.Tables[t].TableSpec, IDs: append([]uint64(nil), lookups.Unique...)}
 		for int64(len(table.IDs)) < bytes/widths {
-			table.IDs = append(table.IDs, tidemill.Mix(uint64(len(table.IDs)))>>1) // as good as no two are equal
+			table.IDs = append(table.IDs, tidemill.Mix(uint64(len(table.IDs)))>>1) // duplicates are very unlikely
 		}
 		table.Weights = make([]float32, len(table.IDs)*table.Dim)
 		for i := range table.Weights {
@@ -91,7 +92,8 @@ func madeUpFiles(clicks *workload.Clicks, name string, job ClicksJobConfig, numb
 	return f, nil
 }
 
-// vary changes one of a hundred rows of f, others for each number, and makes it version number.
+// vary returns a copy of f with the given version number, in which 1 % of the parameter rows are changed. The number
+// selects the rows.
 func vary(f *snapshot.VersionFiles, number int64) *snapshot.VersionFiles {
 	v := *f
 	v.Version.Number, v.Version.Cut = number, tidemill.Cut{number}
@@ -110,7 +112,7 @@ func vary(f *snapshot.VersionFiles, number int64) *snapshot.VersionFiles {
 	return &v
 }
 
-// crown makes a version serve, and returns the number of its record.
-func crown(ctx context.Context, chain *snapshot.Chain, name string, seq, version int64) error {
-	return registry.AppendChampion(ctx, chain, tidemill.Champion{Model: name, Seq: seq, Version: version, Kind: "promote", By: "bench", Why: "it is its turn", At: time.Now()})
+// promote appends champion record seq, which makes the given version serve.
+func promote(ctx context.Context, chain *snapshot.Chain, name string, seq, version int64) error {
+	return registry.AppendChampion(ctx, chain, tidemill.Champion{Model: name, Seq: seq, Version: version, Kind: "promote", By: "bench", Why: "next version in the benchmark", At: time.Now()})
 }
