@@ -1,5 +1,5 @@
-// Package check tests what is in deploy: the chart as Helm reads it and as Kubernetes' own types do, and that
-// every flag in it is one that the program has.
+// Package check tests the files in deploy. It renders the chart with Helm, decodes the result into Kubernetes' own
+// types, and checks that every flag in it exists in the program.
 package check
 
 import (
@@ -31,7 +31,7 @@ import (
 
 const chartDir = "../helm/tidemill"
 
-// values of each way to install: the defaults, and those that the chart brings as examples.
+// values returns the Helm values of each installation variant: the defaults, and the chart's examples.
 func values(t *testing.T) map[string]map[string]any {
 	t.Helper()
 	out := map[string]map[string]any{"defaults": {}}
@@ -49,7 +49,7 @@ func values(t *testing.T) map[string]map[string]any {
 	return out
 }
 
-// render renders a chart against the objects of a cluster. A nil cluster is helm template.
+// render renders a chart against the objects of a cluster. With a nil cluster it behaves like helm template.
 func render(path string, v map[string]any, c *fakeCluster) (map[string]string, error) {
 	chart, err := loader.Load(path)
 	if err != nil {
@@ -75,7 +75,7 @@ func TestLint(t *testing.T) {
 	}
 }
 
-// object is what all kinds have.
+// object holds the fields that all Kubernetes kinds share.
 type object struct {
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
@@ -84,7 +84,7 @@ type object struct {
 	} `json:"metadata"`
 }
 
-// release is a rendered chart as Kubernetes' types.
+// release is a rendered chart, decoded into Kubernetes' types.
 type release struct {
 	sets     []*appsv1.StatefulSet
 	services []*corev1.Service
@@ -96,7 +96,7 @@ type release struct {
 	configs  []*corev1.ConfigMap
 }
 
-// add decodes a document strictly: a field that its kind does not have is an error.
+// add decodes a YAML document strictly, so that an unknown field is an error.
 func (r *release) add(doc []byte) error {
 	var o object
 	if err := yaml.Unmarshal(doc, &o); err != nil {
@@ -175,7 +175,7 @@ func install(t *testing.T, path string, v map[string]any, c *fakeCluster) *relea
 
 var comments = regexp.MustCompile(`(?m)^\s*(#.*|---)$`)
 
-// Each way to install is made of objects that Kubernetes knows, which fit together.
+// Each installation variant consists of valid Kubernetes objects that are consistent with each other.
 func TestObjects(t *testing.T) {
 	for name, v := range values(t) {
 		t.Run(name, func(t *testing.T) {
@@ -218,14 +218,14 @@ func TestObjects(t *testing.T) {
 	}
 }
 
-// isNode reports whether a set runs Tidemill, and not a server beside it.
+// isNode reports whether a StatefulSet runs Tidemill, and not a bundled server such as NATS.
 func isNode(s *appsv1.StatefulSet) bool { return s.Spec.Template.Spec.Containers[0].Name == "tidemill" }
 
 func selects(selector, of map[string]string) bool {
 	return len(selector) > 0 && labels.SelectorFromSet(selector).Matches(labels.Set(of))
 }
 
-// checkPod: what is mounted exists, and every flag is one of "tidemill start".
+// checkPod checks that every mounted volume exists, and that "tidemill start" has every flag that the pod passes.
 func checkPod(t *testing.T, s *appsv1.StatefulSet, roles map[string]bool) {
 	t.Helper()
 	c := s.Spec.Template.Spec.Containers[0]
@@ -291,7 +291,7 @@ func checkService(t *testing.T, s *corev1.Service, sets []*appsv1.StatefulSet) {
 
 var defined = regexp.MustCompile(`Var(?:P)?\([^,]+, "([a-z][a-z0-9-]*)"`)
 
-// flags are those that the command start and its helpers define.
+// flags returns the names of the flags that "tidemill start" and its helpers define.
 func flags(t *testing.T) map[string]bool {
 	t.Helper()
 	out := map[string]bool{"data-dir": true}
@@ -343,7 +343,7 @@ func TestImage(t *testing.T) {
 	}
 }
 
-// A node's variable replaces the common one of the same name.
+// A node's environment variable overrides the common variable of the same name.
 func TestEnv(t *testing.T) {
 	r := decode(t, parse(t, `{env: [{name: A, value: all}, {name: B, valueFrom: {secretKeyRef: {name: s, key: k}}}], nodes: {ps: {env: [{name: A, value: "1"}]}}}`))
 	for name, want := range map[string]string{"tidemill-ps": "B= A=1", "tidemill-worker": "A=all B="} {
@@ -375,7 +375,8 @@ func TestProducersAreAdmitted(t *testing.T) {
 	}
 }
 
-// The alert rules select and group by labels that the chart's pods have. Prometheus writes "_" for other characters of a name.
+// The alert rules select and group only by labels that the chart's pods have. Prometheus replaces special characters in
+// a label name with "_".
 func TestAlertsUseThePodsLabels(t *testing.T) {
 	have := map[string]string{}
 	for name, value := range decode(t, map[string]any{}).sets[0].Spec.Template.Labels {
@@ -392,7 +393,7 @@ func TestAlertsUseThePodsLabels(t *testing.T) {
 	}
 }
 
-// What would fail only once pods run is refused before, with the setting's name.
+// The chart rejects settings that would otherwise fail only in running pods. The error names the setting.
 func TestRefused(t *testing.T) {
 	for want, text := range map[string]string{
 		"set one or the other":      `{ha: {enabled: true}, nats: {url: "nats://n:4222"}}`,
@@ -420,7 +421,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// The units are right for systemd's own tool, where it is, and for the program.
+// The systemd units pass systemd-analyze, if that is installed, and are valid for the program.
 func TestUnits(t *testing.T) {
 	verify, _ := exec.LookPath("systemd-analyze")
 	for _, f := range []string{"tidemill.service", "tidemill@.service"} {

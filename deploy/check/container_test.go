@@ -54,7 +54,7 @@ func write(t *testing.T, name, text string) {
 	}
 }
 
-// eventually repeats f until it succeeds.
+// eventually retries f until it succeeds.
 func eventually(t *testing.T, f func() error) {
 	t.Helper()
 	for end, tick := time.Now().Add(patience), time.Tick(time.Second); ; <-tick {
@@ -85,7 +85,7 @@ func newNetwork(t *testing.T) *network {
 	return &network{}
 }
 
-// address returns a new address, which is also the name of its network namespace.
+// address allocates a new IP address and creates a network namespace with that address as its name.
 func (n *network) address(t *testing.T) string {
 	t.Helper()
 	n.addresses++
@@ -102,11 +102,11 @@ type mount struct {
 
 type container struct {
 	name, ip string
-	programs []string // the contents of its image
+	programs []string // the programs that the container's image contains
 	args     []string
 	env      []string
 	mounts   []mount
-	links    [][2]string // symbolic links: target and name
+	links    [][2]string // symbolic links to create, each as target and name
 
 	mu       sync.Mutex
 	pid      int // the running program's process id; 0 between runs
@@ -123,13 +123,13 @@ func (c *container) sandbox(options, args []string) *exec.Cmd {
 	all := append([]string{
 		"netns", "exec", c.ip, "bwrap", "--unshare-user", "--uid", "65532", "--gid", "65532", "--unshare-uts", "--hostname", c.name,
 		"--dev", "/dev", "--bind", "/proc", "/proc", "--clearenv", "--setenv", "PATH", "/image:/usr/bin:/bin", "--chdir", "/",
-		"--setenv", "HOME", "/", // as container runtimes do for a user that the image does not know
+		"--setenv", "HOME", "/", // container runtimes set HOME to / for a user that is not in the image
 	}, options...)
 	for _, dir := range []string{"/usr", "/bin", "/lib", "/lib64"} {
 		all = append(all, "--ro-bind-try", dir, dir)
 	}
 	for _, program := range c.programs {
-		path, _ := exec.LookPath(program) // bwrap reports a program that is missing
+		path, _ := exec.LookPath(program) // ignore the error, because bwrap reports a missing program
 		all = append(all, "--ro-bind", path, "/image/"+program)
 	}
 	for _, m := range c.mounts {
@@ -186,7 +186,7 @@ func (c *container) runOnce(log *os.File) (stopping bool, err error) {
 		return false, err
 	}
 	defer r.Close()
-	// bwrap passes no signal on, so it is asked for the program's process id.
+	// bwrap does not forward signals, so request the program's own process id from it.
 	cmd := c.sandbox([]string{"--info-fd", "3"}, c.args)
 	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = log, log, []*os.File{w}
 	var info struct {

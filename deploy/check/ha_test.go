@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// A test in internal/e2e/fleet starts real servers from nats.conf, nats.env and tidemill.env. The tests here check that the
-// chart and the compose file say the same as those files.
+// A test in internal/e2e/fleet starts real servers from nats.conf, nats.env and tidemill.env. The tests here check that
+// the chart and the compose file agree with those files.
 
 func read(t *testing.T, name string) string {
 	t.Helper()
@@ -54,7 +54,7 @@ func options(args []string) map[string]string {
 	return out
 }
 
-// checkURLs compares a list of URLs with the hosts and the port that it should name.
+// checkURLs checks that a list of URLs names exactly the given hosts and port.
 func checkURLs(t *testing.T, list string, hosts []string, port string) {
 	t.Helper()
 	var got []string
@@ -70,7 +70,8 @@ func checkURLs(t *testing.T, list string, hosts []string, port string) {
 	}
 }
 
-// checkServer: the environment has exactly the variables that nats.conf reads, and routes to all servers.
+// checkServer checks that a NATS server's environment has exactly the variables that nats.conf reads, and routes to all
+// servers.
 func checkServer(t *testing.T, env map[string]string, hosts []string) {
 	t.Helper()
 	var want []string
@@ -87,7 +88,7 @@ func checkServer(t *testing.T, env map[string]string, hosts []string) {
 	}
 }
 
-// checkNode: the node signs in to all servers, asks for three replicas, and needs no disk.
+// checkNode checks that a node authenticates to all NATS servers, requests three replicas, and needs no disk.
 func checkNode(t *testing.T, args, hosts []string) map[string]string {
 	t.Helper()
 	o, known := options(args), flags(t)
@@ -147,7 +148,8 @@ func TestHAChart(t *testing.T) {
 	}
 }
 
-// checkNeighbour: a server beside the nodes has a volume, is behind no service of the nodes, and admits them.
+// checkNeighbour checks that a bundled server has a volume, is not selected by any service of the nodes, and accepts
+// traffic from the nodes.
 func checkNeighbour(t *testing.T, r *release, s *appsv1.StatefulSet) {
 	t.Helper()
 	pod := s.Spec.Template.Labels
@@ -213,7 +215,7 @@ func TestHACompose(t *testing.T) {
 	}
 }
 
-// SeaweedFS does not start on a volume of the MinIO that the chart or the compose file used to run.
+// SeaweedFS refuses to start on a volume that holds data of MinIO, which older charts and compose files ran.
 func TestBucketRefusesMinIOsVolume(t *testing.T) {
 	for _, marker := range []string{".minio.sys", "buckets/.minio.sys"} {
 		dir := t.TempDir()

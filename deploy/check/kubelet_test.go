@@ -24,8 +24,8 @@ import (
 type kubelet struct {
 	network   *network
 	namespace string
-	dir       string // has the volumes, and etc for all pods
-	hosts     string // more lines of /etc/hosts
+	dir       string // directory with the pods' volumes and their shared /etc
+	hosts     string // additional lines for /etc/hosts
 	pods      map[string]*pod
 }
 
@@ -125,7 +125,7 @@ func (k *kubelet) withRole(role string) (pods []*pod) {
 	return pods
 }
 
-// publish writes the names of services and pods to /etc/hosts. A service's name has the addresses of its pods.
+// publish writes the names of services and pods to /etc/hosts. A service's name resolves to the addresses of its pods.
 func (k *kubelet) publish(t *testing.T, services []corev1.Service) {
 	t.Helper()
 	hosts := "127.0.0.1 localhost\n" + k.hosts
@@ -193,7 +193,7 @@ func (k *kubelet) create(t *testing.T, name string, s *appsv1.StatefulSet, files
 	}
 	command := spec.Command
 	if command == nil {
-		command = c.programs // the image's entry point
+		command = c.programs // default to the image's entry point
 	}
 	for _, arg := range slices.Concat(command, spec.Args) {
 		c.args = append(c.args, strings.NewReplacer(variables...).Replace(arg))
@@ -222,7 +222,7 @@ func (k *kubelet) create(t *testing.T, name string, s *appsv1.StatefulSet, files
 		}
 		for file, text := range contents {
 			write(t, filepath.Join(dirs[v.Name], file), text)
-			if err := os.Chmod(filepath.Join(dirs[v.Name], file), 0o440); err != nil { // the chart's defaultMode
+			if err := os.Chmod(filepath.Join(dirs[v.Name], file), 0o440); err != nil { // 0o440 is the chart's defaultMode
 				t.Fatal(err)
 			}
 		}

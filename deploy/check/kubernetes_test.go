@@ -60,7 +60,8 @@ func newRelease(t *testing.T, variant string) helmRelease {
 	return r
 }
 
-// helm runs install or upgrade. A warning of the API server, such as one of Pod Security, is an error.
+// helm runs helm install or helm upgrade. It treats a warning from the API server, such as a Pod Security warning, as
+// an error.
 func (r helmRelease) helm(verb, chart string, flags ...string) error {
 	out, err := exec.Command("helm", slices.Concat([]string{verb, "tidemill", chart, "-n", r.namespace}, r.values, flags)...).CombinedOutput()
 	if err != nil || strings.Contains(strings.ToLower(string(out)), "warning") {
@@ -76,7 +77,8 @@ func (r helmRelease) must(t *testing.T, verb, chart string, flags ...string) {
 	}
 }
 
-// upgrade upgrades to the current chart, and checks that the generated secrets and the numbers of replicas stay.
+// upgrade upgrades to the current chart, and checks that the generated secrets and the numbers of replicas are
+// unchanged.
 func (r helmRelease) upgrade(t *testing.T, flags ...string) {
 	t.Helper()
 	state := func() map[string]any {
@@ -127,7 +129,7 @@ func TestKubernetes(t *testing.T) {
 					continue
 				}
 				r := newRelease(t, "defaults")
-				if variant != "defaults" { // the released chart's own example
+				if variant != "defaults" { // use the example values that were released with the old chart
 					old := filepath.Join(t.TempDir(), "values.yaml")
 					write(t, old, mustRun(t, "tar", "-xzOf", chart, "tidemill/ci/"+variant+".yaml"))
 					r.values = []string{"-f", old}
@@ -143,7 +145,7 @@ func TestKubernetes(t *testing.T) {
 		r, on := newRelease(t, "defaults"), "--set=nodes.serving.autoscaling.enabled=true"
 		r.must(t, "install", chartAbc007f, "--set=nodes.serving.replicas=6")
 		r.upgrade(t, on)
-		mustRun(t, "kubectl", "scale", "statefulset/tidemill-serving", "-n", r.namespace, "--replicas=9") // as the autoscaler does
+		mustRun(t, "kubectl", "scale", "statefulset/tidemill-serving", "-n", r.namespace, "--replicas=9") // simulate the autoscaler
 		r.upgrade(t, on)
 		r.upgrade(t, "--set=nodes.serving.replicas=9")
 	})
@@ -156,7 +158,8 @@ func TestKubernetes(t *testing.T) {
 				t.Errorf("%s: %v, want %q", flag, err, reason)
 			}
 		}
-		// The remedies that the messages name work. No garbage collector runs here to finish an orphaning deletion.
+		// Check that the remedies in the error messages work. No garbage collector runs here to finish an orphaning
+		// deletion.
 		mustRun(t, "kubectl", "delete", "statefulset", "tidemill-stream", "-n", r.namespace)
 		r.must(t, "upgrade", chartDir, larger)
 		r.upgrade(t, larger)

@@ -14,10 +14,11 @@ import (
 	"time"
 )
 
-// The key that the tests of package cloudblob use.
+// bucketKey holds the S3 credentials that the tests of package cloudblob use.
 var bucketKey = []string{"AWS_ACCESS_KEY_ID=k", "AWS_SECRET_ACCESS_KEY=s"}
 
-// get requests a URL and wants the given status. Like the kubelet's probes, it does not verify certificates.
+// get requests a URL and returns an error unless the response has the given status. Like the kubelet's probes, it does
+// not verify certificates.
 func get(url string, status int) error {
 	_, err := request(http.MethodGet, url, "", status)
 	return err
@@ -59,7 +60,7 @@ func startBucket(t *testing.T, n *network) (*container, string) {
 // cli runs a command of tidemill with the given standard input.
 type cli func(stdin string, args ...string) (string, error)
 
-// in returns the command line of a container. Each command gets the extra flags.
+// in returns a cli that runs commands in a container. It appends flags to each command.
 func in(c *container, flags ...string) cli {
 	return func(stdin string, args ...string) (string, error) {
 		cmd := c.command(append(append([]string{"tidemill"}, args...), flags...)...)
@@ -83,7 +84,7 @@ func (c cli) produce(t *testing.T, topic string) {
 	c.must(t, read(t, "../../examples/clicks/clicks.csv"), "produce", topic, "-", "--id", topic, "--format", "csv")
 }
 
-// train runs the job of examples/clicks to its end under a name, on the topic clicks.
+// train runs the job of examples/clicks to its end on the topic clicks, under the given model name.
 func (c cli) train(t *testing.T, model string) {
 	t.Helper()
 	job := strings.Replace(read(t, "../../examples/clicks/job.yaml"), "model: clicks", "model: "+model, 1)
@@ -149,7 +150,7 @@ func TestS3(t *testing.T) {
 		in(first).produce(t, "clicks")
 		in(first).train(t, "clicks")
 		in(first).must(t, "", "backup", url("backup"), "--store", url("first"))
-		// A replica that has just started has loaded the last published version.
+		// Restart the node, so that its replica has loaded the last published version.
 		first.stop(syscall.SIGTERM)
 		start(first)
 		want := predict(t, address, "clicks")

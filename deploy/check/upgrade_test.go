@@ -16,15 +16,16 @@ import (
 	"k8s.io/client-go/dynamic"
 )
 
-// The charts of released commits are stored, because a clone may be shallow. This command made each:
+// The charts of released commits are stored in testdata, because a clone may be shallow. Each was created with this
+// command:
 //
 //	git archive --format=tar.gz --prefix=tidemill/ -o chart-COMMIT.tgz COMMIT:deploy/helm/tidemill
 const (
-	chartFa0ba31 = "testdata/chart-fa0ba31.tgz" // has no section ha
-	chartAbc007f = "testdata/chart-abc007f.tgz" // its bucket is MinIO
+	chartFa0ba31 = "testdata/chart-fa0ba31.tgz" // this chart has no "ha" section
+	chartAbc007f = "testdata/chart-abc007f.tgz" // this chart runs MinIO as its bucket server
 )
 
-// fakeCluster answers the chart's calls of lookup from the objects of a release.
+// fakeCluster implements the chart's lookup function, using the objects of a release.
 type fakeCluster struct {
 	release
 	pods []*corev1.Pod
@@ -129,7 +130,7 @@ func TestUpgradeKeepsMinIO(t *testing.T) {
 	}
 }
 
-// Without a cluster, the chart renders the same text each time or names the settings that this needs.
+// Without a cluster, the chart either renders the same text each time, or fails and names the settings needed for that.
 func TestTemplateIsStable(t *testing.T) {
 	_, err := render(chartDir, values(t)["ha"], nil)
 	if err == nil || !strings.Contains(err.Error(), "set gossip.secret, ha.secret, ha.bucket.image") {

@@ -22,7 +22,8 @@ import (
 
 const autoRows = 3000
 
-// autoJob names columns as they are. Its cuts lie among the first batches and on both sides of row 200, at which pairs are chosen.
+// autoJob uses untransformed columns. Its snapshots fall among the first batches, and on both sides of row 200, where
+// feature pairs are chosen.
 const autoJob = `
 model: %[1]s
 stream: {topic: columns}
@@ -33,7 +34,8 @@ train: {linger: 20ms, snapshot: {every: 190 rows, keep: 1000}}
 gate: {mode: "off"}
 `
 
-// autoData has what tables have: a skewed number with gaps, one far from 0, words few and many.
+// autoData generates typical table columns: a skewed number with missing values, a number far from 0, and words with
+// few and with many distinct values.
 func autoData(seed uint64, n int) []byte {
 	r := rand.New(rand.NewPCG(seed, 3))
 	var b bytes.Buffer
@@ -54,8 +56,8 @@ func autoData(seed uint64, n int) []byte {
 	return b.Bytes()
 }
 
-// The state of architecture auto is solved by one owner from what every batch says, in the order of partitions: how many compute,
-// when snapshots are taken and how often everything was stopped changes no bit, and versions can be rebuilt.
+// A single owner updates the state of architecture auto from the batches, in partition order. The result is therefore
+// bit-identical for any number of slots, snapshot times and restarts, and versions can be rebuilt.
 func TestAutoSameDigest(t *testing.T) {
 	t.Parallel()
 	const seed = 30
@@ -101,7 +103,7 @@ func TestAutoSameDigest(t *testing.T) {
 	}
 }
 
-// Of each kind of label a version proves itself, and serving answers what its files say.
+// For each kind of label, a version passes the gate, and the served predictions match those computed from its files.
 func TestAutoServes(t *testing.T) {
 	const seed = 31
 	t.Logf("seed %d", seed)
@@ -143,7 +145,7 @@ func TestAutoServes(t *testing.T) {
 	}
 }
 
-// With rounds that do not wait for one another the order is free, and what is learned is still worth it.
+// With staleness other than 0 the order of updates is not fixed, but the model must still learn well.
 func TestAutoStale(t *testing.T) {
 	testrun.Slow(t, "auto trains at several stalenesses")
 	csv := autoData(33, 2*autoRows)

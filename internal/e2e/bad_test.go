@@ -32,8 +32,8 @@ train: {batch: %d, linger: 20ms, snapshot: {every: 100 rows}, max_bad_rows: %d}
 gate: {mode: off}
 `
 
-// fillBad appends n rows, row i to partition i mod partitions. Those in labels have a label
-// outside the set, those in numbers a number that is none.
+// fillBad appends n rows, row i to partition i mod partitions. The rows listed in labels get an unknown label, and
+// those listed in numbers get an invalid number.
 func fillBad(s *system, partitions, n int, labels, numbers []int) {
 	s.t.Helper()
 	schema := arrow.NewSchema([]arrow.Field{
@@ -73,8 +73,7 @@ func fillBad(s *system, partitions, n int, labels, numbers []int) {
 	}
 }
 
-// Rows that cannot be used are put aside with the reason, in the manifest, and the job goes on
-// as if they were not there.
+// Unusable rows are skipped and recorded in the manifest with their reason. The job trains as if they did not exist.
 func TestBadRowsArePutAside(t *testing.T) {
 	const n = 1000
 	labels, numbers := []int{0, 5, 6, 7, 8, 500}, []int{1, 301, 999}
@@ -94,7 +93,7 @@ func TestBadRowsArePutAside(t *testing.T) {
 			if want := map[string]int64{tidemill.BadLabel: int64(len(labels)), tidemill.BadValue: int64(len(numbers))}; !maps.Equal(st.Bad.Counts, want) {
 				t.Errorf("counted %v, want %v", st.Bad.Counts, want)
 			}
-			// Row i is offset i/2 of partition i mod 2.
+			// Row i is at offset i/2 of partition i mod 2.
 			listed := map[int]string{}
 			for _, l := range s.letters("bad") {
 				listed[int(l.Offset)*2+l.Partition] = l.Reason
@@ -115,7 +114,7 @@ func TestBadRowsArePutAside(t *testing.T) {
 	}
 }
 
-// More bad rows than allowed pause the job, once; the operator's word lets it go on.
+// A job pauses once when it exceeds its limit of bad rows, and continues when the operator resumes it.
 func TestTooManyBadRowsPause(t *testing.T) {
 	const n, most = 1000, 5
 	var labels []int
@@ -132,7 +131,7 @@ func TestTooManyBadRowsPause(t *testing.T) {
 			t.Errorf("paused because: %s; it lacks %q", st.Reason, part)
 		}
 	}
-	// Nothing is granted any more: the newest snapshot stays what it is, also over a restart.
+	// The paused job gets no further grants, so its newest snapshot stays the same, even across a restart.
 	s.stop()
 	s = start(t, dir, node.Config{})
 	s.until("the ps stands where it stood", func() bool { st = s.status("bad"); return st.State == tidemill.JobPaused && st.Progress.Examples > 0 })
@@ -147,14 +146,14 @@ func TestTooManyBadRowsPause(t *testing.T) {
 	}
 }
 
-// A row on which loss or gradient is not finite is put aside on its own.
+// If a row's loss or gradient is not finite, only that row is skipped.
 func TestOverflowingRowIsPutAside(t *testing.T) {
 	var b bytes.Buffer
 	b.WriteString("x,y\n")
 	for i := range 300 {
 		x := fmt.Sprint(float64(i%10) / 10)
 		if i == 123 || i == 299 {
-			x = "3e38" // fits a float32, its square does not
+			x = "3e38" // this value fits in a float32, but its square overflows
 		}
 		fmt.Fprintf(&b, "%s,%g\n", x, float64(i%10)/5)
 	}

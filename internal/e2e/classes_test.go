@@ -36,7 +36,7 @@ var devices = []string{"laptop", "phone", "tablet", "tv", "car"}
 
 const deviceHeader = "width,maker,note,device\n"
 
-// deviceRows returns n rows of the first kinds of devices, which their widths tell apart.
+// deviceRows returns n rows about the first kinds device types. The width column identifies the type.
 func deviceRows(r *rand.Rand, n, kinds int) (text string) {
 	for range n {
 		k := r.IntN(kinds)
@@ -45,7 +45,7 @@ func deviceRows(r *rand.Rand, n, kinds int) (text string) {
 	return text
 }
 
-// addDevices appends rows to the topic devices. id names the call.
+// addDevices appends rows to the topic devices. id is the producer's idempotency id.
 func (s *system) addDevices(partitions int, id, rows string) {
 	s.t.Helper()
 	_, err := produce.Run(s.ctx, s.Stream(), produce.Config{
@@ -74,7 +74,7 @@ func someDevices(t *testing.T, rows string) arrow.RecordBatch {
 	return some.Rows
 }
 
-// saved waits until a job's newest snapshot has so many trained and bad rows, and returns its classes.
+// saved waits until a job's newest snapshot has the given numbers of trained and bad rows, and returns its classes.
 func (s *system) saved(job string, examples, bad int64) []string {
 	s.t.Helper()
 	var m *snapshot.Manifest
@@ -107,7 +107,8 @@ func (s *system) predictAt(m *snapshot.Manifest, rows arrow.RecordBatch) []float
 	return out
 }
 
-// checkConversions checks that each snapshot which was converted for new classes has the same odds between the old ones as its source.
+// checkConversions checks every snapshot that was converted for new classes. The odds between the old classes must
+// equal those in its source snapshot.
 func (s *system) checkConversions(job string, rows arrow.RecordBatch) (conversions int) {
 	s.t.Helper()
 	for n := s.manifest(job).Number; n > 0; n-- {
@@ -136,8 +137,8 @@ func (s *system) checkConversions(job string, rows arrow.RecordBatch) (conversio
 	return conversions
 }
 
-// Two classes appear in turn, and the node is stopped after each conversion, before the job's record says so. The job reaches the same
-// bits as one that was never stopped, and its versions can be rebuilt.
+// Two new classes appear in turn, and the node is stopped after each conversion, before the job's record is updated.
+// The job ends with the same bits as one that was never stopped, and its versions can be rebuilt.
 func TestNewClassesAcrossCrashes(t *testing.T) {
 	t.Parallel()
 	const seed, n = 59, 1200
@@ -187,7 +188,7 @@ func TestNewClassesAcrossCrashes(t *testing.T) {
 				var rewinds atomic.Int32
 				converted, stopped := make(chan struct{}), make(chan context.Context, 1)
 				s = start(t, dir, node.Config{Slots: 2, Trainer: trainer.Events{Rewound: func(string, uint64) {
-					if rewinds.Add(1) == 2 && life < 2 { // the first rewind takes the job up
+					if rewinds.Add(1) == 2 && life < 2 { // the first rewind only resumes the job, so the second is the conversion
 						close(converted)
 						<-(<-stopped).Done()
 					}
@@ -207,7 +208,8 @@ func TestNewClassesAcrossCrashes(t *testing.T) {
 	}
 }
 
-// An inferred list grows. Each version names its own classes, and the new class is served with live updates.
+// An inferred list of classes grows when a new label appears. Each version lists its own classes, and the new class is
+// served with live updates.
 func TestNewClassIsServed(t *testing.T) {
 	const seed = 60
 	t.Logf("seed %d", seed)
@@ -247,8 +249,8 @@ func TestNewClassIsServed(t *testing.T) {
 	}
 }
 
-// A misspelt label takes no position until it recurs, and then all its rows are trained. A written list stays closed, a full one says so,
-// and a warm start adds classes to either.
+// A misspelt label becomes a class only when it recurs, and then all its rows are trained. An explicit list of classes
+// does not grow, and a full list is reported. A warm start can add classes in both cases.
 func TestLimitsOfNewClasses(t *testing.T) {
 	const seed = 61
 	t.Logf("seed %d", seed)

@@ -35,10 +35,10 @@ func flip(t *testing.T, path string) {
 	}
 }
 
-// A bit of the newest snapshot flips while nobody looks: in its rows, in what it has beside them, or in
-// its manifest. The job that comes back does not train on it: it fails, names the newest intact
-// snapshot, and the command that it gives goes on from there to the digest of a job that nothing
-// happened to. Whoever asks is told so, and the list of jobs has the others too.
+// One bit of the newest snapshot is flipped while the node is down: in its parameter rows, its other state, or its
+// manifest. After the restart the job does not train on it. It fails, names the newest intact snapshot, and suggests a
+// command that continues from there to the digest of an undamaged job. Status requests report the damage, and the job
+// list still includes the other jobs.
 func TestDamagedSnapshotIsNotTrainedOn(t *testing.T) {
 	yaml, csv := power(t, powerRows)
 	job := func(model string, bounded bool) *spec.Document {
@@ -91,8 +91,8 @@ func TestDamagedSnapshotIsNotTrainedOn(t *testing.T) {
 	}
 }
 
-// champions returns a model's champion records from number from on, without fences, and how many
-// of those there are.
+// champions returns a model's champion records, starting at number from. It omits fences, and returns their count
+// separately.
 func (s *system) champions(model string, from int64) (out []tidemill.Champion, fences int) {
 	s.t.Helper()
 	chain, err := registry.Champions(s.Bucket(), model)
@@ -117,7 +117,8 @@ func (s *system) champions(model string, from int64) (out []tidemill.Champion, f
 	return out, fences
 }
 
-// serves waits until a version above a number serves that has all rows, and returns its record.
+// serves waits until the serving version has a number greater than above and was trained on all rows. It returns the
+// champion record.
 func (s *system) serves(job string, above, rows int64) tidemill.Champion {
 	s.t.Helper()
 	var last tidemill.Champion
@@ -133,9 +134,9 @@ func (s *system) serves(job string, above, rows int64) tidemill.Champion {
 	return last
 }
 
-// A version's files are damaged while nothing runs. If it serves, the champion before it serves
-// again, with a decision that says why, until a newer version is published; if it is only what
-// creep is measured against, the champion takes that place. Where no champion is intact, a new version serves.
+// A version's files are damaged while the node is down. If that version is the champion, the previous champion serves
+// until a newer version is published, and a decision records the reason. If it is only the anchor, the champion becomes
+// the anchor. If no champion is intact, a new version serves.
 func TestDamagedChampion(t *testing.T) {
 	yaml, csv := power(t, powerRows)
 	dir := t.TempDir()
@@ -195,10 +196,9 @@ func TestDamagedChampion(t *testing.T) {
 	s.serves("live", last.Version, 1500)
 }
 
-// Files that the snapshots of a running job share are damaged. The next one is found out when it is to
-// become a version, and since the parameter servers have everything in memory, one with everything in
-// it follows: it is served, and after a restart the job goes on from it to the digest of a job that
-// nothing happened to.
+// Files shared by the snapshots of a running job are damaged. The damage is detected when the next snapshot is made
+// into a version. The parameter servers still have all rows in memory, so a full snapshot follows and is served. After
+// a restart, the job continues from it to the digest of an undamaged job.
 func TestDamageUnderARunningJobHeals(t *testing.T) {
 	const step = 1000
 	csv := func(rows int) []byte {
@@ -208,7 +208,7 @@ func TestDamageUnderARunningJobHeals(t *testing.T) {
 		}
 		return text
 	}
-	// Batches of one size: where the stream ends for a while, none is cut short.
+	// All batches have the same size, so that a pause in the stream does not produce a partial batch.
 	job := func(model string, bounded bool) *spec.Document {
 		return parse(t, []byte(`
 model: hurt
@@ -222,7 +222,7 @@ gate: {mode: off}
 	}
 	dir := t.TempDir()
 	s := start(t, dir, node.Config{Slots: 2})
-	s.produce("ids", 1, csv(8*step)) // so many that not all are written each time
+	s.produce("ids", 1, csv(8*step)) // enough rows for the snapshots to be incremental
 	s.submit(job("hurt", false))
 	was := s.serves("hurt", 0, 8*step)
 	m, shared := s.manifest("hurt"), 0
@@ -275,7 +275,7 @@ func TestDamagedSavepointIsDeleted(t *testing.T) {
 	}
 }
 
-// decode fills v from the JSON of an answer.
+// decode parses a command's JSON reply into v.
 func (s *system) decode(answer []byte, v any) {
 	s.t.Helper()
 	if err := json.Unmarshal(answer, v); err != nil {
@@ -283,14 +283,14 @@ func (s *system) decode(answer []byte, v any) {
 	}
 }
 
-// newest returns the file of the newest committed snapshot whose name ends as the pattern says.
+// newest returns a file of the newest committed snapshot whose name ends with the pattern end.
 func newest(t *testing.T, chain, end string) string {
 	t.Helper()
 	manifests, err := filepath.Glob(filepath.Join(chain, "*", "manifest.json"))
 	if err != nil || len(manifests) == 0 {
 		t.Fatalf("no snapshot in %s: %v", chain, err)
 	}
-	slices.Sort(manifests) // numbers are padded with zeros
+	slices.Sort(manifests) // snapshot numbers are zero-padded, so they sort correctly as text
 	for _, m := range slices.Backward(manifests) {
 		if files, _ := filepath.Glob(filepath.Join(filepath.Dir(m), "*"+end)); len(files) > 0 {
 			return files[0]

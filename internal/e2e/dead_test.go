@@ -35,7 +35,7 @@ train: {batch: 8, linger: 20ms, staleness: %d, snapshot: {every: 150 rows}, max_
 gate: {mode: off}
 `
 
-// poison is the cause that row i is bad for, "" for most.
+// poison returns the reason why row i is bad, or "" if it is good.
 func poison(i int) string {
 	if i%37 != 5 {
 		return ""
@@ -45,7 +45,7 @@ func poison(i int) string {
 	}[i/37%5]
 }
 
-// fillDead appends rows from to next; row i goes to partition i mod partitions.
+// fillDead appends the rows [from, next). Row i goes to partition i mod partitions.
 func fillDead(s *system, partitions, from, next int) {
 	s.t.Helper()
 	schema := arrow.NewSchema([]arrow.Field{
@@ -97,9 +97,8 @@ func fillDead(s *system, partitions, from, next int) {
 	}
 }
 
-// Bad rows of every cause in a stream of four partitions, and a node that stops and starts again
-// in between: what is trained is what is not bad, and the dead-letter topic has exactly the bad
-// rows, each once, with its own columns.
+// A stream of four partitions has bad rows of every kind, and the node restarts midway. Exactly the good rows are
+// trained. The dead-letter topic holds each bad row once, with its original columns.
 func TestDeadLettersOnce(t *testing.T) {
 	const n, partitions = 2400, 4
 	want := map[string]int64{}
@@ -155,7 +154,7 @@ func TestDeadLettersOnce(t *testing.T) {
 					at++
 				}
 			})
-			// A trainer that takes over adds nothing.
+			// A trainer that takes the job over writes no duplicate dead letters.
 			s.stop()
 			s = start(t, dir, node.Config{})
 			s.until("the trainer has looked at the job", func() bool { return !s.Jobs().Busy("dead") })
@@ -166,7 +165,7 @@ func TestDeadLettersOnce(t *testing.T) {
 	}
 }
 
-// replay gives dead letters to training again.
+// replay sends a job's dead letters back to training.
 func (s *system) replay(job string, args map[string]string) jobs.ReplayStatus {
 	s.t.Helper()
 	st, err := s.Jobs().ReplayDead(s.ctx, job, args["reason"], args["limit"])
@@ -176,9 +175,9 @@ func (s *system) replay(job string, args map[string]string) jobs.ReplayStatus {
 	return st
 }
 
-// A job whose spec does not know a label pauses; started again from its snapshot with a spec that
-// does, it trains the dead rows when it is told to, each once, over stops and repeated commands;
-// those that are still bad are put aside again.
+// A job pauses because its spec lacks a label value. It is restarted from its snapshot with a corrected spec. A replay
+// then trains each dead letter exactly once, despite restarts and repeated commands. Rows that are still bad become
+// dead letters again.
 func TestReplayAfterAFix(t *testing.T) {
 	const n = 1000
 	var labels []int
@@ -233,7 +232,7 @@ func TestReplayAfterAFix(t *testing.T) {
 	if hopeless.Replayed < 1 || hopeless.Replayed > len(numbers) {
 		t.Errorf("rows that are bad for ever: %+v", hopeless)
 	}
-	// The row that is bad for ever is put aside again, and nothing else is missing.
+	// The permanently bad row is skipped again, and all other rows are trained.
 	s.until("all is trained", func() bool { return s.status("bad").Examples == n-int64(len(numbers)) })
 	s.until("all is put aside", func() bool {
 		return s.status("bad").BadRows == int64(unknown+len(numbers)+hopeless.Replayed)
@@ -248,7 +247,7 @@ func TestReplayAfterAFix(t *testing.T) {
 	if st.Cut.Rows() != int64(n+unknown+hopeless.Replayed) || len(st.Cut) != 3 {
 		t.Errorf("the job ends at %v", st.Cut)
 	}
-	// Row 120 was a letter, was trained again, and is as bad as before.
+	// Row 120 was a dead letter, was replayed, and is still bad.
 	attempts := map[int][]int64{}
 	for _, l := range s.letters("bad") {
 		i := int(l.Offset)*2 + l.Partition
@@ -265,8 +264,7 @@ func TestReplayAfterAFix(t *testing.T) {
 	}
 }
 
-// A bounded job that put too many rows aside waits at its end, and its dead rows can be replayed
-// before it is over.
+// A bounded job with too many bad rows pauses at its end, so its dead letters can be replayed before it finishes.
 func TestReplayBeforeTheEnd(t *testing.T) {
 	const n, dead = 200, 8
 	var labels []int
@@ -285,7 +283,7 @@ func TestReplayBeforeTheEnd(t *testing.T) {
 	}
 	s.until("the job is over", func() bool {
 		if st = s.status("bad"); st.State == tidemill.JobPaused {
-			// It may be over before it is resumed.
+			// Ignore the error, because the job may finish before it is resumed.
 			_, _ = s.Jobs().Command(s.ctx, "bad", jobs.VerbResume, map[string]string{"by": "test"})
 		}
 		return st.State == tidemill.JobFinished
@@ -302,8 +300,8 @@ func TestReplayBeforeTheEnd(t *testing.T) {
 	}
 }
 
-// Partitions that a topic gets while a job runs join it, and the digest at staleness 0 is that
-// of the recorded schedule: a stop and a start give the same.
+// Partitions that are added to a topic join the running job. At staleness 0 the recorded schedule determines the
+// digest, so a restart does not change it.
 func TestPartitionsJoin(t *testing.T) {
 	const n = 1200
 	dir := t.TempDir()
@@ -345,7 +343,7 @@ func TestPartitionsJoin(t *testing.T) {
 	if st.Champion < 2 {
 		t.Errorf("version %d serves", st.Champion)
 	}
-	// A version from after the growth comes out the same when it is trained again.
+	// Rebuilding a version from after the topic grew gives the same result.
 	if r := s.rebuild("dead", st.Champion, rebuild.Nearest); r.Outcome != rebuild.Same {
 		t.Errorf("version %d again: %+v", st.Champion, r)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// delayedJob is a job of architecture auto on shopData, with the card.
+// delayedJob returns a job of architecture auto on shopData, with a label delay.
 func delayedJob(t *testing.T, model, topic, delay, rest string, change func(*tidemill.Spec)) *spec.Document {
 	t.Helper()
 	doc := parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: %s}\nlabel: {column: fraud, positive: ['1'], negative: ['0'], delay: %s}\n%s", model, topic, delay, rest), change)
@@ -27,7 +27,7 @@ const (
 	cardWindows  = "time: {column: ts}\ncolumns: [{name: n, count: '*', by: [card], within: 12s}]\nfeatures: [{column: n}, {column: card}]\narchitecture: {kind: auto}\n"
 )
 
-// With a label delay, many partitions give the bits of one, and versions can be rebuilt.
+// With a label delay, many partitions give the same bits as one partition, and versions can be rebuilt.
 func TestLabelDelayIsReproducible(t *testing.T) {
 	t.Parallel()
 	text := shopData(testrun.Seed(t), 3000, 500)
@@ -123,7 +123,7 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 		if !strings.Contains(strings.Join(st.Notes, "\n"), c.note) {
 			t.Errorf("%s: notes %q", st.Job, st.Notes)
 		}
-		for _, job := range []string{st.Job, st.Job + "2"} { // and once more from the file that the job prints
+		for _, job := range []string{st.Job, st.Job + "2"} { // the second job is submitted from the spec that the first one prints
 			text, err := s.jobs().Spec(s.ctx, job)
 			if err != nil {
 				t.Fatal(err)
@@ -138,7 +138,8 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 	}
 }
 
-// A job without features finds the time column for its delay, also where the rows span too little time for it to be a feature.
+// A job without listed features infers the time column for its delay, even if the rows span too little time for that
+// column to be a feature.
 func TestDelayInfersTheTimeColumn(t *testing.T) {
 	text := []byte("seen,created_at,x,fraud\n")
 	for i := range 200 {
@@ -153,7 +154,7 @@ func TestDelayInfersTheTimeColumn(t *testing.T) {
 	}
 }
 
-// A model file can be imported beside a job with a delay, and takes over once it is proven better.
+// A model file can be imported while a job with a label delay runs. It takes over once it is proven better.
 func TestImportBesideADelay(t *testing.T) {
 	rng := rand.New(rand.NewPCG(41, 1))
 	s := start(t, t.TempDir(), node.Config{})

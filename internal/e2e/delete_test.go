@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// What a job that runs needs stays; then job and model go, nothing serves any more, and a job of the same name
-// counts on where the versions ended.
+// Data that a running job needs cannot be deleted. After the job and the model are deleted, nothing serves. A new job
+// of the same name continues the version numbers.
 func TestDeleteJobAndModel(t *testing.T) {
 	yaml, csv := power(t, 600)
 	s := start(t, t.TempDir(), node.Config{})

@@ -27,7 +27,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// deltaData has words that come and go, so that rows of parameters are made, expire and find their table full.
+// deltaData generates words that appear and disappear, so that parameter rows are created, expire, and are refused by a
+// full table.
 func deltaData(r *rand.Rand, from, n int) []byte {
 	var b bytes.Buffer
 	b.WriteString("x,word,other,y\n")
@@ -52,16 +53,16 @@ gate: {mode: "off"}
 %s
 `
 
-// followed are the states that deltas make of a model's versions.
+// followed collects the model states that result from applying deltas to a model's versions.
 type followed struct {
 	mu     sync.Mutex
 	states []state
-	gone   int   // rows that went
-	held   int64 // most rows of a shard, of a table with a bound
+	gone   int   // number of parameter rows that deltas have removed
+	held   int64 // largest number of rows in any shard of a size-limited table
 }
 
-// stood returns how many of some cuts a state was at.
-func (f *followed) stood(cuts []tidemill.Cut) (n int) {
+// statesAt returns how many of the given cuts have a collected state.
+func (f *followed) statesAt(cuts []tidemill.Cut) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, cut := range cuts {
@@ -85,7 +86,8 @@ type state struct {
 	answers    []float32
 }
 
-// follow lays every delta over the state before or, after a gap, over the newest version that it goes on from, and answers rows with it.
+// follow applies each delta to the previous state, or after a gap to the newest version that the delta continues. It
+// records each state's predictions for rows.
 func (s *system) follow(ctx context.Context, model string, rows arrow.RecordBatch, f *followed) {
 	var now *predict.Model
 	var generation uint64
@@ -137,14 +139,14 @@ func (s *system) follow(ctx context.Context, model string, rows arrow.RecordBatc
 	}
 }
 
-// What deltas make of a version is, at the cut of a later one, that version: its answers are the same to the bit.
+// A version with deltas applied up to the cut of a later version gives bit-identical predictions to that later version.
 func TestDeltasMakeTheNextVersion(t *testing.T) {
 	const seed = 17
 	t.Logf("seed %d", seed)
 	for _, c := range []struct {
 		name, train, rest string
 		servers           int
-		delay             int64 // of labels, in rows
+		delay             int64 // label delay, in rows
 		restart, expires  bool
 	}{
 		{name: "logistic", rest: "architecture: {kind: logistic}"},
@@ -180,7 +182,7 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 			}
 			defer some.Rows.Release()
 
-			const rows, enough = 400, 4 // of a burst; states at the cut of a version
+			const rows, enough = 400, 4 // rows per burst, and required number of states at a version's cut
 			least, total := testrun.Size(4, 8), 0
 			burst := func(n int) {
 				_, err := produce.Run(s.ctx, s.Stream(), produce.Config{
@@ -201,8 +203,8 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 			}
 			end := begin()
 			defer func() { end() }()
-			var cuts []tidemill.Cut // of versions
-			for i, began := 1, time.Now(); time.Since(began) < 2*patience; i++ {
+			var cuts []tidemill.Cut // cuts of the versions made so far
+			for i, began := 1, time.Now(); time.Since(began) < 2*waitTimeout; i++ {
 				s.until("a version has all rows", func() bool { return s.newest(c.name).Rows() == int64(total) })
 				cuts = append(cuts, s.newest(c.name))
 				if c.restart && i == least/2 {
@@ -213,8 +215,8 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 				}
 				if i < least || c.expires && !f.expired() {
 					burst(rows)
-				} else if f.stood(cuts) < enough {
-					burst(1) // a busy machine takes deltas seldom, but now each one is at the cut of a version
+				} else if f.statesAt(cuts) < enough {
+					burst(1) // a busy machine takes few deltas, so add single rows to put each delta at a version's cut
 				} else {
 					break
 				}
@@ -248,7 +250,7 @@ func (s *system) newest(model string) tidemill.Cut {
 	return v.Cut
 }
 
-// compare holds versions against the states at their cuts, and returns how many there were.
+// compare checks each version against the collected state at the same cut, and returns the number of comparisons.
 func (s *system) compare(model string, rows arrow.RecordBatch, f *followed) (n int) {
 	s.t.Helper()
 	numbers, err := registry.ListVersions(s.ctx, s.Bucket(), model)
@@ -260,7 +262,7 @@ func (s *system) compare(model string, rows arrow.RecordBatch, f *followed) (n i
 	for _, number := range numbers {
 		files, err := snapshot.ReadVersion(s.ctx, s.Bucket(), model, number)
 		if err != nil {
-			continue // it was collected
+			continue // the version was garbage-collected
 		}
 		m, err := predict.Load(files)
 		if err != nil {
@@ -286,9 +288,9 @@ func (s *system) compare(model string, rows arrow.RecordBatch, f *followed) (n i
 	return n
 }
 
-// Nothing of training depends on deltas: a job ends with the same bits whether or not somebody follows it.
-// Rows arrive in bursts, since a job that works through a backlog may make no delta. They have one partition and fill whole batches, so that
-// their timing changes no batch.
+// Training does not depend on deltas: a job ends with the same bits whether or not a replica follows it. Rows arrive in
+// bursts, because a job that works through a backlog may make no delta. They use one partition and fill whole batches,
+// so their timing does not affect the batches.
 func TestDeltasChangeNoBit(t *testing.T) {
 	const burst, bursts, enough = 200, 200, 5
 	yaml, csv := power(t, burst*bursts)

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// smallDisk returns a directory on a disk of its own.
+// smallDisk returns a directory on a new tmpfs of the given size.
 func smallDisk(t *testing.T, bytes int) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -32,8 +32,8 @@ func smallDisk(t *testing.T, bytes int) string {
 	return dir
 }
 
-// A topic that never ends, on a disk that is smaller than the stream's limit: old rows go, training goes
-// on, and the node comes back on a disk that somebody has filled to the last byte.
+// An endless topic is stored on a disk that is smaller than the stream's limit. Old rows are deleted and training
+// continues. The node can restart even after another program has filled the disk completely.
 func TestDiskSmallerThanTheStream(t *testing.T) {
 	testrun.OnlyLong(t, "it trains four million rows")
 	disk := smallDisk(t, 48<<20)
@@ -72,7 +72,7 @@ architecture: {kind: logistic}
 train: {batch: 4096, snapshot: {every: 500ms, keep: 2}}
 gate: {mode: off}
 `), func(sp *tidemill.Spec) { sp.Train.UntilEnd = false }))
-	for range 25 { // about 60 MB
+	for range 25 { // produce about 60 MB in total
 		produceDay()
 	}
 	s.until("all rows are trained", func() bool { return s.status("m").Examples == rows })

@@ -19,12 +19,12 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// A node that may use a part of its disk stays within it. Rows that no job reads, or a paused job needs, stay: new ones
-// are refused with the topic's name, and go on once the operator has said what may go.
+// A node stays within its disk limit. It keeps rows that no job has read or that a paused job needs. It refuses new
+// rows with an error that names the topic, and accepts them again once the operator allows deletion.
 func TestAPartOfTheDisk(t *testing.T) {
 	testrun.Slow(t, "a disk has to fill")
 	const most, rows = 32 << 20, 150_000
-	const beyond = most / 16 // for snapshots and versions, which are written all the same
+	const beyond = most / 16 // allowance for snapshots and versions, which are written even at the limit
 	dir := t.TempDir()
 	s := start(t, dir, node.Config{MaxDisk: most})
 	var csv bytes.Buffer
@@ -61,7 +61,7 @@ func TestAPartOfTheDisk(t *testing.T) {
 	}
 	goesOn := func() {
 		t.Helper()
-		for range 10 { // more than the disk
+		for range 10 { // produce more than the disk limit
 			s.until("there is room for new rows", func() bool { return produceDay() == nil })
 		}
 	}

@@ -1,10 +1,9 @@
-// Package e2e holds tests of whole jobs: a node in this process with all its roles, a topic
-// filled with rows, a spec submitted, and what comes of it read from where an operator would
-// read it. It has no code of its own.
+// Package e2e holds end-to-end tests of jobs. Each test starts a node with all roles in this process, fills a topic,
+// submits a spec, and reads the results as an operator would. The package has no non-test code.
 //
-//	ratings_test.go   the example job on MovieLens reaches its figure
-//	same_test.go      two ways, same answer: slots, partitions, cadences, crashes, processes
-//	learned_test.go   the same for transforms that learn
-//	models_test.go    every architecture learns behind the gate, and serves what it learned
-//	bad_test.go       rows that cannot be used are put aside, listed, and counted
+//	ratings_test.go   the example job on MovieLens reaches its expected AUC
+//	same_test.go      results do not depend on slots, partitions, snapshots, crashes or processes
+//	learned_test.go   the same check for transforms with learned state
+//	models_test.go    every architecture learns, passes the gate and serves
+//	bad_test.go       unusable rows are skipped, listed and counted
 package e2e

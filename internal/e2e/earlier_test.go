@@ -24,7 +24,7 @@ var levels = arrow.NewSchema([]arrow.Field{
 	{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms}, {Name: "load", Type: arrow.PrimitiveTypes.Float64}, {Name: "level", Type: arrow.PrimitiveTypes.Float64},
 }, nil)
 
-// levelRows returns every step-th of the hourly readings, from the first on.
+// levelRows returns every step-th hourly reading of series, starting at index first.
 func levelRows(series []float64, first, step int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, levels)
 	defer b.Release()
@@ -36,8 +36,8 @@ func levelRows(series []float64, first, step int) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// A job on three partitions gets earlier labels only if it states its delay. Replicas then read new labels from the job's topic, although
-// the job has ended, and although its other windows follow a topic without labels.
+// A job on three partitions gets earlier labels as inputs only if it states its label delay. Replicas then read new
+// labels from the job's topic, even though the job has ended and its other windows follow a topic without labels.
 func TestEarlierLabels(t *testing.T) {
 	const n = 1500
 	r, series := rand.New(rand.NewPCG(1, 0)), make([]float64, n)
@@ -62,7 +62,7 @@ func TestEarlierLabels(t *testing.T) {
 		}
 	}
 
-	// A warm start must not keep the earlier labels and lose their delay.
+	// A warm start that keeps the earlier labels as inputs must also keep the label delay.
 	s.command("joined", "savepoint", map[string]string{"label": "end"})
 	_, err := s.submitFrom(parse(t, []byte("model: next\nstream: {topic: levels}\nlabel: {column: level}\n"), nil), "joined/end", false)
 	if err == nil || !strings.Contains(err.Error(), "add label.delay") {

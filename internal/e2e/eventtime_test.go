@@ -47,7 +47,7 @@ func (s *system) sendEvents(topic string, partitions int, lines []string) {
 	}
 }
 
-// submitText submits a job file as it is, and returns the notes.
+// submitText submits a job file unchanged, and returns the submission's notes.
 func (s *system) submitText(format string, args ...any) string {
 	s.t.Helper()
 	st, err := s.jobs().Accept(s.ctx, &jobs.Submission{YAML: fmt.Appendf(nil, format, args...), File: "job"})
@@ -76,7 +76,8 @@ func (s *system) answerAtTwo(model string) float64 {
 
 const onX = "label: {column: y, missing: skip}\ntime: {column: ts}\nfeatures: [{column: x}]\narchitecture: {kind: logistic}\n"
 
-// History with the opposite relation does not reach the clients, also across a restart. Current rows end the hold.
+// Old events with the opposite relation to the label are appended to a live topic. The gate holds back the versions
+// that learned them, even across a restart, until current rows arrive.
 func TestHistoryInALiveTopic(t *testing.T) {
 	testrun.Slow(t, "versions come by the clock")
 	r, dir, now := rand.New(rand.NewPCG(1, 0)), t.TempDir(), time.Now()
@@ -118,7 +119,7 @@ func TestHistoryInALiveTopic(t *testing.T) {
 	}
 }
 
-// Loaded history is divided by its own times, despite a wrong one on each side.
+// A job can start at an event time within loaded history, even with one wrong timestamp on each side of that time.
 func TestStartByEventTime(t *testing.T) {
 	r, begin := rand.New(rand.NewPCG(2, 0)), time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 	lines, at := timedEvents(r, 3000, begin, time.Minute, 1), begin.Add(2000*time.Minute)
@@ -164,7 +165,8 @@ func TestIdlePartition(t *testing.T) {
 	}
 }
 
-// With batches of one row, a job that drops repeats learns exactly as on a topic without them, whichever partition a copy is in.
+// With batches of one row, a job that drops duplicates learns exactly as on a topic without duplicates, whichever
+// partition a duplicate is in.
 func TestDedup(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 	clean := timedEvents(r, 1000, time.Now().Add(-time.Hour), time.Second, 3)
@@ -210,7 +212,8 @@ train: {until_end: true, batch: 1}
 	})
 }
 
-// A column that breaks raises an alarm before its rows have labels: in the job's own topic, and in the input of a label join.
+// A broken column raises a drift alarm before its rows have labels, both in the job's own topic and in the input of a
+// label join.
 func TestDriftWithoutLabels(t *testing.T) {
 	testrun.Slow(t, "notices come at their own pace")
 	r, now := rand.New(rand.NewPCG(4, 0)), time.Now()

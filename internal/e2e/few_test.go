@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 )
 
-// A stream that is trained before the first snapshot is due still has a version that its last rows judge.
+// Even if a whole stream is trained before the first snapshot is due, the job makes a version that the last rows can
+// evaluate.
 func TestRowsAreLeftToJudgeBy(t *testing.T) {
 	yaml, csv := power(t, 3000)
 	s := start(t, t.TempDir(), node.Config{Slots: 2})
@@ -26,7 +27,8 @@ func TestRowsAreLeftToJudgeBy(t *testing.T) {
 	}
 }
 
-// A topic that was full before the job ends with the version serving that knows all of its rows, also where the job goes on.
+// If a topic is filled before the job starts, a version trained on all its rows ends up serving, whether or not the job
+// is bounded.
 func TestAFullTopicIsServedWhole(t *testing.T) {
 	yaml, csv := power(t, 3000)
 	for _, end := range []bool{true, false} {

@@ -47,15 +47,17 @@ train: {batch: 64, snapshot: {every: 10000 rows}}
 gate: {prove: harm, min_examples: 5000}
 `
 
-// The fraud example, whole: each payment is asked about before it is appended. What its card did just before tells a stolen one,
-// and a job without memory does not know that. One that names nothing but its label finds it out. A fourth job is told what was fraud by
-// chargebacks, up to seven days later: it learns from the same rows, and serves as well.
+// TestFraud runs the whole fraud example, and requests a prediction for each payment before appending it. A card's
+// recent activity reveals a stolen card, so a job without windowed aggregates does worse. A job that names only its
+// label finds the aggregates itself. A fourth job gets its labels from chargebacks up to seven days later; it learns
+// from the same rows and serves equally well.
 func TestFraud(t *testing.T) {
 	testrun.OnlyLong(t, "it trains five jobs on 80,000 rows, and other tests take the same paths")
 	if raceDetector {
 		t.Skip("it takes minutes under the race detector")
 	}
-	const rows, trained, each = 80_000, 70_000, 10 // a stolen card pays again after some 30 payments: each is to be remembered by then
+	// a stolen card pays again after about 30 payments, so its last payment must be appended by then
+	const rows, trained, each = 80_000, 70_000, 10
 	back := filepath.Join(t.TempDir(), "chargebacks.csv")
 	text, err := exec.CommandContext(t.Context(), "go", "run", "../../examples/fraud/gen.go", fmt.Sprint(rows), back).Output()
 	if err != nil {
@@ -94,7 +96,7 @@ func TestFraud(t *testing.T) {
 	s.submit(parse(t, yaml, nil))
 	s.submit(parse(t, yaml, func(sp *tidemill.Spec) {
 		sp.Model, sp.Columns = "plain", nil
-		sp.Features, sp.Gate.Mode = sp.Features[:4], tidemill.GateOff // too weak to be proven on so few frauds
+		sp.Features, sp.Gate.Mode = sp.Features[:4], tidemill.GateOff // this model is too weak to pass the gate on so few frauds
 	}))
 	s.submit(parse(t, []byte(tunedFraud), nil))
 	s.submit(parse(t, []byte("{model: open, stream: {topic: payments}, label: {column: fraud}, train: {until_end: true}}"), nil))
@@ -114,7 +116,7 @@ func TestFraud(t *testing.T) {
 		}
 		for _, l := range lines[at : at+each] {
 			var amount float64
-			f := strings.Split(l, ",") // ts,card,shop,country,amount,fraud
+			f := strings.Split(l, ",") // the fields are ts, card, shop, country, amount and fraud
 			if _, err := fmt.Sscan(f[4], &amount); err != nil {
 				t.Fatal(err)
 			}
@@ -156,8 +158,8 @@ func TestFraud(t *testing.T) {
 	}
 }
 
-// sameRows compares what the job and the one that learns from chargebacks are trained on: the rows of their topics with the columns that
-// remember, one after the other. Labels alone may differ, where the money was claimed back too late.
+// sameRows compares the training rows of the main job and the chargeback job in order, including their windowed
+// aggregates. Only the labels may differ, for chargebacks that arrived too late.
 func sameRows(t *testing.T, s *system, sp *tidemill.Spec) {
 	t.Helper()
 	read := func(topic, label string) (all, labels []string) {
@@ -214,7 +216,7 @@ func sameRows(t *testing.T, s *system, sp *tidemill.Spec) {
 	}
 }
 
-// predictions asks a model over HTTP.
+// predictions requests predictions from a model over HTTP.
 func predictions(t *testing.T, addr, model string, ask any) []float64 {
 	t.Helper()
 	body, err := json.Marshal(ask)

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// command carries out a verb, fails the test when it is refused, and returns the answer's JSON.
+// command runs a job command and returns its JSON reply. It fails the test if the command is refused.
 func (s *system) command(job, verb string, args map[string]string) []byte {
 	s.t.Helper()
 	answer, err := s.Jobs().Command(s.ctx, job, verb, args)
@@ -28,9 +28,8 @@ func (s *system) submitFrom(doc *spec.Document, from string, yes bool) (jobs.Sub
 	return s.Jobs().SubmitFrom(s.ctx, doc, jobs.From{Name: from, Yes: yes})
 }
 
-// pausedWith trains power as doc says until it has a snapshot of so many examples at least, and
-// keeps that as a savepoint.
-func (s *system) pausedWith(doc *spec.Document, label string) snapshot.Savepoint {
+// trainToSavepoint runs the job of doc to its end, and stores its last snapshot as a savepoint with the given label.
+func (s *system) trainToSavepoint(doc *spec.Document, label string) snapshot.Savepoint {
 	s.t.Helper()
 	s.submit(doc)
 	job := doc.Spec.Model
@@ -43,9 +42,9 @@ func (s *system) pausedWith(doc *spec.Document, label string) snapshot.Savepoint
 	return kept
 }
 
-// A job that starts from another one's savepoint with the same spec reaches the digest, and the
-// metrics, of a job that was never interrupted; with other workers, servers and shards of the
-// key space too. Part of that: averages, FTRL's state, learned transforms.
+// A job that starts from another job's savepoint with the same spec reaches the digest and metrics of an uninterrupted
+// job. This also holds with other workers, servers and shard counts. The restored state includes averages, FTRL's state
+// and learned transforms.
 func TestFromSavepointSameDigest(t *testing.T) {
 	t.Parallel()
 	testrun.Slow(t, "each job is trained three times")
@@ -71,7 +70,7 @@ func TestFromSavepointSameDigest(t *testing.T) {
 			s.produce("power", 2, csv)
 			s.submit(job(powerRows/2, "whole", 64))
 			want := s.finish("whole")
-			kept := s.pausedWith(job(600, "half", 64), "middle")
+			kept := s.trainToSavepoint(job(600, "half", 64), "middle")
 			if kept.Examples != 1200 {
 				t.Fatalf("the savepoint holds %d examples", kept.Examples)
 			}
@@ -82,7 +81,8 @@ func TestFromSavepointSameDigest(t *testing.T) {
 						model, st.Digest, st.Examples, st.Progress.Loss, want.Digest, want.Examples, want.Progress.Loss)
 				}
 			}
-			// Another name; the same name in a new lineage; from a snapshot's number; another V.
+			// The cases cover another name, the same name in a new lineage, a start from a snapshot number, and another
+			// number of shards.
 			for _, c := range []struct {
 				model, from string
 				shards      int
@@ -107,8 +107,8 @@ func TestFromSavepointSameDigest(t *testing.T) {
 	}
 }
 
-// A changed spec: what cannot carry over is refused with the reason, what is lost is listed and
-// needs agreement, and the job that starts trains on.
+// A warm start with a changed spec is refused, with the reason, if the state cannot carry over. State that would be
+// lost is listed and needs confirmation. The new job then continues training.
 func TestFromIntoAChangedSpec(t *testing.T) {
 	yaml, csv := power(t, 1000)
 	s := start(t, t.TempDir(), node.Config{Slots: 2})
@@ -117,7 +117,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 		sp.Train.Snapshot.Rows = 200
 		sp.Train.End = tidemill.Cut{600}
 	}
-	s.pausedWith(parse(t, yaml, base), "middle")
+	s.trainToSavepoint(parse(t, yaml, base), "middle")
 	changed := func(f func(*tidemill.Spec)) *spec.Document {
 		return parse(t, yaml, func(sp *tidemill.Spec) {
 			base(sp)
@@ -147,7 +147,8 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 		t.Fatalf("what was refused left a job behind: %v", err)
 	}
 	st, err := s.submitFrom(changed(func(sp *tidemill.Spec) {
-		// price goes, price2 comes; a number goes; another optimizer; no averages; stale.
+		// Rename price to price2, drop a numeric feature, change the optimizer, turn off averaging, and allow
+		// staleness.
 		sp.Features[0].Name = "price2"
 		sp.Features = append(sp.Features[:4:4], sp.Features[5:]...)
 		sp.Optimizer = tidemill.OptimizerSpec{
@@ -168,7 +169,8 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	if end.Progress.Loss > end.Progress.PriorLoss {
 		t.Errorf("loss %v, prior %v", end.Progress.Loss, end.Progress.PriorLoss)
 	}
-	// What was retired is remembered: price with other edges would find its old rows.
+	// The job records retired features, because price with other bucket edges would otherwise reuse its old parameter
+	// rows.
 	s.command("changed", jobs.VerbSavepoint, map[string]string{"label": "later", "by": "ann"})
 	_, err = s.submitFrom(changed(func(sp *tidemill.Spec) {
 		sp.Model = "again"
@@ -177,7 +179,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "an earlier spec had a feature of this name") {
 		t.Errorf("a retired name with another meaning: %v", err)
 	}
-	// A running job is in nobody's way, and nobody is in its.
+	// A warm start can reuse the name of a finished job, but not the name of a running job.
 	forever := changed(func(sp *tidemill.Spec) { sp.Model = "power"; sp.Train.UntilEnd = false })
 	if _, err := s.submitFrom(forever, "middle", true); err != nil {
 		t.Fatal(err)
@@ -186,7 +188,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	if _, err := s.submitFrom(forever, "middle", true); !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a second one: %v", err)
 	}
-	// Another stream: only if the spec says where to begin.
+	// A warm start on another topic is allowed only if the spec states where to start reading.
 	s.produce("power2", 1, csv)
 	_, err = s.submitFrom(parse(t, []byte(strings.Replace(string(yaml), ", from: earliest", "", 1)), func(sp *tidemill.Spec) {
 		sp.Model, sp.Stream.Topic = "elsewhere", "power2"
@@ -203,13 +205,13 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	}
 }
 
-// A job whose tables are full, so that its shards count what found no room, goes on with other tables.
+// A job whose tables are full, so that its shards count refused ids, can be continued with other tables.
 func TestFromFullTables(t *testing.T) {
 	yaml, csv := power(t, 400)
 	s := start(t, t.TempDir(), node.Config{})
 	s.produce("power", 1, csv)
 	full := func(sp *tidemill.Spec) { sp.Shards, sp.Train.MaxRows, sp.Train.Batch = 1, 10, 4 }
-	kept := s.pausedWith(parse(t, yaml, func(sp *tidemill.Spec) {
+	kept := s.trainToSavepoint(parse(t, yaml, func(sp *tidemill.Spec) {
 		full(sp)
 		sp.Train.End = tidemill.Cut{200}
 	}), "full")

@@ -40,11 +40,10 @@ type system struct {
 	*node.Node
 	t    *testing.T
 	ctx  context.Context
-	stop func() // waits until the node has stopped; may be called again
+	stop func() // stops the node and waits for it; safe to call more than once
 }
 
-// start runs a node with everything on the loopback and waits until it leads. cfg says what
-// is not the same for all.
+// start runs a node on loopback ports and waits until it leads. cfg holds the settings specific to the test.
 func start(t *testing.T, dir string, cfg node.Config) *system {
 	t.Helper()
 	s := launch(t, dir, cfg)
@@ -52,7 +51,7 @@ func start(t *testing.T, dir string, cfg node.Config) *system {
 	return s
 }
 
-// launch is start without waiting for leadership.
+// launch is like start, but does not wait until the node leads.
 func launch(t *testing.T, dir string, cfg node.Config) *system {
 	t.Helper()
 	cfg.DataDir = dir
@@ -94,25 +93,25 @@ func launch(t *testing.T, dir string, cfg node.Config) *system {
 	return s
 }
 
-// patience bounds waiting; no test decides anything by it.
-const patience = 2 * time.Minute
+// waitTimeout limits every wait. It is only a safety net, and no test result depends on its value.
+const waitTimeout = 2 * time.Minute
 
 // until waits for a condition.
 func (s *system) until(what string, f func() bool) {
 	s.t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	for !f() {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			s.t.Fatalf("waited %v for: %s", patience, what)
+			s.t.Fatalf("waited %v for: %s", waitTimeout, what)
 		}
 	}
 }
 
-// produce fills a topic with text, its rows dealt over partitions in turn.
+// produce appends CSV text to a topic, distributing the rows round-robin over the partitions.
 func (s *system) produce(topic string, partitions int, text []byte) {
 	s.t.Helper()
 	_, err := produce.Run(s.ctx, s.Stream(), produce.Config{
@@ -137,7 +136,8 @@ func parse(t *testing.T, yaml []byte, change func(*tidemill.Spec)) *spec.Documen
 	return doc
 }
 
-// jobs returns what answers about jobs in the present session: without its lease a node has nothing that does for a moment.
+// jobs returns the job service of the node's current session. It waits for one, because a node briefly has none after
+// losing its lease.
 func (s *system) jobs() (j *jobs.Service) {
 	s.t.Helper()
 	s.until("the node has a trainer", func() bool { j = s.Jobs(); return j != nil })
@@ -160,7 +160,7 @@ func (s *system) status(job string) jobs.Status {
 	return st
 }
 
-// reach waits until a job has a state; with another final one the test fails.
+// reach waits until a job is in the given state. It fails the test if the job ends in another state.
 func (s *system) reach(job, state string) jobs.Status {
 	s.t.Helper()
 	var st jobs.Status
@@ -182,7 +182,7 @@ func (s *system) finish(job string) jobs.Status {
 	return s.status(job)
 }
 
-// manifest returns a job's newest one.
+// manifest returns the manifest of a job's newest snapshot.
 func (s *system) manifest(job string) *snapshot.Manifest {
 	s.t.Helper()
 	chain, err := snapshot.Snapshots(s.Bucket(), job)
@@ -196,7 +196,7 @@ func (s *system) manifest(job string) *snapshot.Manifest {
 	return m
 }
 
-// letters waits until a job's bad rows are in its dead-letter topic and returns what is there.
+// letters waits until a job's bad rows are in its dead-letter topic, and returns the topic's contents.
 func (s *system) letters(job string) []deadletter.Letter {
 	s.t.Helper()
 	st := s.status(job)

@@ -42,8 +42,7 @@ func zipfData(n int) []byte {
 	return b.Bytes()
 }
 
-// Rows that workers keep take load off the shard that owns them, and nothing is counted twice or
-// lost for it.
+// Parameter rows cached by workers reduce the load on the shard that owns them, and no row is lost or counted twice.
 func TestHotRowsAreKept(t *testing.T) {
 	testrun.Slow(t, "it trains several jobs to compare their losses")
 	const rows = 8000
@@ -59,7 +58,7 @@ func TestHotRowsAreKept(t *testing.T) {
 			j.Train.UntilEnd, j.Train.Linger = false, 10*time.Millisecond
 			j.Train.Staleness, j.Train.HotRows, j.Train.HotBatches = staleness, hotRows, hotBatches
 		}))
-		// Loads are looked at every two seconds: once nothing moves any more, they are what all took.
+		// Loads are sampled every two seconds. Once they stop changing, they cover the whole job.
 		s.until("all rows are trained and counted", func() bool {
 			r = result{st: s.status("zipf")}
 			if r.st.Examples != rows || len(r.st.ShardLoads) == 0 {

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// The node with role stream comes back on an empty directory: it ends, and the others go on once the right
-// one is back.
+// A stream node that restarts on an empty directory exits. The other nodes continue once it is back with the right
+// directory.
 func TestEmptyStreamAtTheOldAddress(t *testing.T) {
 	testrun.Slow(t, "nodes wait for their stream to come back")
 	right := t.TempDir()
@@ -35,7 +35,7 @@ func TestEmptyStreamAtTheOldAddress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := n.Run(ctx); !errors.Is(err, tidemill.ErrConflict) || !strings.Contains(err.Error(), "--begin-anew") {
 		t.Fatalf("an empty stream at the old address: %v", err)

@@ -25,7 +25,8 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// customers draws rows as those that the model files were trained on (internal/foreign/testdata/make.py). With inverted, labels are the opposite.
+// customers generates rows like the training data of the model files (internal/foreign/testdata/make.py). If inverted
+// is true, the labels are flipped.
 func customers(rng *rand.Rand, n int, inverted bool) string {
 	var b strings.Builder
 	b.WriteString("amount,age,score,country,plan,y\n")
@@ -109,7 +110,7 @@ func (s *system) imports(model, name string, o jobs.Import) jobs.Imported {
 	return out
 }
 
-// recent waits until a version is measured on so many rows.
+// recent waits until a version has been measured on the given number of rows, and returns its quality.
 func (s *system) recent(model string, version, rows int64) (q *wire.Quality) {
 	s.t.Helper()
 	s.until(fmt.Sprintf("version %d of %s is measured on %d rows", version, model, rows), func() bool {
@@ -123,8 +124,9 @@ func (s *system) recent(model string, version, rows int64) (q *wire.Quality) {
 	return q
 }
 
-// Files of five libraries become versions, which serve once 1,000 labelled rows have proven them: of new models without a job, and beside a job
-// that has learned less and takes a snapshot each second. Without a job they are withdrawn when they fall behind the baseline.
+// Model files of five libraries are imported as versions, which serve once 1,000 labelled rows have proven them. The
+// test covers new models without a job, and a model whose weaker job takes a snapshot every second. Without a job, an
+// import is withdrawn when it becomes worse than the baseline.
 func TestImport(t *testing.T) {
 	rng := rand.New(rand.NewPCG(41, 1))
 	s := start(t, t.TempDir(), node.Config{})
@@ -169,8 +171,9 @@ func TestImport(t *testing.T) {
 	})
 }
 
-// saidBy returns the probabilities that a library gave for the rows of rows.csv, by row and class.
-func saidBy(t *testing.T, name string) (said [][]float64) {
+// libraryPredictions returns the probabilities that a library predicted for the rows of rows.csv, indexed by row and
+// class.
+func libraryPredictions(t *testing.T, name string) (said [][]float64) {
 	t.Helper()
 	for line := range strings.FieldsSeq(string(foreignFile(t, name))) {
 		var row []float64
@@ -186,7 +189,8 @@ func saidBy(t *testing.T, name string) (said [][]float64) {
 	return said
 }
 
-// drawnFrom returns n of the rows of rows.csv in CSV, with labels y drawn from what a library said of them, and the place and the class of each.
+// drawnFrom returns n rows of rows.csv as CSV, with labels y drawn from a library's predicted probabilities. It also
+// returns each row's index and class.
 func drawnFrom(t *testing.T, rng *rand.Rand, said [][]float64, classes []string, n int) (text string, places, labels []int) {
 	t.Helper()
 	lines := strings.Fields(string(foreignFile(t, "rows.csv")))
@@ -203,13 +207,13 @@ func drawnFrom(t *testing.T, rng *rand.Rand, said [][]float64, classes []string,
 	return b.String(), places, labels
 }
 
-// An import that does not serve and a labelled version are measured on new rows with no job running, also after a restart. The figures are
-// those of the library's own predictions.
+// A non-serving import and a version with a version label are measured on new rows while no job runs, even after a
+// restart. The figures match those of the library's own predictions.
 func TestFollowed(t *testing.T) {
 	testrun.Slow(t, "versions are followed over a restart")
 	rng, dir, two := rand.New(rand.NewPCG(41, 3)), t.TempDir(), []string{"0", "1"}
 	s := start(t, dir, node.Config{})
-	truth, said := saidBy(t, "xgboost_binary.csv"), saidBy(t, "lightgbm_binary.csv")
+	truth, said := libraryPredictions(t, "xgboost_binary.csv"), libraryPredictions(t, "lightgbm_binary.csv")
 	text, _, _ := drawnFrom(t, rng, truth, two, 2000)
 	s.add("rows", text)
 	s.submit(parse(t, []byte(`{model: m, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}}`), nil))
@@ -265,13 +269,13 @@ func TestFollowed(t *testing.T) {
 	}
 }
 
-// A file of several classes predicts what its library does, whether it names its classes or numbers them.
+// An imported multiclass model predicts the same as its library, whether the file names its classes or numbers them.
 func TestImportClasses(t *testing.T) {
 	rng, classes := rand.New(rand.NewPCG(41, 4)), []string{"no", "perhaps", "yes"}
 	s := start(t, t.TempDir(), node.Config{})
 	for _, name := range []string{"lightgbm_classes.txt", "sklearn_pipeline.onnx"} {
 		model, _, _ := strings.Cut(name, ".")
-		said := saidBy(t, model+".csv")
+		said := libraryPredictions(t, model+".csv")
 		text, _, _ := drawnFrom(t, rng, said, classes, 300)
 		s.add(model, text)
 		s.imports(model, name, jobs.Import{Topic: model, Label: "y"})
@@ -291,13 +295,13 @@ func TestImportClasses(t *testing.T) {
 	}
 }
 
-// An imported regressor predicts the label itself, also where the model's job learns differences from an offset.
+// An imported regressor predicts the label itself, even if the model's job learns differences from an offset.
 func TestImportRegression(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{})
 	lines := strings.Fields(string(foreignFile(t, "rows.csv")))
 	rows := func(off float64) string {
 		text := lines[0] + ",y\n"
-		for i, said := range saidBy(t, "xgboost_dart.csv") {
+		for i, said := range libraryPredictions(t, "xgboost_dart.csv") {
 			text += fmt.Sprintf("%s,%v\n", lines[1+i], said[0]+off)
 		}
 		return text
@@ -306,7 +310,7 @@ func TestImportRegression(t *testing.T) {
 	s.submit(parse(t, []byte(`{model: m, stream: {topic: rows}, label: {column: y, type: regression, offset: -7.5}, features: [{column: score}], architecture: {kind: linear}}`), nil))
 	s.finish("m")
 	made := s.imports("m", "xgboost_dart.json", jobs.Import{})
-	if want := saidBy(t, "xgboost_dart.csv")[0][0]; math.Abs(float64(made.Answers[0])-want) > 1e-4 {
+	if want := libraryPredictions(t, "xgboost_dart.csv")[0][0]; math.Abs(float64(made.Answers[0])-want) > 1e-4 {
 		t.Errorf("it answers %v, XGBoost %v", made.Answers[0], want)
 	}
 	s.add("rows", rows(0.25))
@@ -318,7 +322,8 @@ func TestImportRegression(t *testing.T) {
 	}
 }
 
-// Five nightly files follow each other in a column while rows keep coming, and each row is learned once.
+// Five nightly model files replace each other in a score column while rows keep arriving. Each row is learned exactly
+// once.
 func TestNightlyFiles(t *testing.T) {
 	const job = `{model: m, stream: {topic: rows}, label: {column: y}, columns: [{name: base, score: model.txt}], features: [{column: base}], architecture: {kind: logistic}, train: {linger: 10ms}}`
 	rng := rand.New(rand.NewPCG(41, 5))
@@ -343,7 +348,7 @@ func TestNightlyFiles(t *testing.T) {
 		if got := s.manifest("m").Spec.Files["model.txt"]; got != sum {
 			t.Errorf("night %d: the snapshot names file %s, want %s", night, got, sum)
 		}
-		add(100) // this job may learn them after its savepoint
+		add(100) // the current job may learn these rows after its savepoint
 		if night < 4 {
 			s.command("m", jobs.VerbCancel, nil)
 			add(50)

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/jobs/api"
 )
 
-// A job's life, told and followed by typed calls alone.
+// TestJobByCalls controls and observes a job's whole life cycle through typed calls only.
 func TestJobByCalls(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{})
 	yaml, csv := power(t, 3000)
@@ -46,7 +46,7 @@ func TestJobByCalls(t *testing.T) {
 	follow("it learns", func(st jobs.Status) bool { return st.Examples > 0 })
 	if st, err := c.Pause(s.ctx, job); err == nil && (st.State != tidemill.JobPaused || !strings.Contains(st.Reason, "tester")) {
 		t.Errorf("paused, it is %s: %s", st.State, st.Reason)
-	} else if err != nil && !errors.Is(err, tidemill.ErrInvalid) { // it may have learned all by now
+	} else if err != nil && !errors.Is(err, tidemill.ErrInvalid) { // the job may have trained all rows by now
 		t.Fatal(err)
 	}
 	if _, err := c.Resume(s.ctx, job, "5%"); err != nil && !errors.Is(err, tidemill.ErrInvalid) {
@@ -78,7 +78,8 @@ func TestJobByCalls(t *testing.T) {
 	}
 }
 
-// The listing takes much from the leader's memory, and a job's own status reads the store. They say the same, also of a damaged manifest.
+// The job list comes mostly from the leader's memory, while a job's status reads the store. The two must agree, even
+// for a damaged manifest.
 func TestListingEqualsStatus(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{})
 	yaml, csv := power(t, 3000)

@@ -27,9 +27,9 @@ func kafkaColumns() []tidemill.ColumnSpec {
 	return append(out, tidemill.ColumnSpec{Name: "class", Type: "int64"})
 }
 
-// TestKafka: the same rows give the same digest from the node's own stream, from Kafka in
-// Tidemill's messages, and from Kafka as CSV records. Where transactions leave gaps and records
-// are bad, every row is trained and every bad record put aside, whatever was stopped meanwhile.
+// TestKafka checks that the same rows give the same digest from the node's own stream, from Kafka in Tidemill's message
+// format, and from Kafka as CSV records. With transaction gaps, bad records and restarts, every good row is trained and
+// every bad record is skipped.
 func TestKafka(t *testing.T) {
 	const rows, partitions = 600, 2
 	yaml, text := power(t, rows)
@@ -54,7 +54,7 @@ func TestKafka(t *testing.T) {
 		return b.Bytes()
 	}
 
-	// Tidemill's messages.
+	// Write the rows in Tidemill's own message format.
 	own, err := kafka.New(kafka.Config{Spec: &tidemill.KafkaSpec{Brokers: c.ListenAddrs()}})
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func TestKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	own.Close()
-	// Plain records, without gaps.
+	// Write the rows as plain records, without offset gaps.
 	if err := c.CreateTopic("dense", partitions, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	prod.Close()
-	// Transactions of a few records: some aborted, some records bad.
+	// Write the rows in small transactions. Some are aborted, and some records are bad.
 	bad := gappy(t, ctx, c, "gaps", rows, record)
 
 	job := func(name string, k *tidemill.KafkaSpec) func(s *tidemill.Spec) {
@@ -110,7 +110,7 @@ func TestKafka(t *testing.T) {
 			t.Errorf("%s: the manifest has topic %q, identity %q", name, m.StreamTopic, m.StreamIdentity)
 		}
 	}
-	// With gaps the rounds are others: as exact, and the same again after a stop.
+	// Offset gaps change the rounds, but every row still counts once, and a restart gives the same result.
 	gaps := func(model string) func(*tidemill.Spec) {
 		return func(sp *tidemill.Spec) {
 			job("gaps", plain())(sp)
@@ -165,8 +165,8 @@ func gappy(t *testing.T, ctx context.Context, c *kfake.Cluster, topic string, ro
 	return bad
 }
 
-// transact writes records in a transaction of a producer of its own. The fake refuses one now and
-// then, which leaves no more than another gap.
+// transact writes records in one transaction of a new producer. The fake broker occasionally refuses a transaction,
+// which only leaves another offset gap.
 func transact(t *testing.T, ctx context.Context, c *kfake.Cluster, id string, commit kgo.TransactionEndTry, recs []*kgo.Record) {
 	t.Helper()
 	const most = 10

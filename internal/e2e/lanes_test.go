@@ -64,7 +64,7 @@ func shopJob(t *testing.T, model, topic, rest string, change func(*tidemill.Spec
 	return parse(t, fmt.Appendf(nil, "model: %s\nstream: {topic: %s}\nlabel: {column: fraud, type: binary, positive: ['1'], negative: ['0']}\n%s", model, topic, rest), change)
 }
 
-// rebuilds checks that a model's newest version can be trained again from the beginning, and from the nearest snapshot.
+// rebuilds checks that a model's newest version can be rebuilt both from the first row and from the nearest snapshot.
 func (s *system) rebuilds(model string) {
 	s.t.Helper()
 	var version int64
@@ -130,14 +130,16 @@ const countedFeatures = "time: {column: ts}\nfeatures: [{column: n, log1p: true}
 // countsByCard is a job that computes the column of withCounts.
 const countsByCard = countedFeatures + "columns: [{name: n, count: '*', by: [card], within: 24h}]\n"
 
-// A job that counts by card on a topic that is keyed by shop is trained, judged and served as one that finds the counts in its rows.
+// A job that counts by card on a topic keyed by shop trains, is judged and serves exactly like a job whose rows already
+// contain the counts.
 func TestWindowsOverAnotherKey(t *testing.T) {
 	text := shopData(53, 3000, 0)
 	table, counts := withCounts(text)
 	s := start(t, t.TempDir(), node.Config{HTTP: "127.0.0.1:0"})
 	s.byShop("log", "0", 12, text)
 	s.byShop("table", "0", 12, table)
-	// Timing decides which versions a line has, so its last one is compared. The other gate judges each version on all later rows.
+	// Timing determines which versions a line has, so only its last version is compared. The other gate judges each
+	// version on all later rows.
 	for name, gate := range map[string]string{"line": "", "each": "gate: {prove: not_worse, min_examples: 5000}\ntrain: {snapshot: {every: 500 rows}}\n"} {
 		losses := func(model, topic, job string) (jobs.Status, map[string]float64) {
 			s.submit(shopJob(t, model, topic, job+gate, nil))
@@ -223,7 +225,7 @@ func TestTopicGainsPartitionsUnderAWindow(t *testing.T) {
 	if got, want := pagesOf(t, s, "m"), pagesOf(t, s, "one"); len(want) < 100 || !maps.Equal(got, want) {
 		t.Errorf("%d pages, which differ from the %d of one partition", len(got), len(want))
 	}
-	// As a backlog, the grown topic gives the model of one partition.
+	// Read as a backlog, the enlarged topic gives the same model as one partition.
 	s.submit(shopJob(t, "grown", "t", countsByCard, nil))
 	if grown, one := s.finish("grown"), s.status("one"); grown.Digest != one.Digest {
 		t.Errorf("digest %s; in one partition %s", grown.Digest, one.Digest)

@@ -17,8 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// A trainer that dies between a bounded job's end and the offer of its last snapshot leaves a record
-// that says finished, and no version of that snapshot. The next trainer makes it one.
+// If a trainer dies after a bounded job ends but before it offers the last snapshot, the job is finished without a
+// version of that snapshot. The next trainer must make that version.
 func TestLastSnapshotIsOfferedByTheSuccessor(t *testing.T) {
 	for _, every := range []time.Duration{0, 24 * time.Hour} {
 		t.Run(every.String(), func(t *testing.T) { lastOffered(t, every) })
@@ -47,8 +47,8 @@ func lastOffered(t *testing.T, every time.Duration) {
 	if _, err := registry.ReadDecision(s.ctx, s.Bucket(), "power", n); err != nil {
 		t.Fatal(err)
 	}
-	s.stop() // a judge that runs would decide again
-	// What such a trainer has not come to write.
+	s.stop() // stop the node, or its judge would decide again
+	// Delete the objects that a trainer dying at that point would not have written.
 	removed := 0
 	store, err := fileblob.Open(filepath.Join(dir, "store"), fileblob.Options{})
 	if err != nil {
@@ -79,7 +79,7 @@ func lastOffered(t *testing.T, every time.Duration) {
 
 	s = start(t, dir, node.Config{Slots: 2})
 	s.until("the last snapshot is a version with a decision", func() bool {
-		for _, again := range []int64{n, n + 1} { // n itself is taken where it serves
+		for _, again := range []int64{n, n + 1} { // the new version is n+1 if the number n is already taken by the serving version
 			v, err := registry.ReadVersionRecord(s.ctx, s.Bucket(), "power", again)
 			if err != nil || v.Snapshot != last {
 				continue
@@ -96,7 +96,7 @@ func lastOffered(t *testing.T, every time.Duration) {
 	}
 }
 
-// ofVersion reports whether an object belongs to version n of a model, its decision among them.
+// ofVersion reports whether an object belongs to version n of a model, including its decision.
 func ofVersion(o *blob.ListObject, n int64) bool {
 	parts := strings.Split(o.Key, "/")
 	if len(parts) < 4 || parts[0] != "models" || parts[2] != "version" && parts[2] != "decision" {

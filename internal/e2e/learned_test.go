@@ -13,7 +13,7 @@ import (
 
 const learnedRows = 4000
 
-// learnedJob has every transform that learns from rows: running moments, edges and words.
+// learnedJob uses every transform that learns from rows: running moments, bucket edges and vocabularies.
 const learnedJob = `
 model: learned
 stream: {topic: learned}
@@ -45,8 +45,8 @@ func learnedData(seed uint64, n int) []byte {
 	return b.Bytes()
 }
 
-// What transforms have learned belongs to the snapshot: stopping before it is frozen, and
-// after, changes no bit.
+// The learned state of transforms is part of the snapshot. A restart before or after that state is frozen does not
+// change the result.
 func TestLearnedStateSurvives(t *testing.T) {
 	testrun.Slow(t, "each job is stopped and started several times")
 	const seed = 20
@@ -62,8 +62,8 @@ func TestLearnedStateSurvives(t *testing.T) {
 			if want.Progress.Examples != learnedRows || want.Recent.Loss > 0.8*want.Recent.PriorLoss {
 				t.Errorf("learned too little: %+v", want.Recent)
 			}
-			// The first stop comes before anything is frozen, the second after the words and
-			// before the edges, the third after both.
+			// The first stop comes before anything is frozen. The second comes after the vocabulary is frozen but
+			// before the bucket edges are, and the third after both.
 			got := stopped(t, partitions, csv, "learned", parse(t, []byte(learnedJob), nil), 1, 500, 900)
 			if got.Digest != want.Digest || got.Progress != want.Progress {
 				t.Errorf("stopped: digest %s, %+v\nwhole: digest %s, %+v", got.Digest, got.Progress, want.Digest, want.Progress)

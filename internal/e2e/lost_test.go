@@ -12,16 +12,16 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// TestRowsThatTheStreamHasLost: a message is gone from the middle of a log, as one that is damaged on
-// the server's disk. Its rows are put aside, each by its offset, and all others are trained; a node that
-// starts again in between comes to the same result.
+// TestRowsThatTheStreamHasLost deletes a message from the middle of a log, as disk damage on the server would. Each of
+// its rows is recorded as skipped by its offset, and all other rows are trained. A restart midway gives the same
+// result.
 func TestRowsThatTheStreamHasLost(t *testing.T) {
 	const n, partitions, message = 1200, 2, 20
 	b, err := broker.Start(broker.Config{Dir: t.TempDir(), Listen: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { b.Close() }) // after the node has ended
+	t.Cleanup(func() { b.Close() }) // this cleanup runs after the node has stopped
 	cfg, dir := node.Config{StreamURL: b.URL()}, t.TempDir()
 	s := start(t, dir, cfg)
 	for from := 0; from < n; from += message * partitions {

@@ -22,8 +22,8 @@ import (
 
 const modelRows = 5000
 
-// modelData has labels of every type: a number, one of three classes, and a yes or no that
-// depends on how two words meet and on neither alone.
+// modelData generates labels of every type: a number, one of three classes, and a binary label that depends only on the
+// interaction of two words.
 func modelData(seed uint64, n int) []byte {
 	r := rand.New(rand.NewPCG(seed, 2))
 	var b bytes.Buffer
@@ -56,8 +56,8 @@ train: {batch: 8, linger: 20ms, snapshot: {every: 500 rows}}
 gate: {min_examples: 300}
 `
 
-// Every architecture learns what only it can, the gate lets it through, and serving answers
-// what it learned, bit for bit what the version's files give.
+// Every architecture learns a pattern that needs it, and passes the gate. The served predictions are bit-identical to
+// those computed from the version's files.
 func TestModelsLearn(t *testing.T) {
 	const seed = 7
 	t.Logf("seed %d", seed)
@@ -66,7 +66,7 @@ func TestModelsLearn(t *testing.T) {
 	const adam = "optimizer: {sparse: {adam: {lr: 0.01}}, dense: {adam: {lr: 0.01}}, average: {decay: 0.99}}"
 	cases := []struct {
 		model, extra, rest string
-		most               float64 // late loss, in units of the prior's
+		most               float64 // maximum loss on the late rows, relative to the constant baseline's
 	}{
 		{"linear", "", "label: {column: amount, type: regression}\narchitecture: {kind: linear}\n" + adagrad, 0.1},
 		{"huber", "", "label: {column: amount, type: regression}\narchitecture: {kind: mlp, dim: 4, hidden: [16], loss: huber, init_scale: 0.1}\n" + adam, 0.2},
@@ -105,7 +105,7 @@ func TestModelsLearn(t *testing.T) {
 	defer some.Rows.Release()
 	for _, c := range cases {
 		st := s.finish(c.model)
-		late := st.Validation.Since(modelRows / 2 * 3 / 5) // of both partitions
+		late := st.Validation.Since(modelRows / 2 * 3 / 5) // the offset applies to each of the two partitions
 		ratio := late.Loss / late.PriorLoss
 		t.Logf("%-12s loss %.4f, of the last %d %.4f, prior %.4f; champion %d", c.model, st.Progress.Loss, late.Examples, late.Loss, late.PriorLoss, st.Champion)
 		if st.Examples != modelRows || !(ratio < c.most) {
@@ -122,7 +122,7 @@ func TestModelsLearn(t *testing.T) {
 	}
 }
 
-// answers checks that serving answers what the files of a version give, bit for bit.
+// answers checks that the served predictions are bit-identical to those computed from a version's files.
 func (s *system) answers(conn *grpc.ClientConn, model string, version int64, some arrow.RecordBatch) {
 	s.t.Helper()
 	s.until("the champion serves", func() bool { return s.Serving().Live(model) == version })

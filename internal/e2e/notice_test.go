@@ -27,8 +27,8 @@ architecture: {kind: logistic}
 train: {snapshot: {every: 1000 rows}}
 `
 
-// TestRenamedColumnIsNoticed: a running job says within 1,000 rows that a column comes under another
-// name, and that a clock lies in the future; and one such clock moves no watermark.
+// TestRenamedColumnIsNoticed checks that a running job reports, within 1,000 rows, a renamed column and a timestamp in
+// the future. A single such timestamp must not move the watermark.
 func TestRenamedColumnIsNoticed(t *testing.T) {
 	testrun.Slow(t, "notices come at their own pace")
 	s := start(t, t.TempDir(), node.Config{})
@@ -56,7 +56,7 @@ func TestRenamedColumnIsNoticed(t *testing.T) {
 		t.Errorf("the watermark is %v, events are of %v", time.UnixMilli(m.WatermarkMS), now)
 	}
 	add("amounts", 2000, 2900)
-	// columns are the notices about those: the job may also say that there is nothing to learn here.
+	// columns returns only the notices about columns, because the job may also report that there is nothing to learn.
 	columns := func() []wire.Notice {
 		return slices.DeleteFunc(s.status("m").Notices, func(n wire.Notice) bool { return n.Kind != columnstats.Column })
 	}
@@ -68,7 +68,7 @@ func TestRenamedColumnIsNoticed(t *testing.T) {
 	s.until("the job is content again", func() bool { return len(columns()) == 0 })
 }
 
-// A job says where what it computes is no number.
+// A job reports computed columns whose values are not numbers.
 func TestNotNumbersAreNoticed(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{})
 	var b bytes.Buffer
@@ -80,7 +80,7 @@ func TestNotNumbersAreNoticed(t *testing.T) {
 	s.submit(parse(t, []byte(noticed), func(sp *tidemill.Spec) {
 		sp.Columns = []tidemill.MemorySpec{{Name: "share", Expr: "1 / (amount % 4)"}, {Name: "log", Expr: "LN(1 + amount)"}}
 		sp.Features = append(sp.Features, tidemill.FeatureSpec{Name: "share", Column: "share"}, tidemill.FeatureSpec{Name: "log", Column: "log"})
-		sp.Where, sp.Train.UntilEnd = "amount >= 200", false // it has to last until its rows are looked at
+		sp.Where, sp.Train.UntilEnd = "amount >= 200", false // keep the job running until its rows have been checked
 	}))
 	s.until("the job counts what is no number", func() bool {
 		var all []wire.Notice

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// journal is a log that a test reads.
+// journal captures a node's log for a test to read.
 type journal struct {
 	mu   sync.Mutex
 	text bytes.Buffer // guarded by mu
@@ -46,7 +46,7 @@ func (j *journal) has(what ...string) bool {
 
 func (j *journal) logger() *slog.Logger { return slog.New(slog.NewTextHandler(j, nil)) }
 
-// Whoever reads the log of a node learns what happened to a job in its whole life, and how far behind it is from its status.
+// A node's log records every stage of a job's life, and the job's status shows its lag.
 func TestTheLogTellsAJobsLife(t *testing.T) {
 	log := &journal{}
 	s := start(t, t.TempDir(), node.Config{Logger: log.logger()})
@@ -80,8 +80,8 @@ func TestTheLogTellsAJobsLife(t *testing.T) {
 	}
 }
 
-// A topic that no job has read fills the stream: that is in the log, new rows are refused with what to do, also those of
-// other topics, and deleting the topic makes room.
+// An unread topic fills the stream. The node logs this, and refuses new rows of every topic with a remedy. Deleting the
+// topic frees the space.
 func TestTheStreamIsFull(t *testing.T) {
 	log := &journal{}
 	s := start(t, t.TempDir(), node.Config{MaxStore: 8 << 20, Logger: log.logger()})

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// TestOutsideStream: a stream that is not the node's own gives the same digest; the node with
-// role stream then carries the object store alone.
+// TestOutsideStream checks that an external stream gives the same digest as the embedded one. The node with the role
+// stream then hosts only the object store.
 func TestOutsideStream(t *testing.T) {
 	yaml, csv := power(t, 600)
 	var digests []string

@@ -23,8 +23,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// A topic is scored by a model that remembers: each row has the number that its version gives offline, for the columns that the job's
-// own table has. The node is started again on the way.
+// A pipe scores a topic with a model that has windowed aggregates. Each row's score equals the offline prediction of
+// its version on the job's own feature table. The node is restarted midway.
 func TestScoredTopic(t *testing.T) {
 	const n = 600
 	r := rand.New(rand.NewPCG(7, 0))
@@ -92,8 +92,8 @@ func TestScoredTopic(t *testing.T) {
 	}
 }
 
-// A model whose labels come later, in one statement: its rows are those of the events with their labels, and requests are answered by what
-// happens now, not by rows that have waited for days.
+// A single statement defines a model with delayed labels. It trains on the events joined with their labels. Requests
+// use windowed aggregates of the current events, not of the rows that waited days for their labels.
 func TestModelWithLaterLabels(t *testing.T) {
 	const n = 500
 	rows := paid(rand.New(rand.NewPCG(9, 0)), 0, n)
@@ -104,12 +104,14 @@ func TestModelWithLaterLabels(t *testing.T) {
 		ids.Append(int64(i))
 		if rows.Column(4).(*array.Int64).Value(i) == 1 {
 			labels.Field(0).(*array.Int64Builder).Append(int64(i))
-			labels.Field(1).(*array.TimestampBuilder).Append(rows.Column(3).(*array.Timestamp).Value(i) + arrow.Timestamp(i*500_000)) // up to three days later
+			// the label arrives up to three days after the event
+			labels.Field(1).(*array.TimestampBuilder).Append(rows.Column(3).(*array.Timestamp).Value(i) + arrow.Timestamp(i*500_000))
 		}
 	}
 	const hour = arrow.Timestamp(time.Hour / time.Millisecond)
 	times := rows.Column(3).(*array.Timestamp)
-	for at := times.Value(0); at < times.Value(n-1)+8*24*hour; at += hour { // chargebacks of other payments, until all windows are over
+	// add chargebacks of unrelated payments until all label windows have closed
+	for at := times.Value(0); at < times.Value(n-1)+8*24*hour; at += hour {
 		labels.Field(0).(*array.Int64Builder).Append(-1)
 		labels.Field(1).(*array.TimestampBuilder).Append(at)
 	}
@@ -146,7 +148,7 @@ FROM pay WINDOW h AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' H
 		t.Errorf("%s\n%v", yaml, err)
 	}
 
-	// Ten payments more within the hour: a request knows of them at once.
+	// Append ten more payments within the hour. A request must reflect them at once.
 	s.until("a version serves", func() bool { return s.Serving().Live("late") > 0 })
 	conn, err := grpc.NewClient(s.Info().GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

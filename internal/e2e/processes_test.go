@@ -14,18 +14,18 @@ import (
 	"github.com/tidemill/tidemill/trainer"
 )
 
-// Several nodes that share workers' and parameter servers' work over gRPC give the bits that
-// one node gives, also when one of them leaves and another one comes while they train.
+// Several nodes that share the work of workers and parameter servers over gRPC give the same bits as one node, even if
+// one node leaves and another joins during training.
 func TestSameDigestOnSeveralNodes(t *testing.T) {
 	testrun.Slow(t, "each job runs on several clusters")
 	yaml, csv := power(t, powerRows)
 	t.Run("power", func(t *testing.T) { sameOnSeveralNodes(t, "power", yaml, csv, powerRows) })
-	// What the home shard solves is handed over too.
+	// The state that the home shard computes must be handed over too.
 	yaml = fmt.Appendf(nil, autoJob, "columns", "column: y, positive: 1")
 	t.Run("columns", func(t *testing.T) { sameOnSeveralNodes(t, "columns", yaml, autoData(32, autoRows), autoRows) })
 }
 
-// sameOnSeveralNodes takes a job that is named like its topic.
+// sameOnSeveralNodes compares one node with several, for a job that has the same name as its topic.
 func sameOnSeveralNodes(t *testing.T, name string, yaml, csv []byte, rows int64) {
 	job := func() *spec.Document {
 		return parse(t, yaml, func(s *tidemill.Spec) { s.Train.Batch, s.Train.Snapshot.Rows, s.Train.PS = 8, 240, 3 })
@@ -45,7 +45,7 @@ func sameOnSeveralNodes(t *testing.T, name string, yaml, csv []byte, rows int64)
 		Slots: 2, Gossip: "127.0.0.1:0", Stream: "127.0.0.1:0",
 		Trainer: trainer.Events{Committed: func(_ string, _ int64, _ tidemill.Cut, examples int64, _, _ time.Duration) {
 			if examples >= 700 {
-				// Until this returns no further cut is taken, so the job cannot end.
+				// No further snapshot is taken until this callback returns, so the job cannot end in the meantime.
 				cancel()
 				<-left
 			}

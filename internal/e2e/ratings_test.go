@@ -12,8 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// The ratings example, whole, through a node: progressive AUC over the second half of the
-// one pass.
+// TestRatings runs the whole ratings example on a node, and checks the progressive AUC on the second half of the pass.
 func TestRatings(t *testing.T) {
 	data := filepath.FromSlash("../../../shared/data/ml-100k-events.csv")
 	if _, err := os.Stat(data); errors.Is(err, fs.ErrNotExist) {

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// rebuild rebuilds a version in a bucket of its own.
+// rebuild rebuilds a version in a scratch bucket.
 func (s *system) rebuild(model string, version, since int64) *rebuild.Result {
 	s.t.Helper()
 	scratch := memblob.OpenBucket(nil)
@@ -41,9 +41,9 @@ func (s *system) chain(job string) *snapshot.Chain {
 	return c
 }
 
-// A run that was stopped twice, with every version rebuilt: from the snapshot before it, some
-// from the beginning; also with learned transforms, with rows that are admitted, expire and are
-// kept in fewer bits, and after a start from a savepoint.
+// Every version of a twice-restarted job can be rebuilt from the preceding snapshot, and some are rebuilt from the
+// first row. The test covers learned transforms, parameter rows with admission, expiry and reduced precision, and a
+// start from a savepoint.
 func TestRebuildVersions(t *testing.T) {
 	yaml, csv := power(t, 1500)
 	dir := t.TempDir()
@@ -79,11 +79,11 @@ func TestRebuildVersions(t *testing.T) {
 	same("power")
 	s.command("power", "savepoint", map[string]string{"label": "end", "by": "ann"})
 	kept, err := snapshot.ListSavepoints(s.ctx, s.Bucket(), "power")
-	if err != nil || len(kept) != 1 { // none that rebuild held is left
+	if err != nil || len(kept) != 1 { // rebuild must have deleted its temporary savepoints
 		t.Fatalf("savepoints %v, %v", kept, err)
 	}
 
-	// A job that began from another one's snapshot.
+	// Rebuild a job that started from another job's snapshot.
 	_, err = s.submitFrom(parse(t, yaml, func(sp *tidemill.Spec) {
 		*sp = *doc.Spec
 		sp.Model, sp.Stream.Offsets, sp.Train.End = "next", nil, nil
@@ -96,7 +96,7 @@ func TestRebuildVersions(t *testing.T) {
 	same("next")
 }
 
-// What cannot be rebuilt says why.
+// If a version cannot be rebuilt, the result gives the reason.
 func TestRebuildImpossible(t *testing.T) {
 	yaml, csv := power(t, 900)
 	s := start(t, t.TempDir(), node.Config{})
@@ -118,7 +118,7 @@ func TestRebuildImpossible(t *testing.T) {
 	check("staleness", "stale", 1, rebuild.Nearest, rebuild.Impossible, "staleness 1")
 	check("no such snapshot", "power", 3, 99, rebuild.Impossible, "does not lie before")
 
-	// A version whose files are not what its snapshot says.
+	// Make a version's files differ from its snapshot.
 	v, err := snapshot.ReadVersion(s.ctx, s.Bucket(), "power", 3)
 	if err != nil {
 		t.Fatal(err)
@@ -170,7 +170,7 @@ func TestRebuildImpossible(t *testing.T) {
 	restore = rewrite(snap, func(m *snapshot.Manifest) { m.Schedule = m.Schedule[:0] })
 	check("no schedule", "power", 3, rebuild.Nearest, rebuild.Impossible, "schedule")
 	restore()
-	// A schedule that was another one gives other bits: batches of half the size.
+	// A different schedule gives different bits. Halve the batch size in the recorded schedule.
 	restore = rewrite(snap, func(m *snapshot.Manifest) {
 		r := &m.Schedule[0]
 		r.Rounds, r.Steps[0].Rows = r.Rounds*2, r.Steps[0].Rows/2
@@ -180,7 +180,7 @@ func TestRebuildImpossible(t *testing.T) {
 	restore()
 	check("all is well again", "power", 3, rebuild.Nearest, rebuild.Same, "")
 
-	// The snapshot before it is gone: the one before that, or the beginning, will do.
+	// If the preceding snapshot is missing, the rebuild starts from an earlier one or from the first row.
 	parent, err := snapshot.ReadManifest(s.ctx, chain, before.Parent)
 	if err != nil {
 		t.Fatal(err)
@@ -198,8 +198,8 @@ func TestRebuildImpossible(t *testing.T) {
 	check("no stream", "power", 1, rebuild.Nearest, rebuild.Impossible, "does not exist any more")
 }
 
-// Of a job that keeps one snapshot, old versions are rebuilt as far as what is left allows, and
-// the rest says what is gone.
+// For a job that keeps only one snapshot, old versions are rebuilt where the remaining data allows it. For the others,
+// the result names the missing data.
 func TestRebuildAfterCollection(t *testing.T) {
 	yaml, csv := power(t, 1200)
 	s := start(t, t.TempDir(), node.Config{})
@@ -220,8 +220,8 @@ func TestRebuildAfterCollection(t *testing.T) {
 	}
 }
 
-// A job is pinned to a numeric profile, and rebuilt with the bits of that profile on a machine
-// that has faster ones.
+// A job is pinned to a numeric profile. A rebuild reproduces that profile's bits, even on a machine that supports
+// faster profiles.
 func TestRebuildOfAProfile(t *testing.T) {
 	yaml, csv := power(t, 600)
 	profiles := model.Profiles()

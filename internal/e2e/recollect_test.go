@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// A job that goes on from another one's snapshot with windows that this one lacked, had shorter, by another name or over other rows knows
-// what a job knows that had them from the first row on.
+// A warm start may have windows that its source job lacked, or had with another length, name or set of rows. Its
+// aggregates must equal those of a job that had these windows from the first row on.
 func TestWarmStartsKnowTheirWindows(t *testing.T) {
 	for _, from := range []string{tidemill.OrderOff, tidemill.OrderTime} {
 		for _, to := range []string{tidemill.OrderOff, tidemill.OrderTime} {
@@ -25,7 +25,7 @@ func TestWarmStartsKnowTheirWindows(t *testing.T) {
 	}
 }
 
-// warmStartWindows starts jobs with the train.order to from one with the train.order from.
+// warmStartWindows tests warm starts in which the source job has train.order from and the new job has train.order to.
 func warmStartWindows(t *testing.T, from, to string) {
 	const seed, n = 45, 400
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -74,7 +74,7 @@ func warmStartWindows(t *testing.T, from, to string) {
 		sp.Columns, sp.Features = sp.Columns[:1], append(sp.Features[:2:2], sp.Features[4:]...)
 	})
 	first.Spec.Train.Order = from
-	s.pausedWith(first, "first")
+	s.trainToSavepoint(first, "first")
 	topic, err := s.Stream().Open(s.ctx, "fraud")
 	if err != nil {
 		t.Fatal(err)

@@ -8,10 +8,10 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// The sum of a batch's losses has the gradient of their mean times the number of rows. By plain
-// gradient descent and batches of 8, that is what a rate 8 times as large does, to the bit.
+// The gradient of a batch's summed loss is the gradient of its mean loss times the number of rows. With plain SGD and
+// batches of 8, summing is therefore bit-identical to a learning rate 8 times as large.
 func TestReduction(t *testing.T) {
-	const rows = 800 // batches of 8 in both partitions
+	const rows = 800 // both partitions get only full batches of 8
 	s := start(t, t.TempDir(), node.Config{Slots: 2})
 	s.produce("meetings", 2, modelData(3, rows))
 	const job = modelFeatures + "label: {column: match, positive: 1}\narchitecture: {kind: fm, dim: 4}\noptimizer: {sparse: {sgd: {lr: %g}}, dense: {sgd: {lr: %[3]g}}}\n"

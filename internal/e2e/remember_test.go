@@ -31,7 +31,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// fraudJob reads what cards did before: as a number, in buckets and crossed.
+// fraudJob uses windowed aggregates of each card's earlier payments: as a number, in buckets, and in a cross.
 const fraudJob = `
 model: %s
 stream: {topic: %s}
@@ -58,7 +58,8 @@ var payments = arrow.NewSchema([]arrow.Field{
 	{Name: "ts", Type: arrow.FixedWidthTypes.Timestamp_ms}, {Name: "fraud", Type: arrow.PrimitiveTypes.Int64},
 }, nil)
 
-// paid makes a partition's rows: cards pay now and then, and some in bursts, which are fraud. Some rows come late.
+// paid generates a partition's rows. Cards pay occasionally, and some pay in bursts, which are fraud. Some rows arrive
+// late.
 func paid(r *rand.Rand, partition, n int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, payments)
 	defer b.Release()
@@ -84,7 +85,7 @@ func paid(r *rand.Rand, partition, n int) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// fill makes a topic of what each partition has.
+// fill creates a topic with one partition for each batch in parts.
 func (s *system) fill(topic string, parts []arrow.RecordBatch) {
 	s.t.Helper()
 	t, err := s.Stream().Create(s.ctx, topic, len(parts), parts[0].Schema())
@@ -99,7 +100,7 @@ func (s *system) fill(topic string, parts []arrow.RecordBatch) {
 	}
 }
 
-// paged are the pages of a snapshot, by table and id.
+// paged collects the pages of windowed aggregates in a snapshot, by table and id.
 type paged struct {
 	layout snapshot.Layout
 	pages  map[string]string
@@ -127,8 +128,9 @@ func pagesOf(t *testing.T, s *system, job string) map[string]string {
 	return p.pages
 }
 
-// The worker, the judge, a replica and the table of `tidemill features` have the same columns, bit for bit: a job on a topic that
-// brings them learns the same weights, its versions are judged the same, and requests get what a scorer makes of the table.
+// The worker, the judge, a replica and `tidemill features` compute bit-identical windowed aggregates. A job on a topic
+// with precomputed aggregates learns the same weights and gets the same evaluations. Requests get the same predictions
+// as a scorer on the feature table.
 func TestRememberedAlike(t *testing.T) {
 	const seed, n = 40, 500
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -153,7 +155,7 @@ func TestRememberedAlike(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{Slots: 2})
 	s.fill("fraud", logs)
 	s.fill("table", tables)
-	judged := func(sp *tidemill.Spec) { // each version on rows of its own
+	judged := func(sp *tidemill.Spec) { // judge each version on its own test rows
 		sp.Gate.Mode, sp.Gate.Prove, sp.Gate.MinExamples = tidemill.GateOn, tidemill.ProveNotWorse, 200
 	}
 	s.submit(doc("fraud", judged))
@@ -162,13 +164,13 @@ func TestRememberedAlike(t *testing.T) {
 	if got.Examples != 2*n || got.Progress != want.Progress {
 		t.Errorf("trained on what it remembers: %+v; on the table: %+v", got.Progress, want.Progress)
 	}
-	// Which rows versions were judged on may depend on time; on the same ones they lost the same.
+	// Timing may determine the rows on which a version is judged. On the same rows, both jobs must have the same loss.
 	a, b := s.evidence("fraud"), s.evidence("table")
 	alike := 0
 	for key, loss := range a {
 		if other, ok := b[key]; ok {
 			alike++
-			if math.Abs(loss-other) > 1e-9 { // they are summed in the order in which partitions were read
+			if math.Abs(loss-other) > 1e-9 { // allow for rounding, because losses are summed in the order in which partitions were read
 				t.Errorf("%s lost %v on what it remembers, %v on the table", key, loss, other)
 			}
 		}
@@ -197,7 +199,7 @@ func TestRememberedAlike(t *testing.T) {
 	if got.Champion == 0 {
 		t.Fatal("nothing serves")
 	}
-	// The next row of a partition, as a request.
+	// Build a request from the row that would come next in a partition.
 	next := paid(r, 1, 1)
 	card := logs[1].Column(0).(*array.String).Value(n - 1)
 	at := logs[1].Column(3).(*array.Timestamp).Value(n - 1)
@@ -231,7 +233,7 @@ func TestRememberedAlike(t *testing.T) {
 		if err != nil || !slices.Contains(names, "card") || slices.Contains(names, "card_1h") {
 			t.Fatalf("requests have %v, %v", names, err)
 		}
-		names = append(names, "ts") // else the row is of now
+		names = append(names, "ts") // without a timestamp, the request would use the current time
 		answer, err := c.Predict(s.ctx, "fraud", "", names, next)
 		if err != nil {
 			t.Fatal(err)
@@ -261,10 +263,10 @@ func TestRememberedAlike(t *testing.T) {
 	asks(s)
 }
 
-// unordered has a job train each partition by itself.
+// unordered makes a job train each partition separately.
 func unordered(s *tidemill.Spec) { s.Train.Order = tidemill.OrderOff }
 
-// request is a row like another, of a card at a time.
+// request returns a copy of the row like, with the given card and time.
 func request(card string, like arrow.RecordBatch, at arrow.Timestamp) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, payments)
 	defer b.Release()
@@ -276,7 +278,7 @@ func request(card string, like arrow.RecordBatch, at arrow.Timestamp) arrow.Reco
 	return b.NewRecordBatch()
 }
 
-// evidence returns what a model's versions lost, by version, check and number of rows.
+// evidence returns the losses of a model's versions, keyed by version, check and number of rows.
 func (s *system) evidence(name string) map[string]float64 {
 	s.t.Helper()
 	numbers, err := registry.ListVersions(s.ctx, s.Bucket(), name)
@@ -298,7 +300,8 @@ func (s *system) evidence(name string) map[string]float64 {
 	return out
 }
 
-// The same pages are left whatever the size of batches, the staleness, the number of slots, and however often everything was stopped.
+// The final pages of windowed aggregates do not depend on the batch size, the staleness, the number of slots, or
+// restarts.
 func TestSamePages(t *testing.T) {
 	const seed, n = 41, 700
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -306,7 +309,7 @@ func TestSamePages(t *testing.T) {
 	for p := range 3 {
 		logs = append(logs, paid(r, p, n))
 	}
-	want := map[string]map[string]string{} // by order
+	want := map[string]map[string]string{} // expected pages, by value of train.order
 	for _, c := range []struct {
 		slots, batch, staleness int
 		order                   string
@@ -343,7 +346,7 @@ func compiledPlan(t *testing.T) *windowed.Plan {
 	return p
 }
 
-// Without the time order, rows of one key in several partitions are refused, with the way on.
+// Without time order, a key whose rows span several partitions is refused, and the error suggests a remedy.
 func TestRememberedElsewhere(t *testing.T) {
 	r := rand.New(rand.NewPCG(42, 0))
 	s := start(t, t.TempDir(), node.Config{Slots: 1})
@@ -354,8 +357,8 @@ func TestRememberedElsewhere(t *testing.T) {
 	}
 }
 
-// A job that names no features counts the rows of keys where that tells something, and says so; where the rows of a key are apart and the time order is off, it says
-// how they could be counted.
+// A job without listed features adds windowed counts for the keys where they help, and reports that. If a key's rows
+// span partitions and time order is off, it explains how to enable the counts.
 func TestRecalled(t *testing.T) {
 	testrun.Slow(t, "auto tries windows by each key")
 	s := start(t, t.TempDir(), node.Config{Slots: 1})
@@ -384,7 +387,7 @@ func TestRecalled(t *testing.T) {
 		}
 		s.finish(topic)
 	}
-	// Whoever goes on from it has its columns.
+	// A warm start from this job inherits its windowed aggregates.
 	again := parse(t, []byte("{model: again, stream: {topic: together}, label: {column: fraud}, train: {until_end: true}}"), nil)
 	if _, err := s.Jobs().SubmitFrom(s.ctx, again, jobs.From{Name: fmt.Sprintf("together/%d", s.status("together").Snapshot)}); err != nil || !again.Spec.Remembers() {
 		t.Errorf("%v: %+v", err, again.Spec.Columns)
@@ -392,7 +395,8 @@ func TestRecalled(t *testing.T) {
 	s.finish("again")
 }
 
-// Numbers alone are made of what this job remembers, so its other inputs are made ahead: it learns what one on the finished columns does.
+// This job's windowed aggregates feed only numeric features, so its other inputs are prepared in advance. It must learn
+// the same as a job on precomputed columns.
 func TestRememberedNumbers(t *testing.T) {
 	const job = `
 model: %s

@@ -21,7 +21,8 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// countingJob predicts fraud from the number of payments within an hour, by a key. Bursts show by card, and hardly by shop.
+// countingJob predicts fraud from the number of payments per key within an hour. Bursts are visible by card, but hardly
+// by shop.
 const countingJob = `
 model: fraud
 stream: {topic: payments}
@@ -47,7 +48,7 @@ func (s *system) versions(model string) (all []judge.VersionStatus) {
 	return all
 }
 
-// champion returns the version that serves; its number is 0 where none does.
+// champion returns the serving version. Its number is 0 if no version serves.
 func (s *system) champion(model string) judge.VersionStatus {
 	s.t.Helper()
 	for _, v := range s.versions(model) {
@@ -58,11 +59,11 @@ func (s *system) champion(model string) judge.VersionStatus {
 	return judge.VersionStatus{}
 }
 
-// A rival with other windowed columns takes over by itself. Its next versions serve under the model's name too, after a restart and when the
-// model's own job is over.
+// A rival with other windowed aggregates takes over automatically. Its later versions also serve under the model's
+// name, even after a restart and after the model's own job has ended.
 func TestRival(t *testing.T) { rivalTakesOver(t, 1) }
 
-// The same where the rows of a card, and of a shop, are spread over all partitions.
+// TestRivalOnSeveralPartitions repeats TestRival with the rows of each card and shop spread over all partitions.
 func TestRivalOnSeveralPartitions(t *testing.T) {
 	testrun.Slow(t, "a second run of TestRival")
 	rivalTakesOver(t, 5)

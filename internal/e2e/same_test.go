@@ -16,8 +16,8 @@ import (
 
 const powerRows = 3000
 
-// A full stream, staleness 0: the digest does not depend on how many batches are computed at
-// the same time, on when snapshots are taken, or on how often everything was stopped.
+// On a pre-filled stream at staleness 0, the digest does not depend on the number of concurrent batches, the snapshot
+// times, or restarts.
 func TestSameDigest(t *testing.T) {
 	yaml, csv := power(t, powerRows)
 	for _, partitions := range testrun.Size([]int{4}, []int{1, 4}) {
@@ -49,7 +49,7 @@ func TestSameDigest(t *testing.T) {
 	}
 }
 
-// A worker with many partitions for each slot reuses buffers that it otherwise keeps apart. The model is the same.
+// A worker with many partitions per slot shares buffers between them. That must not change the model.
 func TestSameDigestWithManyPartitions(t *testing.T) {
 	const partitions = 64
 	yaml, csv := power(t, powerRows)
@@ -65,18 +65,18 @@ func TestSameDigestWithManyPartitions(t *testing.T) {
 	}
 }
 
-// stopped runs a job to its end on one data directory, stopping the node as soon as at least
-// so many examples are in a snapshot since it was started, once for each of rows.
+// stopped runs a job to its end on one data directory, with one restart for each entry of rows. It stops the node once
+// a snapshot has that many more examples than at the last start.
 func stopped(t *testing.T, partitions int, csv []byte, topic string, doc *spec.Document, rows ...int64) jobs.Status {
 	t.Helper()
 	return stoppedIn(t, t.TempDir(), partitions, csv, topic, doc, rows...)
 }
 
-// stoppedIn is stopped on a given data directory.
+// stoppedIn is like stopped, but uses the given data directory.
 func stoppedIn(t *testing.T, dir string, partitions int, csv []byte, topic string, doc *spec.Document, rows ...int64) jobs.Status {
 	t.Helper()
 	model := doc.Spec.Model
-	var done int64 // examples in the newest snapshot
+	var done int64 // number of examples in the newest snapshot
 	for life := 0; ; life++ {
 		least := int64(1) << 60
 		if life < len(rows) {
@@ -87,8 +87,8 @@ func stoppedIn(t *testing.T, dir string, partitions int, csv []byte, topic strin
 		ctx, cancel := context.WithCancel(t.Context())
 		s = start(t, dir, node.Config{Slots: 2, Trainer: trainer.Events{
 			Committed: func(_ string, _ int64, _ tidemill.Cut, examples int64, _, _ time.Duration) {
-				// No cut follows before this returns, and batches are granted up to the next one
-				// only: the job cannot be over.
+				// The job cannot finish yet: no snapshot is taken until this callback returns, and batches are granted
+				// only up to the next one.
 				if examples >= least && ctx.Err() == nil {
 					cancel()
 					<-half
@@ -116,7 +116,7 @@ func stoppedIn(t *testing.T, dir string, partitions int, csv []byte, topic strin
 	}
 }
 
-// At other staleness order is free and counting is not.
+// At a staleness other than 0 the order of updates may vary, but every row must still count once.
 func TestStaleCounts(t *testing.T) {
 	yaml, csv := power(t, powerRows)
 	for _, staleness := range []int{-1, 2} {

@@ -19,13 +19,13 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// Every fifth version of a job that trains on a live stream is broken, each in another way. No request fails, and clients lose next to
-// nothing by it.
+// Every fifth version of a job on a live stream is corrupted, each in a different way. No request fails, and the served
+// loss hardly increases.
 func TestSpoiltVersions(t *testing.T) {
 	testrun.OnlyLong(t, "the trainer backs off for half a minute, and what clients lose depends on how soon the gate gets a processor")
 	const (
-		rows  = 40      // of a request, and of an append after it
-		bound = 2 * 21. // nats: twice what such versions cost on average in the simulations that the rule was chosen by
+		rows  = 40      // rows per request, and per append after it
+		bound = 2 * 21. // allowed extra loss in nats: twice the mean cost of such versions in the simulations used to choose the gate's rule
 	)
 	seed := testrun.Seed(t)
 	g := rand.New(rand.NewPCG(seed, 1))
@@ -69,9 +69,9 @@ func TestSpoiltVersions(t *testing.T) {
 				scale(x, 0)
 			}
 		},
-		func(x []float32, _ bool) { scale(x, 0.2) }, // about what it was long ago
+		func(x []float32, _ bool) { scale(x, 0.2) }, // shrink the weights, which resembles a much older version
 	}
-	clean := map[int64]*predict.Model{} // by the number of the spoilt version made of it
+	clean := map[int64]*predict.Model{} // intact source models, keyed by the number of the corrupted version
 	defer func() {
 		for _, m := range clean {
 			m.Close()
@@ -126,7 +126,8 @@ func TestSpoiltVersions(t *testing.T) {
 	}
 }
 
-// spoil writes a version after n that is n with spoilt weights, and returns n's model; nil where the job was quicker.
+// spoil writes a copy of version n with corrupted weights as the next version, and returns the intact model. It returns
+// nil if the job wrote that version first.
 func spoil(t *testing.T, s *system, n int64, way func(x []float32, table bool)) *predict.Model {
 	t.Helper()
 	files, err := snapshot.ReadVersion(t.Context(), s.Bucket(), "m", n)
@@ -156,7 +157,8 @@ func spoil(t *testing.T, s *system, n int64, way func(x []float32, table bool)) 
 		t.Fatal(err)
 	}
 	defer probes.Release()
-	if files.Probes.Expected, err = wrong.NewScorer().Predict(nil, probes); err != nil { // as the trainer would have noted them
+	// record the probe predictions that the trainer would have stored for these weights
+	if files.Probes.Expected, err = wrong.NewScorer().Predict(nil, probes); err != nil {
 		t.Fatal(err)
 	}
 	if err := snapshot.WriteVersion(t.Context(), s.Bucket(), files); err != nil {
@@ -204,7 +206,7 @@ func shoppers(n int, g *rand.Rand) arrow.RecordBatch {
 	return array.NewRecordBatch(rows.Schema(), columns, int64(n))
 }
 
-// instances are rows as clients send them.
+// instances converts rows to the JSON objects that clients send.
 func instances(rec arrow.RecordBatch) []map[string]any {
 	var out []map[string]any
 	for i := range int(rec.NumRows()) {

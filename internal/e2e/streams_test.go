@@ -34,16 +34,17 @@ func lines(text []byte, from, to int) []byte {
 	return append(bytes.Clone(all[0]), bytes.Join(all[1+from:1+to], nil)...)
 }
 
-// add appends rows to a topic, as a command does that is given a pipe.
+// add appends rows to a topic, like tidemill produce reading from a pipe.
 func add(t *testing.T, ctx context.Context, to source.Stream, topic, id string, partitions int, text []byte) {
 	t.Helper()
 	if _, err := produce.Run(ctx, to, produce.Config{Topic: topic, Partitions: partitions, Stdin: bytes.NewReader(text), ID: id,
-		Read: file.Options{Format: file.CSV}, BatchRows: 20, Timeout: patience}); err != nil {
+		Read: file.Options{Format: file.CSV}, BatchRows: 20, Timeout: waitTimeout}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// exact waits until a job that goes on has a snapshot of as many rows, and sees that each of them counts once.
+// exact waits until an unbounded job has a snapshot with the given number of rows, and checks that each row counts
+// once.
 func (s *system) exact(job string, rows int) {
 	s.t.Helper()
 	s.until(fmt.Sprintf("job %s has trained %d rows", job, rows), func() bool {
@@ -62,16 +63,16 @@ func (s *system) exact(job string, rows int) {
 	}
 }
 
-// onward is a job that waits for more rows and has a snapshot of each 50.
+// onward returns a spec change that makes a job unbounded, with a snapshot every 50 rows.
 func onward(name string) func(*tidemill.Spec) {
 	return func(s *tidemill.Spec) {
 		s.Model, s.Train.UntilEnd, s.Train.Snapshot.Rows = name, false, 50
 	}
 }
 
-// TestNATSCluster: three servers of somebody else's, with accounts, one killed while rows are produced and trained and
-// started again while they are trained anew: each counts once, in the same bits as on a node's own stream. With
-// TIDEMILL_TEST_LONG=1 another one is killed then.
+// TestNATSCluster uses an external cluster of three NATS servers with accounts. One server is killed while rows are
+// produced and trained, and restarted while they are trained again. Each row must count once, with the same bits as on
+// the embedded stream. With TIDEMILL_TEST_LONG=1, a second server is then killed.
 func TestNATSCluster(t *testing.T) {
 	testrun.Slow(t, "three NATS servers elect their leaders")
 	if testing.Short() {
@@ -104,7 +105,7 @@ system_account: SYS`, public))
 	add(t, s.ctx, s.Stream(), "power", "0", partitions, lines(text, 0, 100))
 	s.submit(parse(t, yaml, onward("live")))
 
-	// leader is the server that leads partition p. Its number ends its name.
+	// leader returns the number of the server that leads partition p, taken from the end of the server's name.
 	leader := func(p int) int {
 		t.Helper()
 		nc, err := broker.Dial(s.ctx, c.URL("app:secret"), broker.DialConfig{})
@@ -154,8 +155,8 @@ system_account: SYS`, public))
 	}
 }
 
-// TestPurgedFromOutside: whoever empties a topic that a job has read, whole, one partition, or by age, takes no offsets
-// back: what comes later is trained, each row once, also by a node that starts anew.
+// TestPurgedFromOutside purges a topic that a job has read: completely, by partition, or by age. Offsets must not go
+// back. Later rows are trained exactly once, even by a restarted node.
 func TestPurgedFromOutside(t *testing.T) {
 	const partitions, part = 2, 100
 	yaml, text := power(t, 4*part)
@@ -225,14 +226,14 @@ func TestPurgedFromOutside(t *testing.T) {
 		}
 		s.stop()
 		s = start(t, dir, node.Config{StreamURL: b.URL()})
-		// The same input again: it is known, though its rows are gone.
+		// Produce the same input again. It is recognized as a duplicate although its rows were purged.
 		add(t, s.ctx, s.Stream(), "power", fmt.Sprint(i), partitions, lines(text, i*part, (i+1)*part))
 	}
 	s.stop()
 }
 
-// TestKafkaVersions: from the oldest brokers that topics are written to, to the newest, while leaders move: every row is
-// trained once, in the same bits as on a node's own stream.
+// TestKafkaVersions runs a job on brokers from the oldest supported version to the newest, while partition leaders
+// move. Every row is trained once, with the same bits as on the embedded stream.
 func TestKafkaVersions(t *testing.T) {
 	testrun.Slow(t, "a job runs on each version of the broker")
 	const rows, partitions = 400, 4
@@ -241,7 +242,7 @@ func TestKafkaVersions(t *testing.T) {
 	s.produce("power", partitions, text)
 	s.submit(parse(t, yaml, nil))
 	want := s.finish("power")
-	upgraded := kversion.V3_5_0() // with an inter.broker.protocol.version of before topics had ids
+	upgraded := kversion.V3_5_0() // a new broker whose inter.broker.protocol.version predates topic ids
 	upgraded.SetMaxKeyVersion(int16(kmsg.Metadata), 9)
 	for name, v := range map[string]*kversion.Versions{
 		"2.5": kversion.V2_5_0(), "2.7": kversion.V2_7_0(), "2.8": kversion.V2_8_0(), "upgraded": upgraded, "newest": nil,

@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 )
 
-// served checks that serving answers what a job's champion gives on rows.
+// served checks that the served predictions for rows match those of the job's champion.
 func (s *system) served(model string, champion int64, csv []byte) {
 	s.t.Helper()
 	if champion == 0 {
@@ -72,8 +72,8 @@ func (s *system) served(model string, champion int64, csv []byte) {
 	}
 }
 
-// A job with engine tensorflow is trained, gated and served; the same job has the same bits from
-// run to run, and comes close to the native engine's.
+// A job with engine tensorflow is trained, gated and served. Repeated runs give the same bits, and the result is close
+// to that of the native engine.
 func TestTensorFlow(t *testing.T) {
 	const seed = 7
 	csv := modelData(seed, modelRows)
@@ -102,7 +102,7 @@ func TestTensorFlow(t *testing.T) {
 	s.served("first", first.Champion, csv)
 }
 
-// clickData fits the graph file of internal/graphfile's tests.
+// clickData generates rows that match the graph file in the tests of internal/graphfile.
 func clickData(seed uint64, n int) []byte {
 	r := rand.New(rand.NewPCG(seed, 4))
 	var b bytes.Buffer
@@ -133,8 +133,8 @@ train: {batch: 32, linger: 20ms, snapshot: {every: 1000 rows}}
 gate: {min_examples: 300, clip: 1}
 `
 
-// A graph exported from Keras is trained, gated and served; its bits are the same on a node with
-// one slot, and when a version is made again.
+// A graph exported from Keras is trained, gated and served. The bits are the same on a node with one slot, and when a
+// version is rebuilt.
 func TestTensorFlowGraph(t *testing.T) {
 	const seed, rows = 8, 6000
 	csv := clickData(seed, rows)
@@ -170,7 +170,7 @@ func TestTensorFlowGraph(t *testing.T) {
 	}
 }
 
-// A job whose graph was not sent along is refused with the place in its spec.
+// A job whose graph file was not uploaded is refused, and the error gives the position in its spec.
 func TestTensorFlowGraphIsMissing(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{})
 	s.produce("clicks", 1, clickData(1, 10))

@@ -50,9 +50,9 @@ func wideData(r *rand.Rand, n int) string {
 // wideRun feeds wideJob.
 type wideRun struct {
 	*system
-	rng   *rand.Rand
-	total int64
-	asked arrow.RecordBatch // the first rows
+	rng       *rand.Rand
+	total     int64
+	probeRows arrow.RecordBatch // the first rows of the topic, used for prediction requests
 }
 
 func startWide(t *testing.T, dir, every string, cfg node.Config) *wideRun {
@@ -68,7 +68,7 @@ func startWide(t *testing.T, dir, every string, cfg node.Config) *wideRun {
 		t.Fatal(err)
 	}
 	t.Cleanup(batch.Rows.Release)
-	w.asked = batch.Rows
+	w.probeRows = batch.Rows
 	w.add("wide", text)
 	w.submit(parse(t, fmt.Appendf(nil, wideJob, every), endless))
 	return w
@@ -93,7 +93,7 @@ func (w *wideRun) answers(files *snapshot.VersionFiles, err error) []float32 {
 		w.t.Fatal(err)
 	}
 	defer m.Close()
-	answers, err := m.NewScorer().Predict(nil, w.asked)
+	answers, err := m.NewScorer().Predict(nil, w.probeRows)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -104,7 +104,8 @@ func sameAnswers(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// nextVersion trains 100 rows, and checks that their version is thin, serves, and predicts the bits of a whole one.
+// nextVersion trains 100 rows. It checks that the resulting version is thin, serves, and predicts the same bits as a
+// full export.
 func (w *wideRun) nextVersion() *snapshot.VersionManifest {
 	w.t.Helper()
 	m := w.train(100)
@@ -122,8 +123,8 @@ func (w *wideRun) nextVersion() *snapshot.VersionManifest {
 	return v
 }
 
-// The versions of a large model share their layers, also across a restart. They can be rebuilt and inspected, and a shared file that is
-// lost or damaged spoils no later version.
+// The versions of a large model share their layers, even across a restart. They can be rebuilt and inspected. A lost or
+// damaged shared file does not affect later versions.
 func TestThinVersions(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -164,20 +165,20 @@ func TestThinVersions(t *testing.T) {
 	w.nextVersion()
 }
 
-// A replica that starts long after the only version gets everything that was learned since, although no further row arrives. So it does
-// after a change of leader.
+// A replica that starts long after the only version receives all updates since then, even if no further row arrives.
+// The same holds after a change of leader.
 func TestGapIsClosedFromSnapshots(t *testing.T) {
 	t.Parallel()
 	dir, cfg := t.TempDir(), node.Config{Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}
 	w := startWide(t, dir, "1h", cfg)
 	for range 2 {
-		m := w.train(1500) // enough for rows to expire
+		m := w.train(1500) // train long enough for some parameter rows to expire
 		want := w.answers(snapshot.Export(w.ctx, w.Bucket(), m))
 		f := &followed{}
 		ctx, stop := context.WithCancel(t.Context())
 		var follower sync.WaitGroup
-		follower.Go(func() { w.follow(ctx, "wide", w.asked, f) })
-		w.until("live updates arrive", func() bool { return f.stood([]tidemill.Cut{m.Cut}) > 0 })
+		follower.Go(func() { w.follow(ctx, "wide", w.probeRows, f) })
+		w.until("live updates arrive", func() bool { return f.statesAt([]tidemill.Cut{m.Cut}) > 0 })
 		stop()
 		follower.Wait()
 		if got := f.states[len(f.states)-1]; !sameAnswers(got.answers, want) || f.gone == 0 {

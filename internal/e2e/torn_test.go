@@ -33,7 +33,7 @@ train: {batch: 8, linger: 20ms, snapshot: {every: 100 rows}, max_bad_rows: 50%}
 gate: {mode: off}
 `
 
-// torn returns what the stream holds for row i, and whether it is a row.
+// torn returns the record value for row i, and reports whether it is a valid row.
 func torn(i int) (value []byte, good bool) {
 	row := fmt.Appendf(nil, `{"x":%g,"y":%d}`, float64(i%10)/10, i%10/5)
 	if i%23 != 7 {
@@ -41,7 +41,7 @@ func torn(i int) (value []byte, good bool) {
 	}
 	switch i / 23 % 6 {
 	case 0:
-		return row[:len(row)-3], false // as a producer leaves it that dies while it writes
+		return row[:len(row)-3], false // a truncated record, as if the producer died while writing
 	case 1:
 		return []byte{}, false
 	case 2:
@@ -80,10 +80,10 @@ func newRecords(t *testing.T, partitions int32) *records {
 	return &records{t, c, prod}
 }
 
-// add appends rows from to next, row i to partition i mod partitions.
+// add appends the rows [from, next). Row i goes to partition i mod partitions.
 func (r *records) add(partitions, from, next int) {
 	r.t.Helper()
-	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 	defer cancel()
 	var all []*kgo.Record
 	for i := from; i < next; i++ {
@@ -104,8 +104,8 @@ func (r *records) job() *spec.Document {
 	})
 }
 
-// Records that cannot be decoded are put aside as they are, each once, whatever was stopped
-// meanwhile; replaying them says that they still cannot be.
+// Undecodable records become dead letters with their raw bytes, exactly once despite restarts. A replay reports that
+// they still cannot be decoded.
 func TestUndecodableRecords(t *testing.T) {
 	const rows, partitions = 1500, 2
 	bad := 0
@@ -159,8 +159,7 @@ func TestUndecodableRecords(t *testing.T) {
 	s.stop()
 }
 
-// A broker that is away for a while is waited for: nothing is put aside for it, and the job goes
-// on where it was.
+// A job waits for a broker that is temporarily unavailable. It skips no rows, and continues from where it stopped.
 func TestBrokerAway(t *testing.T) {
 	testrun.Slow(t, "the stream stays away for longer than a lease")
 	const half, partitions = 600, 2
@@ -175,7 +174,7 @@ func TestBrokerAway(t *testing.T) {
 	r := newRecords(t, partitions)
 	var away atomic.Bool
 	var refused atomic.Int64
-	// Who reads finds the connection broken; who produces does not.
+	// Break the connection for reads only, so that producing still works.
 	for _, key := range []kmsg.Key{kmsg.Fetch, kmsg.ListOffsets, kmsg.OffsetForLeaderEpoch} {
 		r.c.ControlKey(key.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 			r.c.KeepControl()
@@ -193,7 +192,7 @@ func TestBrokerAway(t *testing.T) {
 	away.Store(true)
 	back := time.Now().Add(5 * time.Second)
 	s.until("the broker has been away for five seconds", func() bool { return refused.Load() >= 3 && time.Now().After(back) })
-	r.add(partitions, half, 2*half) // what asked before the broker went has had its answer by now
+	r.add(partitions, half, 2*half) // requests sent before the outage have been answered by now
 	before := refused.Load()
 	s.until("somebody asks for more", func() bool { return refused.Load() > before })
 	if st := s.status("torn"); st.State != tidemill.JobRunning {

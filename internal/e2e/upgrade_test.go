@@ -18,7 +18,7 @@ import (
 	workercore "github.com/tidemill/tidemill/worker/core"
 )
 
-// upgradeJob steps one row at a time, so that the job is under way while all nodes are replaced.
+// upgradeJob trains one row at a time, so that it is still running while all nodes are replaced.
 const upgradeJob = `
 model: upgrade
 stream: {topic: upgrade}
@@ -32,27 +32,27 @@ train: {batch: 1, linger: 20ms, snapshot: {every: 100 rows}}
 gate: {mode: off}
 `
 
-// mixed is a cluster in one process whose nodes speak different versions.
+// mixed is an in-process cluster whose nodes speak different protocol versions.
 type mixed struct {
-	slow  atomic.Bool // workers take their time, so that a job outlasts the replacing of a node
+	slow  atomic.Bool // slows the workers down, so that a job outlasts the replacement of a node
 	t     *testing.T
 	dir   string
-	nodes map[string]*seat
+	nodes map[string]*mixedNode
 }
 
-// seat is one node of a mixed cluster, and how to start it again where it was.
-type seat struct {
+// mixedNode is one node of a mixed cluster, with the configuration needed to restart it in place.
+type mixedNode struct {
 	*node.Node
 	cfg  node.Config
 	stop func()
 }
 
 // run starts or replaces a node. It keeps its data directory and its addresses.
-func (m *mixed) run(name string, p tidemill.Protocols, roles ...string) *seat {
+func (m *mixed) run(name string, p tidemill.Protocols, roles ...string) *mixedNode {
 	m.t.Helper()
 	s := m.nodes[name]
 	if s == nil {
-		s = &seat{cfg: node.Config{
+		s = &mixedNode{cfg: node.Config{
 			DataDir: filepath.Join(m.dir, name), Roles: roles,
 			RPC: "127.0.0.1:0", GRPC: "127.0.0.1:0", Gossip: "127.0.0.1:0", Stream: "127.0.0.1:0", HTTP: "-",
 			RecordWorker: m.pace,
@@ -88,20 +88,20 @@ func (m *mixed) run(name string, p tidemill.Protocols, roles ...string) *seat {
 	case err := <-done:
 		done <- nil
 		m.t.Fatalf("%s did not start: %v", name, err)
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		m.t.Fatalf("%s did not start in time", name)
 	}
 	return s
 }
 
-// pace is called with every event of a worker's core.
+// pace delays each event of a worker's core while slow is set.
 func (m *mixed) pace(string, workercore.Config, *workercore.Event, []workercore.Effect) {
 	if m.slow.Load() {
 		<-time.After(10 * time.Millisecond)
 	}
 }
 
-// refused starts a node that must not come in, and returns why.
+// refused starts a node that the cluster must reject, and returns the error.
 func (m *mixed) refused(p tidemill.Protocols) error {
 	m.t.Helper()
 	n, err := node.New(node.Config{
@@ -111,15 +111,14 @@ func (m *mixed) refused(p tidemill.Protocols) error {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(m.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(m.t.Context(), waitTimeout)
 	defer cancel()
 	return n.Run(ctx)
 }
 
-// A cluster is upgraded node by node while a job runs: each node is stopped and started again
-// as one that speaks the next version of the protocol too. The mixture works, and the bits at
-// the end are those of one node of the old version that was left alone. Who is two versions
-// away is refused when it joins.
+// A cluster is upgraded node by node while a job runs. Each node is restarted with support for the next protocol
+// version. The mixed cluster keeps working, and ends with the same bits as a single undisturbed node of the old
+// version. A node that is two versions away is refused when it joins.
 func TestRollingUpgrade(t *testing.T) {
 	testrun.Slow(t, "every node is replaced in turn")
 	const seed, rows, partitions = 41, 2400, 2
@@ -134,13 +133,13 @@ func TestRollingUpgrade(t *testing.T) {
 	alone.stop()
 
 	began := time.Now()
-	m := &mixed{t: t, dir: t.TempDir(), nodes: map[string]*seat{}}
+	m := &mixed{t: t, dir: t.TempDir(), nodes: map[string]*mixedNode{}}
 	order := []string{"worker1", "ps1", "trainer", "serving", "worker2", "stream"}
 	m.run("stream", old, node.RoleStream)
 	for _, name := range []string{"trainer", "ps1", "worker1", "worker2", "serving"} {
 		m.run(name, old, strings.TrimRight(name, "12"))
 	}
-	// status asks whichever trainer leads; false while none does.
+	// status queries the leading trainer. It returns false while there is no leader.
 	status := func() (st *systemStatus, ok bool) {
 		tr := m.nodes["trainer"].Jobs()
 		if tr == nil || !tr.Leads() {
@@ -174,7 +173,7 @@ func TestRollingUpgrade(t *testing.T) {
 		m.run(name, next)
 		t.Logf("%v: %s replaced at %d examples, in %v", before.Sub(began).Round(time.Millisecond), name, last.examples, time.Since(before).Round(time.Millisecond))
 		if i == len(order)/2 {
-			// In the middle: some members speak only version 1.
+			// Midway through the upgrade, some members still speak only version 1.
 			err := m.refused(tidemill.Protocols{Min: 2, Max: 3})
 			if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "speaks protocol version 1 and this node 2-3") {
 				t.Errorf("a node two versions away came in, or was told: %v", err)
@@ -193,7 +192,7 @@ func TestRollingUpgrade(t *testing.T) {
 	if st.state != tidemill.JobFinished || st.digest != want.Digest || st.examples != want.Examples {
 		t.Errorf("upgraded: %+v\nleft alone: %d examples, digest %s", *st, want.Examples, want.Digest)
 	}
-	// Now the next but one may come.
+	// Now that all members speak version 2, a node with versions 2 to 3 may join.
 	m.run("worker3", tidemill.Protocols{Min: 2, Max: 3}, node.RoleWorker)
 	if err := m.refused(tidemill.Protocols{Min: 4, Max: 4}); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("a node two versions away came in, or was told: %v", err)
@@ -205,7 +204,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 }
 
-// systemStatus is what the test looks at.
+// systemStatus holds the parts of a job's status that the test checks.
 type systemStatus struct {
 	state, reason string
 	examples      int64

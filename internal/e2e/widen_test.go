@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// A column of whole numbers takes decimals while a job learns from it, as it is, in an expression and summed, and while a pipe copies it. Both go
-// on without a stop, and windows add what came before to what comes.
+// An integer column starts to receive decimals while a pipe copies it and a job uses it directly, in an expression and
+// in a sum. Both continue without interruption, and windows combine the old and the new values.
 func TestDecimalsLater(t *testing.T) {
 	const n = 300
 	r := rand.New(rand.NewPCG(46, 0))
@@ -61,7 +61,7 @@ func TestDecimalsLater(t *testing.T) {
 	s.command("fraud", jobs.VerbFinish, nil)
 	s.finish("fraud")
 
-	// What the job remembers is what a plan has that knew the decimals from the first row on.
+	// The job's windowed aggregates must equal those of a plan that had the decimal type from the first row on.
 	features, plan, err := model.Plans(doc.Spec, wide)
 	if err != nil {
 		t.Fatal(err)

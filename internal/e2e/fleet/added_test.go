@@ -10,10 +10,9 @@ import (
 	"github.com/tidemill/tidemill/internal/proctest"
 )
 
-// TestAddedWorker measures what a second worker adds to a job at staleness 1 that computes more than
-// it sends: a network with two hidden layers of 1,024, in batches of 2,048 rows. Each process has
-// one core at most, so that a worker alone does not use what the second one is to bring. It is a
-// measurement, on a machine that has nothing else to do:
+// TestAddedWorker measures the speed-up from a second worker for a compute-bound job at staleness 1. The model has two
+// hidden layers of 1,024 units and trains batches of 2,048 rows. Each process is limited to one core, so that the first
+// worker cannot use the second one's core. Run it on an otherwise idle machine:
 //
 //	TIDEMILL_TEST_ADDED=1 go test ./internal/e2e/fleet -run TestAddedWorker -v
 func TestAddedWorker(t *testing.T) {
@@ -28,12 +27,12 @@ func TestAddedWorker(t *testing.T) {
 	for _, role := range []string{"trainer", "ps", "worker"} {
 		f.start(role, role)
 	}
-	f.together()
-	f.seat = "trainer"
+	f.awaitMembership()
+	f.commandNode = "trainer"
 	file, rows := powerRows(t, 0, everything)
 	all := 0
-	for i := range 8 { // more rows than are trained
-		if err := f.ask(nil, "produce", job, file, "--partitions", fmt.Sprint(partitions), "--id", fmt.Sprint("copy ", i), "--stream-url", f.streamURL()); err != nil {
+	for i := range 8 { // produce more rows than the test will train
+		if err := f.runJSON(nil, "produce", job, file, "--partitions", fmt.Sprint(partitions), "--id", fmt.Sprint("copy ", i), "--stream-url", f.streamURL()); err != nil {
 			t.Fatal(err)
 		}
 		all += rows
@@ -47,7 +46,7 @@ func TestAddedWorker(t *testing.T) {
 	speed := func() float64 {
 		t.Helper()
 		reach := func(n float64) {
-			proctest.Until(t, 10*patience, fmt.Sprintf("%.0f examples", n), func() bool { return examples() >= n })
+			proctest.Until(t, 10*waitTimeout, fmt.Sprintf("%.0f examples", n), func() bool { return examples() >= n })
 		}
 		reach(examples() + 4*batch) // the first rows after a change are not counted
 		from, begin := examples(), time.Now()
@@ -56,7 +55,7 @@ func TestAddedWorker(t *testing.T) {
 	}
 	alone := speed()
 	f.start("worker2", "worker")
-	proctest.Until(t, patience, "each worker to have two lanes", func() bool {
+	proctest.Until(t, waitTimeout, "each worker to have two lanes", func() bool {
 		st, err := f.job(job)
 		if err != nil {
 			return false

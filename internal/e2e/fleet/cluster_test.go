@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// TestProcesses runs the program as its users do: as processes that find each other by gossip,
-// are killed, and are cut off from each other. With -short it is one process and one job.
+// TestProcesses runs the program as users do, as processes that find each other by gossip. It kills them and cuts them
+// off from each other. With -short it runs only one process and one job.
 func TestProcesses(t *testing.T) {
 	bin := proctest.Build(t, program)
 	t.Run("one", func(t *testing.T) { testOne(t, bin) })
@@ -45,7 +45,7 @@ func TestProcesses(t *testing.T) {
 	}
 }
 
-// testOne: a process trains, prints what it should, and ends in order when asked to.
+// testOne checks that a single process trains a job, prints the expected output, and shuts down gracefully.
 func testOne(t *testing.T, bin *proctest.Binary) {
 	file, rows := powerRows(t, 0, 500)
 	f := newFleet(t, bin)
@@ -56,16 +56,16 @@ func testOne(t *testing.T, bin *proctest.Binary) {
 	if st.Examples != int64(rows) || st.Digest == "" {
 		t.Errorf("%d examples of %d, digest %q", st.Examples, rows, st.Digest)
 	}
-	m.Stop(patience)
+	m.Stop(waitTimeout)
 }
 
-// The topics that the same job is run on.
+// topics lists the topics on which the same job is run.
 var topics = []struct {
 	name       string
 	partitions int
 }{{"one", 1}, {"four", 4}}
 
-// reference runs a job on each topic in one process and returns how they ended.
+// reference runs a job on each topic in one process, and returns the final statuses.
 func reference(t *testing.T, bin *proctest.Binary, file string) map[string]jobs.Status {
 	t.Helper()
 	f := newFleet(t, bin)
@@ -78,11 +78,11 @@ func reference(t *testing.T, bin *proctest.Binary, file string) map[string]jobs.
 		t.Logf("one process, %d partitions: digest %s of %d examples, loss %.4f",
 			topic.partitions, want[topic.name].Digest, want[topic.name].Examples, want[topic.name].Progress.Loss)
 	}
-	m.Stop(patience)
+	m.Stop(waitTimeout)
 	return want
 }
 
-// startSeven starts stream, trainer, two ps and serving at once, and as many workers as given.
+// startSeven starts a stream node, a trainer, two parameter servers, a replica, and the given number of workers.
 func (f *fleet) startSeven(workers int) {
 	f.t.Helper()
 	f.start("stream", "stream")
@@ -93,15 +93,15 @@ func (f *fleet) startSeven(workers int) {
 	for _, m := range launched {
 		f.ready(m)
 	}
-	f.together()
+	f.awaitMembership()
 }
 
 func worker(i int) string { return fmt.Sprintf("worker%d", i+1) }
 
-// together waits until all nodes see all nodes.
-func (f *fleet) together() {
+// awaitMembership waits until every node sees all other nodes.
+func (f *fleet) awaitMembership() {
 	f.t.Helper()
-	proctest.Until(f.t, patience, "all nodes to see the same cluster", func() bool {
+	proctest.Until(f.t, waitTimeout, "all nodes to see the same cluster", func() bool {
 		view := -1.0
 		for _, name := range f.names {
 			m := f.metrics(name)
@@ -118,9 +118,8 @@ func (f *fleet) together() {
 	})
 }
 
-// testSeven: the same job on the same full topic ends in the same bits in one process and in
-// seven, whatever the number of workers, and all parameter servers and workers had their part
-// in it. What is left of them after a crash ends in the same bits too.
+// testSeven checks that a job on a pre-filled topic ends with the same bits in one process and in seven, for any number
+// of workers. All parameter servers and workers must take part. The bits must also be the same after a process crashes.
 func testSeven(t *testing.T, bin *proctest.Binary) {
 	most := 2000
 	if full("TIDEMILL_TEST_ROWS", "all") {
@@ -129,7 +128,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 	file, rows := powerRows(t, 0, most)
 	want := reference(t, bin, file)
 	f := newFleet(t, bin)
-	fewest := testrun.Size(2, 1) // workers
+	fewest := testrun.Size(2, 1) // smallest number of workers to test
 	f.startSeven(fewest)
 	for _, topic := range topics {
 		f.produce(topic.name, file, topic.partitions)
@@ -143,8 +142,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 			t.Errorf("job %s: digest %s of %d examples, loss %v; in one process %s", st.Job, st.Digest, st.Examples, st.Progress.Loss, digest)
 		}
 	}
-	// run runs a job, sees that all workers and parameter servers take part, and checks how
-	// it ended.
+	// run runs a job, checks that all workers and parameter servers take part, and checks the result.
 	run := func(topic string, partitions, workers int, digest string, edits ...string) {
 		t.Helper()
 		name := fmt.Sprintf("%s-%d-%d", topic, workers, len(edits))
@@ -166,7 +164,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 				t.Errorf("job %s: %s trained nothing", name, worker(i))
 			}
 		}
-		if sum != float64(rows) { // one row a batch
+		if sum != float64(rows) { // each batch has one row
 			t.Errorf("job %s: the workers trained %v batches of one row each; there are %d rows", name, batches, rows)
 		}
 		check(st, digest)
@@ -176,7 +174,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 	for workers := fewest; workers <= testrun.Size(2, 3); workers++ {
 		if workers > fewest {
 			f.start(worker(workers-1), "worker")
-			f.together()
+			f.awaitMembership()
 		}
 		for _, topic := range topics {
 			run(topic.name, topic.partitions, workers, want[topic.name].Digest)
@@ -192,7 +190,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 		f.nodes[victim].Kill()
 		before := time.Now()
 		if victim == "trainer" {
-			f.start(victim, f.nodes[victim].roles...) // there is no other
+			f.start(victim, f.nodes[victim].roles...) // restart the victim, because no other node has its role
 		}
 		st := f.finished(name)
 		check(st, want["four"].Digest)
@@ -201,15 +199,15 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 		if victim != "trainer" {
 			f.start(victim, f.nodes[victim].roles...)
 		}
-		f.together()
+		f.awaitMembership()
 	}
 	f.stop()
 }
 
-// stop asks all nodes to stop, the one with the stream last, and sees that they do so in order.
+// stop stops all nodes, the stream node last, and checks that they shut down cleanly.
 func (f *fleet) stop() {
 	f.t.Helper()
 	for _, name := range slices.Backward(f.names) {
-		f.nodes[name].Stop(patience)
+		f.nodes[name].Stop(waitTimeout)
 	}
 }

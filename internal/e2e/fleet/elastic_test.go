@@ -12,9 +12,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// testElastic: parameter servers and workers join a job and leave it on SIGTERM while it is
-// trained. It never goes back to a cut, only the shards that placement moves do move, and the
-// result is that of one process.
+// testElastic lets parameter servers and workers join a running job and leave it on SIGTERM. The job must never rewind,
+// only the shards that the placement reassigns may move, and the result must equal that of one process.
 func testElastic(t *testing.T, bin *proctest.Binary) {
 	testrun.OnlyLong(t, "it starts and stops many processes")
 	file, rows := powerRows(t, 0, everything)
@@ -26,29 +25,29 @@ func testElastic(t *testing.T, bin *proctest.Binary) {
 	whole.produce(topic, file, partitions)
 	whole.submit(job, topic, true, edits...)
 	want := whole.finished(job)
-	m.Stop(patience)
+	m.Stop(waitTimeout)
 
 	f := newFleet(t, bin)
 	f.start("stream", "stream")
 	f.flags = map[string][]string{
-		"trainer": {"--keep-placement"}, // the test counts shards
-		// Shards pass between snapshots, which a busy disk makes long.
+		"trainer": {"--keep-placement"}, // keep the placement fixed, because the test counts moved shards
+		// Allow a long drain, because shards move only between snapshots, and a busy disk makes snapshots slow.
 		"ps1": {"--drain-timeout", "2m"}, "worker1": {"--drain-timeout", "2m"},
 	}
 	launched := []*member{f.launch("trainer", "trainer"), f.launch("ps1", "ps"), f.launch("ps2", "ps"), f.launch("worker1", "worker")}
 	for _, m := range launched {
 		f.ready(m)
 	}
-	f.together()
-	f.seat = "trainer"
+	f.awaitMembership()
+	f.commandNode = "trainer"
 	f.produce(topic, file, partitions)
 	f.submit(job, topic, true, edits...)
 	before := f.trained(job, rows/50)
 
-	// until waits for the assignment to be what is expected, or for the job to be too quick.
+	// until waits until the job's status meets a condition, or until the job ends too early for that.
 	until := func(what string, met func(jobs.Status) bool) (st jobs.Status) {
 		t.Helper()
-		proctest.Until(t, patience, what, func() bool {
+		proctest.Until(t, waitTimeout, what, func() bool {
 			now, err := f.job(job)
 			if err == nil {
 				st = now
@@ -85,10 +84,10 @@ func testElastic(t *testing.T, bin *proctest.Binary) {
 
 	f.start("worker2", "worker")
 	gap = f.longestGap("ps2", job)
-	f.nodes["worker1"].Stop(patience)
+	f.nodes["worker1"].Stop(waitTimeout)
 	t.Logf("a worker left, and training stood still for %v at most", gap())
 	gap = f.longestGap("ps2", job)
-	f.nodes["ps1"].Stop(patience)
+	f.nodes["ps1"].Stop(waitTimeout)
 	t.Logf("a ps left, and training stood still for %v at most", gap())
 
 	st = f.finished(job)
@@ -101,7 +100,8 @@ func testElastic(t *testing.T, bin *proctest.Binary) {
 	f.stop()
 }
 
-// longestGap watches, until the returned function is called, how long a ps applied nothing.
+// longestGap monitors a parameter server until stop is called. stop returns the longest time in which the server
+// applied no batch.
 func (f *fleet) longestGap(ps, job string) (stop func() time.Duration) {
 	url := "http://" + f.nodes[ps].info.HTTP + "/metrics"
 	ctx, cancel := context.WithCancel(f.t.Context())

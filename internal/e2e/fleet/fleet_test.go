@@ -24,24 +24,24 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// program is what the tests build.
+// program is the import path of the command that the tests build.
 const program = "github.com/tidemill/tidemill/cmd/tidemill"
 
-// patience bounds waiting for anything; no test decides anything by it.
-const patience = 3 * time.Minute
+// waitTimeout limits every wait. It is only a safety net, and no test result depends on its value.
+const waitTimeout = 3 * time.Minute
 
 // fleet is a cluster of processes on this machine, each with a data directory of its own.
 type fleet struct {
-	t     *testing.T
-	bin   *proctest.Binary
-	dir   string
-	net   *proctest.Network // between the nodes; nil when they dial each other directly
-	nodes map[string]*member
-	ports map[string]*ports   // by node; with a network
-	names []string            // in the order of their first start
-	seat  string              // node that commands talk to
-	certs string              // directory of certificates; "" for plain text
-	flags map[string][]string // more of them, by node
+	t           *testing.T
+	bin         *proctest.Binary
+	dir         string
+	net         *proctest.Network // fault-injecting network between the nodes; nil if they dial each other directly
+	nodes       map[string]*member
+	ports       map[string]*ports   // ports of each node; used only if net is set
+	names       []string            // node names, in the order of their first start
+	commandNode string              // name of the node that commands connect to
+	certs       string              // directory with the certificates; empty if the cluster does not use TLS
+	flags       map[string][]string // additional command-line flags, by node
 }
 
 // member is one process of a fleet.
@@ -50,18 +50,18 @@ type member struct {
 	name  string
 	roles []string
 	info  node.Info
-	rpc   string // where this test reaches it, also when it is cut off
+	rpc   string // RPC address at which the test reaches the node, even while it is cut off
 }
 
-// ports of a node whose traffic goes through the network.
+// ports holds the addresses of a node whose traffic passes through the fault-injecting network.
 type ports struct{ rpc, gossip, stream faultnet.Port }
 
 func newFleet(t *testing.T, bin *proctest.Binary) *fleet {
 	return &fleet{t: t, bin: bin, dir: t.TempDir(), nodes: map[string]*member{}, ports: map[string]*ports{}}
 }
 
-// start runs a node, on the data directory that it had before if there is one, and waits until
-// it is ready. All but the first join the node named stream.
+// start starts a node and waits until it is ready. A restarted node reuses its data directory. All nodes except the
+// first join the node named stream.
 func (f *fleet) start(name string, roles ...string) *member {
 	f.t.Helper()
 	m := f.launch(name, roles...)
@@ -69,7 +69,7 @@ func (f *fleet) start(name string, roles ...string) *member {
 	return m
 }
 
-// launch is start without waiting.
+// launch is like start, but does not wait until the node is ready.
 func (f *fleet) launch(name string, roles ...string) *member {
 	f.t.Helper()
 	args := []string{"start", "--json", "--data-dir", f.dataDir(name), "--listen", "127.0.0.1:0"}
@@ -84,7 +84,7 @@ func (f *fleet) launch(name string, roles ...string) *member {
 		if len(roles) == 1 {
 			of = roles[0]
 		}
-		args = append(append(args, f.shows(of)...), "--gossip-key", filepath.Join(f.certs, "gossip.key"))
+		args = append(append(args, f.certFlags(of)...), "--gossip-key", filepath.Join(f.certs, "gossip.key"))
 	}
 	args = append(args, f.flags[name]...)
 	m := &member{name: name, roles: roles}
@@ -111,15 +111,15 @@ func (f *fleet) launch(name string, roles ...string) *member {
 		f.names = append(f.names, name)
 	}
 	f.nodes[name] = m
-	if f.seat == "" {
-		f.seat = name
+	if f.commandNode == "" {
+		f.commandNode = name
 	}
 	return m
 }
 
 func (f *fleet) ready(m *member) {
 	f.t.Helper()
-	m.Ready(&m.info, patience)
+	m.Ready(&m.info, waitTimeout)
 	if m.rpc == "" {
 		m.rpc = m.info.RPC
 	}
@@ -127,7 +127,7 @@ func (f *fleet) ready(m *member) {
 
 func (f *fleet) dataDir(name string) string { return filepath.Join(f.dir, name) }
 
-// streamURL is where this test reaches the stream.
+// streamURL returns the URL at which the test reaches the stream.
 func (f *fleet) streamURL() string {
 	if p := f.ports["stream"]; p != nil {
 		return "nats://" + p.stream.Inside
@@ -135,13 +135,13 @@ func (f *fleet) streamURL() string {
 	return f.nodes["stream"].info.Stream
 }
 
-// ask runs a command and decodes what it prints into v, unless that is nil.
-func (f *fleet) ask(v any, args ...string) error {
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+// runJSON runs a command with --json, and decodes its output into v unless v is nil.
+func (f *fleet) runJSON(v any, args ...string) error {
+	ctx, cancel := context.WithTimeout(f.t.Context(), waitTimeout)
 	defer cancel()
 	args = append(args, "--json")
 	if f.certs != "" && !slices.Contains(args, "--tls-cert") {
-		args = append(args, f.shows(rpc.RoleAdmin)...)
+		args = append(args, f.certFlags(rpc.RoleAdmin)...)
 	}
 	out, err := f.bin.Run(ctx, args...)
 	if err == nil && v != nil {
@@ -150,15 +150,15 @@ func (f *fleet) ask(v any, args ...string) error {
 	return err
 }
 
-// produce fills a topic.
+// produce appends the rows of a file to a topic.
 func (f *fleet) produce(topic, file string, partitions int) {
 	f.t.Helper()
-	if err := f.ask(nil, "produce", topic, file, "--partitions", fmt.Sprint(partitions), "--stream-url", f.streamURL()); err != nil {
+	if err := f.runJSON(nil, "produce", topic, file, "--partitions", fmt.Sprint(partitions), "--stream-url", f.streamURL()); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-// submit starts a job of the power example, changed as edits say: pairs of old and new text.
+// submit starts a job of the power example. edits holds pairs of old and new text to replace in its spec.
 func (f *fleet) submit(model, topic string, untilEnd bool, edits ...string) {
 	f.t.Helper()
 	f.submitYAML(powerJob(f.t, append([]string{"model: power", "model: " + model, "topic: power", "topic: " + topic}, edits...)...), untilEnd)
@@ -171,38 +171,38 @@ func (f *fleet) submitYAML(text string, untilEnd bool) {
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		f.t.Fatal(err)
 	}
-	args := []string{"submit", file, "--server", f.nodes[f.seat].rpc}
+	args := []string{"submit", file, "--server", f.nodes[f.commandNode].rpc}
 	if untilEnd {
 		args = append(args, "--until-end")
 	}
-	if err := f.ask(nil, args...); err != nil {
+	if err := f.runJSON(nil, args...); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-// fullRounds returns the edits by which all lanes of the power job share every round, each with one row.
+// fullRounds returns the edits that make all lanes of the power job share every round, each with one row.
 func fullRounds(lanes int, more ...string) []string {
 	return append([]string{"batch: 1,", fmt.Sprintf("batch: 1, lanes: %d, round: %[1]d, first_batch: %[1]d,", lanes)}, more...)
 }
 
-// job asks how a job stands.
+// job returns a job's status.
 func (f *fleet) job(name string) (jobs.Status, error) {
 	var st jobs.Status
-	err := f.ask(&st, "job", name, "--server", f.nodes[f.seat].rpc)
+	err := f.runJSON(&st, "job", name, "--server", f.nodes[f.commandNode].rpc)
 	return st, err
 }
 
-// wait waits until a job is as the flags of `job NAME wait` say, also while the cluster has no
-// leader, and returns how it stands then.
+// wait runs `job NAME wait` with the given flags and returns the job's status. It retries while the cluster has no
+// leader.
 func (f *fleet) wait(name string, flags ...string) jobs.Status {
 	f.t.Helper()
 	var st jobs.Status
 	var err error
 	before := time.Now()
-	late := func() bool { return time.Since(before) > patience }
-	proctest.Until(f.t, 2*patience, "an answer about job "+name, func() bool {
-		args := append([]string{"job", name, "wait", "--timeout", "1m", "--server", f.nodes[f.seat].rpc}, flags...)
-		if err = f.ask(&st, args...); err == nil {
+	late := func() bool { return time.Since(before) > waitTimeout }
+	proctest.Until(f.t, 2*waitTimeout, "an answer about job "+name, func() bool {
+		args := append([]string{"job", name, "wait", "--timeout", "1m", "--server", f.nodes[f.commandNode].rpc}, flags...)
+		if err = f.runJSON(&st, args...); err == nil {
 			return true
 		}
 		now, jerr := f.job(name)
@@ -225,7 +225,7 @@ func (f *fleet) trained(name string, examples int) jobs.Status {
 	return f.wait(name, "--examples", fmt.Sprint(examples))
 }
 
-// metrics reads a node's metrics; nil when it does not answer.
+// metrics reads a node's metrics. It returns nil if the node does not answer.
 func (f *fleet) metrics(name string) proctest.Metrics {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()
@@ -257,14 +257,14 @@ func (f *fleet) security(name string) rpc.Security {
 	return rpc.Security{Cert: file(name + ".pem"), Key: file(name + "-key.pem"), CA: file("ca.pem")}
 }
 
-// shows are the flags of a certificate.
-func (f *fleet) shows(name string) []string {
+// certFlags returns the command-line flags that select the named certificate.
+func (f *fleet) certFlags(name string) []string {
 	s := f.security(name)
 	return []string{"--tls-cert", s.Cert, "--tls-key", s.Key, "--tls-ca", s.CA}
 }
 
-// watchShards notes, until stopped, the most shards of a job that the metrics of each ps show;
-// a ps lets go of a job that is over.
+// watchShards polls the metrics of the given parameter servers until stop is called, and records each one's highest
+// shard count for a job. Polling is needed because a server drops a job once it has ended.
 func (f *fleet) watchShards(job string, ps ...string) (stop func() map[string]float64) {
 	f.t.Helper()
 	most := map[string]float64{}
@@ -299,7 +299,7 @@ func (f *fleet) watchShards(job string, ps ...string) (stop func() map[string]fl
 	}
 }
 
-// powerJob returns the power example's job with pieces of it replaced: pairs of old and new.
+// powerJob returns the power example's job. edits holds pairs of old and new text to replace in it.
 func powerJob(t *testing.T, edits ...string) string {
 	t.Helper()
 	data, err := examples.FS.ReadFile("power/job.yaml")
@@ -316,8 +316,8 @@ func powerJob(t *testing.T, edits ...string) string {
 	return text
 }
 
-// powerRows writes rows [from, to) of the power example's data to a file and returns its name
-// and how many rows there are.
+// powerRows writes the rows [from, to) of the power example's data to a file. It returns the file's name and its number
+// of rows.
 func powerRows(t *testing.T, from, to int) (file string, rows int) {
 	t.Helper()
 	in, err := examples.FS.Open("power/elec2.csv.gz")
@@ -352,8 +352,8 @@ func powerRows(t *testing.T, from, to int) (file string, rows int) {
 	return file, rows
 }
 
-// everything is more rows than the power example has.
+// everything is a row count that exceeds the size of the power example.
 const everything = 1 << 30
 
-// full reports whether an environment variable asks for a test's full setting.
+// full reports whether an environment variable has the value that enables a test's full size.
 func full(name, value string) bool { return os.Getenv(name) == value }

@@ -32,11 +32,11 @@ import (
 const (
 	haFiles      = "../../../deploy/ha/"
 	haPartitions = 3
-	haRows       = 8 // of an append, and of a batch
+	haRows       = 8 // rows per append and per batch
 )
 
-// The job counts. Under Huber's loss with labels beyond every prediction, a row's gradient is −1/batch, so SGD with a rate of
-// batch adds exactly 1 to the weight of the row's id. Every row has its own id.
+// haJob counts rows. With Huber loss and labels above every prediction, a row's gradient is −1/batch. SGD with a
+// learning rate of batch then adds exactly 1 to the weight of the row's id. Every row has its own id.
 const haJob = `
 model: counts
 rules: 0
@@ -76,17 +76,17 @@ func TestHighAvailability(t *testing.T) {
 	var enough atomic.Bool
 	produced := make(chan error, 1)
 	go func() { produced <- appendUntil(t.Context(), topic, &acked, &enough) }()
-	// progress waits until rows that are not produced yet have been acknowledged and trained.
+	// progress waits until some newly produced rows have been acknowledged and trained.
 	progress := func(when string) {
 		began, want := time.Now(), acked.Load()+10*haRows
-		proctest.Until(t, patience, "acknowledgements "+when, func() bool { return acked.Load() >= want || len(produced) > 0 })
+		proctest.Until(t, waitTimeout, "acknowledgements "+when, func() bool { return acked.Load() >= want || len(produced) > 0 })
 		if len(produced) > 0 {
 			t.Fatalf("producing %s: %v", when, <-produced)
 		}
 		h.trained("counts", int(want))
 		t.Logf("%s: new rows trained after %.1f s", when, time.Since(began).Seconds())
 	}
-	if err := h.ask(nil, "submit", h.write("job.yaml", haJob), "--server", h.nodes[h.seat].rpc); err != nil {
+	if err := h.runJSON(nil, "submit", h.write("job.yaml", haJob), "--server", h.nodes[h.commandNode].rpc); err != nil {
 		t.Fatal(err)
 	}
 	progress("with three servers")
@@ -109,7 +109,7 @@ func TestHighAvailability(t *testing.T) {
 type ha struct {
 	*fleet
 	natsServer, password, store string
-	ports                       []int // for each machine: clients, routes, monitoring, gossip
+	ports                       []int // four ports per machine: clients, routes, monitoring and gossip
 	servers                     [3]*process.Process
 }
 
@@ -136,7 +136,7 @@ func (h *ha) addr(machine, port int) string {
 	return fmt.Sprintf("127.0.0.1:%d", h.ports[4*machine+port])
 }
 
-// env reads a shipped environment file, edited for machine i as its comments say.
+// env reads a shipped environment file, and edits it for machine i as the file's comments instruct.
 func (h *ha) env(name string, i int) map[string]string {
 	b, err := os.ReadFile(haFiles + name)
 	if err != nil {
@@ -173,14 +173,14 @@ func (h *ha) startServer(i int) {
 	h.servers[i] = p
 	h.t.Cleanup(func() {
 		if p.Kill(); h.t.Failed() {
-			h.t.Logf("the last that server %d said:\n%s", i+1, p.Tail(20))
+			h.t.Logf("last output of server %d:\n%s", i+1, p.Tail(20))
 		}
 	})
 }
 
 // healthy waits until a server's replicas have caught up, as the chart's startup probe does.
 func (h *ha) healthy(i int) {
-	proctest.Until(h.t, patience, fmt.Sprintf("server %d to be healthy", i+1), func() bool {
+	proctest.Until(h.t, waitTimeout, fmt.Sprintf("server %d to be healthy", i+1), func() bool {
 		req, err := http.NewRequestWithContext(h.t.Context(), http.MethodGet, "http://"+h.addr(i, 2)+"/healthz", http.NoBody)
 		if err != nil {
 			h.t.Fatal(err)
@@ -201,7 +201,7 @@ func (h *ha) startNodes() {
 	for i := range h.servers {
 		name := fmt.Sprint("node-", i+1)
 		flags := h.env("tidemill.env", i)["TIDEMILL_FLAGS"]
-		if strings.HasPrefix(h.store, "file:") { // one node hosts a directory for all
+		if strings.HasPrefix(h.store, "file:") { // a store in a directory is hosted by the first node for all nodes
 			if i == 0 {
 				flags = strings.Replace(flags, "--role ", "--role store,", 1)
 			} else {
@@ -209,7 +209,7 @@ func (h *ha) startNodes() {
 			}
 		}
 		args := append([]string{"start", "--json", "--data-dir", h.dataDir(name)}, strings.Fields(flags)...)
-		h.nodes[name], h.seat = &member{name: name, Process: h.bin.Start(h.t, name, args...)}, name
+		h.nodes[name], h.commandNode = &member{name: name, Process: h.bin.Start(h.t, name, args...)}, name
 	}
 	for _, m := range h.nodes {
 		h.ready(m)
@@ -218,9 +218,9 @@ func (h *ha) startNodes() {
 
 // topic creates the job's topic, over a connection like that of tidemill produce.
 func (h *ha) topic() source.Topic {
-	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), waitTimeout)
 	defer cancel()
-	nc, err := broker.Dial(ctx, h.nodes[h.seat].info.Stream, broker.DialConfig{Access: broker.Access{User: "tidemill", Password: h.password}})
+	nc, err := broker.Dial(ctx, h.nodes[h.commandNode].info.Stream, broker.DialConfig{Access: broker.Access{User: "tidemill", Password: h.password}})
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -240,7 +240,7 @@ func (h *ha) topic() source.Topic {
 	return topic
 }
 
-// whileUnavailable repeats a call that found no stream, as tidemill produce does.
+// whileUnavailable retries a call while the stream is unavailable, as tidemill produce does.
 func whileUnavailable(ctx context.Context, call func() error) error {
 	for {
 		if err := call(); !errors.Is(err, tidemill.ErrUnavailable) || !retry.Sleep(ctx, 100*time.Millisecond) {
@@ -259,7 +259,7 @@ func appendUntil(ctx context.Context, topic source.Topic, acked *atomic.Int64, e
 			b.Field(1).(*array.Int64Builder).Append(1 << 26)
 		}
 		rec := b.NewRecordBatch()
-		try, cancel := context.WithTimeout(ctx, patience)
+		try, cancel := context.WithTimeout(ctx, waitTimeout)
 		err := whileUnavailable(try, func() error {
 			_, err := topic.Append(try, n%haPartitions, rec, fmt.Sprint("rows/", n+1))
 			return err
@@ -277,7 +277,7 @@ func appendUntil(ctx context.Context, topic source.Topic, acked *atomic.Int64, e
 // count waits for a snapshot of all acknowledged rows, and checks that it has counted each of them once.
 func (h *ha) count(acked int64) {
 	ctx := h.t.Context()
-	proctest.Until(h.t, patience, fmt.Sprintf("a snapshot of %d rows", acked), func() bool {
+	proctest.Until(h.t, waitTimeout, fmt.Sprintf("a snapshot of %d rows", acked), func() bool {
 		retry.Sleep(ctx, 500*time.Millisecond)
 		st, err := h.job("counts")
 		return err == nil && st.SnapshotExamples >= acked
@@ -312,10 +312,10 @@ func (h *ha) count(acked int64) {
 	}
 }
 
-// weights receives a snapshot of the counting job.
+// weights collects the parameters of a snapshot of the counting job.
 type weights struct {
 	width int
-	ids   map[float32]int64 // number of ids by weight
+	ids   map[float32]int64 // number of ids that have each weight
 	bias  float32
 }
 

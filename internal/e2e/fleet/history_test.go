@@ -28,7 +28,7 @@ train: {batch: 32, snapshot: {every: 500 rows}}
 gate: {mode: "off"}
 `
 
-// viewed is the answer of `tidemill explain` for one row.
+// viewed is the output of `tidemill explain` for one row.
 type viewed struct {
 	Columns struct {
 		Seen  []string
@@ -36,15 +36,15 @@ type viewed struct {
 	}
 }
 
-// testHistories: with each user's rows spread over 16 partitions, a job that is killed learns the same as one that is not, and serving has
-// the histories of the whole log, before and after the kill.
+// testHistories spreads each user's rows over 16 partitions. A job that is killed must learn the same as one that is
+// not. Serving must have the histories of the whole log, both before and after the kill.
 func testHistories(t *testing.T, bin *proctest.Binary) {
 	const rows, users = 8000, 20
 	r, want := rand.New(rand.NewPCG(63, 0)), make([]viewed, users)
 	var log, requests strings.Builder
 	log.WriteString("ts,user,item,id,clicked\n")
 	for i := range rows {
-		user, item, clicked := r.IntN(users-1), r.Int64N(50), r.IntN(2) // the last user is new
+		user, item, clicked := r.IntN(users-1), r.Int64N(50), r.IntN(2) // the last user gets no rows, to test an unknown user
 		fmt.Fprintf(&log, "%d,u%d,i%d,%d,%d\n", 1777000000+60*i, user, item, 1<<53+item, clicked)
 		h := &want[user].Columns
 		if h.Seen = slices.Insert(h.Seen[:min(4, len(h.Seen))], 0, fmt.Sprint("i", item)); clicked == 1 {
@@ -65,7 +65,7 @@ func testHistories(t *testing.T, bin *proctest.Binary) {
 	serves := func(model string) {
 		t.Helper()
 		var out []byte
-		proctest.Until(t, patience, model+" serves", func() bool {
+		proctest.Until(t, waitTimeout, model+" serves", func() bool {
 			var err error
 			out, err = bin.Run(t.Context(), "explain", model, "--json", "--file", write("requests.csv", requests.String()), "--data-dir", f.dataDir("stream"))
 			return err == nil
@@ -90,7 +90,7 @@ func testHistories(t *testing.T, bin *proctest.Binary) {
 
 	f.submitYAML(fmt.Sprintf(historyJob, "killed"), true)
 	disk, committed := storeDir(filepath.Join(f.dataDir("stream"), "store")), int64(0)
-	proctest.Until(t, patience, "a snapshot", func() bool {
+	proctest.Until(t, waitTimeout, "a snapshot", func() bool {
 		committed = disk.committed(t, filepath.Join("jobs", "killed", "snapshot"))
 		return committed > 0
 	})

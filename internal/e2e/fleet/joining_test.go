@@ -58,7 +58,7 @@ func TestJoining(t *testing.T) {
 	}
 }
 
-// growing is a fleet on a NATS server of its own.
+// growing is a fleet that uses a separate NATS server.
 type growing struct {
 	*fleet
 	server       *process.Process
@@ -101,13 +101,13 @@ func (g *growing) grow(n int) {
 	}
 }
 
-// usage is what all processes have used so far.
+// usage holds the resources that all processes have used so far.
 type usage struct {
 	at              time.Time
-	messages, bytes float64 // to and from the NATS server
-	cpu             float64 // seconds
-	memory          float64 // bytes now; shared pages count once
-	lost            int     // session leases
+	messages, bytes float64 // traffic to and from the NATS server
+	cpu             float64 // CPU time, in seconds
+	memory          float64 // current memory use in bytes, counting shared pages once
+	lost            int     // number of session leases lost
 }
 
 func (g *growing) usage() usage {
@@ -146,11 +146,11 @@ func (g *growing) usage() usage {
 }
 
 var (
-	cpuTicks = regexp.MustCompile(`\) (?:\S+ ){11}(\d+) (\d+) `) // in user mode and in the kernel
+	cpuTicks = regexp.MustCompile(`\) (?:\S+ ){11}(\d+) (\d+) `) // matches the user and system time in /proc/PID/stat
 	pssKiB   = regexp.MustCompile(`\nPss: +(\d+)`)
 )
 
-// proc adds up the numbers that a pattern finds in a file about a process.
+// proc sums the numbers that a pattern captures in one of a process's /proc files.
 func (g *growing) proc(p *process.Process, file string, pattern *regexp.Regexp) (sum float64) {
 	b, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(p.PID()), file))
 	found := pattern.FindStringSubmatch(string(b))
@@ -158,7 +158,7 @@ func (g *growing) proc(p *process.Process, file string, pattern *regexp.Regexp) 
 		g.t.Fatalf("%s of process %d: %v\n%s", file, p.PID(), err, p.Tail(10))
 	}
 	for _, s := range found[1:] {
-		n, _ := strconv.ParseFloat(s, 64) // the pattern matches digits
+		n, _ := strconv.ParseFloat(s, 64) // parsing cannot fail, because the pattern matches only digits
 		sum += n
 	}
 	return sum

@@ -20,9 +20,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// TestKafka: the job of the power example ends in the same bits whether its rows come from the
-// cluster's own stream, from Kafka in Tidemill's messages, or from Kafka as somebody's JSON
-// records; and whatever is killed meanwhile. It needs a real broker's jars: see brokertest.
+// TestKafka checks that the power example's job ends with the same bits on the embedded stream, on Kafka in Tidemill's
+// message format, and on Kafka with plain JSON records, even if processes are killed. It needs a real broker's jars:
+// see brokertest.
 func TestKafka(t *testing.T) {
 	broker := brokertest.Start(t)
 	bin := proctest.Build(t, program)
@@ -52,8 +52,8 @@ func TestKafka(t *testing.T) {
 	var produced struct {
 		Rows, Skipped int64
 	}
-	for i := range 2 { // the second time adds nothing
-		if err := f.ask(&produced, "produce", "power", file, "--partitions", fmt.Sprint(partitions), "--kafka", broker.Addr); err != nil {
+	for i := range 2 { // the second run of produce must add no rows
+		if err := f.runJSON(&produced, "produce", "power", file, "--partitions", fmt.Sprint(partitions), "--kafka", broker.Addr); err != nil {
 			t.Fatal(err)
 		}
 		if got := produced.Rows + produced.Skipped; got != int64(rows) || produced.Rows != int64(rows*(1-i)) {
@@ -96,12 +96,12 @@ func TestKafka(t *testing.T) {
 const powerColumns = `[{name: period, type: float64}, {name: nswprice, type: float64},
   {name: nswdemand, type: float64}, {name: vicprice, type: float64}, {name: vicdemand, type: float64}, {name: transfer, type: float64}, {name: class, type: int64}]`
 
-// jsonTopic makes a topic and writes the rows of a CSV file to it as JSON objects, with timestamps a millisecond apart.
-// Kafka's default partitioner deals them by the column key. If key is "", row i goes to partition i mod partitions, as with produce.
-// The result is the number of rows in each partition.
+// jsonTopic creates a topic and writes the rows of a CSV file to it as JSON objects, with timestamps a millisecond
+// apart. Kafka's default partitioner distributes them by the column key. If key is "", row i goes to partition i mod
+// partitions, as with produce. It returns the number of rows in each partition.
 func jsonTopic(t *testing.T, addr, topic, file string, partitions int, key string) tidemill.Cut {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	opts := []kgo.Opt{kgo.SeedBrokers(addr)}
 	if key == "" {

@@ -28,8 +28,8 @@ const (
 type keyedTable struct {
 	topic, key string
 	columns    string // the schema of its records
-	job        string // label, time and features
-	question   string // a row to predict
+	job        string // YAML of the job's label, time and features
+	question   string // a row for a prediction request
 }
 
 // Elec2 has no time column, so it is ordered by the timestamps of its records.
@@ -60,11 +60,12 @@ features:
 	question: "user_id=259,item_id=255,gender=M,occupation=student,genres=Comedy",
 }
 
-// TestKafkaLanes trains DeepFM with 8 lanes on backlogs of JSON records that were produced by key into 32 partitions.
-// Three workers and two parameter servers, of which one each is killed, must end with the digest of a single node.
+// TestKafkaLanes trains DeepFM with 8 lanes on backlogs of JSON records that were produced by key into 32 partitions. A
+// cluster of three workers and two parameter servers must end with the digest of a single node, although one of each is
+// killed.
 //
-// It needs a real broker's jars: see brokertest. MovieLens may not be redistributed, so it is read from the directory shared/data
-// beside the repository, or from the directory that TIDEMILL_TEST_DATA names.
+// It needs a real broker's jars: see brokertest. MovieLens may not be redistributed, so it is read from the directory
+// shared/data next to the repository, or from the directory that TIDEMILL_TEST_DATA names.
 func TestKafkaLanes(t *testing.T) {
 	broker := brokertest.Start(t)
 	bin := proctest.Build(t, program)
@@ -91,7 +92,7 @@ type keyedJob struct {
 	name   string
 	broker string
 	end    tidemill.Cut // the end offsets of the topic
-	round  int          // rows of every round; 0: the default rounds, which grow
+	round  int          // rows per round; 0 selects the default rounds, which grow
 }
 
 // yaml returns the job, which commits its offsets to a consumer group.
@@ -151,12 +152,12 @@ func (j *keyedJob) checkCluster(t *testing.T, bin *proctest.Binary, want jobs.St
 	if !slices.Equal(st.Cut, j.end) {
 		t.Errorf("the last snapshot is at %v, and the topic ends at %v", st.Cut, j.end)
 	}
-	proctest.Until(t, patience, fmt.Sprintf("the group to reach the offsets %v", j.end), func() bool {
+	proctest.Until(t, waitTimeout, fmt.Sprintf("the group to reach the offsets %v", j.end), func() bool {
 		return slices.Equal(groupOffsets(t, j.broker, j.name), j.end)
 	})
 	champion := j.checkServed(t, f)
 	var again rebuild.Result
-	if err := f.ask(&again, "rebuild", fmt.Sprintf("%s@%d", j.name, champion), "--since", "0", "--data-dir", f.dataDir("stream")); err != nil || again.Outcome != rebuild.Same {
+	if err := f.runJSON(&again, "rebuild", fmt.Sprintf("%s@%d", j.name, champion), "--since", "0", "--data-dir", f.dataDir("stream")); err != nil || again.Outcome != rebuild.Same {
 		t.Errorf("rebuild: %+v, %v", again, err)
 	}
 	t.Logf("version %d serves, and was rebuilt from %d rows in %d rounds", champion, again.Rows, again.Rounds)
@@ -166,7 +167,7 @@ func (j *keyedJob) checkCluster(t *testing.T, bin *proctest.Binary, want jobs.St
 // checkServed waits until the gate has decided on all versions and its champion answers a request. It returns the champion.
 func (j *keyedJob) checkServed(t *testing.T, f *fleet) int64 {
 	var st jobs.Status
-	proctest.Until(t, patience, "the gate to decide on all versions", func() bool {
+	proctest.Until(t, waitTimeout, "the gate to decide on all versions", func() bool {
 		var err error
 		st, err = f.job(j.name)
 		return err == nil && !st.Judging
@@ -180,8 +181,8 @@ func (j *keyedJob) checkServed(t *testing.T, f *fleet) int64 {
 	}
 	var err error
 	defer func() { t.Logf("the last answer: %+v, %v", answer, err) }()
-	proctest.Until(t, patience, fmt.Sprintf("version %d to answer", st.Champion), func() bool {
-		err = f.ask(&answer, "predict", j.name, "--row", j.table.question, "--serving", f.nodes["serving"].info.GRPC)
+	proctest.Until(t, waitTimeout, fmt.Sprintf("version %d to answer", st.Champion), func() bool {
+		err = f.runJSON(&answer, "predict", j.name, "--row", j.table.question, "--serving", f.nodes["serving"].info.GRPC)
 		return err == nil && answer.Version == st.Champion
 	})
 	if !(answer.Prediction > 0 && answer.Prediction < 1) {
@@ -190,7 +191,7 @@ func (j *keyedJob) checkServed(t *testing.T, f *fleet) int64 {
 	return st.Champion
 }
 
-// kill kills a node for good.
+// kill kills a node permanently.
 func (f *fleet) kill(name string) {
 	f.nodes[name].Kill()
 	f.names = slices.DeleteFunc(f.names, func(n string) bool { return n == name })
@@ -199,7 +200,7 @@ func (f *fleet) kill(name string) {
 // groupOffsets returns the offsets that a consumer group has committed for its only topic; 0 for a partition without one.
 func groupOffsets(t *testing.T, addr, group string) tidemill.Cut {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	if err != nil {

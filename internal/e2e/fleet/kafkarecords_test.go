@@ -61,7 +61,7 @@ func payments(n int) (changes, messages [][]byte) {
 		}
 		m := protowire.AppendFixed64([]byte{0, 0, 0, 0, 2, 0, 1<<3 | 1}, math.Float64bits(float64(cents)/100))
 		m = protowire.AppendBytes(append(m, 2<<3|2), protowire.AppendVarint([]byte{1 << 3}, uint64(seconds)))
-		if m = append(m, 3<<3|2, 1, "ab"[i%2]); fraud == 1 { // false is not written
+		if m = append(m, 3<<3|2, 1, "ab"[i%2]); fraud == 1 { // Protobuf omits a field whose value is false
 			m = append(m, 4<<3, 1)
 		}
 		messages = append(messages, m)
@@ -69,7 +69,7 @@ func payments(n int) (changes, messages [][]byte) {
 	return changes, messages
 }
 
-// fillTopic makes a topic of two partitions with these values.
+// fillTopic creates a topic with two partitions and writes the given values to it.
 func fillTopic(t *testing.T, addr, topic string, values [][]byte) {
 	t.Helper()
 	cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -132,7 +132,7 @@ func TestKafkaRecords(t *testing.T) {
 		deleted, updated       int64
 	}{
 		{"debezium", "changes", fmt.Sprintf("format: avro, registry: %q, updates: skip", registry.URL), rows / 10, rows / 20},
-		{"proto", "messages", "format: protobuf, confluent: true", 0, 0}, // with the node's registry
+		{"proto", "messages", "format: protobuf, confluent: true", 0, 0}, // this job uses the schema registry configured on the node
 	} {
 		const first = `"paid_at":"2024-01-31T12:00:00Z","shop":"a"`
 		file := jobFile(j.model, j.topic, j.settings, "")
@@ -148,8 +148,8 @@ func TestKafkaRecords(t *testing.T) {
 				Version    int64
 				Prediction float64
 			}
-			proctest.Until(t, patience, "the champion to answer", func() bool {
-				err := f.ask(&answer, "predict", j.model, "--row", "shop=a,paid_at=2024-01-31T13:00:00Z,amount="+amount, "--data-dir", f.dataDir("stream"))
+			proctest.Until(t, waitTimeout, "the champion to answer", func() bool {
+				err := f.runJSON(&answer, "predict", j.model, "--row", "shop=a,paid_at=2024-01-31T13:00:00Z,amount="+amount, "--data-dir", f.dataDir("stream"))
 				return err == nil && answer.Version == st.Champion
 			})
 			if p := answer.Prediction; fraud && !(p > 0.8) || !fraud && !(p < 0.2) {

@@ -23,24 +23,23 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// How often the one process is killed at least: in all, between the first and the last batch,
-// and while blobs are being written.
+// The minimum numbers of kills of the single process: in total, between the first and the last batch, and while blobs
+// are being written.
 var (
 	kills        = testrun.Size(3, 10)
 	killsBetween = testrun.Size(2, 7)
 	killsWriting = testrun.Size(1, 2)
 )
 
-// seeded returns a source of random numbers and prints its seed, which
-// TIDEMILL_TEST_SEED=N repeats.
+// seeded returns a random number generator and logs its seed. TIDEMILL_TEST_SEED=N reproduces it.
 func seeded(t *testing.T) *rand.Rand {
 	t.Helper()
 	return rand.New(rand.NewPCG(testrun.Seed(t), 0))
 }
 
-// testKilled: whenever the process is killed, what it left on disk leads to the same bits as
-// if it had not been. Moments are chosen in rows and by what is on disk, so that a busy
-// machine has the same ones.
+// testKilled checks that a process that is killed at any moment recovers from its disk and ends with the same bits as
+// an undisturbed one. The kills are triggered by row counts and files on disk, not by time, so that a busy machine
+// tests the same moments.
 func testKilled(t *testing.T, bin *proctest.Binary) {
 	r := seeded(t)
 	file, rows := powerRows(t, 0, testrun.Size(12_000, everything))
@@ -64,7 +63,7 @@ func testKilled(t *testing.T, bin *proctest.Binary) {
 	disk := storeDir(filepath.Join(f.dataDir("stream"), "store"))
 	total, between, writing := 0, 0, 0
 	enough := func() bool { return total >= kills && between >= killsBetween && writing >= killsWriting }
-	most := testrun.Size(20, 5) // jobs
+	most := testrun.Size(20, 5) // maximum number of jobs to run
 	for round := 1; !enough() && round <= most; round++ {
 		name := fmt.Sprintf("power%d", round)
 		before := time.Now()
@@ -73,12 +72,12 @@ func testKilled(t *testing.T, bin *proctest.Binary) {
 			chain := filepath.Join("jobs", name, "snapshot")
 			committed := disk.committed(t, chain)
 			left := disk.unfinished(t, chain)
-			// Somewhere in the next rows; every third life it dies at the first sight of a
-			// snapshot that is not committed.
+			// Kill the process at a random point in the next rows. Every third time, kill it as soon as an uncommitted
+			// snapshot appears.
 			target := committed + int64(r.IntN(rows/8))
 			atWrite := total%3 == 1
 			seen, over := int64(0), false
-			proctest.Until(t, patience, "the moment of the kill", func() bool {
+			proctest.Until(t, waitTimeout, "the moment of the kill", func() bool {
 				if seen < target {
 					m := f.metrics("stream")
 					seen = max(seen, int64(m.Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", name))))
@@ -100,7 +99,7 @@ func testKilled(t *testing.T, bin *proctest.Binary) {
 				return false
 			})
 			if over {
-				break // the rows came to their end first: on with another job
+				break // the job finished before the kill, so continue with another job
 			}
 			f.nodes["stream"].Kill()
 			total++
@@ -137,11 +136,10 @@ func testKilled(t *testing.T, bin *proctest.Binary) {
 	f.stop()
 }
 
-// storeDir is a node's object store as it lies on disk.
+// storeDir is the directory of a node's object store.
 type storeDir string
 
-// unfinished lists the files that a commit is still to come for: those being written, and
-// blobs of snapshots without a manifest.
+// unfinished lists the uncommitted files: those still being written, and the blobs of snapshots without a manifest.
 func (d storeDir) unfinished(t *testing.T, chain string) []string {
 	t.Helper()
 	var out []string
@@ -182,7 +180,7 @@ func (d storeDir) committed(t *testing.T, chain string) int64 {
 	return 0
 }
 
-// list returns the names in a folder, sorted; none when there is no such folder.
+// list returns the sorted names in a folder. It returns none if the folder does not exist.
 func (d storeDir) list(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(string(d), dir))
@@ -196,7 +194,7 @@ func (d storeDir) list(t *testing.T, dir string) []string {
 	return names
 }
 
-// testProducerKilled: a producer that is killed and run again leaves each row once.
+// testProducerKilled checks that each row is stored exactly once if a producer is killed and run again.
 func testProducerKilled(t *testing.T, bin *proctest.Binary) {
 	r := seeded(t)
 	const rows, partitions = 5000, 3
@@ -242,7 +240,7 @@ func testProducerKilled(t *testing.T, bin *proctest.Binary) {
 		before := there()
 		target := before + int64(r.IntN(600))
 		p := bin.Start(t, fmt.Sprintf("producer %d", kill), append(args, "--rate", "2000")...)
-		proctest.Until(t, patience, "the moment of the kill", func() bool {
+		proctest.Until(t, waitTimeout, "the moment of the kill", func() bool {
 			select {
 			case <-p.Done():
 				t.Fatalf("the producer ended by itself: %s", p.Logs())
@@ -254,7 +252,7 @@ func testProducerKilled(t *testing.T, bin *proctest.Binary) {
 		t.Logf("kill %d of the producer: %d rows before, %d after", kill, before, there())
 	}
 	var res produce.Result
-	if err := f.ask(&res, args[:len(args)-1]...); err != nil {
+	if err := f.runJSON(&res, args[:len(args)-1]...); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("run to the end: %d rows produced, %d were there already", res.Rows, res.Skipped)
@@ -280,7 +278,7 @@ func testProducerKilled(t *testing.T, bin *proctest.Binary) {
 	f.stop()
 }
 
-// ids reads the id column of a partition; ids ascend, as they do in the file.
+// ids reads the id column of a partition. The ids must ascend, as they do in the file.
 func ids(t *testing.T, topic source.Topic, partition int) []int64 {
 	t.Helper()
 	info, err := topic.Info(t.Context())

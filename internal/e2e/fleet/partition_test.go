@@ -12,26 +12,25 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// The halves that are cut off from the one with the stream.
+// cuts lists the network partitions to test. Each separates some nodes from the side that has the stream.
 var cuts = []struct {
 	name string
 	far  []string
 	how  func(n *proctest.Network, far ...string)
-	long bool // only in the long form of the tests
+	long bool // true if the case runs only in the long run
 }{
-	// The job goes on with what is left of the cluster, and takes in the others again.
+	// The job continues on the remaining nodes, and uses the others again after the cut.
 	{"half", []string{"ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, false},
-	// Nobody leads the job until the network is whole.
+	// The job has no leader until the network is healed.
 	{"half with the trainer", []string{"trainer", "ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, true},
-	// In one direction: they hear everything and nobody hears them, or the other way round.
+	// One-way cuts: the nodes can receive but not send, or the reverse.
 	{"those who are not heard", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.Mute(far...) }, true},
 	{"those who do not hear", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.Deafen(far...) }, true},
 }
 
-// testCut: the network between two halves of seven processes is cut for a while. Each half
-// holds its connections open and hears nothing; only one of them reaches the stream. When it
-// is whole again they are one cluster, each shard has one owner, and the job ends in the bits
-// that it would have ended in.
+// testCut temporarily cuts the network between two groups of a seven-process cluster. Connections stay open but carry
+// no data, and only one group reaches the stream. After the cut heals, the nodes must form one cluster, each shard must
+// have one owner, and the job must end with the same bits as without the cut.
 func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proctest.Network, far ...string)) {
 	lasts := testrun.Size(8*time.Second, 40*time.Second)
 	const topic, partitions, job = "power", 4, "power"
@@ -47,30 +46,31 @@ func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proct
 	f := newFleet(t, bin)
 	f.net = proctest.NewNetwork(t)
 	f.startSeven(2)
-	f.seat = "trainer"
+	f.commandNode = "trainer"
 	f.produce(topic, file, partitions)
 	f.submit(job, topic, false, fullRounds(partitions)...)
 	st := f.trained(job, 500)
 	order := func(verb string) jobs.Status {
 		t.Helper()
 		var st jobs.Status
-		if err := f.ask(&st, "job", job, verb, "--server", f.nodes[f.seat].rpc); err != nil {
+		if err := f.runJSON(&st, "job", job, verb, "--server", f.nodes[f.commandNode].rpc); err != nil {
 			t.Fatal(err)
 		}
 		return st
 	}
 	how(f.net, far...)
 	cut := time.Now()
-	over := time.NewTimer(lasts) // the cut's length is what is tested
+	over := time.NewTimer(lasts) // a fixed wait is intended, because the test is about the cut's duration
 	defer over.Stop()
 	t.Logf("cut for %v at %d examples: %s on one side", lasts, st.Examples, strings.Join(far, ", "))
 	for _, name := range far {
-		proctest.Until(t, patience, name+" to give up its lease", func() bool {
+		proctest.Until(t, waitTimeout, name+" to give up its lease", func() bool {
 			return f.metrics(name).Sum("tidemill_lease_losses_total") >= 1
 		})
 	}
 	lost := time.Since(cut)
-	// A busy machine can keep any process from renewing its lease, so only the long run checks who else has lost one.
+	// On a busy machine any process can fail to renew its lease, so only the long run checks that no other node has
+	// lost one.
 	for _, name := range f.names {
 		if testrun.Long() && !slices.Contains(far, name) && f.metrics(name).Sum("tidemill_lease_losses_total") > 0 {
 			t.Errorf("%s lost its lease, although it reaches the stream", name)
@@ -79,11 +79,11 @@ func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proct
 	goesOn := !slices.Contains(far, "trainer")
 	leads := func() bool { return f.metrics("trainer").Sum("tidemill_trainer_leads") == 1 }
 	if goesOn {
-		proctest.Until(t, patience, "the trainer to lead in the cut", leads)
+		proctest.Until(t, waitTimeout, "the trainer to lead in the cut", leads)
 	} else if leads() {
 		t.Error("the trainer leads although it is cut off")
 	}
-	spreads := true // there are rows left to be trained, and so a cut at which shards move
+	spreads := true // true if rows remain to be trained, so that there will be a snapshot at which shards can move
 	if goesOn {
 		f.trained(job, int(st.Examples)+500)
 		st = order("pause")
@@ -93,7 +93,7 @@ func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proct
 	<-over.C
 	f.net.Heal()
 	healed := time.Now()
-	f.together()
+	f.awaitMembership()
 	together := time.Since(healed)
 	if goesOn {
 		order("resume")
@@ -101,7 +101,7 @@ func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proct
 	st = f.trained(job, rows)
 	trained := time.Since(healed)
 	owned := map[string]int{}
-	proctest.Until(t, patience, "the record and the parameter servers to agree on who owns 64 shards", func() bool {
+	proctest.Until(t, waitTimeout, "the record and the parameter servers to agree on who owns 64 shards", func() bool {
 		st, err := f.job(job)
 		if err != nil {
 			return false

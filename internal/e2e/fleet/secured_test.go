@@ -13,10 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// testCertificates: the seven processes of docs/CLUSTER.md, each with the certificate of its
-// one role, train to the same bits as one process in plain text. A worker is killed meanwhile,
-// and all certificates are replaced by those of another authority, by files alone. What each
-// role and the people may not do is refused.
+// testCertificates runs the seven processes of docs/CLUSTER.md, each with a certificate for its single role. They must
+// train to the same bits as one process without TLS. Meanwhile a worker is killed, and all certificates are rotated to
+// another authority just by replacing files. Calls that a role or user is not allowed to make must be refused.
 func testCertificates(t *testing.T, bin *proctest.Binary) {
 	testrun.OnlyLong(t, "it runs seven processes through a change of certificates")
 	file, rows := powerRows(t, 0, 2500)
@@ -43,14 +42,14 @@ func testCertificates(t *testing.T, bin *proctest.Binary) {
 		t.Fatal(err)
 	}
 	f.startSeven(2)
-	f.seat = "trainer"
+	f.commandNode = "trainer"
 	f.produce("power", file, 2)
 	f.submit("power", "power", true)
 	f.trained("power", rows/5)
 	f.nodes["worker1"].Kill()
 	f.trained("power", rows/4)
 
-	// Both authorities, then the certificates of the second, while the job runs.
+	// While the job runs, first trust both authorities, and then switch to the second authority's certificates.
 	replace := func(name string, from ...string) {
 		t.Helper()
 		var all []byte
@@ -70,7 +69,7 @@ func testCertificates(t *testing.T, bin *proctest.Binary) {
 		}
 	}
 	replace("ca.pem", filepath.Join(f.certs, "ca.pem"), filepath.Join(next, "ca.pem"))
-	// A node of the second authority comes in once the others have looked at their files again.
+	// A node of the second authority can join once the other nodes have reloaded their files.
 	names, err := os.ReadDir(next)
 	if err != nil {
 		t.Fatal(err)
@@ -92,11 +91,11 @@ func testCertificates(t *testing.T, bin *proctest.Binary) {
 	f.stop()
 }
 
-// refusals are what must not go through in a cluster with certificates.
+// refusals checks the calls that a cluster with certificates must refuse.
 func (f *fleet) refusals() {
 	f.t.Helper()
 	trainer, worker, serving := f.nodes["trainer"].rpc, f.nodes["worker2"].rpc, f.nodes["serving"]
-	with := func(role string, args ...string) []string { return append(args, f.shows(role)...) }
+	with := func(role string, args ...string) []string { return append(args, f.certFlags(role)...) }
 	for name, c := range map[string]struct {
 		args []string
 		text string
@@ -109,12 +108,12 @@ func (f *fleet) refusals() {
 		"a client reads the stream": {with("client", "produce", "power", os.DevNull, "--format", "csv", "--stream-url", f.streamURL()), "does not let this certificate"},
 		"a worker predicts":         {with("worker", "predict", "power", "--row", "period=1", "--serving", serving.info.GRPC), "caller's is for worker"},
 	} {
-		err := f.ask(nil, c.args...)
+		err := f.runJSON(nil, c.args...)
 		if err == nil || !strings.Contains(err.Error(), c.text) {
 			f.t.Errorf("%s: %v, want %q", name, err, c.text)
 		}
 	}
-	if err := f.ask(nil, with("client", "predict", "power", "--row", "period=1", "--serving", serving.info.GRPC)...); err != nil && strings.Contains(err.Error(), "denied") {
+	if err := f.runJSON(nil, with("client", "predict", "power", "--row", "period=1", "--serving", serving.info.GRPC)...); err != nil && strings.Contains(err.Error(), "denied") {
 		f.t.Errorf("a client may not predict: %v", err)
 	}
 }
