@@ -1,8 +1,8 @@
-// Command cicheck judges what `tidemill demo --exit --json` printed, on the standard input.
-// It fails with one line for each figure that a working system does not give.
+// Command cicheck checks the output of `tidemill demo --exit --json`, which it reads from standard input. It fails with
+// one line for each figure that is outside the expected bounds.
 //
-// The bounds leave room for a busy machine: what is learned does not depend on time, what is
-// served does, since a slow trainer publishes later.
+// The bounds allow for a busy machine. Training results do not depend on timing, but served results do, because a slow
+// trainer publishes later.
 package main
 
 import (
@@ -27,16 +27,16 @@ func main() {
 	if len(problems) > 0 {
 		os.Exit(1)
 	}
-	fmt.Println("the demo's figures are as they should be")
+	fmt.Println("the demo's figures are within their bounds")
 }
 
 var hex32 = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// check returns what is wrong with a result.
+// check reads a demo's result and returns a description of each violated bound.
 func check(r io.Reader) ([]string, error) {
 	var res demo.Result
 	if err := json.NewDecoder(r).Decode(&res); err != nil {
-		return nil, fmt.Errorf("no result of a demo: %w", err)
+		return nil, fmt.Errorf("the input is not a demo result: %w", err)
 	}
 	w, err := demo.Find(res.Demo)
 	if err != nil {
@@ -50,8 +50,8 @@ func check(r io.Reader) ([]string, error) {
 	}
 	expect(res.Examples == int64(w.Rows), "%d examples trained, the stream has %d", res.Examples, w.Rows)
 	expect(res.Accuracy > res.NoChangeAccuracy, "accuracy %.4f, repeating the last label gives %.4f", res.Accuracy, res.NoChangeAccuracy)
-	expect(res.LogLoss < 0.5*res.PriorLogLoss, "log loss %.4f, the label's frequency alone gives %.4f", res.LogLoss, res.PriorLogLoss)
-	expect(res.ServedLogLoss < 1.01*res.PriorLogLoss, "served log loss %.4f, the label's frequency alone gives %.4f", res.ServedLogLoss, res.PriorLogLoss)
+	expect(res.LogLoss < 0.5*res.PriorLogLoss, "log loss %.4f, the constant baseline has %.4f", res.LogLoss, res.PriorLogLoss)
+	expect(res.ServedLogLoss < 1.01*res.PriorLogLoss, "served log loss %.4f, the constant baseline has %.4f", res.ServedLogLoss, res.PriorLogLoss)
 	expect(res.AUC > 0.9, "AUC %.4f", res.AUC)
 	expect(res.Published >= 2, "%d versions published", res.Published)
 	expect(res.Requests > 0, "no request was answered")
@@ -71,7 +71,7 @@ func check(r io.Reader) ([]string, error) {
 		expect(res.LogLoss <= 0.27, "log loss %.4f, 0.27 is promised", res.LogLoss)
 	}
 
-	serves := res.Champion == 0 && res.Demo == "power" // a constant may do better than versions that are old, on prices that drift
+	serves := res.Champion == 0 && res.Demo == "power" // prices drift, so the constant baseline may beat old versions and serve instead
 	for _, v := range res.Versions {
 		expect(v.Decision != "" && v.Reason != "", "version %d has no decision or no reason", v.Version)
 		if v.Decision == tidemill.Published {

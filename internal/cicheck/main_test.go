@@ -30,7 +30,7 @@ func TestCheck(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*demo.Result)
-		want   string // "" passes
+		want   string // expected text of the problem; empty if the result must pass
 	}{
 		{"as it should be", func(*demo.Result) {}, ""},
 		{"rows lost", func(r *demo.Result) { r.Examples-- }, "25191 examples"},

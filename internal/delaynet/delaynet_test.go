@@ -42,7 +42,7 @@ func echo(t testing.TB, roundTrip time.Duration) (*Network, *Proxy, *net.TCPConn
 	return n, p, c.(*net.TCPConn)
 }
 
-// ping returns the time that one byte takes there and back.
+// ping returns the round-trip time of one byte.
 func ping(t testing.TB, c net.Conn) time.Duration {
 	t.Helper()
 	begin, b := time.Now(), []byte{1}
@@ -98,7 +98,7 @@ func TestBytesInFlightDoNotDelayOthers(t *testing.T) {
 	if err != nil || !bytes.Equal(got, sent) {
 		t.Fatalf("got %d bytes of %d, or other bytes: %v", len(got), len(sent), err)
 	}
-	// A delay for each buffer in turn would take 16 round trips or more.
+	// If each buffer were delayed separately, the transfer would take at least 16 round trips.
 	if took := time.Since(begin); took < roundTrip || took > 12*roundTrip {
 		t.Errorf("the transfer took %v", took)
 	}

@@ -20,12 +20,12 @@ type Network struct {
 	cancel  func()
 	wg      sync.WaitGroup
 
-	oneWay atomic.Int64 // nanoseconds
-	moving atomic.Int64 // bytes that were received, are not held, and are not delivered yet
+	oneWay atomic.Int64 // delay in one direction, in nanoseconds
+	moving atomic.Int64 // number of received bytes that are neither held nor delivered yet
 
 	mu   sync.Mutex
-	gate chan struct{} // Release closes it; nil before Hold
-	held int64         // bytes that wait for gate
+	gate chan struct{} // closed by Release to let the held bytes pass; nil before Hold
+	held int64         // number of bytes that wait for gate to close
 }
 
 // New returns a network with the given round-trip time. The caller closes it.
@@ -48,7 +48,7 @@ func (n *Network) Hold() {
 	}
 }
 
-// Release lets the held bytes go on. Bytes that arrive later are held again. Before Hold it does nothing.
+// Release delivers the held bytes. Bytes that arrive later are held again. Before Hold it does nothing.
 func (n *Network) Release() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -132,7 +132,7 @@ func (n *Network) forward(p *Proxy, client *net.TCPConn, to netip.AddrPort) {
 	defer server.Close()
 	defer n.atClose(func() { client.Close(); server.Close() })()
 	var both sync.WaitGroup
-	both.Go(func() { n.carry(server, client, &p.up) })
-	n.carry(client, server, &p.down)
+	both.Go(func() { n.relay(server, client, &p.up) })
+	n.relay(client, server, &p.down)
 	both.Wait()
 }

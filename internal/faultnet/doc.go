@@ -1,12 +1,11 @@
-// Package faultnet is a network between processes on one machine that can be broken: each
-// process listens on the inside address of a [Port], the others dial the outside one, and a
-// [Network] carries what passes between them.
+// Package faultnet injects network faults between processes on one machine. Each process listens on the inside address
+// of a [Port], other processes dial its outside address, and a [Network] forwards the traffic.
 //
-// [Network.Cut] holds back everything between two groups of hosts, as a broken cable does: nothing
-// is closed, refused or answered meanwhile, and what was under way arrives late. [Network.Mute] and
-// [Network.Deafen] do so in one direction, and [Network.Block] between two hosts only. [Network.Worsen] makes
-// a host's link slow and lossy, [Network.Reset] breaks its connections. [Network.Heal] ends all of it.
+// [Network.Cut] holds back all traffic between two groups of hosts, like a broken cable: connections are neither closed
+// nor refused, and data in flight arrives after the cut ends. [Network.Mute] and [Network.Deafen] cut only one
+// direction, and [Network.Block] cuts only one pair of hosts. [Network.Worsen] makes a host's link slow and lossy, and
+// [Network.Reset] breaks its connections. [Network.Heal] ends all faults.
 //
-// Invariant: bytes of a connection arrive in order or not at all; packets may be lost, and are
-// never changed.
+// Invariant: the bytes of a TCP connection arrive in order or not at all. UDP packets may be lost, but are never
+// changed.
 package faultnet

@@ -17,7 +17,7 @@ const patience = time.Minute
 func newNetwork(t *testing.T) *Network {
 	t.Helper()
 	if !Available() {
-		t.Skip("this system does not say which process opened a connection")
+		t.Skip("this system cannot identify the process that opened a connection")
 	}
 	n, err := New(1)
 	if err != nil {
@@ -27,7 +27,7 @@ func newNetwork(t *testing.T) *Network {
 	return n
 }
 
-// echo answers every byte on a port of the network.
+// echo runs an echo server on a port of the network.
 func echo(t *testing.T, p Port) {
 	t.Helper()
 	l, err := net.Listen("tcp4", p.Inside)
@@ -79,7 +79,7 @@ func roundTrip(t *testing.T, c net.Conn) time.Duration {
 	return time.Since(start)
 }
 
-// A slow link delays each way and loses nothing of a connection.
+// A degraded link delays both directions, and loses no bytes of a TCP connection.
 func TestWorsen(t *testing.T) {
 	n := newNetwork(t)
 	_, c := dial(t, n)
@@ -102,7 +102,7 @@ func TestWorsen(t *testing.T) {
 	roundTrip(t, c)
 }
 
-// A cut holds bytes back until it ends, and leaves links as they are.
+// Join ends a cut and delivers the held bytes. It leaves degraded links unchanged.
 func TestJoin(t *testing.T) {
 	n := newNetwork(t)
 	_, c := dial(t, n)
@@ -124,14 +124,14 @@ func TestJoin(t *testing.T) {
 	}
 }
 
-// What a mute host sends is held back and what it is sent arrives; with a deaf one it is the other
-// way round. Either way no connection is made until both directions are there.
+// A mute host's outgoing bytes are held back and its incoming bytes arrive. For a deaf host it is the reverse. In both
+// cases no new connection is established until both directions work.
 func TestOneWay(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		cut      func(n *Network)
-		arrives  bool // a question at the far host
-		answered bool // the far host's word at the near one
+		arrives  bool // true if bytes from the near host reach the far host
+		answered bool // true if bytes from the far host reach the near host
 	}{
 		{"the asker is mute", func(n *Network) { n.Mute("near") }, false, true},
 		{"the asker is deaf", func(n *Network) { n.Deafen("near") }, true, false},
@@ -164,7 +164,7 @@ func TestOneWay(t *testing.T) {
 				t.Cleanup(func() { far.Close() })
 				return near, far
 			}
-			// comes reports whether a byte passes; one that is held back is waited for only a moment.
+			// comes reports whether a byte passes. If the byte is expected to be held back, it waits only briefly.
 			comes := func(from, to net.Conn, want bool) bool {
 				t.Helper()
 				if _, err := from.Write([]byte{1}); err != nil {
@@ -192,7 +192,7 @@ func TestOneWay(t *testing.T) {
 			if got := comes(far, near, c.answered); got != c.answered {
 				t.Errorf("the far host's word arrives: %v", got)
 			}
-			late, err := net.Dial("tcp4", p.Outside) // the network takes the call, and nobody hears it
+			late, err := net.Dial("tcp4", p.Outside) // the proxy accepts the connection, but does not forward it yet
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -202,7 +202,7 @@ func TestOneWay(t *testing.T) {
 				t.Error("a connection came about over one direction")
 			}
 			n.Join()
-			// What was held back arrives now.
+			// The bytes that were held back arrive now.
 			for _, to := range []net.Conn{near, far} {
 				if to == far && c.arrives || to == near && c.answered {
 					continue
@@ -222,7 +222,7 @@ func TestOneWay(t *testing.T) {
 	}
 }
 
-// Reset breaks connections to a host, and those from it; new ones are made.
+// Reset breaks the connections to and from a host. New connections still work.
 func TestReset(t *testing.T) {
 	n := newNetwork(t)
 	for _, host := range []string{"far", "near"} {
@@ -244,7 +244,7 @@ func TestReset(t *testing.T) {
 	}
 }
 
-// A blocked pair exchanges nothing, and both reach all others.
+// Two blocked hosts cannot reach each other, but both reach all other hosts.
 func TestBlock(t *testing.T) {
 	n := newNetwork(t)
 	_, c := dial(t, n)
@@ -264,7 +264,7 @@ func TestBlock(t *testing.T) {
 	}
 }
 
-// A port that has moved leads to the same process from another address.
+// After Move, the new outside address leads to the same process.
 func TestMove(t *testing.T) {
 	n := newNetwork(t)
 	was, _ := dial(t, n)

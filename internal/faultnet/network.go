@@ -12,47 +12,46 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Network is what lies between processes that were told each other's Ports. It is safe for
-// concurrent use.
+// Network forwards the traffic between processes that dial each other's Ports. It is safe for concurrent use.
 //
-// Who sends a packet is known by its address, and who opened a connection by asking the
-// kernel; New refuses on systems where that is not possible.
+// It identifies the sender of a UDP packet by its address, and the process that opened a TCP connection by querying the
+// kernel. New fails on systems that do not support that query.
 type Network struct {
 	done chan struct{}
 	wg   sync.WaitGroup
 
 	mu      sync.Mutex
 	rng     *rand.Rand
-	pids    map[string]int      // by host
-	inside  map[string]string   // hosts by address of their own sockets
-	apart   map[string]struct{} // hosts cut off from all others; nil when whole
+	pids    map[string]int      // process id of each host
+	inside  map[string]string   // host names, keyed by inside address
+	apart   map[string]struct{} // hosts cut off from the rest by Cut; nil if there is no such cut
 	ways    oneWay
-	blocked map[[2]string]struct{} // pairs of hosts, in both orders
-	closers map[string]func()      // of ports, by outside address
-	links   map[string]Link        // worse than perfect, by host
-	changed chan struct{}          // closed at the next change
+	blocked map[[2]string]struct{} // blocked pairs of hosts, stored in both orders
+	closers map[string]func()      // function that closes each port, keyed by outside address
+	links   map[string]Link        // degraded links, by host
+	changed chan struct{}          // closed and replaced whenever the set of faults changes
 	conns   map[net.Conn]*wire
 	closed  bool
 }
 
-// Link says how bad a host's link is. The zero Link is perfect.
+// Link describes the delay and loss of a host's link. The zero Link has neither.
 type Link struct {
-	// Delay of everything that passes, each way.
+	// Delay is added to all traffic, in each direction.
 	Delay time.Duration
-	// Loss is the share of packets that are lost, in [0, 1]. A lost packet of a connection is
-	// sent again by the real protocol: it arrives after Again, and holds up what is behind it.
+	// Loss is the share of packets that are lost, in [0, 1]. On a TCP connection a loss acts like a retransmission: the
+	// data arrives after Again, and delays the data behind it.
 	Loss float64
-	// Again is what a lost packet costs a connection; 0 means 200 ms.
+	// Again is the retransmission delay after a lost packet of a TCP connection; 0 means 200 ms.
 	Again time.Duration
 }
 
 // Available reports whether New can succeed on this system.
 func Available() bool { return canFindOwners }
 
-// New returns a whole network whose losses follow from seed. The caller closes it.
+// New returns a network without faults. seed determines its random packet losses. The caller must close it.
 func New(seed uint64) (*Network, error) {
 	if !canFindOwners {
-		return nil, tidemill.Invalid("this system does not say which process opened a connection", "network faults need Linux")
+		return nil, tidemill.Invalid("this system cannot identify the process that opened a connection", "network faults need Linux")
 	}
 	return &Network{
 		done: make(chan struct{}), pids: map[string]int{}, inside: map[string]string{}, links: map[string]Link{},
@@ -61,7 +60,7 @@ func New(seed uint64) (*Network, error) {
 	}, nil
 }
 
-// Close breaks all connections and returns when nothing of the network runs any more.
+// Close breaks all connections and waits for the network's goroutines to exit.
 func (n *Network) Close() {
 	n.mu.Lock()
 	if n.closed {
@@ -77,14 +76,14 @@ func (n *Network) Close() {
 	n.wg.Wait()
 }
 
-// Port is where a process can be reached.
+// Port is the pair of addresses through which a process is reached.
 type Port struct {
-	Inside  string // for the process to listen on
-	Outside string // for others to dial
+	Inside  string // address on which the process listens
+	Outside string // address that other processes dial
 }
 
-// insideIP is where processes listen. With the outside on another address of this machine both have the same port number.
-// That number is free at insideIP, which only such networks use, unless a port with it has moved.
+// insideIP is the address on which processes listen. The outside address has another IP, so both can use the same port
+// number. Only such networks use insideIP, so that number is free there, unless it belongs to a port that has moved.
 var insideIP = net.IPv4(127, 0, 77, 1)
 
 // insideFree returns an error if a process listens on a port number at insideIP.
@@ -96,7 +95,7 @@ func insideFree(port int) error {
 	return l.Close()
 }
 
-// Listen makes a TCP port of a host, and with udp a UDP port of the same number.
+// Listen creates a TCP port for a host. If udp is true, it also creates a UDP port with the same number.
 func (n *Network) Listen(host string, udp bool) (Port, error) { return n.listen(host, udp, nil) }
 
 // Move gives port p of a host another outside address. The old one refuses new connections from now on, and the inside address stays.
@@ -107,13 +106,13 @@ func (n *Network) Move(host string, udp bool, p Port) (Port, error) {
 	n.mu.Unlock()
 	inside, err := net.ResolveUDPAddr("udp4", p.Inside)
 	if closeOld == nil || err != nil {
-		return Port{}, tidemill.Invalid("%s is no port of this network", "move one that Listen has returned", p.Outside)
+		return Port{}, tidemill.Invalid("%s is not a port of this network", "move one that Listen has returned", p.Outside)
 	}
-	defer closeOld() // afterwards, so that the new port gets another number
+	defer closeOld() // close the old port last, so that the new port gets another number
 	return n.listen(host, udp, inside)
 }
 
-// listen makes a port that leads to inside; nil: to the same port number at insideIP.
+// listen creates a port that forwards to inside. If inside is nil, it forwards to the same port number at insideIP.
 func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, error) {
 	loopback := net.IPv4(127, 0, 0, 1)
 	var tcp *net.TCPListener
@@ -133,7 +132,7 @@ func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, erro
 		if err == nil {
 			break
 		}
-		tcp.Close() // the number is another's, inside or for UDP
+		tcp.Close() // the port number is taken at insideIP or for UDP, so try another
 	}
 	if err != nil {
 		return Port{}, fmt.Errorf("no port for host %s: %w: %w", host, tidemill.ErrUnavailable, err)
@@ -159,15 +158,15 @@ func (n *Network) listen(host string, udp bool, inside *net.UDPAddr) (Port, erro
 	return p, nil
 }
 
-// Host says which process is a host's, from now on.
+// Host registers pid as the current process of a host.
 func (n *Network) Host(host string, pid int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.pids[host] = pid
 }
 
-// Cut separates hosts from all others, and the others from them; it takes the place of an earlier
-// Cut, and without hosts ends it.
+// Cut separates the given hosts from all others, in both directions. It replaces any earlier Cut. Calling it without
+// hosts ends the cut.
 func (n *Network) Cut(hosts ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -193,7 +192,7 @@ func (n *Network) Block(a, b string) (unblock func()) {
 	}
 }
 
-// Join ends every cut, and leaves links and blocked pairs as they are.
+// Join ends the effects of Cut, Mute and Deafen. Degraded links and blocked pairs stay as they are.
 func (n *Network) Join() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -201,7 +200,7 @@ func (n *Network) Join() {
 	n.signal()
 }
 
-// Worsen gives a host a bad link to all others; the zero Link makes it good again.
+// Worsen degrades a host's link to all other hosts. The zero Link restores it.
 func (n *Network) Worsen(host string, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -223,14 +222,14 @@ func (n *Network) Reset(host string) {
 	for c, w := range conns {
 		if w.host == host || w.opener() == host {
 			if tcp, ok := c.(*net.TCPConn); ok {
-				_ = tcp.SetLinger(0) // what was under way is lost
+				_ = tcp.SetLinger(0) // discard the data in flight
 			}
 			c.Close()
 		}
 	}
 }
 
-// Heal ends every cut and makes every link good, and lets through what was held back.
+// Heal ends all cuts and blocks, restores all links, and delivers the data that was held back.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -245,7 +244,7 @@ func (n *Network) signal() {
 	n.changed = make(chan struct{})
 }
 
-// packets passes on what others send to a host; what a cut forbids is lost.
+// packets forwards UDP packets to a host. It drops the packets that would cross a cut.
 func (n *Network) packets(conn *net.UDPConn, host string, to *net.UDPAddr) {
 	buf := make([]byte, 1<<16)
 	for {
@@ -281,7 +280,7 @@ func (n *Network) packets(conn *net.UDPConn, host string, to *net.UDPAddr) {
 	}
 }
 
-// wait waits d; it returns false when the network ends before.
+// wait sleeps for d. It returns false if the network is closed first.
 func (n *Network) wait(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -293,9 +292,9 @@ func (n *Network) wait(d time.Duration) bool {
 	}
 }
 
-// together reports whether no cut lies between two hosts. A sender that is not known is none
-// of them. mu is held.
-func (n *Network) together(a, b string) bool {
+// sameSide reports whether two hosts are on the same side of the cut. An unknown sender is on neither side. The caller
+// must hold mu.
+func (n *Network) sameSide(a, b string) bool {
 	_, x := n.apart[a]
 	_, y := n.apart[b]
 	return a != "" && x == y
@@ -311,15 +310,14 @@ func (n *Network) accept(l *net.TCPListener, host, to string) {
 	}
 }
 
-// pipe passes on a connection's bytes, both ways, and holds them while a cut lies between its
-// ends.
+// pipe forwards a TCP connection's bytes in both directions, and holds them back while a cut separates its ends.
 func (n *Network) pipe(in *net.TCPConn, host, to string) {
 	w := &wire{n: n, host: host, opener: sync.OnceValue(func() string { return n.owner(in) })}
-	if !n.keep(in, w) {
+	if !n.track(in, w) {
 		return
 	}
 	defer n.drop(in)
-	// A connection comes about by packets both ways.
+	// The TCP handshake needs both directions to work.
 	if !w.open(true, true) {
 		return
 	}
@@ -328,7 +326,7 @@ func (n *Network) pipe(in *net.TCPConn, host, to string) {
 		return
 	}
 	out := d.(*net.TCPConn)
-	if !n.keep(out, w) {
+	if !n.track(out, w) {
 		return
 	}
 	defer n.drop(out)
@@ -338,8 +336,8 @@ func (n *Network) pipe(in *net.TCPConn, host, to string) {
 	both.Wait()
 }
 
-// keep notes a connection, to be closed at the end.
-func (n *Network) keep(c net.Conn, w *wire) bool {
+// track registers a connection so that Close closes it. It returns false if the network is already closed.
+func (n *Network) track(c net.Conn, w *wire) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -373,14 +371,14 @@ func (n *Network) owner(conn *net.TCPConn) string {
 	return ownerOf(conn, pids)
 }
 
-// perfect reports whether the network has no cut and no bad link.
+// perfect reports whether the network has no cut and no degraded link.
 func (n *Network) perfect() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.whole() && len(n.links) == 0
+	return n.intact() && len(n.links) == 0
 }
 
-// cost returns how long the bytes at hand are under way.
+// cost returns the delay for the next chunk of bytes on this connection.
 func (w *wire) cost() time.Duration {
 	n := w.n
 	if n.perfect() {
@@ -401,8 +399,8 @@ func (w *wire) cost() time.Duration {
 	return sum
 }
 
-// open waits until bytes may pass: there, from whoever opened the connection to the host, and
-// back, whichever is asked for. It returns false when the network has ended.
+// open waits until bytes can pass in the requested directions: there is from the connection's opener to the host, and
+// back is the reverse. It returns false if the network is closed.
 func (w *wire) open(there, back bool) bool {
 	n := w.n
 	if n.perfect() {
@@ -410,7 +408,7 @@ func (w *wire) open(there, back bool) bool {
 	}
 	for opener := w.opener(); ; {
 		n.mu.Lock()
-		pass := n.whole() || (!there || n.passes(opener, w.host)) && (!back || n.passes(w.host, opener))
+		pass := n.intact() || (!there || n.passes(opener, w.host)) && (!back || n.passes(w.host, opener))
 		changed := n.changed
 		n.mu.Unlock()
 		if pass {
@@ -424,7 +422,7 @@ func (w *wire) open(there, back bool) bool {
 	}
 }
 
-// copy passes bytes on: there, or back.
+// copy forwards bytes in one direction: to the host if there is true, and otherwise back to the opener.
 func (w *wire) copy(to, from *net.TCPConn, there bool) {
 	buf := make([]byte, 1<<16)
 	for {
@@ -439,7 +437,7 @@ func (w *wire) copy(to, from *net.TCPConn, there bool) {
 		}
 		switch {
 		case err == io.EOF:
-			// The other direction may go on.
+			// Close only this direction, because the other may still carry data.
 			_ = to.CloseWrite()
 			return
 		case err != nil:

@@ -1,17 +1,17 @@
 package faultnet
 
-// oneWay says whose packets are lost in one direction only.
+// oneWay holds the hosts whose traffic is cut in one direction only.
 type oneWay struct {
-	mute map[string]struct{} // what they send arrives nowhere
-	deaf map[string]struct{} // nothing arrives at them
+	mute map[string]struct{} // hosts whose outgoing traffic is cut
+	deaf map[string]struct{} // hosts whose incoming traffic is cut
 }
 
-// Mute cuts one direction: what hosts send arrives at nobody else, and what others send arrives at
-// them. It takes the place of an earlier Mute; without hosts it ends it. Connections that are open
-// stay so, and what was sent arrives once the direction is there again; none are made meanwhile.
+// Mute cuts the outgoing traffic of the given hosts. Their incoming traffic still arrives. It replaces any earlier
+// Mute, and calling it without hosts ends the fault. Open connections stay open, and their held data arrives when the
+// fault ends. New connections are not established until then.
 //
-// The protocol below a connection would, in time, hold the other direction up as well, since nobody
-// acknowledges; here it goes on.
+// Real TCP would eventually stall the other direction too, because no acknowledgements arrive. Here that direction
+// keeps working.
 func (n *Network) Mute(hosts ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -19,7 +19,7 @@ func (n *Network) Mute(hosts ...string) {
 	n.signal()
 }
 
-// Deafen is Mute the other way round: nothing arrives at hosts, and what they send arrives.
+// Deafen is like Mute, but cuts the incoming traffic of the given hosts. Their outgoing traffic still arrives.
 func (n *Network) Deafen(hosts ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -35,18 +35,18 @@ func set(hosts []string) map[string]struct{} {
 	return m
 }
 
-// whole reports whether no cut is anywhere. mu is held.
-func (n *Network) whole() bool {
+// intact reports whether the network has no cut of any kind. The caller must hold mu.
+func (n *Network) intact() bool {
 	return n.apart == nil && len(n.ways.mute)+len(n.ways.deaf)+len(n.blocked) == 0
 }
 
-// passes reports whether what from sends arrives at to. A sender that is not known is nobody's
-// host. mu is held.
+// passes reports whether traffic can flow from the host from to the host to. An unknown sender matches no host. The
+// caller must hold mu.
 func (n *Network) passes(from, to string) bool {
 	switch {
-	case n.whole():
+	case n.intact():
 		return true
-	case n.apart != nil && !n.together(from, to):
+	case n.apart != nil && !n.sameSide(from, to):
 		return false
 	case from == to:
 		return true

@@ -12,8 +12,8 @@ import (
 
 const canFindOwners = true
 
-// ownerOf returns which host's process opened conn, which was accepted on this machine, or
-// "" when none did or it has closed it.
+// ownerOf returns the host whose process opened conn, which was accepted on this machine. It returns "" if no host
+// opened it, or if that process has closed it.
 func ownerOf(conn *net.TCPConn, pids map[string]int) string {
 	inode := inodeOf(conn.RemoteAddr().(*net.TCPAddr), conn.LocalAddr().(*net.TCPAddr))
 	if inode == "" {
@@ -23,7 +23,7 @@ func ownerOf(conn *net.TCPConn, pids map[string]int) string {
 		dir := filepath.Join("/proc", fmt.Sprint(pid), "fd")
 		fds, err := os.ReadDir(dir)
 		if err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
 		for _, fd := range fds {
 			if to, err := os.Readlink(filepath.Join(dir, fd.Name())); err == nil && to == "socket:["+inode+"]" {
@@ -34,7 +34,7 @@ func ownerOf(conn *net.TCPConn, pids map[string]int) string {
 	return ""
 }
 
-// inodeOf finds a socket in the kernel's table of IPv4 connections.
+// inodeOf returns the inode of a socket from the kernel's table of IPv4 connections, or "" if it is not listed.
 func inodeOf(local, remote *net.TCPAddr) string {
 	f, err := os.Open("/proc/net/tcp")
 	if err != nil {
@@ -43,7 +43,7 @@ func inodeOf(local, remote *net.TCPAddr) string {
 	defer f.Close()
 	ends := [2]string{kernelAddr(local), kernelAddr(remote)}
 	for lines := bufio.NewScanner(f); lines.Scan(); {
-		// sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode …
+		// The columns are: sl local_address rem_address st tx:rx tr:when retrnsmt uid timeout inode …
 		if f := strings.Fields(lines.Text()); len(f) > 9 && [2]string{f[1], f[2]} == ends && f[9] != "0" {
 			return f[9]
 		}
@@ -51,8 +51,8 @@ func inodeOf(local, remote *net.TCPAddr) string {
 	return ""
 }
 
-// kernelAddr writes an address as that table does: the IP's bytes as a number of this
-// machine, then the port.
+// kernelAddr formats an address as in /proc/net/tcp: the IP as a hexadecimal number in native byte order, and then the
+// port.
 func kernelAddr(a *net.TCPAddr) string {
 	return fmt.Sprintf("%08X:%04X", binary.NativeEndian.Uint32(a.IP.To4()), a.Port)
 }

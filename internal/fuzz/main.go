@@ -1,13 +1,12 @@
-// Command fuzz runs every fuzz target of the module for a while, one after the other, and prints
-// a table of what came of it.
+// Command fuzz runs each fuzz target of the module for a while, one after the other, and prints a table of the results.
 //
-//	go run ./internal/fuzz                           all, 60 s each
+//	go run ./internal/fuzz                           all targets, 60 s each
 //	go run ./internal/fuzz -time 10s -parallel 1     shorter, on one core
-//	go run ./internal/fuzz -run 'FuzzPull|FuzzPush'  those whose name matches
-//	go run ./internal/fuzz -skip FuzzLayers ./ps     those of some packages, but for some
+//	go run ./internal/fuzz -run 'FuzzPull|FuzzPush'  targets whose name matches
+//	go run ./internal/fuzz -skip FuzzLayers ./ps     targets of some packages, with exceptions
 //
-// An input that fails stays in testdata/fuzz of its package, where every later go test tries it
-// again. Exit status: 0 all clean, 1 a target failed or could not run, 2 wrong flags.
+// A failing input is saved in testdata/fuzz of its package, where every later go test runs it again. The exit status is
+// 0 if all targets pass, 1 if a target failed or could not run, and 2 for invalid flags.
 package main
 
 import (
@@ -27,7 +26,7 @@ import (
 
 func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout)) }
 
-// grace is what building a target, its corpus and its last input may take beyond its time.
+// grace is the extra time allowed for building a target, running its corpus and finishing its last input.
 const grace = 10 * time.Minute
 
 func run(ctx context.Context, args []string, out io.Writer) int {
@@ -37,7 +36,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	parallel := f.Int("parallel", 0, "how many inputs are tried at a time; 0: one per core")
 	only := f.String("run", "", "run the targets whose name matches this regular expression")
 	skip := f.String("skip", "", "leave out the targets whose name matches this regular expression")
-	list := f.Bool("list", false, "name the targets and end")
+	list := f.Bool("list", false, "list the targets and exit")
 	if err := f.Parse(args); err != nil {
 		return 2
 	}
@@ -71,11 +70,11 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		fmt.Fprintf(out, "%-6s %-24s %-36s %12s tried %6s interesting %6.0f s\n", r.verdict(), t.name, t.pkg, r.tried, r.interesting, r.took.Seconds())
 		if r.failed {
 			bad++
-			fmt.Fprintln(out, indent(r.told))
+			fmt.Fprintln(out, indent(r.output))
 		}
 	}
 	if tried == 0 {
-		fmt.Fprintln(out, "fuzz: no target is called that")
+		fmt.Fprintln(out, "fuzz: no target matches")
 		return 1
 	}
 	if !*list {
@@ -87,7 +86,7 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	return 0
 }
 
-// selection returns whether a target of a name is asked for.
+// selection returns a function that reports whether the flags -run and -skip select a target's name.
 func selection(only, skip string) (func(name string) bool, error) {
 	yes, err := regexp.Compile(only)
 	if err != nil {
@@ -103,19 +102,19 @@ func selection(only, skip string) (func(name string) bool, error) {
 // target is one fuzz function of one package.
 type target struct{ pkg, name string }
 
-// targets lists the fuzz functions of packages, of the whole module where none is named. Only
-// the tests of packages whose source speaks of testing.F are built.
+// targets lists the fuzz functions of the given packages, or of the whole module if there are none. It builds only the
+// tests of packages whose source mentions testing.F.
 func targets(ctx context.Context, packages []string) ([]target, error) {
 	if len(packages) == 0 {
 		packages = []string{"./..."}
 	}
 	files := `{{$d := .Dir}}{{range .TestGoFiles}}{{$.ImportPath}} {{$d}}/{{.}}{{"\n"}}{{end}}{{range .XTestGoFiles}}{{$.ImportPath}} {{$d}}/{{.}}{{"\n"}}{{end}}`
-	told, err := goTool(ctx, append([]string{"list", "-f", files}, packages...)...)
+	output, err := goTool(ctx, append([]string{"list", "-f", files}, packages...)...)
 	if err != nil {
 		return nil, err
 	}
 	var with []string
-	for line := range strings.Lines(told) {
+	for line := range strings.Lines(output) {
 		pkg, file, ok := strings.Cut(strings.TrimSpace(line), " ")
 		if !ok || len(with) > 0 && with[len(with)-1] == pkg {
 			continue
@@ -130,11 +129,11 @@ func targets(ctx context.Context, packages []string) ([]target, error) {
 	}
 	var all []target
 	for _, pkg := range with {
-		told, err := goTool(ctx, "test", "-list", "^Fuzz", pkg)
+		output, err := goTool(ctx, "test", "-list", "^Fuzz", pkg)
 		if err != nil {
 			return nil, err
 		}
-		for line := range strings.Lines(told) {
+		for line := range strings.Lines(output) {
 			if name := strings.TrimSpace(line); strings.HasPrefix(name, "Fuzz") {
 				all = append(all, target{pkg, name})
 			}
@@ -143,23 +142,23 @@ func targets(ctx context.Context, packages []string) ([]target, error) {
 	return all, nil
 }
 
-// goTool runs the go command and returns what it says on its standard output.
+// goTool runs the go command and returns its standard output.
 func goTool(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
-	var told bytes.Buffer
-	cmd.Stderr = &told
+	var output bytes.Buffer
+	cmd.Stderr = &output
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("go %s: %w\n%s", args[0], err, indent(told.String()+string(out)))
+		return "", fmt.Errorf("go %s: %w\n%s", args[0], err, indent(output.String()+string(out)))
 	}
 	return string(out), nil
 }
 
-// result is what came of one target.
+// result is the outcome of fuzzing one target.
 type result struct {
-	tried, interesting string // inputs, as go test counts them
+	tried, interesting string // numbers of tried and of interesting inputs, as go test reports them
 	failed             bool
-	told               string
+	output             string
 	took               time.Duration
 }
 
@@ -170,27 +169,27 @@ func (r result) verdict() string {
 	return "clean"
 }
 
-// shorten bounds how many tries each interesting input is made shorter in. Go's own bound is a minute for
-// each, and a manifest of 2,600 bytes takes all of it: 18 inputs were tried in 15 s, and 21,000 with a bound.
-const shorten = "100x"
+// minimizeLimit limits the attempts to minimize each interesting input. Go's default is a minute per input, and a
+// manifest of 2,600 bytes uses all of it. In 15 s, 18 inputs were tried with the default and 21,000 with a limit.
+const minimizeLimit = "100x"
 
-// fuzz runs t for d.
+// fuzz runs the target for the duration d.
 func (t target) fuzz(ctx context.Context, d time.Duration, parallel int) result {
 	began := time.Now()
-	args := []string{"test", "-run", "^$", "-fuzz", "^" + t.name + "$", "-fuzztime", d.String(), "-fuzzminimizetime", shorten}
+	args := []string{"test", "-run", "^$", "-fuzz", "^" + t.name + "$", "-fuzztime", d.String(), "-fuzzminimizetime", minimizeLimit}
 	if parallel > 0 {
 		args = append(args, fmt.Sprintf("-parallel=%d", parallel))
 	}
 	ctx, cancel := context.WithTimeout(ctx, d+grace)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "go", append(args, t.pkg)...)
-	// An interrupt lets go test end its workers; after a kill they would go on.
+	// An interrupt lets go test stop its worker processes. After a kill they would keep running.
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 10 * time.Second
-	told, err := cmd.CombinedOutput()
-	r := read(string(told), err)
+	output, err := cmd.CombinedOutput()
+	r := read(string(output), err)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		r.failed, r.told = true, fmt.Sprintf("it did not end within %v after its time\n%s", grace, r.told)
+		r.failed, r.output = true, fmt.Sprintf("the target was still running %v after its time was up\n%s", grace, r.output)
 	}
 	r.took = time.Since(began)
 	return r
@@ -198,16 +197,16 @@ func (t target) fuzz(ctx context.Context, d time.Duration, parallel int) result 
 
 var counted = regexp.MustCompile(`execs: (\d+) .*new interesting: (\d+)`)
 
-// read finds out from what go test said, and how it ended, what came of a target. When the time
-// is up, go test may report just that as the failure of an input that was under way; it has no
-// failing input to show then, and there is none.
-func read(told string, err error) result {
-	r := result{tried: "0", interesting: "0", told: told}
-	for _, m := range counted.FindAllStringSubmatch(told, -1) {
+// read derives a target's result from the output and exit status of go test. When the time is up, go test may report
+// the deadline as a failure of the current input. It then writes no failing input, and read does not count that as a
+// failure.
+func read(output string, err error) result {
+	r := result{tried: "0", interesting: "0", output: output}
+	for _, m := range counted.FindAllStringSubmatch(output, -1) {
 		r.tried, r.interesting = m[1], m[2]
 	}
-	late := strings.Contains(told, "context deadline exceeded") && !strings.Contains(told, "Failing input written") && !strings.Contains(told, "panic:")
-	r.failed = err != nil && !late || strings.Contains(told, "no fuzz tests to fuzz")
+	late := strings.Contains(output, "context deadline exceeded") && !strings.Contains(output, "Failing input written") && !strings.Contains(output, "panic:")
+	r.failed = err != nil && !late || strings.Contains(output, "no fuzz tests to fuzz")
 	return r
 }
 

@@ -28,9 +28,9 @@ func TestRead(t *testing.T) {
 	exit := errors.New("exit status 1")
 	clean := "fuzz: elapsed: 3s, execs: 1200 (400/sec), new interesting: 7 (total: 19)\nfuzz: elapsed: 6s, execs: 2400 (400/sec), new interesting: 9 (total: 21)\nPASS\n"
 	for _, c := range []struct {
-		name, told string
-		err        error
-		failed     bool
+		name, output string
+		err          error
+		failed       bool
 	}{
 		{"clean", clean, nil, false},
 		{"failed", clean + "--- FAIL: FuzzX (0.01s)\n    Failing input written to testdata/fuzz/FuzzX/1\n", exit, true},
@@ -39,11 +39,11 @@ func TestRead(t *testing.T) {
 		{"does not build", "x.go:1: undefined: y\n", exit, true},
 		{"not there", "testing: warning: no fuzz tests to fuzz\nPASS\n", nil, true},
 	} {
-		r := read(c.told, c.err)
+		r := read(c.output, c.err)
 		if r.failed != c.failed {
 			t.Errorf("%s: failed is %v", c.name, r.failed)
 		}
-		if strings.HasPrefix(c.told, clean) && (r.tried != "2400" || r.interesting != "9") {
+		if strings.HasPrefix(c.output, clean) && (r.tried != "2400" || r.interesting != "9") {
 			t.Errorf("%s: %s tried, %s interesting", c.name, r.tried, r.interesting)
 		}
 	}

@@ -8,10 +8,10 @@ import (
 // driver feeds a gate.Line as the judge does, from one partition.
 type driver struct {
 	*gate.Line
-	rows gate.Answered // the rows that flush passes on next
+	rows gate.Answered // buffered rows that the next flush passes to the gate
 	// withdrawals and rollbacks count the takeovers by the baseline and by the anchor.
 	withdrawals, rollbacks int
-	err                    error // the first error of the gate
+	err                    error // first error that the gate returned
 }
 
 func newDriver(spec tidemill.GateSpec, logLoss bool) *driver {
@@ -36,20 +36,20 @@ func (d *driver) step(e gate.Event) {
 	}
 }
 
-// offer passes on an intact version. worse is as in gate.Offer.
+// offer offers an intact version to the gate. worse is as in gate.Offer.
 func (d *driver) offer(version int64, worse []float64) {
 	fine := gate.FindingOf(nil)
 	d.step(gate.Offer{Version: version, Cut: tidemill.Cut{0}, Last: true, Worse: worse, Mechanics: gate.Mechanics{Integrity: fine, Finite: fine, Loads: fine, ParityRows: 1}})
 }
 
-// add notes a row's label and its losses. The anchor's loss is ignored while there is no anchor.
+// add buffers a row's label and its losses. The anchor's loss is ignored while there is no anchor.
 func (d *driver) add(label, baseline, newest, anchor float64) {
 	r := &d.rows
 	r.Labels, r.Prior = append(r.Labels, float32(label)), append(r.Prior, float32(baseline))
 	r.Newest, r.Kept = append(r.Newest, float32(newest)), append(r.Kept, float32(anchor))
 }
 
-// flush has the gate count the noted rows.
+// flush passes the buffered rows to the gate.
 func (d *driver) flush() {
 	e, at := d.rows, d.Counted()[0]
 	e.Range, e.By, e.Live = tidemill.Range{First: at, Next: at + int64(len(e.Labels))}, d.Newest().Version, true
@@ -61,7 +61,7 @@ func (d *driver) flush() {
 	r.Labels, r.Prior, r.Newest, r.Kept = r.Labels[:0], r.Prior[:0], r.Newest[:0], r.Kept[:0]
 }
 
-// excess tracks the largest sum of a sequence over any stretch.
+// excess tracks the largest sum of any consecutive run of values in a sequence.
 type excess struct{ sum, most float64 }
 
 func (e *excess) add(x float64) {

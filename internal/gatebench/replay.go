@@ -14,19 +14,20 @@ import (
 // Case is the result of one replay.
 type Case struct {
 	Stream string `json:"stream"`
-	Every  int    `json:"every"` // rows between two versions
-	Lag    int    `json:"lag"`   // rows from a version's cut until it can serve
-	// Served is the loss of the answers divided by the baseline's, and Ungated the same if the newest version always serves.
+	Every  int    `json:"every"` // number of rows between two versions
+	Lag    int    `json:"lag"`   // number of rows from a version's cut until it can serve
+	// Served is the loss of the served predictions divided by the baseline's loss. Ungated is the same ratio if the
+	// newest version always serves.
 	Served  float64 `json:"served"`
 	Ungated float64 `json:"ungated"`
-	// WorstNats is the largest loss of the answers against the baseline in any stretch of rows.
+	// WorstNats is the largest excess of the served loss over the baseline's loss in any stretch of rows, in nats.
 	WorstNats float64 `json:"worst_nats"`
 }
 
-// Paces is the number of cases of each stream.
+// Paces is the number of cases per stream.
 const Paces = 8
 
-// paces has their values of Case.Every and Case.Lag.
+// paces lists the values of Case.Every and Case.Lag for each case of a stream.
 var paces = [Paces][2]int{{50, 10}, {50, 1000}, {200, 10}, {200, 1000}, {1000, 10}, {1000, 5000}, {5000, 10}, {5000, 5000}}
 
 // Replay trains a linear model on each of ten streams, and replays its versions through the gate at eight paces. ratings is the
@@ -67,7 +68,7 @@ func Summary(cases []Case) (served, ungated, worst float64) {
 	return math.Exp(served / n), math.Exp(ungated / n), worst
 }
 
-// optimizer is SGD, which follows fast change, or Adagrad, which converges.
+// optimizer selects a learning rate and either SGD, which tracks fast change, or Adagrad, which converges.
 type optimizer struct {
 	adagrad bool
 	rate    float64
@@ -94,15 +95,15 @@ func (s *stream) bestOptimizer() (best optimizer) {
 type training struct {
 	*stream
 	every       int
-	mean, scale float64     // the standardization of a regression's labels
-	versions    [][]float32 // the weights after each multiple of every rows; version n is at index n-1
+	mean, scale float64     // mean and standard deviation that standardize a regression's labels
+	versions    [][]float32 // weights of each version, taken at intervals of t.every rows; version n is at index n-1
 	baseline    []float64   // the baseline's prediction for each row
-	progressive float64     // the sum of the losses on each row before it was learned
+	progressive float64     // sum of the losses on each row, computed before the row was learned
 }
 
 func train(s *stream, opt optimizer, every int) *training {
 	t := &training{stream: s, every: every, scale: 1}
-	sum, rows := 0.5, 1.0 // for the baseline
+	sum, rows := 0.5, 1.0 // running label sum and row count for the baseline's prediction
 	if s.regression {
 		first, variance := s.labels[:100], 0.0
 		for _, y := range first {
@@ -197,7 +198,7 @@ func (t *training) replay(spec tidemill.GateSpec, lag int) (Case, error) {
 		harm             excess
 		offered          int64
 	)
-	first := t.every + lag // the first row that a version may be compared on
+	first := t.every + lag // first row on which versions may be compared
 	for row := 0; row < len(t.labels) && d.err == nil; row++ {
 		if v := t.ready(row, lag); v > offered {
 			d.offer(v, t.worse(d, v, first, row))
@@ -209,7 +210,7 @@ func (t *training) replay(spec tidemill.GateSpec, lag int) (Case, error) {
 			continue
 		}
 		d.add(t.labels[row], constant, t.loss(d.Newest().Version, row), t.loss(d.Anchor().Version, row))
-		if d.flush(); d.Watch() != "" { // the labels are stuck
+		if d.flush(); d.Watch() != "" { // the gate has found that the labels are stuck at one value
 			first = row + 1
 		}
 	}

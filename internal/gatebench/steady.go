@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// SteadyResult describes the gate's work on one stream that never changes.
+// SteadyResult describes the gate's behaviour on one stationary stream.
 type SteadyResult struct {
 	Stream string `json:"stream"`
 	Rows   int    `json:"rows"`
@@ -21,29 +21,32 @@ type SteadyResult struct {
 	Rollbacks   int `json:"rollbacks"`
 	// Newest is the share of rows that the newest version answered, from the first published version on.
 	Newest float64 `json:"newest_share"`
-	// InvertedRows is the number of rows until the baseline serves, when the labels are inverted after the last row.
+	// InvertedRows is the number of rows that it takes until the baseline serves, once the labels are inverted at the
+	// end of the stream.
 	InvertedRows int `json:"inverted_rows"`
-	// WorstNats is the largest loss against the baseline in any stretch of rows, including the inverted ones.
+	// WorstNats is the largest excess of the served loss over the baseline's loss in any stretch of rows, including the
+	// inverted ones.
 	WorstNats float64 `json:"worst_nats"`
 }
 
 const (
-	cells        = 32   // kinds of rows in a steady stream
-	steadyEvery  = 1000 // rows between two versions
-	steadyBatch  = 50   // rows that the gate gets at a time
-	mostInverted = 500_000
+	cells           = 32   // number of kinds of rows in a steady stream
+	steadyEvery     = 1000 // number of rows between two versions
+	steadyBatch     = 50   // number of rows passed to the gate at a time
+	maxInvertedRows = 500_000
 )
 
 // steadyStream has rows of a few kinds. Its versions predict the truth plus an error for each kind, which changes from version to version.
 type steadyStream struct {
 	name   string
-	shares []float64 // the shares of the classes; nil for amounts
-	tail   float64   // for amounts: the spread of their logarithm, or minus a Pareto index
-	// gain is the share of the baseline's loss that a version saves, and noise the share that it loses against the truth.
+	shares []float64 // frequency of each class; nil for a regression on amounts
+	tail   float64   // tail of the amounts: if positive, the standard deviation of their logarithm; if negative, minus their Pareto index
+	// gain is the share of the baseline's loss that a version saves. noise is the share by which a version is worse
+	// than the true predictor.
 	gain, noise float64
-	frozen      bool // there is only one version
+	frozen      bool // true if the stream has only one version
 
-	signal, spread  float64 // the sizes of the effects and errors that give gain and noise
+	signal, spread  float64 // sizes of the true effects and of the versions' errors, tuned to give gain and noise
 	truth, baseline table
 	variance        float64 // the relative variance of amounts
 }
@@ -66,7 +69,7 @@ func steadyStreams() []steadyStream {
 	}
 }
 
-// Steady runs the gate on so many rows of each steady stream.
+// Steady runs the gate on the given number of rows of each stationary stream.
 func Steady(ctx context.Context, spec tidemill.GateSpec, rows int, seed uint64) ([]SteadyResult, error) {
 	streams := steadyStreams()
 	results := make([]SteadyResult, len(streams))
@@ -82,10 +85,10 @@ func Steady(ctx context.Context, spec tidemill.GateSpec, rows int, seed uint64) 
 	return results, g.Wait()
 }
 
-// quantile returns the middle of one of cells equally likely parts of a normal distribution.
+// quantile divides the normal distribution into cells equally likely intervals, and returns the median of interval k.
 func quantile(k int) float64 { return math.Sqrt2 * math.Erfinv(2*(float64(k%cells)+0.5)/cells-1) }
 
-// predictor returns the table of the truth plus errors.
+// predictor returns the table of a model that predicts the true values plus the given errors.
 func (s *steadyStream) predictor(errors *table) *table {
 	var out table
 	for k := range out {
@@ -130,7 +133,7 @@ func (t *table) redraw(rho float64, rng *rand.Rand) *table {
 	return t
 }
 
-// bisect sets *x to the value from 0 to 4 at which f, which rises with it, reaches want.
+// bisect sets *x to the value between 0 and 4 at which f reaches want. f must increase with *x.
 func bisect(x *float64, want float64, f func() float64) {
 	lo, hi := 0.0, 4.0
 	for range 22 {
@@ -213,8 +216,8 @@ func (s *steadyStream) loss(p *table, kind int, label float64) float64 {
 	return (label - p[kind][0]) * (label - p[kind][0]) / 2
 }
 
-// mostNats is the most that one row counts above the baseline's loss, as in the gate.
-const mostNats = 50
+// maxRowNats caps the amount by which one row's loss can exceed the baseline's, as in the gate.
+const maxRowNats = 50
 
 func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int, rng *rand.Rand) (SteadyResult, error) {
 	d, errors := newDriver(spec, s.shares != nil), new(table).redraw(0, rng)
@@ -226,7 +229,7 @@ func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int
 			kind, y := s.draw(rng, inverted)
 			baseline := s.loss(&s.baseline, kind, y)
 			d.add(y, baseline, s.loss(newest, kind, y), s.loss(anchor, kind, y))
-			harm.add(min(mostNats, unit*(s.loss(champion, kind, y)-baseline)))
+			harm.add(min(maxRowNats, unit*(s.loss(champion, kind, y)-baseline)))
 		}
 		d.flush()
 	}
@@ -254,7 +257,7 @@ func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int
 	if err := cmp.Or(d.err, ctx.Err()); err != nil {
 		return r, err
 	}
-	for ; d.Champion().Version != 0 && r.InvertedRows < mostInverted; r.InvertedRows++ {
+	for ; d.Champion().Version != 0 && r.InvertedRows < maxInvertedRows; r.InvertedRows++ {
 		batch(1, true)
 	}
 	r.WorstNats = harm.most

@@ -23,7 +23,7 @@ type stream struct {
 	name             string
 	regression, fast bool
 	inputs           []input
-	ends             []int // the index in inputs after each row
+	ends             []int // end index in inputs of each row
 	labels           []float64
 	ids              map[key]int32
 }
@@ -141,7 +141,7 @@ func parse(cell string) float64 {
 	return x
 }
 
-// elec2 has the half hour of the day, a bucket of the price, and five numbers.
+// elec2 encodes the Elec2 rows as the half hour of the day, a price bucket, and five numbers.
 func elec2(rows [][]string) *stream {
 	s := newStream("elec2")
 	for _, r := range rows {
@@ -155,7 +155,7 @@ func elec2(rows [][]string) *stream {
 	return s
 }
 
-// attackColumn has the kind of attack in NSL-KDD.
+// attackColumn is the index of the NSL-KDD column that holds the kind of attack.
 const attackColumn = 41
 
 // inBursts reorders NSL-KDD into normal traffic with bursts of one kind of attack.
@@ -179,7 +179,7 @@ func inBursts(rows [][]string) (out [][]string) {
 	return out
 }
 
-// encode makes inputs of all columns except skip.
+// encode builds a stream whose inputs are all columns except those in skip.
 func encode(name string, rows [][]string, positive func([]string) bool, skip ...int) *stream {
 	s := newStream(name)
 	var encoders []func(row []string)
@@ -197,8 +197,8 @@ func encode(name string, rows [][]string, positive func([]string) bool, skip ...
 	return s
 }
 
-// encoder returns a function that adds the inputs of one column. A number gives its standardized logarithm, and its value or one of 16
-// quantiles of the sample as a category. A text gives a category for each word.
+// encoder returns a function that adds the inputs of one column. A number yields its standardized logarithm and one
+// category, which is its value or one of 16 quantile buckets of the sample. A text yields one category per word.
 func (s *stream) encoder(column int, sample [][]string) func(row []string) {
 	squash := func(x float64) float64 { return math.Copysign(math.Log1p(math.Abs(x)), x) }
 	var values, edges []float64
@@ -237,8 +237,8 @@ type planted struct {
 	name         string
 	rows         int
 	seed         uint64
-	rate, signal float64 // the share of positives, and the size of the effects
-	turn         int     // half of the numbers' effects change their sign after each so many rows; 0 for never
+	rate, signal float64 // share of positive labels, and size of the effects
+	turn         int     // number of rows after which half of the numeric effects change their sign; 0 means never
 }
 
 func (p planted) stream() *stream {
@@ -249,7 +249,7 @@ func (p planted) stream() *stream {
 	}
 	base := math.Log(p.rate / (1 - p.rate))
 	if p.rate < 0.2 {
-		base -= 0.4 * p.signal * p.signal // effects raise the mean of low probabilities
+		base -= 0.4 * p.signal * p.signal // compensate, because random effects raise the mean of low probabilities
 	}
 	for i := range p.rows {
 		score := 0.0
@@ -270,7 +270,7 @@ func (p planted) stream() *stream {
 	return s
 }
 
-// revenue has mostly zeros, and otherwise log-normal amounts.
+// revenue returns a regression stream whose labels are mostly zero, and otherwise log-normal amounts.
 func revenue(rows int, seed uint64) *stream {
 	s, rng := newStream("revenue"), rand.New(rand.NewPCG(seed, 2))
 	s.regression = true

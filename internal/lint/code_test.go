@@ -7,9 +7,10 @@ import (
 	"testing"
 )
 
-// calls that Go code here does not make. dirs may; tests may where tests is set.
+// banned lists the calls that Go code in this repository must not make. The directories in dirs are exempt, and so are
+// test files if tests is set.
 var banned = []struct {
-	pkg, name string // name "" is every one
+	pkg, name string // an empty name bans every function of the package
 	dirs      []string
 	tests     bool
 	why       string
@@ -73,7 +74,7 @@ func TestCodeAvoids(t *testing.T) {
 
 func generated(f *ast.File) bool { return ast.IsGenerated(f) }
 
-// Every package says on one page what it is for.
+// Every package has a package comment.
 func TestPackagesHaveDoc(t *testing.T) {
 	_, all := sources(t)
 	documented, packages := map[string]bool{}, map[string]bool{}

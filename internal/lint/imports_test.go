@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// roles are the folders of the roles with code of their own.
+// roles lists the folders of the roles that have their own code.
 var roles = []string{"ps", "worker", "trainer", "jobs", "judge", "pipe", "serving"}
 
-// joiners may import roles: they put them together.
+// joiners lists the folders that may import roles, because they connect the roles to each other.
 var joiners = []string{"cmd", "internal/cli", "bench", "internal/node", "internal/sim", "internal/demo", "internal/e2e", "internal/rebuild", "internal/backtest"}
 
-// roleOf returns the role that a folder belongs to, or "". Optimizers, the law of the gate and generated messages
-// are leaves that everybody may use.
+// roleOf returns the role that a folder belongs to, or "". The optimizers, the gate's rules and generated messages are
+// leaf packages that any package may import.
 func roleOf(dir string) string {
 	if dir == "ps/optim" || dir == "judge/gate" || strings.HasSuffix(dir, "pb") {
 		return ""
@@ -28,8 +28,8 @@ func roleOf(dir string) string {
 	return ""
 }
 
-// A role declares the methods it calls (internal/wire has those of the protocol), and a joiner
-// connects them. So each role can be read, tested and replaced alone.
+// A role declares the methods that it calls (those of the protocol are in internal/wire), and a joiner connects them.
+// Each role can therefore be read, tested and replaced on its own.
 func TestRolesDoNotKnowEachOther(t *testing.T) {
 	_, all := sources(t)
 	seen := map[string]bool{}
@@ -43,8 +43,10 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 			to := roleOf(dir)
 			switch from := roleOf(s.dir); {
 			case to == "" || to == from:
-			case from == "trainer" && path.Base(s.name) == "deprecated.go": // released names whose code has moved to other roles
-			case s.dir == "jobs/api" && (dir == "trainer/link" || s.test): // a service of the first release has links of workers and commands of people
+			// this file keeps released names whose code has moved to other roles
+			case from == "trainer" && path.Base(s.name) == "deprecated.go":
+			// one service of the first release combines the workers' links and the users' commands
+			case s.dir == "jobs/api" && (dir == "trainer/link" || s.test):
 			case from != "":
 				t.Errorf("%s imports %s: role %s must not know role %s; declare what it calls, or put it in internal/wire", s.name, p, from, to)
 			case !underAny(s.dir, joiners):
@@ -59,7 +61,7 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 	}
 }
 
-// A change to one kind of gate touches one folder.
+// Only package judge imports the gate's policies, so a change to one policy touches one folder.
 func TestPoliciesStandAlone(t *testing.T) {
 	_, all := sources(t)
 	policies := []string{"judge/internal/line", "judge/internal/book"}
@@ -72,8 +74,8 @@ func TestPoliciesStandAlone(t *testing.T) {
 	}
 }
 
-// The vocabulary stands alone: everybody imports it, it imports nobody but a leaf that computes,
-// and it neither starts a goroutine nor does I/O.
+// The root package holds the vocabulary, and every package imports it. It may import only a computational leaf package,
+// and must not start goroutines or do I/O.
 func TestVocabularyStandsAlone(t *testing.T) {
 	_, all := sources(t)
 	forbidden := []string{"context", "io", "io/fs", "log", "log/slog", "net", "net/http", "os", "os/exec", "path/filepath", "sync", "sync/atomic"}
@@ -89,11 +91,11 @@ func TestVocabularyStandsAlone(t *testing.T) {
 	}
 }
 
-// heavy libraries have one door each. Tests may come through the window.
+// heavy lists large libraries, each with the only packages that may import it. Tests are exempt.
 var heavy = []struct {
-	module string
-	doors  []string
-	why    string
+	module    string
+	importers []string
+	why       string
 }{
 	{"github.com/nats-io/nats-server", []string{"internal/broker"}, "one place starts, stops and repairs the embedded server"},
 	// cmd only passes the connection that internal/broker dials on to internal/source/nats.
@@ -123,23 +125,22 @@ func TestHeavyLibrariesHaveOneDoor(t *testing.T) {
 		}
 		for _, p := range s.imports {
 			for _, h := range heavy {
-				if under(p, h.module) && !underAny(s.dir, h.doors) {
-					t.Errorf("%s imports %s, which belongs to %s: %s", s.name, p, orNobody(h.doors), h.why)
+				if under(p, h.module) && !underAny(s.dir, h.importers) {
+					t.Errorf("%s imports %s, which belongs to %s: %s", s.name, p, orNobody(h.importers), h.why)
 				}
 			}
 		}
 	}
 }
 
-func orNobody(doors []string) string {
-	if len(doors) == 0 {
+func orNobody(importers []string) string {
+	if len(importers) == 0 {
 		return "nobody"
 	}
-	return strings.Join(doors, ", ")
+	return strings.Join(importers, ", ")
 }
 
-// What a library imports counts as well: the roles and the node must not come to carry the
-// compute or Parquet code by a way round.
+// Transitive imports count too: the roles and the node must not depend on the compute or Parquet code, even indirectly.
 func TestCoreIsLight(t *testing.T) {
 	if testing.Short() {
 		t.Skip("asks the go command")
@@ -164,22 +165,25 @@ func TestCoreIsLight(t *testing.T) {
 	}
 }
 
-// pure packages and files decide or compute: no clock, no randomness, no I/O, no goroutine's
-// tools. The same input gives the same output, which simulation and replay rest on.
+// pure lists the packages and files that only decide or compute, with their allowed imports. They use no clock,
+// randomness, I/O or concurrency. Simulation and replay rely on the same input giving the same output.
 var pure = []struct {
-	where   string // folder, or file
+	where   string // path of a folder or a file
 	imports []string
 }{
 	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", "."}},
-	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", "."}}, // durations, no clock
-	// The cores: the protocol's state of each role, which only Step changes. The compiler keeps others from it.
+	// package time is used only for durations, not for the clock
+	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", "."}},
+	// The cores hold each role's protocol state, which only Step changes. Their unexported fields keep other packages
+	// from modifying it.
 	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/order", "internal/wire"}},
 	{"internal/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", "."}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/wire"}},
 	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/wire"}},
 	{"pipe/core", []string{"fmt", "slices", "."}},
 	{"ps/optim", []string{"errors", "fmt", "math", "slices", ".", "internal/kernel"}},
-	{"internal/kernel", []string{"fmt", "math", "math/bits", "unsafe", "golang.org/x/sys/cpu"}}, // the root imports it: nothing of the module; addresses to prefetch are pointers
+	// the root package imports it, so it imports nothing from this module; unsafe is for prefetch addresses
+	{"internal/kernel", []string{"fmt", "math", "math/bits", "unsafe", "golang.org/x/sys/cpu"}},
 }
 
 func TestPureCodeIsPure(t *testing.T) {
@@ -206,10 +210,10 @@ func TestPureCodeIsPure(t *testing.T) {
 	}
 }
 
-// edges are the only files that see generated messages.
+// edges lists the only file names that may use generated protobuf messages.
 var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "grpc_parts.go", "grpc_delta.go", "grpc_append.go", "grpc_rights.go", "register.go"}
 
-// elsewhere lists the other places, each with its reason.
+// elsewhere lists the other files that may use generated messages, each with its reason.
 var elsewhere = map[string]string{
 	"internal/oipclient/client.go": "the whole package is a client",
 	"internal/node/node.go":        "registers the object store's server",
@@ -233,7 +237,7 @@ func TestWireTypesStopAtTheEdge(t *testing.T) {
 	}
 }
 
-// Every module that is imported has a line with its reason.
+// Every imported module is listed with its reason in docs/design/dependencies.md.
 func TestDependenciesHaveReasons(t *testing.T) {
 	const page = "docs/design/dependencies.md"
 	reasons := string(text(t, page))

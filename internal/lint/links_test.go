@@ -27,7 +27,7 @@ func pages(t *testing.T) []string {
 	return md
 }
 
-// prose is a page without its code.
+// prose returns a page's text without its code blocks and inline code.
 func prose(b []byte) string {
 	return inline.ReplaceAllString(fence.ReplaceAllString(string(b), ""), "``")
 }
@@ -72,7 +72,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// anchors are the names that headings can be linked by, as GitHub makes them.
+// anchors returns the link anchors of a page's headings, as GitHub generates them.
 func anchors(b []byte) map[string]bool {
 	names := map[string]bool{}
 	for _, m := range title.FindAllStringSubmatch(fence.ReplaceAllString(string(b), ""), -1) {
@@ -90,7 +90,7 @@ func anchors(b []byte) map[string]bool {
 	return names
 }
 
-// Formats and decisions are found through their index.
+// Every page in docs/format and docs/design is listed in its folder's README.md.
 func TestIndexesAreWhole(t *testing.T) {
 	for _, dir := range []string{"docs/format", "docs/design"} {
 		index := dir + "/README.md"
@@ -113,7 +113,7 @@ func TestIndexesAreWhole(t *testing.T) {
 	}
 }
 
-// The checks themselves: a page with one of each.
+// TestTargets tests the link parser on a page with one link of each kind.
 func TestTargets(t *testing.T) {
 	page := "# A title: its `code` & more\n[a](x.md) [b](https://example.com/y) [c](#a-title-its-code--more)\n" +
 		"```\n[not](a.link)\n```\n`[nor](this)` ![picture](p.png \"words\")\n"
@@ -127,9 +127,9 @@ func TestTargets(t *testing.T) {
 }
 
 var (
-	// citation is a page named by its path from the root, with or without an anchor.
+	// citation matches a page's path from the repository root, with or without an anchor.
 	citation = regexp.MustCompile(`docs/(?:[a-z0-9-]+/)*[A-Za-z0-9-]+\.md(?:#[\w-]+)?`)
-	// numbered is a design page named by a number. Those pages have names.
+	// numbered matches a design page cited by number. That is an error, because design pages have names.
 	numbered = regexp.MustCompile(`design/\d+`)
 )
 
@@ -150,7 +150,7 @@ func badCitations(t *testing.T, b []byte) []string {
 	return bad
 }
 
-// Pages and headings that any tracked text cites, such as comments in Go, Python, YAML and shell.
+// Every page and heading that a tracked file cites must exist. This includes comments in Go, Python, YAML and shell.
 func TestCitedPagesExist(t *testing.T) {
 	for _, name := range tracked(t) {
 		if name == "internal/lint/links_test.go" {
@@ -162,7 +162,7 @@ func TestCitedPagesExist(t *testing.T) {
 	}
 }
 
-// The check itself.
+// TestBadCitations tests the citation check on valid and invalid examples.
 func TestBadCitations(t *testing.T) {
 	for comment, want := range map[string]int{
 		"// See docs/design/fences.md.":                      0,
@@ -177,7 +177,7 @@ func TestBadCitations(t *testing.T) {
 	}
 }
 
-// Rules of the protocol that comments and decisions cite by number.
+// Every protocol rule that a comment or design page cites by number must exist in docs/PROTOCOL.md.
 func TestCitedRulesExist(t *testing.T) {
 	rules := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^(\d+)\. \*\*`).FindAllStringSubmatch(string(text(t, "docs/PROTOCOL.md")), -1) {

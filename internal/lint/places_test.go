@@ -7,17 +7,18 @@ import (
 	"testing"
 )
 
-// places are things of which there will be more, each with the files that name one of them beside model.go. Whoever adds another has as
-// many files to touch; docs/ARCHITECTURE.md lists them.
+// places lists the kinds of things that are likely to be added. For one example of each, it lists the files that
+// mention it, apart from model.go. Adding another of that kind touches as many files, and docs/ARCHITECTURE.md lists
+// them.
 var places = []struct {
-	what, name string // name is a field or a constant of the vocabulary
+	what, name string // name is a field or a constant of the root package
 	files      []string
 }{
-	{"optimizer", "RMSProp", []string{"ps/optim/adaptive.go"}}, // and the list in rule.go
+	{"optimizer", "RMSProp", []string{"ps/optim/adaptive.go"}}, // a new optimizer also needs an entry in the list in rule.go
 	{"transform of numbers", "Subtract", []string{
 		"internal/feature/number_steps.go",
-		"internal/feature/number.go", // what a null becomes
-		"internal/feature/plan.go",   // a fingerprint that is older than the list of steps
+		"internal/feature/number.go", // defines the value that a null becomes
+		"internal/feature/plan.go",   // computes a fingerprint that predates the list of steps
 	}},
 	{"key of a job", "Parallelism", []string{"internal/spec/train.go", "trainer/owners.go"}},
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// tidemill.Invalid formats what is wrong with its arguments, and leaves the remedy as it is: a verb there is shown to users, and an argument too
-// many as well. go vet does not look at it, since the format is not followed by its arguments.
+// tidemill.Invalid formats its first argument, but not the remedy. A format verb in the remedy, or an extra argument,
+// would be shown to users. go vet cannot check this, because the format is not directly followed by its arguments.
 func TestRemediesAreNotFormatted(t *testing.T) {
 	fset, all := sources(t)
 	for _, s := range all {
@@ -52,7 +52,7 @@ func literal(e ast.Expr) (string, bool) {
 	return s, err == nil
 }
 
-// verbs counts the verbs of a format, and an argument for each * in one.
+// verbs returns the number of arguments that a format needs: one for each verb, and one for each * in a verb.
 func verbs(format string) int {
 	n := 0
 	for i := 0; i < len(format); i++ {

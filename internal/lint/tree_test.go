@@ -18,7 +18,7 @@ import (
 // module is the path that go.mod declares.
 const module = "github.com/tidemill/tidemill"
 
-// root is the top of the repository, seen from this package.
+// root is the path of the repository's top directory, relative to this package.
 const root = "../.."
 
 // tracked returns the slash-separated paths of all tracked files, relative to the root.
@@ -33,7 +33,7 @@ func tracked(t *testing.T) []string {
 	}
 	kept := names[:0]
 	for _, name := range names {
-		if _, err := os.Stat(at(name)); err == nil { // deleted, and not yet committed
+		if _, err := os.Stat(at(name)); err == nil { // skip files whose deletion is not committed yet
 			kept = append(kept, name)
 		}
 	}
@@ -43,7 +43,7 @@ func tracked(t *testing.T) []string {
 	return kept
 }
 
-// walk finds the files of a tree that is no git checkout.
+// walk lists the files of a tree that is not a git checkout.
 func walk(t *testing.T) []string {
 	var names []string
 	err := filepath.WalkDir(root, func(p string, d fs.DirEntry, err error) error {
@@ -68,7 +68,7 @@ func walk(t *testing.T) []string {
 
 func at(name string) string { return filepath.Join(root, filepath.FromSlash(name)) }
 
-// text returns a file's content, or nil where it is not text.
+// text returns a file's contents, or nil if it is not a text file.
 func text(t *testing.T, name string) []byte {
 	t.Helper()
 	b, err := os.ReadFile(at(name))
@@ -83,8 +83,8 @@ func text(t *testing.T, name string) []byte {
 
 // source is one Go file.
 type source struct {
-	name    string // "ps/core.go"
-	dir     string // "ps"; "." is the root
+	name    string // path from the repository root, such as "ps/core.go"
+	dir     string // directory, such as "ps"; "." for the root
 	test    bool
 	file    *ast.File
 	imports []string
@@ -120,13 +120,13 @@ func sources(t *testing.T) (*token.FileSet, []source) {
 	return fset, all
 }
 
-// parsed is what sources returns. Tests share it, so they do not change it and are not parallel.
+// parsed caches the result of sources. Tests share it, so they must not modify it or run in parallel.
 var parsed struct {
 	fset *token.FileSet
 	all  []source
 }
 
-// local returns the folder of a package of this module, and whether p is one.
+// local returns the folder of the package with import path p, and reports whether it belongs to this module.
 func local(p string) (string, bool) {
 	if p == module {
 		return ".", true

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Every platform that is released has a tag for its Python wheel; without one, a wheel that was built on
-// another machine would have that machine's.
+// Every released platform has a tag for its Python wheel. Without one, a cross-built wheel would get the tag of the
+// build machine.
 func TestWheelsHaveTags(t *testing.T) {
 	read := func(name string) string {
 		b, err := os.ReadFile(at(name))

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// wording is what no tracked text contains, and why. Patterns are written so that they do not
-// find themselves.
+// wording lists the patterns that no tracked file may contain, with their reasons. Each pattern is written so that it
+// does not match itself.
 var wording = []struct {
 	pattern string
 	why     string
@@ -48,7 +48,7 @@ func TestWordsThatDoNotBelong(t *testing.T) {
 	}
 }
 
-// proxyHosts returns the hosts that this machine gets modules from.
+// proxyHosts returns the hosts from which this machine downloads Go modules.
 func proxyHosts() []string {
 	out, err := exec.Command("go", "env", "GOPROXY").Output()
 	if err != nil {
@@ -65,7 +65,7 @@ func proxyHosts() []string {
 
 func line(b []byte, at int) int { return 1 + strings.Count(string(b[:at]), "\n") }
 
-// people are words for somebody who is not there: pages and comments name the process, or say "whoever".
+// people matches the masculine pronouns. Pages and comments must name the process or user that acts instead.
 var people = regexp.MustCompile(`(?i)\b(?:he|him|his|himself)\b`)
 
 func TestPagesAndCommentsNameWhoActs(t *testing.T) {

@@ -2,8 +2,7 @@ package process
 
 import "os/exec"
 
-// Command returns a command of any program that is killed when this process ends, however it
-// does.
+// Command is like exec.Command, but the child is killed when this process ends for any reason.
 func Command(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...)
 	cmd.SysProcAttr = dieWithParent()

@@ -1,6 +1,6 @@
-// Package process runs programs as child processes: [Start] one, wait until it says that it is
-// [Process.Ready], read its metrics with [Scrape], and end it as a crash does ([Process.Kill]) or as an
-// operator does ([Process.Stop]).
+// Package process runs programs as child processes. [Start] starts one, [Process.Ready] waits until it reports
+// readiness, and [Scrape] reads its metrics. [Process.Kill] simulates a crash, and [Process.Stop] shuts it down
+// gracefully.
 //
-// Invariant: no child outlives this process, however that ends (on Linux the kernel sees to it).
+// Invariant: no child outlives this process, however this process ends. On Linux the kernel enforces that.
 package process

@@ -13,14 +13,14 @@ import (
 // Metrics are a process's metrics at one moment.
 type Metrics []Sample
 
-// Sample is one metric: Labels is the text between the braces.
+// Sample is one value of a metric. Labels is the text between the braces.
 type Sample struct {
 	Name, Labels string
 	Value        float64
 }
 
-// Label returns the value of a label, "" where the sample has none of that name. Values with commas or quotes
-// are cut short.
+// Label returns the value of a label, or "" if the sample has no such label. Values that contain commas or quotes are
+// truncated.
 func (s Sample) Label(name string) string {
 	for part := range strings.SplitSeq(s.Labels, ",") {
 		if k, v, _ := strings.Cut(part, "="); k == name {
@@ -35,13 +35,13 @@ func Scrape(ctx context.Context, url string) (Metrics, error) {
 	return ScrapeBy(ctx, http.DefaultClient, url)
 }
 
-// ScrapeBy is Scrape by a client of one's own, such as one that shows a certificate.
+// ScrapeBy is like Scrape, but uses the given client, such as one with a TLS certificate.
 func ScrapeBy(ctx context.Context, client *http.Client, url string) (Metrics, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Accept-Encoding", "identity") // compressing costs more than it saves within a machine
+	req.Header.Set("Accept-Encoding", "identity") // on one machine, compression costs more than it saves
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func ScrapeBy(ctx context.Context, client *http.Client, url string) (Metrics, er
 	return ParseMetrics(resp.Body)
 }
 
-// ParseMetrics reads the text form of metrics.
+// ParseMetrics parses metrics in the Prometheus text format.
 func ParseMetrics(r io.Reader) (Metrics, error) {
 	var out Metrics
 	lines := bufio.NewScanner(r)
@@ -88,7 +88,7 @@ func ParseMetrics(r io.Reader) (Metrics, error) {
 	return out, lines.Err()
 }
 
-// Sum adds the samples of a name whose labels contain each of labels, such as `job="x"`.
+// Sum returns the sum of the samples with the given name that have all the given labels, such as `job="x"`.
 func (m Metrics) Sum(name string, labels ...string) float64 {
 	sum := 0.0
 next:

@@ -2,7 +2,7 @@ package process
 
 import "syscall"
 
-// dieWithParent makes the kernel kill a child when the test's process ends, however it does.
+// dieWithParent makes the kernel kill a child when this process ends for any reason.
 func dieWithParent() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }

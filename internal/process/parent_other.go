@@ -4,5 +4,6 @@ package process
 
 import "syscall"
 
-// dieWithParent can do nothing here: cleanup alone kills children.
+// dieWithParent returns nil, because only Linux can kill a child with its parent. Elsewhere, callers must kill their
+// children.
 func dieWithParent() *syscall.SysProcAttr { return nil }

@@ -22,15 +22,15 @@ type Process struct {
 	out  *firstLine
 	logs *tail
 	done chan struct{}
-	err  error // of the end; after done
+	err  error // exit error; valid once done is closed
 }
 
-// Start starts the program at path. name is how errors call it; logs, when given, receives its
-// standard error besides what Logs keeps.
+// Start starts the program at path. name identifies it in error messages. If logs is not nil, it receives a copy of the
+// standard error, whose end Logs also returns.
 func Start(name string, logs io.Writer, path string, args ...string) (*Process, error) {
 	p := &Process{
 		name: name, cmd: exec.Command(path, args...), done: make(chan struct{}),
-		out: &firstLine{there: make(chan struct{})}, logs: &tail{most: 1 << 18, also: logs},
+		out: &firstLine{done: make(chan struct{})}, logs: &tail{limit: 1 << 18, copyTo: logs},
 	}
 	p.cmd.SysProcAttr = dieWithParent()
 	p.cmd.Stdout, p.cmd.Stderr = p.out, p.logs
@@ -44,8 +44,8 @@ func Start(name string, logs io.Writer, path string, args ...string) (*Process, 
 	return p, nil
 }
 
-// Run runs a command to its end, or until ctx ends, and returns its standard output. The
-// error of one that failed has its standard error and unwraps to *exec.ExitError.
+// Run runs a command until it exits or ctx ends, and returns its standard output. If the command fails, the error
+// includes its standard error and unwraps to *exec.ExitError.
 func Run(ctx context.Context, path string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.SysProcAttr = dieWithParent()
@@ -58,21 +58,20 @@ func Run(ctx context.Context, path string, args ...string) ([]byte, error) {
 	return stdout.Bytes(), err
 }
 
-// PID returns the process's number.
+// PID returns the process id.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Err returns how the process ended: nil when it exited with 0. Call it after Done.
+// Err returns the process's exit error, or nil if it exited with status 0. Call it only after Done is closed.
 func (p *Process) Err() error { return p.err }
 
-// Ready waits for the first line of standard output, which says in JSON that the process is
-// ready, and decodes it into v. tidemill.ErrUnavailable: the process ended before, or ctx did, or the line
-// says why it does not start.
+// Ready waits for the first line of standard output, a JSON message that reports readiness, and decodes it into v. It
+// returns tidemill.ErrUnavailable if the process or ctx ends first, or if the line reports a startup error.
 func (p *Process) Ready(ctx context.Context, v any) error {
 	select {
-	case <-p.out.there:
+	case <-p.out.done:
 	case <-p.done:
 		return fmt.Errorf("%s ended before it was ready: %w (%v)", p.name, tidemill.ErrUnavailable, p.err)
 	case <-ctx.Done():
@@ -83,23 +82,23 @@ func (p *Process) Ready(ctx context.Context, v any) error {
 		return fmt.Errorf("%s did not start: %s: %w", p.name, failed.Error, tidemill.ErrUnavailable)
 	}
 	if err := json.Unmarshal(p.out.line(), v); err != nil {
-		return fmt.Errorf("%s is ready and says %q: %w", p.name, p.out.line(), err)
+		return fmt.Errorf("%s printed an invalid ready message %q: %w", p.name, p.out.line(), err)
 	}
 	return nil
 }
 
-// Kill ends the process as a crash does, with SIGKILL, and returns when it is gone. One that
-// has ended is left alone.
+// Kill sends SIGKILL, which simulates a crash, and waits until the process has exited. It does nothing if the process
+// has already exited.
 func (p *Process) Kill() {
 	_ = p.cmd.Process.Kill()
 	<-p.done
 }
 
-// Signal sends a signal; to a process that has ended it does nothing.
+// Signal sends a signal to the process. It does nothing if the process has exited.
 func (p *Process) Signal(s syscall.Signal) { _ = p.cmd.Process.Signal(s) }
 
-// Stop asks the process to end, with SIGTERM, and waits; when ctx ends first it is killed and
-// that is the error. Otherwise the error is how the process ended.
+// Stop sends SIGTERM, waits for the process to exit, and returns its exit error. If ctx ends first, Stop kills the
+// process and returns ctx's error.
 func (p *Process) Stop(ctx context.Context) error {
 	_ = p.cmd.Process.Signal(syscall.SIGTERM)
 	select {
@@ -111,28 +110,28 @@ func (p *Process) Stop(ctx context.Context) error {
 	}
 }
 
-// Logs returns the end of what the process wrote to standard error.
+// Logs returns the most recent part of the process's standard error.
 func (p *Process) Logs() string { return p.Tail(1 << 20) }
 
-// Tail returns the last n lines of it.
+// Tail returns the last n lines of the process's standard error.
 func (p *Process) Tail(n int) string { return p.logs.lines(n) }
 
 // firstLine is a writer that keeps the first line.
 type firstLine struct {
-	mu    sync.Mutex
-	buf   []byte
-	there chan struct{} // closed once it is whole
-	whole bool
+	mu       sync.Mutex
+	buf      []byte
+	done     chan struct{} // closed once the first line is complete
+	complete bool
 }
 
 func (w *firstLine) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.whole {
+	if !w.complete {
 		w.buf = append(w.buf, b...)
 		if at := bytes.IndexByte(w.buf, '\n'); at >= 0 {
-			w.buf, w.whole = w.buf[:at], true
-			close(w.there)
+			w.buf, w.complete = w.buf[:at], true
+			close(w.done)
 		}
 	}
 	return len(b), nil
@@ -144,23 +143,24 @@ func (w *firstLine) line() []byte {
 	return w.buf
 }
 
-// tail is a writer that keeps the last bytes, at most twice most, and passes all on.
+// tail is a writer that keeps the most recent bytes, up to twice its limit, and copies everything to an optional second
+// writer.
 type tail struct {
-	most int
-	also io.Writer
-	mu   sync.Mutex
-	buf  []byte
+	limit  int
+	copyTo io.Writer
+	mu     sync.Mutex
+	buf    []byte
 }
 
 func (w *tail) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.also != nil {
-		_, _ = w.also.Write(b) // a log that cannot be written must not stop the process
+	if w.copyTo != nil {
+		_, _ = w.copyTo.Write(b) // a log that cannot be written must not stop the process
 	}
 	w.buf = append(w.buf, b...)
-	if len(w.buf) > 2*w.most {
-		w.buf = append(w.buf[:0], w.buf[len(w.buf)-w.most:]...)
+	if len(w.buf) > 2*w.limit {
+		w.buf = append(w.buf[:0], w.buf[len(w.buf)-w.limit:]...)
 	}
 	return len(b), nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// A program that says why it does not start, in JSON as everything, is not taken for one that is ready.
+// A JSON line that reports a startup error is not mistaken for the ready message.
 func TestReady(t *testing.T) {
 	sh, err := exec.LookPath("sh")
 	if err != nil {
@@ -18,7 +18,7 @@ func TestReady(t *testing.T) {
 	for line, want := range map[string]string{
 		`{"id":"a"}`:                "",
 		`{"error":"port 1 in use"}`: "node did not start: port 1 in use",
-		`ready`:                     `node is ready and says "ready"`,
+		`ready`:                     `node printed an invalid ready message "ready"`,
 		``:                          "node ended before it was ready",
 	} {
 		command := "exit 1"

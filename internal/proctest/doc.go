@@ -1,9 +1,8 @@
-// Package proctest runs programs as real processes in tests: Build one, Start it as often as
-// the test needs, wait until each says that it is ready, read its metrics, and Kill it as a
-// crash does.
+// Package proctest runs programs as real processes in tests. Build compiles a program, and Start runs as many instances
+// as the test needs. A test can wait until each is ready, read its metrics, and Kill it to simulate a crash.
 //
-// A Network (internal/faultnet) stands between processes, and can be cut and healed.
+// A Network (internal/faultnet) between the processes can be cut and healed.
 //
-// Invariant: no process outlives its test, not even one that is stopped by its time limit
-// (on Linux the kernel sees to that).
+// Invariant: no process outlives its test, even if the test is aborted by its timeout. On Linux the kernel enforces
+// that.
 package proctest

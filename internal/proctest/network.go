@@ -6,14 +6,14 @@ import (
 	"github.com/tidemill/tidemill/internal/faultnet"
 )
 
-// Network is a faultnet.Network that goes with a test.
+// Network is a faultnet.Network that is closed when its test ends.
 type Network struct{ *faultnet.Network }
 
-// NewNetwork returns a whole network, or skips the test where there can be none.
+// NewNetwork returns a network without faults. It skips the test on systems that do not support faultnet.
 func NewNetwork(t testing.TB) *Network {
 	t.Helper()
 	if !faultnet.Available() {
-		t.Skip("this system does not say which process opened a connection")
+		t.Skip("this system cannot identify the process that opened a connection")
 	}
 	n, err := faultnet.New(1)
 	if err != nil {
@@ -23,7 +23,7 @@ func NewNetwork(t testing.TB) *Network {
 	return &Network{n}
 }
 
-// Listen is faultnet's.
+// Listen calls faultnet.Network.Listen, and fails the test on an error.
 func (n *Network) Listen(t testing.TB, host string, udp bool) faultnet.Port {
 	t.Helper()
 	p, err := n.Network.Listen(host, udp)

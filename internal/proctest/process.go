@@ -8,16 +8,15 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// Process is a running program of a test. Its methods belong to the test's goroutine, but for
-// PID and Done.
+// Process is a program that a test has started. Only the test's goroutine may call its methods, except PID and Done.
 type Process struct {
 	*process.Process
 	t    testing.TB
 	name string
 }
 
-// Start starts a command. name is how failures call it. When the test ends it is killed, and
-// when the test has failed the end of its standard error is logged.
+// Start starts a command. name identifies it in failure messages. The process is killed when the test ends. If the test
+// has failed, the end of its standard error is logged.
 func (b *Binary) Start(t testing.TB, name string, args ...string) *Process {
 	t.Helper()
 	in, err := process.Start(name, nil, b.path, args...)
@@ -28,31 +27,31 @@ func (b *Binary) Start(t testing.TB, name string, args ...string) *Process {
 	t.Cleanup(func() {
 		p.Kill()
 		if t.Failed() {
-			t.Logf("the last that %s said:\n%s", name, p.Tail(60))
+			t.Logf("last output of %s:\n%s", name, p.Tail(60))
 		}
 	})
 	return p
 }
 
-// Ready waits for the first line of standard output, which says in JSON that the process is
-// ready, and decodes it into v. The test fails when the process ends before, or patience does.
-func (p *Process) Ready(v any, patience time.Duration) {
+// Ready waits for the first line of standard output, a JSON message that reports readiness, and decodes it into v. It
+// fails the test if the process exits or the timeout expires first.
+func (p *Process) Ready(v any, timeout time.Duration) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if err := p.Process.Ready(ctx, v); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// Stop asks the process to end, with SIGTERM, and waits. The test fails when it ends with an
-// error or patience is over; then it is killed.
-func (p *Process) Stop(patience time.Duration) {
+// Stop sends SIGTERM and waits for the process to exit. It fails the test if the process exits with an error. After the
+// timeout it kills the process and fails the test.
+func (p *Process) Stop(timeout time.Duration) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if err := p.Process.Stop(ctx); err != nil {
-		p.t.Errorf("%s was asked to stop: %v", p.name, err)
+		p.t.Errorf("%s did not shut down cleanly: %v", p.name, err)
 	}
 }
 

@@ -15,14 +15,14 @@ import (
 	"github.com/tidemill/tidemill/internal/faultnet"
 )
 
-// As a child the test's program is a host of the network: it sends what it is told to.
+// If the variable childKey is set, the test binary runs as a child process that acts as a host of the network.
 const childKey = "PROCTEST_CHILD"
 
 func TestMain(m *testing.M) {
 	switch os.Getenv(childKey) {
 	case "":
 		goleak.VerifyTestMain(m)
-	case "dial": // a connection to each address on standard input, then each line to all
+	case "dial": // connect to each address given on standard input, and send every other line to all connections
 		var conns []net.Conn
 		fmt.Println(`{"ready":true}`)
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 			}
 		}
 		os.Exit(0)
-	case "wait": // says that it is ready, and then nothing
+	case "wait": // report readiness, and then block forever
 		fmt.Fprintln(os.Stderr, "a\nb\nc")
 		fmt.Println(`{"port":7}`)
 		select {}
@@ -77,7 +77,7 @@ func TestRunReportsFailure(t *testing.T) {
 	}
 }
 
-// Bytes of a connection across a cut wait for its end; those beside it pass, and so do packets.
+// TCP bytes that cross a cut wait until it ends. TCP bytes and UDP packets that do not cross it are delivered.
 func TestCut(t *testing.T) {
 	n := NewNetwork(t)
 	far, near := n.Listen(t, "far", true), n.Listen(t, "near", true)
@@ -138,13 +138,13 @@ func TestCut(t *testing.T) {
 	n.Cut("far")
 	say("2")
 	want(near.Inside + " 2")
-	say("dial " + far.Outside) // waits as well
+	say("dial " + far.Outside) // a new connection across the cut also waits
 	say("3")
 	want(near.Inside + " 3")
 	n.Heal()
 	want(far.Inside+" 2", far.Inside+" 3", far.Inside+" 3")
 
-	// Packets: what a cut forbids is lost, what is sent beside it comes.
+	// UDP packets that cross the cut are lost, and the others arrive.
 	beside := n.Listen(t, "far", true)
 	socket := func(p faultnet.Port) *net.UDPConn {
 		a, err := net.ResolveUDPAddr("udp4", p.Inside)

@@ -7,8 +7,9 @@ import (
 	"go.uber.org/goleak"
 )
 
-// Settled runs a package's tests for goleak.VerifyTestMain, and gives what they stopped last the time that a loaded machine takes to
-// end its goroutines: the embedded stream's server and client do not wait for all of them.
+// Settled runs a package's tests for goleak.VerifyTestMain, and then waits up to ten seconds for remaining goroutines
+// to exit. This is needed on a busy machine, because the embedded stream's server and client do not wait for all of
+// theirs.
 type Settled struct {
 	*testing.M
 	Ignore []goleak.Option
@@ -18,7 +19,7 @@ type Settled struct {
 func (m Settled) Run() int {
 	code := m.M.Run()
 	for until := time.Now().Add(10 * time.Second); time.Now().Before(until); {
-		if goleak.Find(m.Ignore...) == nil { // which waits a little by itself
+		if goleak.Find(m.Ignore...) == nil { // Find waits briefly itself, so this loop does not spin
 			break
 		}
 	}

@@ -159,7 +159,7 @@ func eventually(t *testing.T, ctx context.Context, cond func() bool) {
 	for !cond() {
 		select {
 		case <-ctx.Done():
-			t.Fatal("it did not come to pass")
+			t.Fatal("the condition was not reached")
 		case <-tick.C:
 		}
 	}

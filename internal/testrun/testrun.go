@@ -1,9 +1,11 @@
-// Package testrun tells a test which of the two runs it is part of.
+// Package testrun lets a test find out whether it is part of the default run or the long run.
 //
-// The default run, go test ./..., is short and repeatable: seeds are fixed, and no test asserts how long something takes. The long run,
-// make full, sets TIDEMILL_TEST_LONG=1. It adds the longest tests, the full sizes, new seeds and the bounds on time, so it needs a quiet machine.
+// The default run, go test ./..., is short and repeatable: seeds are fixed, and no test asserts how long something
+// takes. The long run, make full, sets TIDEMILL_TEST_LONG=1. It adds the longest tests, the full sizes, new seeds and
+// the time limits, so it needs a quiet machine.
 //
-// The default run also leaves out tests of many seconds, most of which wait for leases or gossip. TIDEMILL_TEST_SLOW=1 adds these alone, as CI does.
+// The default run also skips tests that take many seconds, most of which wait for leases or gossip.
+// TIDEMILL_TEST_SLOW=1 enables only these tests in addition, and CI sets it.
 package testrun
 
 import (
@@ -17,7 +19,7 @@ import (
 // Long reports whether this is the long run.
 func Long() bool { return os.Getenv("TIDEMILL_TEST_LONG") == "1" }
 
-// OnlyLong skips a test in the default run. why says what makes the test slow.
+// OnlyLong skips a test in the default run. why is the reason that the test is slow.
 func OnlyLong(t testing.TB, why string) {
 	t.Helper()
 	if !Long() {
@@ -25,7 +27,8 @@ func OnlyLong(t testing.TB, why string) {
 	}
 }
 
-// Slow skips a test that takes many seconds, unless this is the long run or TIDEMILL_TEST_SLOW is 1. why says what takes the time.
+// Slow skips a test that takes many seconds, unless this is the long run or TIDEMILL_TEST_SLOW is 1. why is the reason
+// that the test is slow.
 func Slow(t testing.TB, why string) {
 	t.Helper()
 	if !Long() && os.Getenv("TIDEMILL_TEST_SLOW") != "1" {
@@ -56,8 +59,8 @@ func Seed(t testing.TB) uint64 {
 	return seed
 }
 
-// FewChecks makes the properties of package rapid that t checks cheaper in the default run: n cases each, from the seed of Seed. Flags of
-// rapid that are given take precedence. t must not be parallel, since the flags belong to the whole process.
+// FewChecks limits each rapid property in t to n cases in the default run, and seeds them with Seed. Explicit rapid
+// flags take precedence. t must not be parallel, because the flags are global to the process.
 func FewChecks(t *testing.T, n int) {
 	t.Helper()
 	if Long() {
@@ -74,6 +77,6 @@ func FewChecks(t *testing.T, n int) {
 		if err := f.Value.Set(value); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = f.Value.Set(f.DefValue) }) // a default always parses
+		t.Cleanup(func() { _ = f.Value.Set(f.DefValue) }) // setting a flag to its default cannot fail
 	}
 }

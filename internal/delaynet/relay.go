@@ -12,9 +12,9 @@ import (
 const (
 	// bufferBytes is the size of a buffer. Successive reads share one, so small messages in flight take little memory.
 	bufferBytes = 1 << 20
-	// minRead is the least free space in a buffer that is still read into.
+	// minRead is the minimum free space that a buffer needs for another read.
 	minRead = 64 << 10
-	// maxPieces is the number of reads in flight at which a direction stops reading.
+	// maxPieces is the maximum number of undelivered reads in one direction. Reading pauses at this limit.
 	maxPieces = 4096
 )
 
@@ -25,15 +25,15 @@ var buffers = sync.Pool{New: func() any { return new(buffer) }}
 // piece is the result of one read.
 type piece struct {
 	data []byte
-	err  error // of the read; a piece with an error is the last
+	err  error // error of the read; a piece with an error is the last
 	due  time.Time
-	gate <-chan struct{} // nil if the piece is not held
+	gate <-chan struct{} // closed when the piece may be delivered; nil if the piece is not held
 	free *buffer         // set in the last piece of a buffer, which returns to the pool after delivery
 }
 
-// carry copies one direction of a connection until it ends. An end of file is passed on after the delay, and leaves the other
-// direction open. Any other error closes both.
-func (n *Network) carry(to, from *net.TCPConn, count *atomic.Int64) {
+// relay copies one direction of a connection until it ends. An end of file is passed on after the delay, and leaves the
+// other direction open. Any other error closes both.
+func (n *Network) relay(to, from *net.TCPConn, count *atomic.Int64) {
 	pieces := make(chan piece, maxPieces)
 	go n.receive(pieces, from, count)
 	clock, err := newSleeper()
