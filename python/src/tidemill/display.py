@@ -5,11 +5,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from html import escape
-from typing import TYPE_CHECKING, Any
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from .job import Job, JobStatus
-    from .models import Explanation, Version
+from ._html import table_html as table_html
+from ._status import JobStatus
+from .models import Explanation, Version
 
 WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 640, 240, 56, 12, 12, 34
 
@@ -25,10 +25,16 @@ def in_notebook() -> bool:
     return shell is not None and hasattr(shell, "kernel")
 
 
+class _Displayable(Protocol):
+    """An object that a notebook can display, such as a `Job`."""
+
+    def _repr_html_(self) -> str: ...
+
+
 class Live:
     """A notebook display of a job that is updated in place."""
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: _Displayable) -> None:
         self.job, self.handle = job, None
 
     def update(self) -> None:
@@ -113,12 +119,6 @@ def loss_svg(history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
     )
 
 
-def table_html(head: Sequence[str], rows: Sequence[Sequence[Any]]) -> str:
-    cells = "".join(f"<th style='text-align:left'>{escape(h)}</th>" for h in head)
-    lines = "".join("<tr>" + "".join(f"<td style='text-align:left'>{escape(str(c))}</td>" for c in r) + "</tr>" for r in rows)
-    return f"<table><thead><tr>{cells}</tr></thead><tbody>{lines}</tbody></table>"
-
-
 def job_html(st: JobStatus, history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
     """Returns a job's status, chart and latest versions as HTML for notebooks."""
     live = f"v{st.champion}" if st.champion else "none yet"
@@ -142,8 +142,4 @@ def job_html(st: JobStatus, history: Sequence[JobStatus], versions: Sequence[Ver
 
 def explanation_html(e: Explanation) -> str:
     """Returns an explanation as HTML for notebooks."""
-    serves = "serves" if e.serves else "does not serve"
-    line = f"<b>{escape(e.model)} v{e.number}</b> {serves}: {escape(e.decision)}, {escape(e.reason)}"
-    line += f" · {e.examples:,} examples up to {list(e.cut)} · snapshot {e.snapshot} of job {escape(e.job)}"
-    checks = table_html(["check", "status", "finding"], [(c.name, c.status, c.detail) for c in e.evidence])
-    return f"<div><p>{line}</p>{checks if e.evidence else ''}</div>"
+    return e._repr_html_()

@@ -6,16 +6,14 @@ import json
 import tempfile
 from dataclasses import dataclass, field, fields
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _deadline
+from ._node import Node
 from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
 from .errors import InvalidError
-
-if TYPE_CHECKING:
-    from .client import Client
 
 
 @dataclass(frozen=True)
@@ -88,7 +86,7 @@ class Importance:
 
 
 def evaluate(
-    client: Client | None, model: str, data: Any, version: int | str | None, by: str | None, **options: str | float | None
+    client: Node | None, model: str, data: Any, version: int | str | None, by: str | None, **options: str | float | None
 ) -> Evaluation:
     """Runs `tidemill evaluate` against the client's node. The options are its flags."""
     o = measured(client, model, data, version, flags(by=by, **options))
@@ -114,9 +112,7 @@ def flags(**options: str | float | None) -> list[str]:
     return [f"--{name}={value}" for name, value in options.items() if value is not None]
 
 
-def importance(
-    client: Client | None, model: str, data: Any, version: int | str | None, *, label: str | None = None
-) -> Importance:
+def importance(client: Node | None, model: str, data: Any, version: int | str | None, *, label: str | None = None) -> Importance:
     """Runs `tidemill evaluate --importance` against the client's node."""
     o = measured(client, model, data, version, ["--importance", *flags(label=label)])
     i = o["importance"]
@@ -142,7 +138,7 @@ def rows_file(data: Any, folder: str) -> str:
 
 
 def measured(
-    client: Client | None, model: str, data: Any, version: int | str | None, more: list[str], verb: str = "evaluate"
+    client: Node | None, model: str, data: Any, version: int | str | None, more: list[str], verb: str = "evaluate"
 ) -> dict[str, Any]:
     """Runs `tidemill evaluate --json`, or another `verb` that takes labelled rows, and returns the parsed output. For the
     verb `report`, `data` may be None. Without a client, `model` is the path of an exported model."""

@@ -14,7 +14,7 @@ import threading
 import weakref
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -22,15 +22,13 @@ import pyarrow as pa
 from . import _deadline
 from ._address import TLS
 from ._deadline import limited
+from ._node import Node
 from ._program import SCRIPT, failure, find_binary
 from .columns import Rows, is_row
 from .contributions import BATCH_ROWS, Contributions
 from .errors import CorruptError, InvalidError, NotFoundError
 from .evaluated import Evaluation, Importance, evaluate, importance, rows_file
 from .predict import Predictions, Predictor, Question
-
-if TYPE_CHECKING:
-    from .client import Client
 
 MAGIC = b"\x89TMMODEL"
 
@@ -48,13 +46,13 @@ def load(path: str | os.PathLike[str]) -> ExportedModel:
     return model
 
 
-def export(client: Client, model: str, path: str | os.PathLike[str], version: int | str | None, probes: bool, store: str) -> int:
+def export(client: Node, model: str, path: str | os.PathLike[str], version: int | str | None, probes: bool, store: str) -> int:
     """Runs `tidemill export`, and returns the version's number."""
     flags = ["--server", client.addresses.rpc, *client._tls_flags(), f"--no-probes={not probes}", f"--store={store}"]
     return int(run("export", *flags, "--", model if version is None else f"{model}@{version}", os.fspath(path))["version"])
 
 
-def fetch(client: Client, model: str, version: int | None = None) -> ExportedModel:
+def fetch(client: Node, model: str, version: int | None = None) -> ExportedModel:
     """Exports a version into memory."""
     with tempfile.TemporaryDirectory(prefix="tidemill-export-") as folder:
         path = Path(folder) / "model.tidemill"

@@ -6,17 +6,16 @@ import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyarrow as pa
 
 from ._files import MODEL_LIMIT, read_whole
-from ._fitted.export import Exported, export
+from ._fitted.export import export
+from ._fitted.model import Exported
 from ._fitted.verify import with_predictions
+from ._jobs import Jobs
 from .errors import DeniedError, InvalidError, MissingError
-
-if TYPE_CHECKING:
-    from ._jobs import Jobs
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import numpy as np
 import numpy.typing as npt
@@ -23,22 +23,52 @@ import pyarrow as pa
 
 from . import _deadline
 from ._deadline import limited
+from ._jobs import Jobs
+from ._node import Node
 from ._program import failure, find_binary
 from ._stream import identity, schema
 from .columns import to_table, write_arrow
+from .contributions import Contributions
 from .errors import InvalidError, NotReadyError
+from .evaluated import Evaluation, Importance
 from .exported import ExportedModel, fetch
 from .job import Job
 from .models import ServedLoss
 from .predict import Predictions
 
-if TYPE_CHECKING:
-    from .client import Client
-    from .contributions import Contributions
-    from .evaluated import Evaluation, Importance
-
 LOAD_TIMEOUT = 60.0  # seconds that serving may take to load the version
 TASKS = ("", "binary", "regression", "multiclass")
+
+
+class _Cluster(Node, Protocol):
+    """The methods of `Client` that this module calls. client.py imports this module, so it cannot be imported here."""
+
+    _jobs: Jobs
+
+    def job(self, name: str) -> Job: ...
+
+    def loaded(self, model: str, version: int) -> bool: ...
+
+    def predict(self, model: str, rows: Any) -> Predictions: ...
+
+    def contributions(self, model: str, rows: Any, *, words: bool) -> Contributions: ...
+
+    def evaluate(
+        self,
+        model: str,
+        data: Any,
+        *,
+        by: str | None,
+        bins: int | None,
+        label: str | None,
+        precision: float | None,
+        recall: float | None,
+        share: float | None,
+    ) -> Evaluation: ...
+
+    def importance(self, model: str, data: Any, *, label: str | None) -> Importance: ...
+
+    def plot(self, model: str, data: Any, *, label: str | None) -> dict[str, Any]: ...
 
 
 class NoClient:
@@ -78,9 +108,16 @@ class Learned:
     task: str
     classes: list[Any]
     """The label's values in the order of predictions."""
-    client: Client = field(repr=False)
+    client: Any = field(repr=False)
+    """The `Client` that learned the model."""
     _file: ExportedModel | None = field(default=None, kw_only=True, repr=False, compare=False)
     """The exported model that answers instead of the node after unpickling."""
+
+    @property
+    def _cluster(self) -> _Cluster:
+        """`client`, with a type that checks this module's calls. The field is Any, so that callers may use all of `Client`."""
+        cluster: _Cluster = self.client
+        return cluster
 
     def __getstate__(self) -> dict[str, Any]:
         """Returns the state to pickle. It contains the serving version, so that the pickle needs no node."""
@@ -93,7 +130,7 @@ class Learned:
         if self._file is not None:
             return self._file
         self.check()
-        return fetch(self.client, self.model)
+        return fetch(self._cluster, self.model)
 
     @limited
     def save(self, path: str | os.PathLike[str], *, timeout: float | None = None) -> None:
@@ -103,12 +140,12 @@ class Learned:
     @property
     def job(self) -> Job:
         """The job that trained the model."""
-        return self.client.job(self.model)
+        return self._cluster.job(self.model)
 
     @property
     def spec(self) -> str:
         """The job's spec as YAML with all choices filled in, which can be edited and submitted."""
-        return self.client._jobs.spec(self.model)
+        return self._cluster._jobs.spec(self.model)
 
     @limited
     def predict(self, rows: Any, *, replay: bool = False, timeout: float | None = None) -> Predictions:
@@ -119,7 +156,7 @@ class Learned:
             return self._exported().predict(rows, replay=replay)
         if not self.served_version:
             self.check()
-        return self.client.predict(self.model, rows)
+        return self._cluster.predict(self.model, rows)
 
     def check(self) -> None:
         """Raises NotReadyError with the reason if no version serves."""
@@ -150,7 +187,7 @@ class Learned:
         """Measures the predictions on rows whose labels are known; see `Client.evaluate`."""
         if self._file is not None:
             return self._file.evaluate(data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share)
-        return self.client.evaluate(
+        return self._cluster.evaluate(
             self.model, data, by=by, bins=bins, label=label, precision=precision, recall=recall, share=share
         )
 
@@ -159,19 +196,19 @@ class Learned:
         """Measures each column's permutation importance on labelled rows; see `Client.importance`."""
         if self._file is not None:
             return self._file.importance(data, label=label)
-        return self.client.importance(self.model, data, label=label)
+        return self._cluster.importance(self.model, data, label=label)
 
     @limited
     def contributions(self, rows: Any, *, words: bool = False, timeout: float | None = None) -> Contributions:
         """Returns each column's contribution to the predictions; see `Client.contributions`."""
         if self._file is not None:
             return self._file.contributions(rows, words=words)
-        return self.client.contributions(self.model, rows, words=words)
+        return self._cluster.contributions(self.model, rows, words=words)
 
     @limited
     def plot(self, data: Any = None, *, label: str | None = None, timeout: float | None = None) -> dict[str, Any]:
         """Draws the model's performance so far, and column importance if labelled rows are given; see `Client.plot`."""
-        return self.client.plot(self.model, data, label=label)
+        return self._cluster.plot(self.model, data, label=label)
 
     @limited
     def classify(self, rows: Any, *, replay: bool = False, timeout: float | None = None) -> npt.NDArray[Any]:
@@ -192,7 +229,7 @@ class Learned:
 
 
 def learn(
-    client: Client,
+    client: _Cluster,
     data: Any,
     label: str,
     model: str,
@@ -250,7 +287,7 @@ def name_of(table: pa.Table, label: str, task: str, ignore: Sequence[str], seed:
 
 
 def run(
-    client: Client,
+    client: _Cluster,
     files: Sequence[str],
     label: str,
     kind: pa.DataType,

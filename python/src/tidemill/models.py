@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from html import escape
 from typing import Any
 
-from . import display
+from ._html import table_html
 
 
 @dataclass(frozen=True)
@@ -275,4 +276,8 @@ class Explanation(Version):
         )
 
     def _repr_html_(self) -> str:
-        return display.explanation_html(self)
+        serves = "serves" if self.serves else "does not serve"
+        line = f"<b>{escape(self.model)} v{self.number}</b> {serves}: {escape(self.decision)}, {escape(self.reason)}"
+        line += f" · {self.examples:,} examples up to {list(self.cut)} · snapshot {self.snapshot} of job {escape(self.job)}"
+        checks = table_html(["check", "status", "finding"], [(c.name, c.status, c.detail) for c in self.evidence])
+        return f"<div><p>{line}</p>{checks if self.evidence else ''}</div>"

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import textwrap
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from ._node import Node
 from .errors import InvalidError
 from .evaluated import flags, measured
-
-if TYPE_CHECKING:
-    from .client import Client
 
 STYLES: dict[str, dict[str, Any]] = {
     "served": {"color": "#0b7285", "linewidth": 2.2},
@@ -20,7 +18,7 @@ TAKEN = "#b3261e"
 COLUMNS = 3
 
 
-def plot(client: Client, model: str, data: Any, version: int | str | None, *, label: str | None = None) -> dict[str, Any]:
+def plot(client: Node, model: str, data: Any, version: int | str | None, *, label: str | None = None) -> dict[str, Any]:
     """Runs `tidemill report` against the client's node, and draws its charts."""
     try:
         from matplotlib import pyplot

@@ -6,22 +6,20 @@ import dataclasses
 import json
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pyarrow as pa
 
 from . import _deadline
+from ._node import Node
 from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
 from .errors import InvalidError
 from .spec import Document
 
-if TYPE_CHECKING:
-    from .client import Client
 
-
-def remembered(client: Client, doc: Document, data: Any) -> pa.Table:
+def remembered(client: Node, doc: Document, data: Any) -> pa.Table:
     """Runs `tidemill features` and returns the table that it writes."""
     with tempfile.TemporaryDirectory(prefix="tidemill-features-") as name:
         out = Path(name) / "table.arrow"
@@ -48,7 +46,7 @@ def plain(topic: str) -> Document:
     return Document(json.dumps({"model": "read", "stream": {"topic": topic}, "label": {"column": "(none)"}}), "read")
 
 
-def stream_flags(client: Client) -> list[str]:
+def stream_flags(client: Node) -> list[str]:
     """Returns the client's flags without --server, because reading the stream does not need the RPC address."""
     flags = client.flags()
     if "--server" in flags:

@@ -17,8 +17,8 @@ from onnx import helper, numpy_helper
 from skl2onnx import to_onnx
 
 from ..errors import InvalidError
-from .export import Exported, booster_facts, booster_file, library_of, unwrapped
 from .graph import DOUBLE, OPSETS, STRING, Column, Graph, columns_of
+from .model import Exported, booster_facts, booster_file, library_of, unwrapped
 from .trees import lightgbm_text, route_missing
 
 TREES = "tidemill.trees.1"

@@ -11,7 +11,7 @@ import numpy as np
 import pyarrow as pa
 
 from ..errors import InvalidError
-from .export import Exported, first_sentence, library_of
+from .model import Exported, first_sentence, library_of
 
 READ_AS_MISSING = {"", "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "nan", "None", "NULL", "null"}
 """Texts of a CSV file that pandas reads as missing values."""

@@ -12,16 +12,30 @@ import contextlib
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ..errors import TidemillError
-
-if TYPE_CHECKING:
-    from .topic import Stream, Topic
 
 EVERY = 0.1  # minimum seconds between two writes of a partition's end
 WAIT = 5 * EVERY  # seconds to wait for a writer that may still be running to record the end
 MOST_ROWS = 8 * (900 << 10)  # upper bound on the number of rows in one message
+
+
+class Bucket(Protocol):
+    """Reads and writes the topics bucket. `topic.Stream` implements it."""
+
+    async def value(self, key: str) -> tuple[int, bytes] | None: ...
+
+    async def raise_to(self, link: int, key: str, value: dict[str, Any], enough: Callable[[dict[str, Any]], bool]) -> None: ...
+
+
+class Entries(Protocol):
+    """Locates a topic's entries in the topics bucket. `topic.Topic` implements it."""
+
+    @property
+    def stream(self) -> Bucket: ...
+
+    def kept(self, kind: str, p: int, prefix: str = "") -> str: ...
 
 
 @dataclass(frozen=True)
@@ -35,14 +49,14 @@ class End:
 class Notes:
     """Queues one connection's updates of partition ends and append keys, and writes them to the topics bucket."""
 
-    def __init__(self, stream: Stream) -> None:
+    def __init__(self, stream: Bucket) -> None:
         self.stream = stream
         self.new: dict[str, tuple[int, int, dict[str, Any]]] = {}
         """Pending updates by bucket key: the number of the connection that got the acknowledgement, the sequence or append
         number, and the value."""
         self.writer: asyncio.Task[None] | None = None
 
-    def record(self, link: int, topic: Topic, p: int, end: End, prefix: str, number: int, rows: int) -> None:
+    def record(self, link: int, topic: Entries, p: int, end: End, prefix: str, number: int, rows: int) -> None:
         """Queues an update of a partition's end, and of the last append key under `prefix` if there is one."""
         if prefix:
             last = {"prefix": prefix, "number": number, "rows": {"first": end.next - rows, "next": end.next}}
@@ -72,7 +86,7 @@ def newer(age: int) -> Callable[[dict[str, Any]], bool]:
     return lambda old: int(old.get("seq", old.get("number", 0))) >= age
 
 
-async def after(topic: Topic, p: int, last: End, state: dict[str, Any]) -> int:
+async def after(topic: Entries, p: int, last: End, state: dict[str, Any]) -> int:
     """Returns the next offset of a partition whose newest message has been removed. `last` is the newest remaining message."""
     want, end = int(state["last_seq"]), last
     until = asyncio.get_running_loop().time() + WAIT

@@ -1,0 +1,110 @@
+"""The states and the status of a job. `tidemill.job` exports these names."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from .models import ServedLoss
+
+SUBMITTED, VALIDATING, RUNNING, PAUSED = "submitted", "validating", "running", "paused"
+FINISHED, FAILED, CANCELLED = "finished", "failed", "cancelled"
+STATES = (SUBMITTED, VALIDATING, RUNNING, PAUSED, FINISHED, FAILED, CANCELLED)
+ENDED = (FINISHED, FAILED, CANCELLED)
+
+
+@dataclass(frozen=True)
+class Report:
+    """Metrics of progressive validation, in which each row is predicted before its label is trained on. A metric that does
+    not apply to the label is 0."""
+
+    examples: int = 0
+    loss: float = 0.0
+    prior_loss: float = 0.0
+    """The loss of the constant baseline."""
+    normalized_entropy: float = 0.0
+    auc: float = 0.0
+    accuracy: float = 0.0
+    no_change_accuracy: float = 0.0
+    calibration: float = 0.0
+
+    @classmethod
+    def of(cls, o: Mapping[str, Any]) -> Report:
+        return cls(**{k: o[k] for k in cls.__dataclass_fields__ if k in o})
+
+
+KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served")  # fields that JobStatus.of converts
+
+
+@dataclass(frozen=True)
+class JobStatus:
+    """The status of a job."""
+
+    job: str
+    state: str
+    """One of `tidemill.job.STATES`."""
+    model: str = ""
+    topic: str = ""
+    reason: str = ""
+    generation: int = 0
+    snapshot: int = 0
+    """The number of the newest committed snapshot."""
+    cut: tuple[int, ...] = ()
+    """The cut of that snapshot: one offset per partition."""
+    examples: int = 0
+    """The number of examples trained: so far if the job is running, otherwise up to its last snapshot."""
+    digest: str = ""
+    snapshot_examples: int = 0
+    champion: int = 0
+    """The serving version; 0 if none serves."""
+    constant: tuple[float, ...] = ()
+    """The constant baseline's prediction per output, if it serves because no version beats it any more."""
+    provisional: bool = False
+    """The champion is not proven yet."""
+    judging: bool = False
+    """Whether the job has ended while some of its versions are still being evaluated."""
+    gate: tuple[str, ...] = ()
+    """Messages from the gate: whether an unproven version serves, and what the newest candidate is waiting for."""
+    bad_rows: int = 0
+    """The number of bad rows that were skipped so far."""
+    progress: Report = field(default_factory=Report)
+    recent: Report = field(default_factory=Report)
+    """The progressive metrics of about the last 5000 examples."""
+    trouble: str = ""
+    """Describes job data that is damaged or unreadable. If it is set, the job's figures are missing."""
+    raw: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+    """The server's complete reply."""
+    served: ServedLoss | None = field(default=None, kw_only=True)
+    """The headline figure; None until the gate has scored rows. `progress` and `recent` are progressive losses."""
+
+    @classmethod
+    def of(cls, o: Mapping[str, Any]) -> JobStatus:
+        plain = {k: o[k] for k in cls.__dataclass_fields__ if k in o and k not in KNOWN}
+        return cls(
+            **plain,
+            cut=tuple(o.get("cut") or ()),
+            constant=tuple(o.get("constant") or ()),
+            gate=tuple(o.get("gate") or ()),
+            progress=Report.of(o.get("progress") or {}),
+            recent=Report.of(o.get("recent") or {}),
+            raw=dict(o),
+            served=ServedLoss.of(o.get("served")),
+        )
+
+    @property
+    def ended(self) -> bool:
+        """Whether the job has reached a final state."""
+        return self.state in ENDED
+
+    def line(self) -> str:
+        """Returns a one-line summary of the status."""
+        s = f"{self.job} {self.state}  {self.examples:,} examples  snapshot {self.snapshot}  live "
+        s += f"v{self.champion}" if self.champion else "–"
+        if f := self.served:
+            s += f"  served loss {f.loss:.4g}, baseline {f.baseline_loss:.4g}" + (
+                "" if f.at_delay else " (not at the label delay)"
+            )
+        if self.recent.examples:
+            s += f"  progressive loss {self.recent.loss:.4f}  accuracy {self.recent.accuracy:.4f}"
+        return s
