@@ -4,921 +4,1000 @@
 
 package kernel
 
-// gemm512x1x1 adds the product of 1 rows of A and B's next 16 columns to C.
+// gemm512x1x1 adds the matrix product A·B to a 1×16 tile of C.
 //
 //go:noescape
 func gemm512x1x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x1x2 adds the product of 1 rows of A and B's next 32 columns to C.
+// gemm512x1x2 adds the matrix product A·B to a 1×32 tile of C.
 //
 //go:noescape
 func gemm512x1x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x1x8 adds the product of 1 rows of A and B's next 128 columns to C.
+// gemm512x1x8 adds the matrix product A·B to a 1×128 tile of C.
 //
 //go:noescape
 func gemm512x1x8(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x1x1h adds the product of 1 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x1x1h adds the matrix product A·B to a 1×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x1x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x1x2h adds the product of 1 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x1x2h adds the matrix product A·B to a 1×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x1x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x1x8h adds the product of 1 rows of A and B's next 128 columns of pairs of bfloat16 to C.
+// gemm512x1x8h adds the matrix product A·B to a 1×128 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x1x8h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x2x1 adds the product of 2 rows of A and B's next 16 columns to C.
+// gemm512x2x1 adds the matrix product A·B to a 2×16 tile of C.
 //
 //go:noescape
 func gemm512x2x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x2x2 adds the product of 2 rows of A and B's next 32 columns to C.
+// gemm512x2x2 adds the matrix product A·B to a 2×32 tile of C.
 //
 //go:noescape
 func gemm512x2x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x2x8 adds the product of 2 rows of A and B's next 128 columns to C.
+// gemm512x2x8 adds the matrix product A·B to a 2×128 tile of C.
 //
 //go:noescape
 func gemm512x2x8(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x2x1h adds the product of 2 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x2x1h adds the matrix product A·B to a 2×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x2x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x2x2h adds the product of 2 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x2x2h adds the matrix product A·B to a 2×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x2x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x2x8h adds the product of 2 rows of A and B's next 128 columns of pairs of bfloat16 to C.
+// gemm512x2x8h adds the matrix product A·B to a 2×128 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x2x8h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x3x1 adds the product of 3 rows of A and B's next 16 columns to C.
+// gemm512x3x1 adds the matrix product A·B to a 3×16 tile of C.
 //
 //go:noescape
 func gemm512x3x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x3x2 adds the product of 3 rows of A and B's next 32 columns to C.
+// gemm512x3x2 adds the matrix product A·B to a 3×32 tile of C.
 //
 //go:noescape
 func gemm512x3x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x3x8 adds the product of 3 rows of A and B's next 128 columns to C.
+// gemm512x3x8 adds the matrix product A·B to a 3×128 tile of C.
 //
 //go:noescape
 func gemm512x3x8(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x3x1h adds the product of 3 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x3x1h adds the matrix product A·B to a 3×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x3x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x3x2h adds the product of 3 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x3x2h adds the matrix product A·B to a 3×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x3x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x3x8h adds the product of 3 rows of A and B's next 128 columns of pairs of bfloat16 to C.
+// gemm512x3x8h adds the matrix product A·B to a 3×128 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x3x8h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x4x1 adds the product of 4 rows of A and B's next 16 columns to C.
+// gemm512x4x1 adds the matrix product A·B to a 4×16 tile of C.
 //
 //go:noescape
 func gemm512x4x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x4x2 adds the product of 4 rows of A and B's next 32 columns to C.
+// gemm512x4x2 adds the matrix product A·B to a 4×32 tile of C.
 //
 //go:noescape
 func gemm512x4x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x4x1h adds the product of 4 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x4x1h adds the matrix product A·B to a 4×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x4x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x4x2h adds the product of 4 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x4x2h adds the matrix product A·B to a 4×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x4x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x5x1 adds the product of 5 rows of A and B's next 16 columns to C.
+// gemm512x5x1 adds the matrix product A·B to a 5×16 tile of C.
 //
 //go:noescape
 func gemm512x5x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x5x2 adds the product of 5 rows of A and B's next 32 columns to C.
+// gemm512x5x2 adds the matrix product A·B to a 5×32 tile of C.
 //
 //go:noescape
 func gemm512x5x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x5x1h adds the product of 5 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x5x1h adds the matrix product A·B to a 5×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x5x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x5x2h adds the product of 5 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x5x2h adds the matrix product A·B to a 5×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x5x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x6x1 adds the product of 6 rows of A and B's next 16 columns to C.
+// gemm512x6x1 adds the matrix product A·B to a 6×16 tile of C.
 //
 //go:noescape
 func gemm512x6x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x6x2 adds the product of 6 rows of A and B's next 32 columns to C.
+// gemm512x6x2 adds the matrix product A·B to a 6×32 tile of C.
 //
 //go:noescape
 func gemm512x6x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x6x1h adds the product of 6 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x6x1h adds the matrix product A·B to a 6×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x6x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x6x2h adds the product of 6 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x6x2h adds the matrix product A·B to a 6×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x6x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x7x1 adds the product of 7 rows of A and B's next 16 columns to C.
+// gemm512x7x1 adds the matrix product A·B to a 7×16 tile of C.
 //
 //go:noescape
 func gemm512x7x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x7x2 adds the product of 7 rows of A and B's next 32 columns to C.
+// gemm512x7x2 adds the matrix product A·B to a 7×32 tile of C.
 //
 //go:noescape
 func gemm512x7x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x7x1h adds the product of 7 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x7x1h adds the matrix product A·B to a 7×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x7x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x7x2h adds the product of 7 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x7x2h adds the matrix product A·B to a 7×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x7x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x8x1 adds the product of 8 rows of A and B's next 16 columns to C.
+// gemm512x8x1 adds the matrix product A·B to a 8×16 tile of C.
 //
 //go:noescape
 func gemm512x8x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x8x2 adds the product of 8 rows of A and B's next 32 columns to C.
+// gemm512x8x2 adds the matrix product A·B to a 8×32 tile of C.
 //
 //go:noescape
 func gemm512x8x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x8x1h adds the product of 8 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x8x1h adds the matrix product A·B to a 8×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x8x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x8x2h adds the product of 8 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x8x2h adds the matrix product A·B to a 8×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x8x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x9x1 adds the product of 9 rows of A and B's next 16 columns to C.
+// gemm512x9x1 adds the matrix product A·B to a 9×16 tile of C.
 //
 //go:noescape
 func gemm512x9x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x9x2 adds the product of 9 rows of A and B's next 32 columns to C.
+// gemm512x9x2 adds the matrix product A·B to a 9×32 tile of C.
 //
 //go:noescape
 func gemm512x9x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x9x1h adds the product of 9 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x9x1h adds the matrix product A·B to a 9×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x9x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x9x2h adds the product of 9 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x9x2h adds the matrix product A·B to a 9×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x9x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x10x1 adds the product of 10 rows of A and B's next 16 columns to C.
+// gemm512x10x1 adds the matrix product A·B to a 10×16 tile of C.
 //
 //go:noescape
 func gemm512x10x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x10x2 adds the product of 10 rows of A and B's next 32 columns to C.
+// gemm512x10x2 adds the matrix product A·B to a 10×32 tile of C.
 //
 //go:noescape
 func gemm512x10x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x10x1h adds the product of 10 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x10x1h adds the matrix product A·B to a 10×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x10x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x10x2h adds the product of 10 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x10x2h adds the matrix product A·B to a 10×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x10x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x11x1 adds the product of 11 rows of A and B's next 16 columns to C.
+// gemm512x11x1 adds the matrix product A·B to a 11×16 tile of C.
 //
 //go:noescape
 func gemm512x11x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x11x2 adds the product of 11 rows of A and B's next 32 columns to C.
+// gemm512x11x2 adds the matrix product A·B to a 11×32 tile of C.
 //
 //go:noescape
 func gemm512x11x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x11x1h adds the product of 11 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x11x1h adds the matrix product A·B to a 11×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x11x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x11x2h adds the product of 11 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x11x2h adds the matrix product A·B to a 11×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x11x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x12x1 adds the product of 12 rows of A and B's next 16 columns to C.
+// gemm512x12x1 adds the matrix product A·B to a 12×16 tile of C.
 //
 //go:noescape
 func gemm512x12x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x12x2 adds the product of 12 rows of A and B's next 32 columns to C.
+// gemm512x12x2 adds the matrix product A·B to a 12×32 tile of C.
 //
 //go:noescape
 func gemm512x12x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x12x1h adds the product of 12 rows of A and B's next 16 columns of pairs of bfloat16 to C.
+// gemm512x12x1h adds the matrix product A·B to a 12×16 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x12x1h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm512x12x2h adds the product of 12 rows of A and B's next 32 columns of pairs of bfloat16 to C.
+// gemm512x12x2h adds the matrix product A·B to a 12×32 tile of C. Each element of A and B is a pair of bfloat16 values.
 //
 //go:noescape
 func gemm512x12x2h(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask uint32)
 
-// gemm256x1x1 adds the product of 1 rows of A and B's next 8 columns to C.
+// gemm256x1x1 adds the matrix product A·B to a 1×8 tile of C.
 //
 //go:noescape
 func gemm256x1x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x1x2 adds the product of 1 rows of A and B's next 16 columns to C.
+// gemm256x1x2 adds the matrix product A·B to a 1×16 tile of C.
 //
 //go:noescape
 func gemm256x1x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x1x1m adds the product of 1 rows of A and B's next 8 columns to C.
+// gemm256x1x1m adds the matrix product A·B to a 1×8 tile of C.
 //
 //go:noescape
 func gemm256x1x1m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x1x2m adds the product of 1 rows of A and B's next 16 columns to C.
+// gemm256x1x2m adds the matrix product A·B to a 1×16 tile of C.
 //
 //go:noescape
 func gemm256x1x2m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x1x4 adds the product of 1 rows of A and B's next 32 columns to C.
+// gemm256x1x4 adds the matrix product A·B to a 1×32 tile of C.
 //
 //go:noescape
 func gemm256x1x4(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x2x1 adds the product of 2 rows of A and B's next 8 columns to C.
+// gemm256x2x1 adds the matrix product A·B to a 2×8 tile of C.
 //
 //go:noescape
 func gemm256x2x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x2x2 adds the product of 2 rows of A and B's next 16 columns to C.
+// gemm256x2x2 adds the matrix product A·B to a 2×16 tile of C.
 //
 //go:noescape
 func gemm256x2x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x2x1m adds the product of 2 rows of A and B's next 8 columns to C.
+// gemm256x2x1m adds the matrix product A·B to a 2×8 tile of C.
 //
 //go:noescape
 func gemm256x2x1m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x2x2m adds the product of 2 rows of A and B's next 16 columns to C.
+// gemm256x2x2m adds the matrix product A·B to a 2×16 tile of C.
 //
 //go:noescape
 func gemm256x2x2m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x2x4 adds the product of 2 rows of A and B's next 32 columns to C.
+// gemm256x2x4 adds the matrix product A·B to a 2×32 tile of C.
 //
 //go:noescape
 func gemm256x2x4(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x3x1 adds the product of 3 rows of A and B's next 8 columns to C.
+// gemm256x3x1 adds the matrix product A·B to a 3×8 tile of C.
 //
 //go:noescape
 func gemm256x3x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x3x2 adds the product of 3 rows of A and B's next 16 columns to C.
+// gemm256x3x2 adds the matrix product A·B to a 3×16 tile of C.
 //
 //go:noescape
 func gemm256x3x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x3x1m adds the product of 3 rows of A and B's next 8 columns to C.
+// gemm256x3x1m adds the matrix product A·B to a 3×8 tile of C.
 //
 //go:noescape
 func gemm256x3x1m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x3x2m adds the product of 3 rows of A and B's next 16 columns to C.
+// gemm256x3x2m adds the matrix product A·B to a 3×16 tile of C.
 //
 //go:noescape
 func gemm256x3x2m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x4x1 adds the product of 4 rows of A and B's next 8 columns to C.
+// gemm256x4x1 adds the matrix product A·B to a 4×8 tile of C.
 //
 //go:noescape
 func gemm256x4x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x4x2 adds the product of 4 rows of A and B's next 16 columns to C.
+// gemm256x4x2 adds the matrix product A·B to a 4×16 tile of C.
 //
 //go:noescape
 func gemm256x4x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x4x1m adds the product of 4 rows of A and B's next 8 columns to C.
+// gemm256x4x1m adds the matrix product A·B to a 4×8 tile of C.
 //
 //go:noescape
 func gemm256x4x1m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x4x2m adds the product of 4 rows of A and B's next 16 columns to C.
+// gemm256x4x2m adds the matrix product A·B to a 4×16 tile of C.
 //
 //go:noescape
 func gemm256x4x2m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x5x1 adds the product of 5 rows of A and B's next 8 columns to C.
+// gemm256x5x1 adds the matrix product A·B to a 5×8 tile of C.
 //
 //go:noescape
 func gemm256x5x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x5x2 adds the product of 5 rows of A and B's next 16 columns to C.
+// gemm256x5x2 adds the matrix product A·B to a 5×16 tile of C.
 //
 //go:noescape
 func gemm256x5x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x5x1m adds the product of 5 rows of A and B's next 8 columns to C.
+// gemm256x5x1m adds the matrix product A·B to a 5×8 tile of C.
 //
 //go:noescape
 func gemm256x5x1m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x5x2m adds the product of 5 rows of A and B's next 16 columns to C.
+// gemm256x5x2m adds the matrix product A·B to a 5×16 tile of C.
 //
 //go:noescape
 func gemm256x5x2m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x6x1 adds the product of 6 rows of A and B's next 8 columns to C.
+// gemm256x6x1 adds the matrix product A·B to a 6×8 tile of C.
 //
 //go:noescape
 func gemm256x6x1(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x6x2 adds the product of 6 rows of A and B's next 16 columns to C.
+// gemm256x6x2 adds the matrix product A·B to a 6×16 tile of C.
 //
 //go:noescape
 func gemm256x6x2(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x6x1m adds the product of 6 rows of A and B's next 8 columns to C.
+// gemm256x6x1m adds the matrix product A·B to a 6×8 tile of C.
 //
 //go:noescape
 func gemm256x6x1m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// gemm256x6x2m adds the product of 6 rows of A and B's next 16 columns to C.
+// gemm256x6x2m adds the matrix product A·B to a 6×16 tile of C.
 //
 //go:noescape
 func gemm256x6x2m(c *float32, a *float32, b *float32, k int, ldc int, ras int, cas int, ldb int, mask *int32)
 
-// tiles256x1 computes 1 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// tiles256x1 adds A·B to a row of 1×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func tiles256x1(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// rows256x1 computes 1 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// rows256x1 adds A·B to a row of 1×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func rows256x1(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// columns256x1 computes 1 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// columns256x1 adds A·B to a row of 1×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func columns256x1(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// tiles256x2 computes 2 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// tiles256x2 adds A·B to a row of 2×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func tiles256x2(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// rows256x2 computes 2 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// rows256x2 adds A·B to a row of 2×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func rows256x2(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// columns256x2 computes 2 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// columns256x2 adds A·B to a row of 2×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func columns256x2(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// tiles256x3 computes 3 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// tiles256x3 adds A·B to a row of 3×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func tiles256x3(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// rows256x3 computes 3 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// rows256x3 adds A·B to a row of 3×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func rows256x3(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// columns256x3 computes 3 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// columns256x3 adds A·B to a row of 3×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func columns256x3(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// tiles256x4 computes 4 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// tiles256x4 adds A·B to a row of 4×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func tiles256x4(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// rows256x4 computes 4 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// rows256x4 adds A·B to a row of 4×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func rows256x4(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// columns256x4 computes 4 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// columns256x4 adds A·B to a row of 4×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func columns256x4(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// tiles256x5 computes 5 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// tiles256x5 adds A·B to a row of 5×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func tiles256x5(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// rows256x5 computes 5 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// rows256x5 adds A·B to a row of 5×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func rows256x5(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// columns256x5 computes 5 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// columns256x5 adds A·B to a row of 5×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func columns256x5(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// tiles256x6 computes 6 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// tiles256x6 adds A·B to a row of 6×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func tiles256x6(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// rows256x6 computes 6 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// rows256x6 adds A·B to a row of 6×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func rows256x6(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// columns256x6 computes 6 rows of C, 16 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.
+// columns256x6 adds A·B to a row of 6×16 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// mask selects the columns of the last panel; nil selects all.
 //
 //go:noescape
 func columns256x6(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, mask *int32, start *float32, y *float32, relu int)
 
-// tiles512x1 computes 1 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x1 adds A·B to a row of 1×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x1(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x1 computes 1 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x1 adds A·B to a row of 1×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x1(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x1 computes 1 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x1 adds A·B to a row of 1×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x1(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x2 computes 2 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x2 adds A·B to a row of 2×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x2(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x2 computes 2 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x2 adds A·B to a row of 2×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x2(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x2 computes 2 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x2 adds A·B to a row of 2×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x2(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x3 computes 3 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x3 adds A·B to a row of 3×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x3(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x3 computes 3 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x3 adds A·B to a row of 3×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x3(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x3 computes 3 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x3 adds A·B to a row of 3×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x3(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x4 computes 4 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x4 adds A·B to a row of 4×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x4(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x4 computes 4 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x4 adds A·B to a row of 4×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x4(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x4 computes 4 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x4 adds A·B to a row of 4×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x4(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x5 computes 5 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x5 adds A·B to a row of 5×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x5(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x5 computes 5 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x5 adds A·B to a row of 5×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x5(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x5 computes 5 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x5 adds A·B to a row of 5×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x5(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x6 computes 6 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x6 adds A·B to a row of 6×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x6(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x6 computes 6 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x6 adds A·B to a row of 6×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x6(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x6 computes 6 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x6 adds A·B to a row of 6×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x6(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x7 computes 7 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x7 adds A·B to a row of 7×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x7(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x7 computes 7 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x7 adds A·B to a row of 7×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x7(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x7 computes 7 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x7 adds A·B to a row of 7×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x7(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x8 computes 8 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x8 adds A·B to a row of 8×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x8(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x8 computes 8 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x8 adds A·B to a row of 8×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x8(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x8 computes 8 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x8 adds A·B to a row of 8×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x8(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x9 computes 9 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x9 adds A·B to a row of 9×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x9(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x9 computes 9 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x9 adds A·B to a row of 9×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x9(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x9 computes 9 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x9 adds A·B to a row of 9×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x9(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x10 computes 10 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x10 adds A·B to a row of 10×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x10(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x10 computes 10 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x10 adds A·B to a row of 10×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x10(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x10 computes 10 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x10 adds A·B to a row of 10×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x10(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x11 computes 11 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x11 adds A·B to a row of 11×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x11(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x11 computes 11 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x11 adds A·B to a row of 11×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x11(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x11 computes 11 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x11 adds A·B to a row of 11×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x11(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// tiles512x12 computes 12 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of a packed tile of A and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// tiles512x12 adds A·B to a row of 12×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// Both A and B are packed.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func tiles512x12(c *float32, a *float32, b *float32, k int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// rows512x12 computes 12 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of rows of A, ras bytes apart, and B's panels;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// rows512x12 adds A·B to a row of 12×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// B is packed. A is not packed, and its rows are ras bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func rows512x12(c *float32, a *float32, b *float32, k int, ras int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// columns512x12 computes 12 rows of C, 32 columns for each of the panels of B, which are step bytes apart:
-// from those of C, or where start is not nil from its values, plus the product of columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart;
-// with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.
-// mask is of the last panel's columns.
+// columns512x12 adds A·B to a row of 12×32 tiles of C, one tile per panel of B. Panels are step bytes apart.
+// A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.
+// If start is not nil, it replaces the initial values of each row of C.
+// If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.
+// If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.
 //
 //go:noescape
 func columns512x12(c *float32, a *float32, b *float32, k int, cas int, ldb int, ldc int, panels int, step int, start *float32, y *float32, mask uint32, how uint32)
 
-// strip256 computes m ≥ 6 rows of C, ldc bytes apart, 16 columns for each of the panels of B, which are step bytes apart:
-// the values of start plus the product of rows of A, ras bytes apart, and B's panels.
+// strip256 sets each of m rows of C to the vector start plus that row of A·B. m must be at least 6.
+// B is packed in panels of 16 columns, which are step bytes apart.
+// ras and ldc are the row strides of A and C, in bytes.
 //
 //go:noescape
 func strip256(c *float32, a *float32, b *float32, m int, k int, ras int, ldc int, panels int, step int, start *float32)
 
-// strip512 computes m ≥ 12 rows of C, ldc bytes apart, 32 columns for each of the panels of B, which are step bytes apart:
-// the values of start plus the product of rows of A, ras bytes apart, and B's panels.
+// strip512 sets each of m rows of C to the vector start plus that row of A·B. m must be at least 12.
+// B is packed in panels of 32 columns, which are step bytes apart.
+// ras and ldc are the row strides of A and C, in bytes.
 //
 //go:noescape
 func strip512(c *float32, a *float32, b *float32, m int, k int, ras int, ldc int, panels int, step int, start *float32)
 
-// interleave256 packs 8·blocks values of each of up to 6 rows of src, stride bytes apart, to a tile.
-// Rows that are not there are the last one again.
+// interleave256 packs up to 6 rows of src into a tile. The rows have 8·blocks values and are stride bytes apart.
+// If there are fewer than 6 rows, the last row is repeated.
 //
 //go:noescape
 func interleave256(dst *float32, src *float32, blocks int, stride int, rows int)
 
-// interleave512 packs k values of each of up to 12 rows of src, stride bytes apart, to a tile.
-// Rows that are not there are the last one again. The tile has room for a multiple of 16 steps.
+// interleave512 packs up to 12 rows of src into a tile. The rows have k values and are stride bytes apart.
+// If there are fewer than 12 rows, the last row is repeated. dst must be sized for k rounded up to a multiple of 16.
 //
 //go:noescape
 func interleave512(dst *float32, src *float32, k int, stride int, rows int)
 
-// prefetchLines asks for lines cache lines from each of n addresses on.
+// prefetchLines prefetches the given number of consecutive cache lines at each of n addresses.
 //
 //go:noescape
 func prefetchLines(at **byte, n int, lines int)
 
-// probeLinesSSE is ProbeLines.
+// probeLinesSSE is the SSE implementation of ProbeLines.
 //
 //go:noescape
 func probeLinesSSE(lines **byte, dir *byte, mask int, hashes *uint64, n int)
 
-// probeRowsSSE is ProbeRows.
+// probeRowsSSE is the SSE implementation of ProbeRows.
 //
 //go:noescape
 func probeRowsSSE(rows *int32, lines **byte, hashes *uint64, n int)
 
-// probeCellsSSE is ProbeCells.
+// probeCellsSSE is the SSE implementation of ProbeCells.
 //
 //go:noescape
 func probeCellsSSE(cells **float32, chunks **byte, shift int, stride int, rows *int32, n int, size int)
 
-// probeWeightsSSE is ProbeWeights.
+// probeWeightsSSE is the SSE implementation of ProbeWeights.
 //
 //go:noescape
 func probeWeightsSSE(dst *float32, dim int, cells **float32, ids *uint64, n int) int
 
-// probeMarkedSSE is ProbeMarked.
+// probeMarkedSSE is the SSE implementation of ProbeMarked.
 //
 //go:noescape
 func probeMarkedSSE(cells **float32, ids *uint64, rows *int32, marks *uint64, words int, n int) int
 
-// pack512 copies rows of up to 32 values, as the masks say, and writes both masks' lanes.
+// pack512 copies rows of up to 32 values from src to dst. The masks select the columns, and the others become zero.
+// If mask1 is 0, only 16 columns are written. Strides are in bytes.
 //
 //go:noescape
 func pack512(dst *float32, src *float32, rows int, dstStride int, srcStride int, mask0 uint32, mask1 uint32)
 
-// pack256 copies rows of 8 values; strides in bytes.
+// pack256 copies rows of 8 values from src to dst. Strides are in bytes.
 //
 //go:noescape
 func pack256(dst *float32, src *float32, rows int, dstStride int, srcStride int)
 
-// transpose8 writes dst[l][i] = src[i][l] for 8 rows i and 8·blocks columns l; strides in bytes.
+// transpose8 writes dst[l][i] = src[i][l] for 8 rows i and 8·blocks columns l. Strides are in bytes.
 //
 //go:noescape
 func transpose8(dst *float32, src *float32, blocks int, dstStride int, srcStride int)
 
-// turnedDot512x16 adds Σₗ a[l]·b[j][l] to c[j] for 16 rows j of b and 16·blocks values l; ldb in bytes.
+// turnedDot512x16 adds the dot product of a and row j of b to c[j], for 16 rows of 16·blocks values each.
+// ldb is the row stride of b, in bytes.
 //
 //go:noescape
 func turnedDot512x16(c *float32, a *float32, b *float32, blocks int, ldb int)
 
-// turnedDot512x32 adds Σₗ a[l]·b[j][l] to c[j] for 32 rows j of b and 16·blocks values l; ldb in bytes.
+// turnedDot512x32 adds the dot product of a and row j of b to c[j], for 32 rows of 16·blocks values each.
+// ldb is the row stride of b, in bytes.
 //
 //go:noescape
 func turnedDot512x32(c *float32, a *float32, b *float32, blocks int, ldb int)
 
-// turnedDot256 adds Σₗ a[l]·b[j][l] to c[j] for 16 rows j of b and 8·blocks values l; ldb in bytes.
+// turnedDot256 adds the dot product of a and row j of b to c[j], for 16 rows of 8·blocks values each.
+// ldb is the row stride of b, in bytes.
 //
 //go:noescape
 func turnedDot256(c *float32, a *float32, b *float32, blocks int, ldb int)
 
-// pairRows512 writes a row of pairs of bfloat16 for each two rows of up to 32 values; strides in bytes, of dst's rows and of one of src's.
-// Where mask1 is 0, only 16 columns are written.
+// pairRows512 rounds rows of up to 32 values to bfloat16, and interleaves each two rows of src into one row of dst.
+// Both strides are the distance between consecutive rows, in bytes. If mask1 is 0, only 16 columns are written.
 //
 //go:noescape
 func pairRows512(dst *float32, src *float32, pairs int, dstStride int, srcStride int, mask0 uint32, mask1 uint32)
 
-// halve512 rounds n values to bfloat16 and writes them one after the other, zeros to the next multiple of 2.
+// halve512 rounds n values to bfloat16 and stores them contiguously. If n is odd, it appends one zero.
 //
 //go:noescape
 func halve512(dst *float32, src *float32, n int)
 
-// swapHalves256 rounds 8·blocks values to bfloat16 and exchanges each two.
+// swapHalves256 rounds 8·blocks values to bfloat16 and swaps the two values of each adjacent pair.
 //
 //go:noescape
 func swapHalves256(dst *float32, src *float32, blocks int)
 
-// swapRows256 rounds 8 values of each of 2·pairs rows to bfloat16 and exchanges each two rows; strides in bytes. It writes rows in their order.
+// swapRows256 rounds 8 values in each of 2·pairs rows to bfloat16, and swaps the two rows of each adjacent pair.
+// It writes the rows of dst in ascending order. Strides are in bytes.
 //
 //go:noescape
 func swapRows256(dst *float32, src *float32, pairs int, dstStride int, srcStride int)
@@ -928,7 +1007,7 @@ func swapRows256(dst *float32, src *float32, pairs int, dstStride int, srcStride
 //go:noescape
 func axpy512(dst *float32, alpha float32, x *float32, n int)
 
-// axpySquares512 adds t = alpha·x to sum and t² to squares.
+// axpySquares512 computes t = alpha·x, and adds t to sum and t² to squares.
 //
 //go:noescape
 func axpySquares512(sum *float32, squares *float32, alpha float32, x *float32, n int)
@@ -948,27 +1027,27 @@ func add512(dst *float32, x *float32, n int)
 //go:noescape
 func scale512(dst *float32, alpha float32, n int)
 
-// relu512 writes max(0, x), NaN for NaN.
+// relu512 writes max(0, x) to dst. NaN values stay NaN.
 //
 //go:noescape
 func relu512(dst *float32, x *float32, n int)
 
-// reluGrad512 writes 0 where y ≤ 0.
+// reluGrad512 sets grad[i] to 0 wherever y[i] ≤ 0.
 //
 //go:noescape
 func reluGrad512(grad *float32, y *float32, n int)
 
-// dot512 returns the sum of a·b.
+// dot512 returns the dot product of a and b.
 //
 //go:noescape
 func dot512(a *float32, b *float32, n int) float32
 
-// dots512 adds the dot product of each of m contiguous rows of a with b to c.
+// dots512 adds the dot product of b and row i of a to c[i], for m contiguous rows.
 //
 //go:noescape
 func dots512(c *float32, a *float32, b *float32, m int, n int)
 
-// squares512 adds the dot product of each of m contiguous rows of a with itself to c.
+// squares512 adds the sum of the squares of row i of a to c[i], for m contiguous rows.
 //
 //go:noescape
 func squares512(c *float32, a *float32, m int, n int)
@@ -978,7 +1057,7 @@ func squares512(c *float32, a *float32, m int, n int)
 //go:noescape
 func axpy256(dst *float32, alpha float32, x *float32, n int)
 
-// axpySquares256 adds t = alpha·x to sum and t² to squares.
+// axpySquares256 computes t = alpha·x, and adds t to sum and t² to squares.
 //
 //go:noescape
 func axpySquares256(sum *float32, squares *float32, alpha float32, x *float32, n int)
@@ -998,271 +1077,298 @@ func add256(dst *float32, x *float32, n int)
 //go:noescape
 func scale256(dst *float32, alpha float32, n int)
 
-// relu256 writes max(0, x), NaN for NaN.
+// relu256 writes max(0, x) to dst. NaN values stay NaN.
 //
 //go:noescape
 func relu256(dst *float32, x *float32, n int)
 
-// reluGrad256 writes 0 where y ≤ 0.
+// reluGrad256 sets grad[i] to 0 wherever y[i] ≤ 0.
 //
 //go:noescape
 func reluGrad256(grad *float32, y *float32, n int)
 
-// dot256 returns the sum of a·b.
+// dot256 returns the dot product of a and b.
 //
 //go:noescape
 func dot256(a *float32, b *float32, n int) float32
 
-// dots256 adds the dot product of each of m contiguous rows of a with b to c.
+// dots256 adds the dot product of b and row i of a to c[i], for m contiguous rows.
 //
 //go:noescape
 func dots256(c *float32, a *float32, b *float32, m int, n int)
 
-// squares256 adds the dot product of each of m contiguous rows of a with itself to c.
+// squares256 adds the sum of the squares of row i of a to c[i], for m contiguous rows.
 //
 //go:noescape
 func squares256(c *float32, a *float32, m int, n int)
 
-// dotRows512 adds the dot product of each row with q to dst.
-// The stride is in bytes; mask is of the columns beyond the last whole vector.
+// dotRows512 adds the dot product of q and row index[j] to dst[j], for each j.
+// The stride is in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func dotRows512(dst *float32, q *float32, rows *float32, index *int32, n int, stride int, dim int, mask uint32)
 
-// dotRows256 adds the dot product of each row with q to dst.
-// The stride is in bytes; mask is of the columns beyond the last whole vector.
+// dotRows256 adds the dot product of q and row index[j] to dst[j], for each j.
+// The stride is in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func dotRows256(dst *float32, q *float32, rows *float32, index *int32, n int, stride int, dim int, mask *int32)
 
-// gatherRows512 writes 0 + x·row for each row.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// gatherRows512 writes each indexed row, scaled by its value in x, to the next row of dst. It computes 0 + x·row.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func gatherRows512(dst *float32, rows *float32, index *int32, x *float32, n int, stride int, dim int, mask uint32)
 
-// gatherRows256 writes 0 + x·row for each row.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// gatherRows256 writes each indexed row, scaled by its value in x, to the next row of dst. It computes 0 + x·row.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func gatherRows256(dst *float32, rows *float32, index *int32, x *float32, n int, stride int, dim int, mask *int32)
 
-// sumFactors512 adds t = x·row to sum and t² to squares, for each row.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// sumFactors512 computes t = x·row for each indexed row, and adds t to sum and t² to squares.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func sumFactors512(sum *float32, squares *float32, rows *float32, index *int32, x *float32, n int, stride int, dim int, mask uint32)
 
-// sumFactors256 adds t = x·row to sum and t² to squares, for each row.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// sumFactors256 computes t = x·row for each indexed row, and adds t to sum and t² to squares.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func sumFactors256(sum *float32, squares *float32, rows *float32, index *int32, x *float32, n int, stride int, dim int, mask *int32)
 
-// gatherFactors512 is gatherRows and sumFactors.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// gatherFactors512 writes t = x·row to dst for each indexed row, and adds t to sum and t² to squares.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func gatherFactors512(dst *float32, sum *float32, squares *float32, rows *float32, index *int32, x *float32, n int, stride int, dim int, mask uint32)
 
-// gatherFactors256 is gatherRows and sumFactors.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// gatherFactors256 writes t = x·row to dst for each indexed row, and adds t to sum and t² to squares.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func gatherFactors256(dst *float32, sum *float32, squares *float32, rows *float32, index *int32, x *float32, n int, stride int, dim int, mask *int32)
 
-// scatterRows512 adds x·d to each row of grads.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// scatterRows512 adds x[j] times row j of d to row index[j] of grads, for each j.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func scatterRows512(grads *float32, d *float32, index *int32, x *float32, n int, stride int, dstride int, dim int, mask uint32)
 
-// scatterRows256 adds x·d to each row of grads.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// scatterRows256 adds x[j] times row j of d to row index[j] of grads, for each j.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func scatterRows256(grads *float32, d *float32, index *int32, x *float32, n int, stride int, dstride int, dim int, mask *int32)
 
-// scatterFactors512 adds scale·x·(sum − x·row) to each row of grads.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// scatterFactors512 adds scale·x·(sum − x·row) to each indexed row of grads.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func scatterFactors512(grads *float32, rows *float32, sum *float32, index *int32, x *float32, n int, stride int, dim int, scale float32, mask uint32)
 
-// scatterFactors256 adds scale·x·(sum − x·row) to each row of grads.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// scatterFactors256 adds scale·x·(sum − x·row) to each indexed row of grads.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func scatterFactors256(grads *float32, rows *float32, sum *float32, index *int32, x *float32, n int, stride int, dim int, scale float32, mask *int32)
 
-// scatterBoth512 is scatterFactors, then scatterRows, of each row.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// scatterBoth512 adds scale·x·(sum − x·row) and then x·d to each indexed row of grads.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func scatterBoth512(grads *float32, rows *float32, sum *float32, d *float32, index *int32, x *float32, n int, stride int, dstride int, dim int, scale float32, mask uint32)
 
-// scatterBoth256 is scatterFactors, then scatterRows, of each row.
-// Strides in bytes; mask is of the columns beyond the last whole vector.
+// scatterBoth256 adds scale·x·(sum − x·row) and then x·d to each indexed row of grads.
+// Strides are in bytes. mask selects the columns after the last full vector.
 //
 //go:noescape
 func scatterBoth256(grads *float32, rows *float32, sum *float32, d *float32, index *int32, x *float32, n int, stride int, dstride int, dim int, scale float32, mask *int32)
 
-// sumGroups512 writes the sums of groups of rows of src to dst, one after the other. In rows the last row r of a group is ^r.
-// Rows have dim values; mask is of the columns beyond the last whole vector.
+// sumGroups512 sums groups of rows of src, and writes the sums to consecutive rows of dst.
+// rows lists the row indexes group by group. The last index r of each group is stored as ^r.
+// Each row has dim values. mask selects the columns after the last full vector.
 //
 //go:noescape
 func sumGroups512(dst *float32, src *float32, rows *int32, n int, dim int, mask uint32)
 
-// sumGroups256 writes the sums of groups of rows of src to dst, one after the other. In rows the last row r of a group is ^r.
-// Rows have dim values; mask is of the columns beyond the last whole vector.
+// sumGroups256 sums groups of rows of src, and writes the sums to consecutive rows of dst.
+// rows lists the row indexes group by group. The last index r of each group is stored as ^r.
+// Each row has dim values. mask selects the columns after the last full vector.
 //
 //go:noescape
 func sumGroups256(dst *float32, src *float32, rows *int32, n int, dim int, mask *int32)
 
-// addShared512 adds to each of n rows of dst, ldc bytes apart, a row of each matrix in turn, which of tells for all of them.
-// Rows have dim values; mask is of the columns beyond the last whole vector.
+// addShared512 adds one row of each matrix to each of the n rows of dst, which are ldc bytes apart.
+// Row i of dst gets row of[k][i] of the matrix from[k], in ascending order of k.
+// Each row has dim values. mask selects the columns after the last full vector.
 //
 //go:noescape
 func addShared512(dst *float32, from **float32, of **int32, matrices int, n int, ldc int, dim int, mask uint32)
 
-// addShared256 adds to each of n rows of dst, ldc bytes apart, a row of each matrix in turn, which of tells for all of them.
-// Rows have dim values; mask is of the columns beyond the last whole vector.
+// addShared256 adds one row of each matrix to each of the n rows of dst, which are ldc bytes apart.
+// Row i of dst gets row of[k][i] of the matrix from[k], in ascending order of k.
+// Each row has dim values. mask selects the columns after the last full vector.
 //
 //go:noescape
 func addShared256(dst *float32, from **float32, of **int32, matrices int, n int, ldc int, dim int, mask *int32)
 
-// sgd512 is optim.SGD: eta, L2.
+// sgd512 applies one step of optim.SGD to count weights.
+// params starts with the learning rate and L2.
 //
 //go:noescape
 func sgd512(w *float32, grad *float32, params *float32, count int)
 
-// sgd256 is optim.SGD: eta, L2.
+// sgd256 applies one step of optim.SGD to count weights.
+// params starts with the learning rate and L2.
 //
 //go:noescape
 func sgd256(w *float32, grad *float32, params *float32, count int)
 
-// sgdRows512 is sgd of each of n rows, which has dim weights and then their state.
+// sgdRows512 applies one step of optim.SGD to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate and L2.
 //
 //go:noescape
 func sgdRows512(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// sgdRows256 is sgd of each of n rows, which has dim weights and then their state.
+// sgdRows256 applies one step of optim.SGD to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate and L2.
 //
 //go:noescape
 func sgdRows256(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// momentum512 is optim.Momentum: eta, L2, Momentum.
+// momentum512 applies one step of optim.Momentum to count weights.
+// params starts with the learning rate, L2 and Momentum.
 //
 //go:noescape
 func momentum512(w *float32, v *float32, grad *float32, params *float32, count int)
 
-// momentum256 is optim.Momentum: eta, L2, Momentum.
+// momentum256 applies one step of optim.Momentum to count weights.
+// params starts with the learning rate, L2 and Momentum.
 //
 //go:noescape
 func momentum256(w *float32, v *float32, grad *float32, params *float32, count int)
 
-// momentumRows512 is momentum of each of n rows, which has dim weights and then their state.
+// momentumRows512 applies one step of optim.Momentum to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate, L2 and Momentum.
 //
 //go:noescape
 func momentumRows512(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// momentumRows256 is momentum of each of n rows, which has dim weights and then their state.
+// momentumRows256 applies one step of optim.Momentum to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate, L2 and Momentum.
 //
 //go:noescape
 func momentumRows256(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// adagrad512 is optim.Adagrad: eta, L2, Epsilon.
+// adagrad512 applies one step of optim.Adagrad to count weights.
+// params starts with the learning rate, L2 and Epsilon.
 //
 //go:noescape
 func adagrad512(w *float32, n *float32, grad *float32, params *float32, count int)
 
-// adagrad256 is optim.Adagrad: eta, L2, Epsilon.
+// adagrad256 applies one step of optim.Adagrad to count weights.
+// params starts with the learning rate, L2 and Epsilon.
 //
 //go:noescape
 func adagrad256(w *float32, n *float32, grad *float32, params *float32, count int)
 
-// adagradRows512 is adagrad of each of n rows, which has dim weights and then their state.
+// adagradRows512 applies one step of optim.Adagrad to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate, L2 and Epsilon.
 //
 //go:noescape
 func adagradRows512(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// adagradRows256 is adagrad of each of n rows, which has dim weights and then their state.
+// adagradRows256 applies one step of optim.Adagrad to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate, L2 and Epsilon.
 //
 //go:noescape
 func adagradRows256(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// rmsprop512 is optim.RMSProp: eta, L2, Epsilon, Rho, 1-Rho.
+// rmsprop512 applies one step of optim.RMSProp to count weights.
+// params starts with the learning rate, L2, Epsilon, Rho and 1-Rho.
 //
 //go:noescape
 func rmsprop512(w *float32, n *float32, grad *float32, params *float32, count int)
 
-// rmsprop256 is optim.RMSProp: eta, L2, Epsilon, Rho, 1-Rho.
+// rmsprop256 applies one step of optim.RMSProp to count weights.
+// params starts with the learning rate, L2, Epsilon, Rho and 1-Rho.
 //
 //go:noescape
 func rmsprop256(w *float32, n *float32, grad *float32, params *float32, count int)
 
-// rmspropRows512 is rmsprop of each of n rows, which has dim weights and then their state.
+// rmspropRows512 applies one step of optim.RMSProp to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate, L2, Epsilon, Rho and 1-Rho.
 //
 //go:noescape
 func rmspropRows512(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// rmspropRows256 is rmsprop of each of n rows, which has dim weights and then their state.
+// rmspropRows256 applies one step of optim.RMSProp to n rows. Each row holds dim weights, followed by their state.
+// params starts with the learning rate, L2, Epsilon, Rho and 1-Rho.
 //
 //go:noescape
 func rmspropRows256(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// adam512 is optim.Adam: eta, L2, Epsilon, Beta1, 1-Beta1, Beta2, 1-Beta2, and what corrects m and v.
+// adam512 applies one step of optim.Adam to count weights.
+// params starts with the learning rate, L2, Epsilon, Beta1, 1-Beta1, Beta2, 1-Beta2, and the bias corrections of m and v.
 //
 //go:noescape
 func adam512(w *float32, m *float32, v *float32, grad *float32, params *float32, count int)
 
-// adam256 is optim.Adam: eta, L2, Epsilon, Beta1, 1-Beta1, Beta2, 1-Beta2, and what corrects m and v.
+// adam256 applies one step of optim.Adam to count weights.
+// params starts with the learning rate, L2, Epsilon, Beta1, 1-Beta1, Beta2, 1-Beta2, and the bias corrections of m and v.
 //
 //go:noescape
 func adam256(w *float32, m *float32, v *float32, grad *float32, params *float32, count int)
 
-// ftrl512 is optim.FTRL: the scale, Alpha, Beta, L1, L2, -L1.
+// ftrl512 applies one step of optim.FTRL to count weights.
+// params starts with the gradient scale, Alpha, Beta, L1, L2 and -L1.
 //
 //go:noescape
 func ftrl512(w *float32, z *float32, n *float32, grad *float32, params *float32, count int)
 
-// ftrl256 is optim.FTRL: the scale, Alpha, Beta, L1, L2, -L1.
+// ftrl256 applies one step of optim.FTRL to count weights.
+// params starts with the gradient scale, Alpha, Beta, L1, L2 and -L1.
 //
 //go:noescape
 func ftrl256(w *float32, z *float32, n *float32, grad *float32, params *float32, count int)
 
-// ftrlRows512 is ftrl of each of n rows, which has dim weights and then their state.
+// ftrlRows512 applies one step of optim.FTRL to n rows. Each row holds dim weights, followed by their state.
+// params starts with the gradient scale, Alpha, Beta, L1, L2 and -L1.
 //
 //go:noescape
 func ftrlRows512(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// ftrlRows256 is ftrl of each of n rows, which has dim weights and then their state.
+// ftrlRows256 applies one step of optim.FTRL to n rows. Each row holds dim weights, followed by their state.
+// params starts with the gradient scale, Alpha, Beta, L1, L2 and -L1.
 //
 //go:noescape
 func ftrlRows256(rows **float32, grads **float32, n int, dim int, params *float32)
 
-// pickColumns256 copies what vectors choose of rows of src to those of dst, and writes up to seven values beyond.
+// pickColumns256 copies the selected columns of each row of src to dst. It may write up to seven values past a row's end.
 //
 //go:noescape
 func pickColumns256(dst *float32, src *float32, vectors *int32, n int, rows int, dstStride int, srcStride int)
 
-// spreadColumns256 adds rows of src to what vectors choose of those of dst, and reads up to seven values beyond.
+// spreadColumns256 adds each row of src to the selected columns of dst. It may read up to seven values past a row's end.
 //
 //go:noescape
 func spreadColumns256(dst *float32, src *float32, vectors *int32, n int, rows int, dstStride int, srcStride int)
 
-// normals256 writes 8·blocks numbers of Normals; terms are normalTerms.
+// normals256 implements Level.Normals for 8·blocks values. terms points to normalTerms.
 //
 //go:noescape
 func normals256(dst *float32, bits *uint64, terms *float64, blocks int, scale float32)
 
-// normals512 writes 16·blocks numbers of Normals; terms are normalTerms.
+// normals512 implements Level.Normals for 16·blocks values. terms points to normalTerms.
 //
 //go:noescape
 func normals512(dst *float32, bits *uint64, terms *float64, blocks int, scale float32)
 
-// sha256x8 adds blocks of 64 bytes of each of eight messages to their states: word by word, each of eight lanes.
-// constants are SHA-256's 64, swap the 32 indices that reverse the bytes of each word.
+// sha256x8 updates the SHA-256 states of eight messages in parallel, with the given number of 64-byte blocks of each.
+// state holds eight words, each with one lane per message. constants points to the 64 round constants.
+// swap points to the 32 shuffle indexes that reverse the bytes of each word.
 //
 //go:noescape
 func sha256x8(state *uint32, messages **byte, blocks int, constants *uint32, swap *byte)

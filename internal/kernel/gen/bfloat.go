@@ -97,8 +97,8 @@ func outFlag() (string, error) {
 func pairRows512() {
 	TEXT("pairRows512", NOSPLIT, "func(dst, src *float32, pairs, dstStride, srcStride int, mask0, mask1 uint32)")
 	Pragma("noescape")
-	Doc("pairRows512 writes a row of pairs of bfloat16 for each two rows of up to 32 values; strides in bytes, of dst's rows and of one of src's.",
-		"Where mask1 is 0, only 16 columns are written.")
+	Doc("pairRows512 rounds rows of up to 32 values to bfloat16, and interleaves each two rows of src into one row of dst.",
+		"Both strides are the distance between consecutive rows, in bytes. If mask1 is 0, only 16 columns are written.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("pairs"), GP64())
@@ -153,7 +153,7 @@ func zipped() Mem {
 func halve512() {
 	TEXT("halve512", NOSPLIT, "func(dst, src *float32, n int)")
 	Pragma("noescape")
-	Doc("halve512 rounds n values to bfloat16 and writes them one after the other, zeros to the next multiple of 2.")
+	Doc("halve512 rounds n values to bfloat16 and stores them contiguously. If n is odd, it appends one zero.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("n"), GP64())
@@ -233,7 +233,7 @@ func rounding() func(x VecVirtual) {
 func swapHalves256() {
 	TEXT("swapHalves256", NOSPLIT, "func(dst, src *float32, blocks int)")
 	Pragma("noescape")
-	Doc("swapHalves256 rounds 8·blocks values to bfloat16 and exchanges each two.")
+	Doc("swapHalves256 rounds 8·blocks values to bfloat16 and swaps the two values of each adjacent pair.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("blocks"), GP64())
@@ -256,7 +256,8 @@ func swapHalves256() {
 func swapRows256() {
 	TEXT("swapRows256", NOSPLIT, "func(dst, src *float32, pairs, dstStride, srcStride int)")
 	Pragma("noescape")
-	Doc("swapRows256 rounds 8 values of each of 2·pairs rows to bfloat16 and exchanges each two rows; strides in bytes. It writes rows in their order.")
+	Doc("swapRows256 rounds 8 values in each of 2·pairs rows to bfloat16, and swaps the two rows of each adjacent pair.",
+		"It writes the rows of dst in ascending order. Strides are in bytes.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("pairs"), GP64())

@@ -45,14 +45,14 @@ func columns() {
 		VZEROUPPER()
 		RET()
 	}
-	eachVector("pickColumns256", "pickColumns256 copies what vectors choose of rows of src to those of dst, and writes up to seven values beyond.",
+	eachVector("pickColumns256", "pickColumns256 copies the selected columns of each row of src to dst. It may write up to seven values past a row's end.",
 		func(dst, src, chosen GPVirtual, v Mem) {
 			which, values := YMM(), YMM()
 			VMOVDQU(v.Offset(eightPick), which)
 			VPERMPS(Mem{Base: src}, which, values)
 			VMOVUPS(values, Mem{Base: dst, Index: chosen, Scale: 1})
 		}, func(_, src GPVirtual) { ADDQ(Imm(32), src) })
-	eachVector("spreadColumns256", "spreadColumns256 adds rows of src to what vectors choose of those of dst, and reads up to seven values beyond.",
+	eachVector("spreadColumns256", "spreadColumns256 adds each row of src to the selected columns of dst. It may read up to seven values past a row's end.",
 		func(dst, src, chosen GPVirtual, v Mem) {
 			which, values, nothing := YMM(), YMM(), YMM()
 			VMOVDQU(v.Offset(eightSpread), which)

@@ -50,11 +50,11 @@ func gemm512(mr, nv int, half bool) {
 	name, of := fmt.Sprintf("gemm512x%dx%d", mr, nv), ""
 	madd := func(x, y, acc VecVirtual) { VFMADD231PS(x, y, acc) }
 	if half {
-		name, of, madd = name+"h", " of pairs of bfloat16", dotPairs
+		name, of, madd = name+"h", " Each element of A and B is a pair of bfloat16 values.", dotPairs
 	}
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32)")
 	Pragma("noescape")
-	Doc(fmt.Sprintf("%s adds the product of %d rows of A and B's next %d columns%s to C.", name, mr, 16*nv, of))
+	Doc(fmt.Sprintf("%s adds the matrix product A·B to a %d×%d tile of C.%s", name, mr, 16*nv, of))
 	c := Load(Param("c"), GP64())
 	a := Load(Param("a"), GP64())
 	b := Load(Param("b"), GP64())
@@ -156,7 +156,7 @@ func gemm256(mr, nv int, masked bool) {
 	name := fmt.Sprintf("gemm256x%dx%d%s", mr, nv, suffix)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, k, ldc, ras, cas, ldb int, mask *int32)")
 	Pragma("noescape")
-	Doc(fmt.Sprintf("%s adds the product of %d rows of A and B's next %d columns to C.", name, mr, 8*nv))
+	Doc(fmt.Sprintf("%s adds the matrix product A·B to a %d×%d tile of C.", name, mr, 8*nv))
 	c := Load(Param("c"), GP64())
 	a := Load(Param("a"), GP64())
 	b := Load(Param("b"), GP64())
@@ -231,7 +231,8 @@ func gemm256(mr, nv int, masked bool) {
 func pack512() {
 	TEXT("pack512", NOSPLIT, "func(dst, src *float32, rows, dstStride, srcStride int, mask0, mask1 uint32)")
 	Pragma("noescape")
-	Doc("pack512 copies rows of up to 32 values, as the masks say, and writes both masks' lanes.")
+	Doc("pack512 copies rows of up to 32 values from src to dst. The masks select the columns, and the others become zero.",
+		"If mask1 is 0, only 16 columns are written. Strides are in bytes.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("rows"), GP64())
@@ -272,7 +273,7 @@ func pack512() {
 func pack256() {
 	TEXT("pack256", NOSPLIT, "func(dst, src *float32, rows, dstStride, srcStride int)")
 	Pragma("noescape")
-	Doc("pack256 copies rows of 8 values; strides in bytes.")
+	Doc("pack256 copies rows of 8 values from src to dst. Strides are in bytes.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("rows"), GP64())
@@ -294,7 +295,7 @@ func pack256() {
 func transpose8() {
 	TEXT("transpose8", NOSPLIT, "func(dst, src *float32, blocks, dstStride, srcStride int)")
 	Pragma("noescape")
-	Doc("transpose8 writes dst[l][i] = src[i][l] for 8 rows i and 8·blocks columns l; strides in bytes.")
+	Doc("transpose8 writes dst[l][i] = src[i][l] for 8 rows i and 8·blocks columns l. Strides are in bytes.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("blocks"), GP64())
@@ -343,7 +344,8 @@ func turn8x4(in rows, l int) (columns [4]VecVirtual) {
 func turnedDot256() {
 	TEXT("turnedDot256", NOSPLIT, "func(c, a, b *float32, blocks, ldb int)")
 	Pragma("noescape")
-	Doc("turnedDot256 adds Σₗ a[l]·b[j][l] to c[j] for 16 rows j of b and 8·blocks values l; ldb in bytes.")
+	Doc("turnedDot256 adds the dot product of a and row j of b to c[j], for 16 rows of 8·blocks values each.",
+		"ldb is the row stride of b, in bytes.")
 	c := Load(Param("c"), GP64())
 	a := Load(Param("a"), GP64())
 	b := Load(Param("b"), GP64())
@@ -387,7 +389,8 @@ func turnedDot(blocks int) {
 	name := fmt.Sprintf("turnedDot512x%d", 16*blocks)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, blocks, ldb int)")
 	Pragma("noescape")
-	Doc(fmt.Sprintf("%s adds Σₗ a[l]·b[j][l] to c[j] for %d rows j of b and 16·blocks values l; ldb in bytes.", name, 16*blocks))
+	Doc(fmt.Sprintf("%s adds the dot product of a and row j of b to c[j], for %d rows of 16·blocks values each.", name, 16*blocks),
+		"ldb is the row stride of b, in bytes.")
 	c := Load(Param("c"), GP64())
 	a := Load(Param("a"), GP64())
 	b := Load(Param("b"), GP64())

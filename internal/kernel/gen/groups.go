@@ -20,8 +20,9 @@ func sumGroups(bytes int) {
 	}
 	TEXT(name, NOSPLIT, "func(dst, src *float32, rows *int32, n, dim int, mask "+maskType+")")
 	Pragma("noescape")
-	Doc(name+" writes the sums of groups of rows of src to dst, one after the other. In rows the last row r of a group is ^r.",
-		"Rows have dim values; mask is of the columns beyond the last whole vector.")
+	Doc(name+" sums groups of rows of src, and writes the sums to consecutive rows of dst.",
+		"rows lists the row indexes group by group. The last index r of each group is stored as ^r.",
+		"Each row has dim values. mask selects the columns after the last full vector.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	left := Load(Param("dim"), GP64())
@@ -140,8 +141,9 @@ func addShared(bytes int) {
 	}
 	TEXT(name, NOSPLIT, "func(dst *float32, from **float32, of **int32, matrices, n, ldc, dim int, mask "+maskType+")")
 	Pragma("noescape")
-	Doc(name+" adds to each of n rows of dst, ldc bytes apart, a row of each matrix in turn, which of tells for all of them.",
-		"Rows have dim values; mask is of the columns beyond the last whole vector.")
+	Doc(name+" adds one row of each matrix to each of the n rows of dst, which are ldc bytes apart.",
+		"Row i of dst gets row of[k][i] of the matrix from[k], in ascending order of k.",
+		"Each row has dim values. mask selects the columns after the last full vector.")
 	dst := Load(Param("dst"), GP64())
 	ldc := Load(Param("ldc"), GP64())
 	left := Load(Param("dim"), GP64())

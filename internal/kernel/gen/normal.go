@@ -28,7 +28,7 @@ func normals(wide bool) {
 	}
 	TEXT(name, NOSPLIT, "func(dst *float32, bits *uint64, terms *float64, blocks int, scale float32)")
 	Pragma("noescape")
-	Doc(fmt.Sprintf("%s writes %d·blocks numbers of Normals; terms are normalTerms.", name, count))
+	Doc(fmt.Sprintf("%s implements Level.Normals for %d·blocks values. terms points to normalTerms.", name, count))
 	dst := Load(Param("dst"), GP64())
 	bits := Load(Param("bits"), GP64())
 	terms := Load(Param("terms"), GP64())

@@ -9,7 +9,7 @@ import (
 func prefetches() {
 	TEXT("prefetchLines", NOSPLIT, "func(at **byte, n, lines int)")
 	Pragma("noescape")
-	Doc("prefetchLines asks for lines cache lines from each of n addresses on.")
+	Doc("prefetchLines prefetches the given number of consecutive cache lines at each of n addresses.")
 	at := Load(Param("at"), GP64())
 	n := Load(Param("n"), GP64())
 	lines := Load(Param("lines"), GP64())

@@ -30,7 +30,7 @@ func each(n reg.GPVirtual, body func(i reg.GPVirtual)) {
 func probeLines() {
 	TEXT("probeLinesSSE", NOSPLIT, "func(lines **byte, dir *byte, mask int, hashes *uint64, n int)")
 	Pragma("noescape")
-	Doc("probeLinesSSE is ProbeLines.")
+	Doc("probeLinesSSE is the SSE implementation of ProbeLines.")
 	lines, dir, mask := Load(Param("lines"), GP64()), Load(Param("dir"), GP64()), Load(Param("mask"), GP64())
 	hashes, n := Load(Param("hashes"), GP64()), Load(Param("n"), GP64()).(reg.GPVirtual)
 	hash, at, many := GP64(), GP64(), GP64()
@@ -54,7 +54,7 @@ func probeLines() {
 func probeRows() {
 	TEXT("probeRowsSSE", NOSPLIT, "func(rows *int32, lines **byte, hashes *uint64, n int)")
 	Pragma("noescape")
-	Doc("probeRowsSSE is ProbeRows.")
+	Doc("probeRowsSSE is the SSE implementation of ProbeRows.")
 	rows, lines := Load(Param("rows"), GP64()), Load(Param("lines"), GP64())
 	hashes, n := Load(Param("hashes"), GP64()), Load(Param("n"), GP64()).(reg.GPVirtual)
 	every, line, tag, found := GP64(), GP64(), GP64(), GP64()
@@ -85,7 +85,7 @@ func probeRows() {
 func probeCells() {
 	TEXT("probeCellsSSE", NOSPLIT, "func(cells **float32, chunks **byte, shift int, stride int, rows *int32, n int, size int)")
 	Pragma("noescape")
-	Doc("probeCellsSSE is ProbeCells.")
+	Doc("probeCellsSSE is the SSE implementation of ProbeCells.")
 	cells, chunks := Load(Param("cells"), GP64()), Load(Param("chunks"), GP64())
 	stride, rows := Load(Param("stride"), GP64()), Load(Param("rows"), GP64())
 	n, size := Load(Param("n"), GP64()).(reg.GPVirtual), Load(Param("size"), GP64())
@@ -122,7 +122,7 @@ func probeCells() {
 func probeWeights() {
 	TEXT("probeWeightsSSE", NOSPLIT, "func(dst *float32, dim int, cells **float32, ids *uint64, n int) int")
 	Pragma("noescape")
-	Doc("probeWeightsSSE is ProbeWeights.")
+	Doc("probeWeightsSSE is the SSE implementation of ProbeWeights.")
 	dst, dim := Load(Param("dst"), GP64()), Load(Param("dim"), GP64())
 	cells, ids := Load(Param("cells"), GP64()), Load(Param("ids"), GP64())
 	n := Load(Param("n"), GP64()).(reg.GPVirtual)
@@ -172,7 +172,7 @@ func probeWeights() {
 func probeMarked() {
 	TEXT("probeMarkedSSE", NOSPLIT, "func(cells **float32, ids *uint64, rows *int32, marks *uint64, words int, n int) int")
 	Pragma("noescape")
-	Doc("probeMarkedSSE is ProbeMarked.")
+	Doc("probeMarkedSSE is the SSE implementation of ProbeMarked.")
 	cells, ids := Load(Param("cells"), GP64()), Load(Param("ids"), GP64())
 	rows, marks, n := Load(Param("rows"), GP64()), Load(Param("marks"), GP64()), Load(Param("n"), GP64())
 	words := Load(Param("words"), GP64())

@@ -21,7 +21,7 @@ type rowsOp struct {
 
 var rowsOps = []rowsOp{
 	{
-		name: "gatherRows", doc: "writes 0 + x·row for each row.", ranks: []string{"dst"}, rows: []string{"rows"},
+		name: "gatherRows", doc: "writes each indexed row, scaled by its value in x, to the next row of dst. It computes 0 + x·row.", ranks: []string{"dst"}, rows: []string{"rows"},
 		body: func(w width, x, _ VecVirtual, _ map[string]VecVirtual, at func(string) vec) {
 			t := zero(w)[0]
 			w.fma(at("rows").load(), x, t)
@@ -29,7 +29,7 @@ var rowsOps = []rowsOp{
 		},
 	},
 	{
-		name: "sumFactors", doc: "adds t = x·row to sum and t² to squares, for each row.", sums: []string{"sum", "squares"}, rows: []string{"rows"},
+		name: "sumFactors", doc: "computes t = x·row for each indexed row, and adds t to sum and t² to squares.", sums: []string{"sum", "squares"}, rows: []string{"rows"},
 		body: func(w width, x, _ VecVirtual, sum map[string]VecVirtual, at func(string) vec) {
 			t := at("rows").load()
 			w.mul(t, x, t)
@@ -38,7 +38,7 @@ var rowsOps = []rowsOp{
 		},
 	},
 	{
-		name: "gatherFactors", doc: "is gatherRows and sumFactors.", ranks: []string{"dst"}, sums: []string{"sum", "squares"}, rows: []string{"rows"},
+		name: "gatherFactors", doc: "writes t = x·row to dst for each indexed row, and adds t to sum and t² to squares.", ranks: []string{"dst"}, sums: []string{"sum", "squares"}, rows: []string{"rows"},
 		body: func(w width, x, _ VecVirtual, sum map[string]VecVirtual, at func(string) vec) {
 			t := zero(w)[0]
 			w.fma(at("rows").load(), x, t)
@@ -48,7 +48,7 @@ var rowsOps = []rowsOp{
 		},
 	},
 	{
-		name: "scatterRows", doc: "adds x·d to each row of grads.", rows: []string{"grads"}, ranks: []string{"d"}, ranksStride: true,
+		name: "scatterRows", doc: "adds x[j] times row j of d to row index[j] of grads, for each j.", rows: []string{"grads"}, ranks: []string{"d"}, ranksStride: true,
 		body: func(w width, x, _ VecVirtual, _ map[string]VecVirtual, at func(string) vec) {
 			g := at("grads").load()
 			w.fma(at("d").load(), x, g)
@@ -56,7 +56,7 @@ var rowsOps = []rowsOp{
 		},
 	},
 	{
-		name: "scatterFactors", doc: "adds scale·x·(sum − x·row) to each row of grads.", rows: []string{"grads", "rows"}, sums: []string{"sum"}, scale: true,
+		name: "scatterFactors", doc: "adds scale·x·(sum − x·row) to each indexed row of grads.", rows: []string{"grads", "rows"}, sums: []string{"sum"}, scale: true,
 		body: func(w width, x, scale VecVirtual, sum map[string]VecVirtual, at func(string) vec) {
 			g := at("grads").load()
 			factors(w, x, scale, sum["sum"], at("rows").load(), g)
@@ -64,7 +64,7 @@ var rowsOps = []rowsOp{
 		},
 	},
 	{
-		name: "scatterBoth", doc: "is scatterFactors, then scatterRows, of each row.", rows: []string{"grads", "rows"}, sums: []string{"sum"}, ranks: []string{"d"}, ranksStride: true, scale: true,
+		name: "scatterBoth", doc: "adds scale·x·(sum − x·row) and then x·d to each indexed row of grads.", rows: []string{"grads", "rows"}, sums: []string{"sum"}, ranks: []string{"d"}, ranksStride: true, scale: true,
 		body: func(w width, x, scale VecVirtual, sum map[string]VecVirtual, at func(string) vec) {
 			g := at("grads").load()
 			factors(w, x, scale, sum["sum"], at("rows").load(), g)
@@ -115,7 +115,7 @@ func (op rowsOp) emit(bytes int) {
 	}
 	TEXT(name, NOSPLIT, signature+", mask "+maskType+")")
 	Pragma("noescape")
-	Doc(name+" "+op.doc, "Strides in bytes; mask is of the columns beyond the last whole vector.")
+	Doc(name+" "+op.doc, "Strides are in bytes. mask selects the columns after the last full vector.")
 	w := width{bytes: bytes}
 	ptr := map[string]Register{}
 	for _, p := range op.order() {
@@ -241,7 +241,7 @@ func dotRows(bytes int) {
 	}
 	TEXT(name, NOSPLIT, "func(dst, q, rows *float32, index *int32, n, stride, dim int, mask "+maskType+")")
 	Pragma("noescape")
-	Doc(name+" adds the dot product of each row with q to dst.", "The stride is in bytes; mask is of the columns beyond the last whole vector.")
+	Doc(name+" adds the dot product of q and row index[j] to dst[j], for each j.", "The stride is in bytes. mask selects the columns after the last full vector.")
 	param := func(name string) Register { return Load(Param(name), GP64()) }
 	dst, q, rows, index, n, stride, whole := param("dst"), param("q"), param("rows"), param("index"), param("n"), param("stride"), param("dim")
 	rest := GP64()

@@ -11,8 +11,9 @@ import (
 func sha256x8() {
 	TEXT("sha256x8", NOSPLIT, "func(state *uint32, messages **byte, blocks int, constants *uint32, swap *byte)")
 	Pragma("noescape")
-	Doc("sha256x8 adds blocks of 64 bytes of each of eight messages to their states: word by word, each of eight lanes.",
-		"constants are SHA-256's 64, swap the 32 indices that reverse the bytes of each word.")
+	Doc("sha256x8 updates the SHA-256 states of eight messages in parallel, with the given number of 64-byte blocks of each.",
+		"state holds eight words, each with one lane per message. constants points to the 64 round constants.",
+		"swap points to the 32 shuffle indexes that reverse the bytes of each word.")
 	state := Load(Param("state"), GP64())
 	messages := Load(Param("messages"), GP64())
 	blocks := Load(Param("blocks"), GP64())

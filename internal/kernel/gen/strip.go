@@ -21,8 +21,9 @@ func strip(bytes int) {
 	panel := nv * bytes // size of one row of a panel of B, in bytes
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, m, k, ras, ldc, panels, step int, start *float32)")
 	Pragma("noescape")
-	Doc(fmt.Sprintf("%s computes m ≥ %d rows of C, ldc bytes apart, %d columns for each of the panels of B, which are step bytes apart:", name, mr, panel/4),
-		"the values of start plus the product of rows of A, ras bytes apart, and B's panels.")
+	Doc(fmt.Sprintf("%s sets each of m rows of C to the vector start plus that row of A·B. m must be at least %d.", name, mr),
+		fmt.Sprintf("B is packed in panels of %d columns, which are step bytes apart.", panel/4),
+		"ras and ldc are the row strides of A and C, in bytes.")
 	b := Load(Param("b"), GP64())
 	column := GP64() // column offset in bytes
 	XORQ(column, column)

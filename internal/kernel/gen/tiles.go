@@ -17,7 +17,7 @@ var operands256 = []operands{
 	packedTile("tiles256", tileRows),
 	rowsInPlace("rows256"),
 	{
-		name: "columns256", doc: "columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart", strides: []string{"cas", "ldb"}, ldb: true,
+		name: "columns256", doc: "A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.", strides: []string{"cas", "ldb"}, ldb: true,
 		a: func(a Register, _ int) factor {
 			r := newNextRows(a, Load(Param("cas"), GP64()))
 			return factor{
@@ -61,9 +61,11 @@ func tiles256(mr int, of operands) {
 	name := fmt.Sprintf("%sx%d", of.name, mr)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, k, "+of.parameters()+"ldc, panels, step int, mask *int32, start, y *float32, relu int)")
 	Pragma("noescape")
-	Doc(fmt.Sprintf("%s computes %d rows of C, 16 columns for each of the panels of B, which are step bytes apart:", name, mr),
-		"from those of C, or where start is not nil from its values, plus the product of "+of.doc+";",
-		"with relu not 0, max(0, that), and where y is not nil, 0 where y ≤ 0. mask is of the last panel's columns, nil for all.")
+	Doc(fmt.Sprintf("%s adds A·B to a row of %d×16 tiles of C, one tile per panel of B. Panels are step bytes apart.", name, mr),
+		of.doc,
+		"If start is not nil, it replaces the initial values of each row of C.",
+		"If relu is not 0, negative results become 0. If y is not nil, results become 0 where y ≤ 0.",
+		"mask selects the columns of the last panel; nil selects all.")
 	c := Load(Param("c"), GP64())
 	b := Load(Param("b"), GP64())
 	ldc := Load(Param("ldc"), GP64())
@@ -244,8 +246,8 @@ func products256(acc []VecVirtual, mr int, a factor, b vectors, k Register) {
 func interleave256() {
 	TEXT("interleave256", NOSPLIT, "func(dst, src *float32, blocks, stride, rows int)")
 	Pragma("noescape")
-	Doc("interleave256 packs 8·blocks values of each of up to 6 rows of src, stride bytes apart, to a tile.",
-		"Rows that are not there are the last one again.")
+	Doc("interleave256 packs up to 6 rows of src into a tile. The rows have 8·blocks values and are stride bytes apart.",
+		"If there are fewer than 6 rows, the last row is repeated.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	n := Load(Param("blocks"), GP64())

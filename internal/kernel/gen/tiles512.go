@@ -23,7 +23,7 @@ var operands512 = []operands{
 	packedTile("tiles512", tileRows512),
 	rowsInPlace("rows512"),
 	{
-		name: "columns512", doc: "columns of A, whose rows are cas bytes apart, and B, whose rows are ldb bytes apart", strides: []string{"cas", "ldb"}, ldb: true,
+		name: "columns512", doc: "A is stored transposed, with a stride of cas bytes. B is not packed, and its rows are ldb bytes apart.", strides: []string{"cas", "ldb"}, ldb: true,
 		a: func(a Register, _ int) factor {
 			stride := Load(Param("cas"), GP64())
 			return factor{
@@ -38,7 +38,7 @@ var operands512 = []operands{
 // packedTile returns the layout of a packed tile of A, with the given number of values for each l.
 func packedTile(name string, values int) operands {
 	return operands{
-		name: name, doc: "a packed tile of A and B's panels",
+		name: name, doc: "Both A and B are packed.",
 		a: func(a Register, _ int) factor {
 			return factor{
 				at:      func(l, i int) Mem { return Mem{Base: a, Disp: 4 * (values*l + i)} },
@@ -51,7 +51,7 @@ func packedTile(name string, values int) operands {
 // rowsInPlace returns the layout of unpacked rows of A.
 func rowsInPlace(name string) operands {
 	return operands{
-		name: name, doc: "rows of A, ras bytes apart, and B's panels", strides: []string{"ras"},
+		name: name, doc: "B is packed. A is not packed, and its rows are ras bytes apart.", strides: []string{"ras"},
 		a: func(a Register, mr int) factor {
 			r := newRows(a, Load(Param("ras"), GP64()), mr)
 			return factor{
@@ -94,10 +94,11 @@ func tiles512(mr int, of operands) {
 	name := fmt.Sprintf("%sx%d", of.name, mr)
 	TEXT(name, NOSPLIT, "func(c, a, b *float32, k, "+of.parameters()+"ldc, panels, step int, start, y *float32, mask, how uint32)")
 	Pragma("noescape")
-	Doc(fmt.Sprintf("%s computes %d rows of C, 32 columns for each of the panels of B, which are step bytes apart:", name, mr),
-		"from those of C, or where start is not nil from its values, plus the product of "+of.doc+";",
-		"with bit 0 of how, max(0, that), and where y is not nil, 0 where y ≤ 0. With bit 16 of how, denormal values are zeros.",
-		"mask is of the last panel's columns.")
+	Doc(fmt.Sprintf("%s adds A·B to a row of %d×32 tiles of C, one tile per panel of B. Panels are step bytes apart.", name, mr),
+		of.doc,
+		"If start is not nil, it replaces the initial values of each row of C.",
+		"If bit 0 of how is set, negative results become 0. If y is not nil, results become 0 where y ≤ 0.",
+		"If bit 16 of how is set, denormal values are treated as 0. mask selects the columns of the last panel.")
 	restore := flushing(name)
 	c := Load(Param("c"), GP64())
 	b := Load(Param("b"), GP64())
@@ -296,8 +297,8 @@ func products512(acc []VecVirtual, nv, mr int, a factor, b vectors, k Register, 
 func interleave512() {
 	TEXT("interleave512", NOSPLIT, "func(dst, src *float32, k, stride, rows int)")
 	Pragma("noescape")
-	Doc("interleave512 packs k values of each of up to 12 rows of src, stride bytes apart, to a tile.",
-		"Rows that are not there are the last one again. The tile has room for a multiple of 16 steps.")
+	Doc("interleave512 packs up to 12 rows of src into a tile. The rows have k values and are stride bytes apart.",
+		"If there are fewer than 12 rows, the last row is repeated. dst must be sized for k rounded up to a multiple of 16.")
 	dst := Load(Param("dst"), GP64())
 	src := Load(Param("src"), GP64())
 	k := Load(Param("k"), GP64())

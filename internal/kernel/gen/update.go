@@ -13,6 +13,7 @@ import (
 // limits.
 type update struct {
 	name, doc string
+	optimizer string   // name of the Go type that the loop implements, for doc comments
 	ptrs      []string // names of the state pointers, in addition to w and grad
 	body      func(u arithmetic)
 }
@@ -146,14 +147,14 @@ func (u arithmetic) step(w, q VecVirtual) {
 
 var updates = []update{
 	{
-		name: "sgd", doc: "is optim.SGD: eta, L2.",
+		name: "sgd", optimizer: "optim.SGD", doc: "params starts with the learning rate and L2.",
 		body: func(u arithmetic) {
 			w := u.load("w")
 			u.step(w, u.gradient(w))
 		},
 	},
 	{
-		name: "momentum", doc: "is optim.Momentum: eta, L2, Momentum.", ptrs: []string{"v"},
+		name: "momentum", optimizer: "optim.Momentum", doc: "params starts with the learning rate, L2 and Momentum.", ptrs: []string{"v"},
 		body: func(u arithmetic) {
 			w := u.load("w")
 			d := u.gradient(w)
@@ -163,7 +164,7 @@ var updates = []update{
 		},
 	},
 	{
-		name: "adagrad", doc: "is optim.Adagrad: eta, L2, Epsilon.", ptrs: []string{"n"},
+		name: "adagrad", optimizer: "optim.Adagrad", doc: "params starts with the learning rate, L2 and Epsilon.", ptrs: []string{"n"},
 		body: func(u arithmetic) {
 			w := u.load("w")
 			d := u.gradient(w)
@@ -173,7 +174,7 @@ var updates = []update{
 		},
 	},
 	{
-		name: "rmsprop", doc: "is optim.RMSProp: eta, L2, Epsilon, Rho, 1-Rho.", ptrs: []string{"n"},
+		name: "rmsprop", optimizer: "optim.RMSProp", doc: "params starts with the learning rate, L2, Epsilon, Rho and 1-Rho.", ptrs: []string{"n"},
 		body: func(u arithmetic) {
 			w := u.load("w")
 			d := u.gradient(w)
@@ -183,7 +184,7 @@ var updates = []update{
 		},
 	},
 	{
-		name: "adam", doc: "is optim.Adam: eta, L2, Epsilon, Beta1, 1-Beta1, Beta2, 1-Beta2, and what corrects m and v.", ptrs: []string{"m", "v"},
+		name: "adam", optimizer: "optim.Adam", doc: "params starts with the learning rate, L2, Epsilon, Beta1, 1-Beta1, Beta2, 1-Beta2, and the bias corrections of m and v.", ptrs: []string{"m", "v"},
 		body: func(u arithmetic) {
 			w := u.load("w")
 			d := u.gradient(w)
@@ -196,7 +197,7 @@ var updates = []update{
 		},
 	},
 	{
-		name: "ftrl", doc: "is optim.FTRL: the scale, Alpha, Beta, L1, L2, -L1.", ptrs: []string{"z", "n"},
+		name: "ftrl", optimizer: "optim.FTRL", doc: "params starts with the gradient scale, Alpha, Beta, L1, L2 and -L1.", ptrs: []string{"z", "n"},
 		body: func(u arithmetic) {
 			w, z, n, g := u.load("w"), u.load("z"), u.load("n"), u.load("grad")
 			ni := u.clip(u.add(n, u.mul(g, g)))
@@ -224,7 +225,7 @@ func (op update) emit(bytes int) {
 	ptrs := append([]string{"w"}, append(append([]string{}, op.ptrs...), "grad")...)
 	TEXT(name, NOSPLIT, "func("+strings.Join(ptrs, ", ")+", params *float32, count int)")
 	Pragma("noescape")
-	Doc(name + " " + op.doc)
+	Doc(name+" applies one step of "+op.optimizer+" to count weights.", op.doc)
 	u := arithmetic{w: width{bytes: bytes}, ptr: map[string]Register{}}
 	for _, p := range ptrs {
 		u.ptr[p] = Load(Param(p), GP64())
@@ -269,7 +270,7 @@ func (op update) emitRows(bytes int) {
 	}
 	TEXT(name, NOSPLIT, "func(rows, grads **float32, n, dim int, params *float32)")
 	Pragma("noescape")
-	Doc(name + " is " + op.name + " of each of n rows, which has dim weights and then their state.")
+	Doc(name+" applies one step of "+op.optimizer+" to n rows. Each row holds dim weights, followed by their state.", op.doc)
 	rows, grads := Load(Param("rows"), GP64()), Load(Param("grads"), GP64())
 	n, dim := Load(Param("n"), GP64()), Load(Param("dim"), GP64())
 	u := arithmetic{w: width{bytes: bytes}, ptr: map[string]Register{"w": GP64(), "grad": GP64()}}

@@ -102,7 +102,7 @@ var vectorOps = []vectorOp{
 		},
 	},
 	{
-		name: "axpySquares", signature: "func(sum, squares *float32, alpha float32, x *float32, n int)", doc: "adds t = alpha·x to sum and t² to squares.",
+		name: "axpySquares", signature: "func(sum, squares *float32, alpha float32, x *float32, n int)", doc: "computes t = alpha·x, and adds t to sum and t² to squares.",
 		ptrs: []string{"sum", "squares", "x"}, scalars: []string{"alpha"},
 		body: func(w width, v map[string]vec, s map[string]VecVirtual, _ []VecVirtual) {
 			t, sum, sq := v["x"].load(), v["sum"].load(), v["squares"].load()
@@ -146,7 +146,7 @@ var vectorOps = []vectorOp{
 		},
 	},
 	{
-		name: "relu", signature: "func(dst, x *float32, n int)", doc: "writes max(0, x), NaN for NaN.",
+		name: "relu", signature: "func(dst, x *float32, n int)", doc: "writes max(0, x) to dst. NaN values stay NaN.",
 		ptrs: []string{"dst", "x"}, consts: zero,
 		body: func(w width, v map[string]vec, _ map[string]VecVirtual, c []VecVirtual) {
 			x := v["x"].load()
@@ -160,7 +160,7 @@ var vectorOps = []vectorOp{
 		},
 	},
 	{
-		name: "reluGrad", signature: "func(grad, y *float32, n int)", doc: "writes 0 where y ≤ 0.",
+		name: "reluGrad", signature: "func(grad, y *float32, n int)", doc: "sets grad[i] to 0 wherever y[i] ≤ 0.",
 		ptrs: []string{"grad", "y"}, consts: zero,
 		body: func(w width, v map[string]vec, _ map[string]VecVirtual, c []VecVirtual) {
 			g, y := v["grad"].load(), v["y"].load()
@@ -291,12 +291,12 @@ func tailMask(n Register) Register {
 // dot emits the function dot, dots or squares. It accumulates products in four vectors, combines them as (0+1)+(2+3),
 // and then repeatedly adds the upper half to the lower. dots and squares do this for each row of a matrix.
 func dot(bytes int, name string) {
-	doc, signature := " returns the sum of a·b.", "func(a, b *float32, n int) float32"
+	doc, signature := " returns the dot product of a and b.", "func(a, b *float32, n int) float32"
 	switch name {
 	case "dots":
-		doc, signature = " adds the dot product of each of m contiguous rows of a with b to c.", "func(c, a, b *float32, m, n int)"
+		doc, signature = " adds the dot product of b and row i of a to c[i], for m contiguous rows.", "func(c, a, b *float32, m, n int)"
 	case "squares":
-		doc, signature = " adds the dot product of each of m contiguous rows of a with itself to c.", "func(c, a *float32, m, n int)"
+		doc, signature = " adds the sum of the squares of row i of a to c[i], for m contiguous rows.", "func(c, a *float32, m, n int)"
 	}
 	rows, other := name != "dot", name != "squares"
 	if bytes == 64 {
