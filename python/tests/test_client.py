@@ -85,10 +85,10 @@ def test_predict_async(client: tidemill.Client, job: tidemill.Job) -> None:
     ("rows", "text"),
     [
         ({"user": ["u1"]}, "the rows have no column 'hour'"),
-        ({"user": [1], "hour": [1]}, "column 'user' has values of type int64, and the model wants text"),
-        ({"user": ["u1"], "hour": ["x"]}, "column 'hour' has values of type string, and the model wants a number"),
+        ({"user": [1], "hour": [1]}, "column 'user' has values of type int64, but the model expects text"),
+        ({"user": ["u1"], "hour": ["x"]}, "column 'hour' has values of type string, but the model expects a number"),
         ({"user": ["u1"], "hour": [0.5]}, "hour.*row 0.*whole number"),
-        (np.zeros((2, 3)), "the array has 3 columns where 2 are wanted: user, hour"),
+        (np.zeros((2, 3)), "the array has 3 columns, but 2 are expected: user, hour"),
     ],
 )
 def test_bad_rows_are_refused_with_a_reason(client: tidemill.Client, job: tidemill.Job, rows: Any, text: str) -> None:
