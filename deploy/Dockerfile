@@ -1,4 +1,4 @@
-# One static program on an image that has authorities, time zones and glibc, and no shell. The program needs no glibc; NVIDIA's driver does.
+# The static program on an image with CA certificates, time zones and glibc, but no shell. Only NVIDIA's driver needs glibc.
 #
 #   docker build -f deploy/Dockerfile -t tidemill .
 #   docker run -p 8500:8500 -p 8501:8501 -v tidemill:/data tidemill start --listen 0.0.0.0 --insecure
@@ -14,14 +14,14 @@ RUN CGO_ENABLED=0 go build -trimpath -tags cloud,disable_grpc_modules -ldflags "
 
 FROM gcr.io/distroless/base-debian12:nonroot
 COPY --from=build /out/tidemill /usr/local/bin/tidemill
-# A volume that is made for this folder belongs to the image's user as the folder does.
+# A volume mounted at /data inherits this folder's owner, which is the image's user.
 COPY --from=build --chown=65532:65532 /out/data /data
 ENV TIDEMILL_DATA_DIR=/data NVIDIA_DRIVER_CAPABILITIES=compute,utility
-# GKE mounts NVIDIA's driver in /usr/local/nvidia. The container toolkit mounts it where the host has it: in /usr/lib64 for the Red Hat
-# family, and for Debian's in a folder that the loader always searches.
+# GKE mounts NVIDIA's driver in /usr/local/nvidia. The container toolkit uses the host's path: /usr/lib64 on Red Hat systems,
+# and on Debian systems a folder that the loader always searches.
 ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64:/usr/local/nvidia/lib:/usr/lib64
 VOLUME /data
-# gRPC, HTTP, gossip, RPC, stream
+# Ports for gRPC, HTTP, gossip, RPC and the stream.
 EXPOSE 8500 8501 7946/tcp 7946/udp 7947 4222
 ENTRYPOINT ["tidemill"]
 CMD ["start"]

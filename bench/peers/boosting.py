@@ -1,8 +1,8 @@
-"""The holdout loss of gradient boosting on a table, as a line of JSON.
+"""Prints the holdout loss of gradient boosting on a table, as a line of JSON.
 
-The table is a csv file as quality.py describes it. HistGradientBoosting, LightGBM and CatBoost are fitted on the
-training rows but for their last 15 %, and stop early on those. The library with the least loss there is fitted again on
-all training rows, with as many trees, and is evaluated on the remaining rows. Each library runs on one thread.
+The table is a csv file as quality.py describes it. HistGradientBoosting, LightGBM and CatBoost are fitted on the first 85 %
+of the training rows, with early stopping on the rest. The library with the lowest validation loss is fitted again on all
+training rows with the same number of trees, and is evaluated on the remaining rows. Each library runs on one thread.
 """
 
 import argparse
@@ -15,11 +15,11 @@ import numpy as np
 import pandas as pd
 from scipy import sparse
 
-VALIDATION = 0.15  # share of the training rows
-TREES = 500  # at most
-PATIENCE = 20  # trees without a gain on the validation rows
+VALIDATION = 0.15  # share of the training rows that is used for validation
+TREES = 500  # maximum number of trees
+PATIENCE = 20  # early stopping: number of trees without a gain on the validation rows
 RATE = 0.1
-DENSE_WORDS = 100  # for the libraries that take no sparse matrix
+DENSE_WORDS = 100  # number of words given to libraries that do not accept a sparse matrix
 DATE = re.compile(r"\d{1,4}[-/]\d{1,2}[-/]\d{1,4}([ T]|$)")
 
 
@@ -31,13 +31,13 @@ class Task:
         self.classes = classes
 
     def losses(self, y, p):
-        """Half the squared error or the log loss of each row, with the floor that Tidemill's probabilities get."""
+        """Returns each row's log loss, or half its squared error. Probabilities get the same floor as Tidemill's."""
         if self.regression:
             return (p - y) ** 2 / 2
         return -np.log(np.maximum(p[np.arange(len(y)), y], 1e-6))
 
     def constant(self, y, rows):
-        """The best constant for the labels y, repeated for a number of rows."""
+        """Returns the constant baseline's prediction for the labels y, repeated `rows` times."""
         if self.regression:
             return np.full(rows, y.mean())
         return np.tile(np.bincount(y, minlength=self.classes) / len(y), (rows, 1))
@@ -56,7 +56,7 @@ class Task:
 
 
 def times(column):
-    """A column as times, or None. It holds times if it has dates as text, or Unix seconds that never fall."""
+    """Parses a column as times if it holds dates as text or non-decreasing Unix seconds. Otherwise returns None."""
     given = column.dropna()
     if column.dtype.kind in "if":
         unix = len(given) and given.between(5e8, 4e9).all() and given.is_monotonic_increasing
@@ -77,7 +77,7 @@ def date_parts(name, t):
 
 
 class Inputs:
-    """The columns of a table as numbers, category codes and TF-IDF weights. Only the first `fit` rows choose the words."""
+    """A table's columns as numbers, category codes and TF-IDF weights. The vocabulary comes from the first `fit` rows."""
 
     def __init__(self, frame, y, task, ids, fit):
         numbers, codes, texts = {}, {}, []
@@ -86,7 +86,7 @@ class Inputs:
             if t is not None:
                 numbers |= date_parts(name, t)
             elif column.dtype.kind in "ifb":
-                numbers[name] = column  # also an id, whose order may mean something
+                numbers[name] = column  # ids are kept as numbers too, since their order may be informative
                 if name in ids:
                     codes[f"{name}_id"] = pd.factorize(column, use_na_sentinel=False)[0]
             else:
@@ -102,7 +102,7 @@ class Inputs:
 
 
 def tf_idf(texts, y, task, fit):
-    """The TF-IDF weights of the words of all texts, those first that tell most about the label."""
+    """Returns the TF-IDF weights of the words of all texts, with the most informative words first."""
     if not texts:
         return sparse.csr_matrix((len(y), 0))
     from sklearn.feature_extraction.text import TfidfVectorizer
@@ -114,8 +114,8 @@ def tf_idf(texts, y, task, fit):
     return words[:, np.argsort(-np.nan_to_num(scores), kind="stable")]
 
 
-# Each library is a function that fits a model on the rows `train`, and returns it as a function of rows with its number
-# of trees. It grows `trees` trees, or stops early on the rows `valid` if these are given.
+# Each library has a function that fits a model on the rows `train`. It returns a prediction function and the number of trees. It
+# grows `trees` trees, or stops early on the rows `valid` if these are given.
 
 
 def hist_gradient_boosting(inputs, y, task, train, valid, trees):
@@ -126,7 +126,7 @@ def hist_gradient_boosting(inputs, y, task, train, valid, trees):
     few, ids = inputs.codes.loc[:, ~many].to_numpy(float), inputs.codes.loc[:, many].to_numpy(float)
     if ids.size:
         encoder = TargetEncoder(target_type="continuous" if task.regression else "auto")
-        np.random.seed(0)  # of the encoder's folds
+        np.random.seed(0)  # seeds the encoder's cross-validation folds
         fitted = encoder.fit_transform(ids[train], y[train])
         ids = encoder.transform(ids)
         ids[train] = fitted
@@ -147,7 +147,7 @@ def hist_gradient_boosting(inputs, y, task, train, valid, trees):
     model.fit(x[train], y[train], X_val=x[valid], y_val=y[valid])
     trees = max(1, int(np.argmax(model.validation_score_)))
 
-    def predict(rows):  # the library keeps the trees after the best one
+    def predict(rows):  # the library keeps trees beyond the best iteration, so stop there
         stages = model.staged_predict if task.regression else model.staged_predict_proba
         return task.widen(model, next(itertools.islice(stages(x[rows]), trees - 1, None)))
 
@@ -205,7 +205,7 @@ LIBRARIES = {"HistGradientBoosting": hist_gradient_boosting, "LightGBM": light_g
 
 
 def split(y, task, rows):
-    """The first rows, parted into those to fit on and those to stop on. The latter have no class that the former lack."""
+    """Splits the first rows into training and validation rows. Validation rows of a class unseen in training are dropped."""
     train, valid = np.split(np.arange(rows), [int(rows * (1 - VALIDATION))])
     return train, valid if task.regression else valid[np.isin(y[valid], y[train])]
 
@@ -218,7 +218,7 @@ def holdout(frame, y, task, ids, first):
         try:
             predict, trees[name] = fit(inputs, y, task, train, valid, TREES)
             validation[name] = task.losses(y[valid], predict(valid)).mean()
-        except Exception as e:  # each library has its own errors for tables that it cannot take
+        except Exception as e:  # each library raises its own errors for unsupported tables
             missing[name] = f"{type(e).__name__}: {e}"
     if not validation:
         raise SystemExit(f"no library can be fitted: {missing}".replace("\n", " "))
@@ -247,7 +247,7 @@ def arguments(description):
 
 def read(a, rows=None):
     """The columns, the labels, the task and the id columns of the table that the arguments name."""
-    warnings.simplefilter("ignore")  # the last line of standard error is the message of a failure
+    warnings.simplefilter("ignore")  # the benchmark reports the last line of standard error as the failure
     task = Task(a.task, a.classes)
     frame = pd.read_csv(a.table, low_memory=False, nrows=rows)
     return frame, frame.pop("label").to_numpy(float if task.regression else int), task, a.ids.split(",")

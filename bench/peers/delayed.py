@@ -23,7 +23,7 @@ SPARSE_RATE, SPARSE_INITIAL, DENSE_RATE = 0.02, 1.0, 0.00025
 
 
 def arguments(about: str | None) -> argparse.ArgumentParser:
-    """The command line of a task. --batch is the rows of one optimizer step, and --threads is for each process."""
+    """Returns a task's argument parser. --batch is the number of rows per optimizer step, and --threads is per process."""
     p: argparse.ArgumentParser = peer.arguments(about, "deepfm")
     p.add_argument("--task", type=int, required=True, help="number of this task, from 0")
     p.add_argument("--shared", type=Path, required=True, help="empty folder that all tasks share")
@@ -40,12 +40,12 @@ def ask(**request: str) -> str:
 
 
 def proxy_port(host: str, port: int) -> int:
-    """The port, on the same host, of a new delay proxy in front of host:port."""
+    """Requests a delay proxy in front of host:port, and returns the proxy's port on the same host."""
     return int(ask(proxy=f"{host}:{port}").rpartition(":")[2])
 
 
 def publish(path: Path, data: bytes) -> None:
-    """Writes a file for another task, which never sees a part of it."""
+    """Writes a file atomically, for another task to read."""
     part = path.with_name(path.name + ".part")
     part.write_bytes(data)
     part.rename(path)

@@ -1,9 +1,9 @@
-"""Makes the lock files: what pip would install for each supported Python, with the hash of every wheel.
+"""Writes the lock files: the packages that pip would install for each supported Python, with the hash of every wheel.
 
 usage: lock.py [--python 3.11 ...] [--only NAME ...]
 
-It resolves for the Python that runs it, and then asks pip for the same versions for the others. pip
-downloads nothing but metadata. Run it to move to other versions, after changing WANTED.
+It resolves the versions for the first Python, and then requires the same versions for the others. pip downloads only
+metadata. To move to other versions, change WANTED and run this script.
 """
 
 import argparse
@@ -14,7 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-# A file for each peer, so that one which cannot be had does not keep the others away.
+# Each peer has its own lock file, so that an unavailable package does not block the other peers.
 WANTED = {
     "vw": ["numpy==2.4.6", "vowpalwabbit==9.11.9"],
     "tensorflow": ["numpy==2.4.6", "tensorflow-cpu==2.21.0"],
@@ -26,13 +26,13 @@ WANTED = {
     "parquet": ["numpy==2.4.6", "pyarrow"],
 }
 PYTHONS = ["3.11", "3.12", "3.13"]
-# pip takes each of these for the very name, so every one is named.
+# pip matches platform tags literally, so every tag is listed.
 PLATFORMS = [f"manylinux_2_{minor}_x86_64" for minor in range(28, 4, -1)]
 PLATFORMS += ["manylinux2014_x86_64", "manylinux2010_x86_64", "manylinux1_x86_64"]
 
 
 def resolve(wanted, python, constraints):
-    """Name, version, hash and file name of each package."""
+    """Yields the name, version and SHA-256 of each package that pip would install."""
     with tempfile.NamedTemporaryFile("w+", suffix=".txt") as limits, tempfile.NamedTemporaryFile("r", suffix=".json") as out:
         limits.writelines(line + "\n" for line in constraints)
         limits.flush()
@@ -54,7 +54,7 @@ def main():
     p.add_argument("--only", nargs="+", choices=WANTED, default=list(WANTED), help="files to make; the others' pins stay")
     a = p.parse_args()
     pythons = a.python
-    chosen = {}  # by all files, which share an environment
+    chosen = {}  # versions pinned so far; all lock files share one environment
     for name in WANTED.keys() - a.only:
         with open(f"{name}.lock") as kept:
             chosen.update(re.findall(r"^(\S+)==(\S+)", kept.read(), re.MULTILINE))

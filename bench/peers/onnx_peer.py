@@ -1,9 +1,8 @@
-"""ONNX Runtime: predictions of a DeepFM with the weights and for the rows that Tidemill has.
+"""ONNX Runtime: predictions of a DeepFM, with the same weights and rows as Tidemill's.
 
-The rows are the numbers and, for each category, where its row of the table lies: ONNX Runtime is spared
-what Tidemill does besides, which is hashing text and looking ids up. Sessions of one thread answer side
-by side, or one session has all threads: what is faster counts. The quality is how far its predictions are
-from Tidemill's.
+Each row consists of the numbers and of a table index for each category. Unlike Tidemill, ONNX Runtime therefore neither
+hashes text nor looks up ids. The script tries one single-threaded session per thread and one session with all threads, and
+reports the faster. The quality figure is the largest difference from Tidemill's predictions.
 """
 
 import os
@@ -19,7 +18,7 @@ import peer
 
 
 def graph(w, hidden):
-    """The model: (ids [batch, field] int64, x [batch, number]) -> p [batch, 1]."""
+    """Returns the serialized model: (ids [batch, field] int64, x [batch, number]) -> p [batch, 1]."""
     fields, numbers = w["ids"].shape[-1], w["x"].shape[-1]
     dim = w["factors"].shape[1] - 1
     initializers, nodes = [], []
@@ -35,7 +34,7 @@ def graph(w, hidden):
     axis = const("axis", np.array([1], np.int64))
     embeddings = node("Gather", [const("embeddings", w["factors"][:, 1:]), "ids"], "e")
     linear = node("ReduceSum", [node("Gather", [const("linear", w["factors"][:, 0]), "ids"], "l"), axis], "ls", keepdims=1)
-    # Numbers have factors too: x_j * f_j.
+    # Numeric features have latent factors too: x_j * f_j.
     factors = node(
         "Mul",
         [node("Unsqueeze", ["x", const("last", np.array([2], np.int64))], "x3"), const("f", w["dense_factors"][None])],
@@ -81,7 +80,7 @@ def session(model, threads):
 
 
 def measure(sessions, ids, x, seconds):
-    """Rows a second of one caller for each session."""
+    """Returns the total rows per second, with one calling thread per session."""
     done = [0] * len(sessions)
     end = time.perf_counter() + seconds
 

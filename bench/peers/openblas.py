@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Measures OpenBLAS's single precision products: the library that NumPy's or SciPy's wheel brings.
+"""Measures single-precision matrix products in the OpenBLAS that NumPy's or SciPy's wheel contains.
 
 usage: openblas.py OP,M,N,K ...
 
-OP is NN, TN or NT: C[M x N] = A B with A and B as they are, A transposed, or B transposed, row-major.
-Prints a JSON line for each: op, m, n, k, gflops (the best of several runs, by the processor time of one
-thread), core (the kernels that OpenBLAS chose) and version. OPENBLAS_CORETYPE=SkylakeX forces those for
-AVX-512, Haswell those for AVX2.
+OP selects the product C[M x N] = A B, row-major: NN transposes neither matrix, TN transposes A, and NT transposes B. Prints
+one JSON line per product: op, m, n, k, gflops (the best of several runs, by the CPU time of one thread), core (the kernels
+that OpenBLAS chose) and version. OPENBLAS_CORETYPE=SkylakeX forces the AVX-512 kernels, and Haswell the AVX2 kernels.
 """
 
 import os
@@ -24,14 +23,14 @@ ROW_MAJOR, PLAIN, TRANSPOSED = 101, 111, 112
 
 
 def library():
-    """Returns the loaded library with the prefix and suffix of its names."""
+    """Loads the library. Returns it with the prefix and suffix of its symbol names."""
     for package in ("numpy", "scipy"):
         found = importlib.util.find_spec(package)
         if found is None or not found.origin:
             continue
         beside = os.path.dirname(os.path.dirname(found.origin))
         for path in glob.glob(os.path.join(beside, package + ".libs", "lib*openblas*")):
-            importlib.import_module(package)  # loads what the library itself needs
+            importlib.import_module(package)  # loads the library's own dependencies
             lib = ctypes.CDLL(path)
             for prefix, suffix in (("scipy_", "64_"), ("scipy_", ""), ("", "64_"), ("", "")):
                 if hasattr(lib, prefix + "cblas_sgemm" + suffix):

@@ -19,7 +19,7 @@ Chunk = tuple[np.ndarray, np.ndarray, np.ndarray]
 NUMBERS = [f"i{i + 1}" for i in range(13)]
 CATEGORIES = [f"c{i + 1}" for i in range(26)]
 CHUNK_ROWS = 1 << 15
-# A column is read as a dictionary if it takes fewer bytes than this per row in the file, which means that it has few values.
+# A column that takes fewer bytes than this per row in the file has few distinct values, and is read as a dictionary.
 DICTIONARY_BYTES = 4
 ODD = 0x9E3779B97F4A7C15
 
@@ -40,7 +40,8 @@ def hashed(values: pa.StringArray, column: int, bits: int) -> np.ndarray:
 
 
 def transform(batch: pa.RecordBatch, bits: int) -> Chunk:
-    """Labels, numbers and ids. Missing numbers are imputed as in Tidemill's job. A missing category's id is its column."""
+    """Returns labels, numbers and ids. Numbers are imputed as in Tidemill's job. A missing category gets its column's index
+    as its id."""
     x = np.empty((len(NUMBERS), len(batch)), np.float32)
     for i, name in enumerate(NUMBERS):
         x[i] = batch[name].cast(pa.float32(), safe=False).fill_null(np.expm1(1 + 0.3 * i)).to_numpy()
@@ -59,7 +60,7 @@ def transform(batch: pa.RecordBatch, bits: int) -> Chunk:
 
 
 def read(folder: str, bits: int, rows: int, size: int) -> Iterator[Chunk]:
-    """The first rows of the file in chunks of size rows; the last may be shorter."""
+    """Yields the first `rows` rows of the file in chunks of `size` rows; the last chunk may be shorter."""
     path = os.path.join(folder, "clicks.parquet")
     metadata = pq.read_metadata(path)
     group = metadata.row_group(0)
@@ -78,7 +79,7 @@ def read(folder: str, bits: int, rows: int, size: int) -> Iterator[Chunk]:
 
 
 def prefetched(folder: str, bits: int, rows: int, size: int) -> Iterator[Chunk]:
-    """The chunks of read, which runs in a thread."""
+    """Yields the chunks of `read`, which runs ahead in a separate thread."""
     ahead: queue.Queue[Chunk | Exception | None] = queue.Queue(4)
 
     def fill() -> None:

@@ -1,8 +1,8 @@
-"""What the peers have in common: the rows, the measure of quality, and how a result is said.
+"""Code that all peers share: it loads the rows, measures quality and prints the result.
 
-The rows are files that `tidemill bench peers` writes: labels.npy [n] float32 of 0 and 1, numbers.npy
-[n, 13] float32, ids.npy [n, 26] int32, hashed to 2^bits by the same function as Tidemill's own.
-clicks.parquet has the same rows with their raw values.
+The rows are in files that `tidemill bench peers` writes: labels.npy [n] float32 of 0 and 1, numbers.npy [n, 13] float32, and
+ids.npy [n, 26] int32, hashed to 2^bits by Tidemill's own hash function. clicks.parquet has the same rows with their raw
+values.
 """
 
 import argparse
@@ -18,7 +18,7 @@ import numpy as np
 
 
 def arguments(about, *models):
-    """The command line that every peer understands."""
+    """Returns a parser for the arguments that every peer accepts."""
     p = argparse.ArgumentParser(description=about)
     p.add_argument("--rows", required=True, help="folder with the rows")
     p.add_argument("--model", choices=models, default=models[0])
@@ -29,29 +29,29 @@ def arguments(about, *models):
 
 
 def load(folder, in_memory=True):
-    """Labels, numbers and ids as arrays in memory."""
+    """Returns labels, numbers and ids as arrays, either in memory or memory-mapped."""
     names = ("labels", "numbers", "ids")
     return [np.load(os.path.join(folder, n + ".npy"), mmap_mode=None if in_memory else "r") for n in names]
 
 
 def source(a: argparse.Namespace, arrays: Sequence[Any], rows: int) -> tuple[int, Callable[[], Iterator[Sequence[Any]]]]:
-    """The rows per chunk, a multiple of the batch, and a function that begins to read the first rows from --source."""
+    """Returns the chunk size, which is a multiple of the batch, and a function that reads the first `rows` rows from --source."""
     if a.source == "parquet":
-        import parquet_rows  # needs pyarrow
+        import parquet_rows  # imported late, because it needs pyarrow
 
         size = max(1, parquet_rows.CHUNK_ROWS // a.batch) * a.batch
-        next(parquet_rows.read(a.rows, a.bits, a.batch, a.batch))  # pyarrow loads its modules and starts its threads
+        next(parquet_rows.read(a.rows, a.bits, a.batch, a.batch))  # warm-up: load pyarrow's modules and threads
         return size, lambda: parquet_rows.prefetched(a.rows, a.bits, rows, size)
     size = max(1, 65536 // a.batch) * a.batch
     return size, lambda: ([t[lo : min(lo + size, rows)] for t in arrays] for lo in range(0, rows, size))
 
 
 def auc(scores, labels):
-    """The probability that a positive scores above a negative, ties counting half."""
+    """Returns the AUC: the probability that a positive row scores above a negative one. Ties count half."""
     scores, labels = np.asarray(scores, np.float64), np.asarray(labels) > 0.5
     order = np.argsort(scores, kind="stable")
     ranked = scores[order]
-    # The mean rank of equal scores, 1-based.
+    # Equal scores share the mean of their 1-based ranks.
     first = np.flatnonzero(np.r_[True, ranked[1:] != ranked[:-1]])
     sizes = np.diff(np.r_[first, len(ranked)])
     ranks = np.repeat(first + (sizes + 1) / 2, sizes)
@@ -63,12 +63,12 @@ def auc(scores, labels):
 
 
 def last_tenth(n):
-    """The row that the last tenth begins with."""
+    """Returns the index of the first row in the last tenth of n rows."""
     return n - n // 10
 
 
 class Clock:
-    """Wall and processor time from its making on."""
+    """Measures the wall time and CPU time since its creation."""
 
     def __init__(self):
         self.wall, self.cpu = time.perf_counter(), time.process_time()

@@ -1,7 +1,7 @@
-"""What other online learners reach on a table in one pass, each row predicted before it is learned.
+"""Prints the losses of other online learners in one pass over a table, each row predicted before it is learned.
 
-The table is a csv file that `tidemill bench quality` writes: its column `label` is 0 or 1, a number, or the
-number of a class from 0; empty fields are missing. Vowpal Wabbit runs in three ways, River where it is installed.
+The table is a csv file that `tidemill bench quality` writes. Its column `label` is 0 or 1, a number, or a class index from 0.
+Empty fields are missing values. Vowpal Wabbit runs in three configurations, and River runs if it is installed.
 """
 
 import argparse
@@ -11,11 +11,11 @@ import math
 import os
 import tempfile
 
-RIVER_ROWS = 50_000  # of a larger table River gets no turn: it takes minutes
+RIVER_ROWS = 50_000  # River is skipped for larger tables, because it would take minutes
 
 
 def read(name):
-    """Rows as (label, numbers by column, words by column): a column is of numbers if all of its values are."""
+    """Yields rows as (label, numbers by column, words by column). A column is numeric if all its values are numbers."""
     with open(name, newline="", encoding="utf-8") as f:
         rows = csv.reader(f)
         names = next(rows)
@@ -35,7 +35,7 @@ def read(name):
 
 
 def losses(task, classes):
-    """The loss of a prediction: log loss, or squared error."""
+    """Returns the task's loss function: log loss or squared error."""
     if task == "regression":
         return lambda y, p: (y - p) ** 2
     if task == "binary":
@@ -44,7 +44,7 @@ def losses(task, classes):
 
 
 def example(y, numbers, words, task):
-    """A row as Vowpal Wabbit reads it."""
+    """Formats a row in Vowpal Wabbit's text format."""
     label = {"binary": "1" if y > 0 else "-1", "regression": repr(y), "multiclass": str(int(y) + 1)}[task]
     inputs = [f"n{i}:{x!r}" for i, x in numbers.items() if x]
     inputs += [f"c{i}={''.join(ch if ch.isalnum() else '_' for ch in w)}" for i, w in words.items()]
@@ -52,7 +52,7 @@ def example(y, numbers, words, task):
 
 
 def vw(rows, task, classes):
-    """The mean losses of three ways to run Vowpal Wabbit."""
+    """Returns the mean losses of three configurations of Vowpal Wabbit."""
     import vowpalwabbit
 
     how = {
@@ -64,7 +64,7 @@ def vw(rows, task, classes):
     out = {}
     with tempfile.TemporaryDirectory() as folder:
         here = os.getcwd()
-        os.chdir(folder)  # VW splits its command line at spaces, which the folder's name may have
+        os.chdir(folder)  # VW splits its command line at spaces, and the folder's path may contain some
         with open("rows.vw", "w", encoding="utf-8") as f:
             for y, numbers, words in rows:
                 f.write(example(y, numbers, words, task) + "\n")
@@ -82,7 +82,7 @@ def vw(rows, task, classes):
                             p[int(k) - 1] = float(x)
                     else:
                         p = float(line.split()[0])
-                    if n or task != "regression":  # nobody can know the level before the first label
+                    if n or task != "regression":  # skip the first row: the label's level is still unknown
                         total += loss(y, p)
                     n += 1
             out[f"vw {name}"] = total / n

@@ -1,7 +1,7 @@
-"""The losses of other learners on a table that arrives as a stream, as a line of JSON.
+"""Prints the losses of other learners on a table that arrives as a stream, as a line of JSON.
 
-The table is a csv file as quality.py describes it. A learner gets the first rows with their labels. It then predicts
-one chunk of rows at a time, and gets the labels of a chunk before it predicts the next.
+The table is a csv file as quality.py describes it. A learner gets the first rows with their labels. It then predicts one
+chunk of rows at a time, and gets the labels of a chunk before it predicts the next.
 """
 
 import copy
@@ -11,7 +11,7 @@ import boosting
 import numpy as np
 
 RETRAIN = 1000  # rows between two fits of LightGBM
-FOREST = 5  # trees of River's forest
+FOREST = 5  # number of trees in River's forest
 
 
 def constant(y, task, chunks):
@@ -20,7 +20,8 @@ def constant(y, task, chunks):
 
 
 def last_label(y, task, chunks):
-    """Repeats the last known number. For a class, it gives the shares of the classes that followed it at that distance."""
+    """The last-label baseline. For regression it repeats the last known label. For classes it predicts the frequencies of the
+    classes that have followed that label at the same distance."""
     for start, end in chunks:
         if task.regression:
             yield np.full(end - start, y[start - 1])
@@ -43,9 +44,9 @@ def with_labels(inputs, y, known):
 
 
 def retrained(inputs, y, task, chunks):
-    """LightGBM with the last two known labels as columns, fitted anew at intervals, with early stopping."""
-    # A training row gets labels at a random distance. At the chunks' own distances, rows would share their last labels,
-    # and the trees would learn those values by heart.
+    """LightGBM with the last two known labels as columns, refitted at intervals, with early stopping."""
+    # Each training row gets its last labels from a random distance. With the chunks' own distances, many rows would share the
+    # same last labels, and the trees would overfit to those values.
     size = chunks[0][1] - chunks[0][0]
     training = np.maximum(0, np.arange(len(y)) - np.random.default_rng(0).integers(size, size=len(y)))
     serving = training.copy()
@@ -76,10 +77,10 @@ def river_model(kind, task, categories):
 
 
 def river(kind, inputs, y, task, chunks):
-    """A model of River on standardized numbers. The linear one also gets words, and one weight per category, hour and weekday."""
+    """A River model on standardized numbers. The linear model also gets words, and a weight per category, hour and weekday."""
     from river import preprocessing
 
-    # The trees would split a column of many categories into as many leaves.
+    # Trees get only columns with few categories, because they would split a column into one leaf per category.
     codes = inputs.codes if kind == "linear" else inputs.codes.loc[:, inputs.codes[: chunks[0][0]].nunique() <= 20]
     numbers = [{k: v for k, v in row.items() if v == v} for _, row in inputs.numbers.to_dict("index").items()]
     categories = list(codes.to_dict("index").values())
@@ -107,7 +108,7 @@ def river(kind, inputs, y, task, chunks):
             yield np.clip(mean + deviation * p, y[:start].min(), y[:start].max())
         else:
             shares = [model.predict_proba_one(row(i)) for i in range(start, end)]
-            p = np.array([[s.get(k, 0.0) for k in range(task.classes)] for s in shares]) + 1e-3  # a pure leaf answers 0
+            p = np.array([[s.get(k, 0.0) for k in range(task.classes)] for s in shares]) + 1e-3  # a pure leaf gives 0
             yield p / p.sum(axis=1, keepdims=True)
 
 
@@ -123,7 +124,7 @@ def losses(frame, y, task, ids, first, chunk):
     for name, predictions in learners.items():
         try:
             out[name] = task.losses(y[first:], np.concatenate(list(predictions))).mean()
-        except Exception as e:  # each library has its own errors for tables that it cannot take
+        except Exception as e:  # each library raises its own errors for unsupported tables
             missing[name] = f"{type(e).__name__}: {e}"
     return {"losses": out, "missing": missing}
 

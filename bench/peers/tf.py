@@ -1,9 +1,8 @@
-"""TensorFlow: logistic regression and DeepFM by Adagrad, sparse updates, predict then learn.
+"""TensorFlow: logistic regression and DeepFM with Adagrad and sparse updates. Each batch is predicted, then learned.
 
-The rows are hashed arrays in memory, or come from a Parquet file (parquet_rows.py).
-Logistic regression is a step written by hand: gather,
-gradient, one fused sparse update. DeepFM's dense part, forward and backward, is compiled by XLA; the
-embedding rows it read are updated by the fused sparse operation. Compilation is not timed.
+The rows are hashed arrays in memory, or come from a Parquet file (parquet_rows.py). Logistic regression is a handwritten
+step: gather, gradient, and one fused sparse update. DeepFM's dense part, forward and backward, is compiled by XLA, and its
+embedding rows are updated by the fused sparse operation. Compilation is not timed.
 """
 
 import itertools
@@ -63,7 +62,7 @@ def initial_dense() -> list[np.ndarray]:
 
 @tf.function(jit_compile=True)
 def gradients(y, x, rows, dense):
-    """DeepFM's predictions, and the gradients of the mean loss by the rows and by each dense parameter."""
+    """Returns DeepFM's predictions, and the gradients of the mean loss with respect to the rows and each dense parameter."""
     with tf.GradientTape() as tape:
         tape.watch([rows, *dense])
         e = rows[:, :, :DIM]
@@ -81,7 +80,7 @@ def gradients(y, x, rows, dense):
 
 
 class DeepFM:
-    """Embeddings of 16 and a linear weight for each id; layers of 256 and 128."""
+    """DeepFM with a 16-dimensional embedding and a linear weight per id, and hidden layers of 256 and 128 units."""
 
     def __init__(self, bits):
         init = tf.random.stateless_normal([1 << bits, DIM + 1], [1, 2], stddev=0.01)
@@ -93,7 +92,7 @@ class DeepFM:
         rows = tf.gather(self.w, ids)
         p, (grad, *rest) = gradients(y, x, rows, [v.value() for v in self.dense])
         n = tf.cast(tf.shape(y)[0], tf.float32)
-        # By example, as a batch of one would see it: the mean of a batch all but stops rare ids.
+        # Scale to per-example gradients. With the batch's mean, rare ids would hardly learn.
         sparse_adagrad(self.w, self.wa, 0.02, tf.reshape(grad * n, [-1, DIM + 1]), tf.reshape(ids, [-1]))
         for v, a, g in zip(self.dense, self.accums, rest):
             adagrad(v, a, 0.01, g)
@@ -107,7 +106,7 @@ def main():
     tf.config.threading.set_intra_op_parallelism_threads(a.threads)
     tf.config.threading.set_inter_op_parallelism_threads(a.threads)
     y, x, ids = peer.load(a.rows, in_memory=a.source == "memory")
-    n = len(y) // a.batch * a.batch  # XLA compiles for one shape; less than a batch is left over
+    n = len(y) // a.batch * a.batch  # XLA compiles for one shape, so a partial last batch is dropped
     if n == 0:
         raise SystemExit(f"{len(y)} rows are less than a batch of {a.batch}")
 
@@ -117,7 +116,7 @@ def main():
     def compiled(model):
         @tf.function
         def several(y, x, ids):
-            # Batches in turn inside of one call, so that Python is not in the way.
+            # Run many batches inside one call, to avoid Python's overhead.
             count = tf.shape(y)[0] // a.batch
             out = tf.TensorArray(tf.float32, count)
             for i in tf.range(count):
@@ -140,11 +139,11 @@ def main():
     kept = [v for v in vars(model).values() if isinstance(v, tf.Variable)]
     kept += getattr(model, "dense", []) + getattr(model, "accums", [])
     small = [(v, v.numpy()) for v in kept if v.shape.num_elements() < 1 << 20]
-    # Compile on some rows, then forget what they taught: the large tables by the rows they touched.
+    # Compile on some rows, then undo their updates. For large tables, only the touched rows are restored.
     large = [v for v in kept if v.shape.num_elements() >= 1 << 20]
     touched = np.unique(ids[: min(calls, n)])
     before = [tf.gather(v, touched) for v in large]
-    for rows in {min(calls, n), n % calls} - {0}:  # the last call has its own shape
+    for rows in {min(calls, n), n % calls} - {0}:  # the last call has a different shape
         call(t[:rows] for t in (y, x, ids))
     for v, old in small:
         v.assign(old)

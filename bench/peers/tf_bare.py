@@ -1,8 +1,8 @@
-"""TensorFlow by itself: DeepFM in a bare loop over a tf.function, without XLA and without a system around it.
+"""Plain TensorFlow: DeepFM in a bare loop over a tf.function, without XLA and without a system around it.
 
-Each batch: rows are looked up by id, then forward and backward pass, Adagrad for the rows and Adam for the layers, as
-the job of `tidemill bench train --model deepfm` has them. Ids that a batch has several times are looked up and updated
-once, as there. It is what the engine tensorflow is compared with: the same library, and nothing else.
+Each batch looks up its rows by id, runs the forward and backward pass, and applies Adagrad to the rows and Adam to the
+layers. An id that occurs several times in a batch is looked up and updated once. All of this matches the job of `tidemill
+bench train --model deepfm`. This script is the reference for the engine tensorflow, which uses the same library.
 """
 
 import os
@@ -18,7 +18,7 @@ FIELDS, NUMBERS, DIM, HIDDEN = 26, 13, 16, (256, 128)
 
 
 class DeepFM:
-    """One table of a linear weight and DIM factors for each id, and layers over the factors and the numbers."""
+    """DeepFM with one table that holds a linear weight and DIM factors per id, and layers over the factors and numbers."""
 
     def __init__(self, bits):
         self.table, self.table_accum = tf.Variable(tf.zeros([1 << bits, DIM + 1])), tf.Variable(tf.zeros([1 << bits, DIM + 1]))
@@ -30,7 +30,7 @@ class DeepFM:
         self.begin()
 
     def begin(self):
-        """Forgets what was learned."""
+        """Resets all parameters and optimizer state to their initial values."""
         rng = np.random.default_rng(1)
         self.table.assign(tf.random.stateless_normal(self.table.shape, [1, 2], stddev=0.01))
         self.table_accum.assign(tf.ones(self.table.shape))
@@ -95,7 +95,7 @@ def main():
         return np.concatenate([p.numpy() for p in parts])
 
     model = DeepFM(a.bits)
-    one_pass(model, min(n, 8 * a.batch + n % a.batch))  # traced for both shapes, and memory warm
+    one_pass(model, min(n, 8 * a.batch + n % a.batch))  # warm-up: trace both batch shapes and touch the memory
     model.begin()
     clock = peer.Clock()
     scores = one_pass(model, n)

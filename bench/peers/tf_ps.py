@@ -29,7 +29,7 @@ HOST = "127.0.0.1"
 
 
 def cluster_of(shared: Path, servers: int) -> tf.train.ClusterSpec:
-    """The cluster, in which every task has the address of its delay proxy."""
+    """Returns the ClusterSpec, in which each task has the address of its delay proxy."""
     addresses = [delayed.receive(shared / f"task{i + 1}").decode() for i in range(WORKERS + servers)]
     return tf.train.ClusterSpec({"worker": addresses[: WORKERS], "ps": addresses[WORKERS :]})
 
@@ -39,7 +39,7 @@ def restrict_to_loopback() -> None:
     for name in os.listdir("/proc/self/fd"):
         try:
             s = socket.fromfd(int(name), socket.AF_INET, socket.SOCK_STREAM)
-        except OSError:  # not a socket
+        except OSError:  # the descriptor is not a socket
             continue
         with s:
             if s.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
@@ -95,13 +95,13 @@ class DeepFM:
 
     @tf.function(jit_compile=True)
     def gradients(self, y: tf.Tensor, x: tf.Tensor, rows: tf.Tensor, pieces: list[tf.Tensor]) -> tuple[tf.Tensor, ...]:
-        """Predictions, and the gradients of the mean loss by the rows and by the pieces of the dense vector."""
+        """Returns predictions, and the gradients of the mean loss with respect to the rows and the dense vector's pieces."""
         parts = tf.split(tf.concat(pieces, 0), [int(np.prod(s)) for s in self.shapes])
         p, (grad, *rest) = single.gradients(y, x, rows, [tf.reshape(v, s) for v, s in zip(parts, self.shapes, strict=True)])
         return p, grad, tf.split(tf.concat([tf.reshape(g, [-1]) for g in rest], 0), self.sizes)
 
     def step(self, y: tf.Tensor, x: tf.Tensor, ids: tf.Tensor, number: tf.Tensor, weight: tf.Tensor) -> tf.Tensor:
-        """Trains on the batch of that number and returns its predictions. With a weight of 0 it changes no variable."""
+        """Trains on batch `number` and returns its predictions. With a weight of 0 it changes no variable."""
         unique, index = tf.unique(tf.reshape(ids, [-1]))
         owner = unique % self.servers
         local = tf.dynamic_partition(unique // self.servers, owner, self.servers)
@@ -158,7 +158,7 @@ def coordinate(folder: str, shared: Path, servers: int, bits: int, batch: int, t
 
     @tf.function
     def execution(first: tf.Tensor, count: tf.Tensor, weight: tf.Tensor) -> tf.Tensor:
-        """Trains on count batches from first on, leaving out those of the other worker."""
+        """Trains on `count` batches, starting at `first` and skipping the other worker's batches."""
         y, x, ids = (read_batches(array, batch, first, (count - 1) * WORKERS + 1) for array in arrays)
         out = tf.TensorArray(tf.float32, tf.cast(count, tf.int32))
         for k in tf.range(count):
@@ -174,11 +174,11 @@ def coordinate(folder: str, shared: Path, servers: int, bits: int, batch: int, t
         coordinator.join()
         return results
 
-    # Executions that run at the same time take batches in turn, so the rows are trained nearly in their order.
+    # Concurrent executions take alternating batches, so the rows are trained nearly in order.
     stride = STEPS_PER_EXECUTION * WORKERS
     plan = [range(lo + w, min(lo + stride, steps), WORKERS) for lo in range(0, steps, stride) for w in range(WORKERS)]
     plan = [batches for batches in plan if batches]
-    train([range(0, 3 * WORKERS, WORKERS)] * 3 * WORKERS, 0.0)  # every worker compiles
+    train([range(0, 3 * WORKERS, WORKERS)] * 3 * WORKERS, 0.0)  # warm-up, so that every worker compiles
     delayed.ask(clock="start")
     clock = peer.Clock()
     results = train(plan, 1.0)

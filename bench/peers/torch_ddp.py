@@ -63,7 +63,7 @@ def join(rank: int, store: ProxyStore) -> None:
 class DeepFM(torch.nn.Module):
     def __init__(self, bits: int) -> None:
         super().__init__()
-        single = torch_peer.DeepFM(bits)  # seeded, so all ranks begin alike
+        single = torch_peer.DeepFM(bits)  # seeded, so all ranks start with the same weights
         self.table = torch.nn.Embedding.from_pretrained(single.w, freeze=False, sparse=True)
         self.accum = single.wa.fill_(SPARSE_INITIAL)
         self.dense = torch.nn.ParameterList(single.dense)
@@ -97,14 +97,14 @@ def main() -> None:
     optimizer = torch.optim.Adam(model.dense, lr=DENSE_RATE, fused=True)
 
     def gradients(first: int) -> torch.Tensor:
-        """Computes and averages the gradients of the batch that begins at a row. Returns this rank's predictions."""
+        """Computes and averages the gradients of the batch that begins at row `first`. Returns this rank's predictions."""
         model.zero_grad()
         lo = first + a.task * share
         mean, p = ddp(y[lo : lo + share], x[lo : lo + share], ids[lo : lo + share])
         mean.backward()
         return p.detach()
 
-    for _ in range(3):  # compiles, and lets DDP arrange its buckets
+    for _ in range(3):  # warm-up: compile, and let DDP arrange its buckets
         gradients(0)
     dist.barrier()
     if a.task == 0:

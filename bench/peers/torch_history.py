@@ -14,7 +14,7 @@ from torch import Tensor
 import peer
 
 LENGTH, DIM, HIDDEN = 20, 16, (64, 32)
-NO_HISTORY, STRENGTH = 0, 1  # rows of the table
+NO_HISTORY, STRENGTH = 0, 1  # reserved row indexes in the embedding table
 
 
 def load(path: str) -> tuple[int, list[Tensor]]:
@@ -75,14 +75,14 @@ def main() -> None:
     torch.set_num_threads(a.threads)
     ids, columns = load(a.rows)
     y = columns[0]
-    n = len(y) // a.batch * a.batch  # one shape, so that it is compiled once
+    n = len(y) // a.batch * a.batch  # drop a partial last batch, so that only one shape is compiled
     model = Model(ids, float(y[: a.batch].mean().clamp(0.01, 0.99)))
     compiled = torch.compile(model)
     dense = [p for p in model.parameters() if p is not model.table]
     optimizer = torch.optim.Adagrad(
         [{"params": [model.table], "lr": 0.1}, {"params": dense, "lr": 0.05}], initial_accumulator_value=0.1, fused=True
     )
-    for _ in range(3):  # compiles
+    for _ in range(3):  # warm-up, which compiles the model
         compiled(*(c[: a.batch] for c in columns))[0].backward()
     clock = peer.Clock()
     scores = []

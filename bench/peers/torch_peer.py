@@ -1,8 +1,7 @@
-"""PyTorch: DeepFM and logistic regression by Adagrad, sparse updates, predict then learn.
+"""PyTorch: DeepFM and logistic regression with Adagrad and sparse updates. Each batch is predicted, then learned.
 
-The rows are hashed arrays in memory, or come from a Parquet file (parquet_rows.py).
-The dense part, forward and backward, is compiled by
-torch.compile; the rows that a batch read are updated in place. Compilation is not timed.
+The rows are hashed arrays in memory, or come from a Parquet file (parquet_rows.py). The dense part, forward and backward, is
+compiled by torch.compile. The embedding rows that a batch read are updated in place. Compilation is not timed.
 """
 
 import numpy as np
@@ -14,8 +13,8 @@ FIELDS, NUMBERS = 26, 13
 
 
 def sparse_adagrad(w, accum, lr, grad, ids):
-    """Adds each occurrence's square to its accumulator, then moves its row."""
-    # With an expanded index scatter_add_ goes row by row in parallel, which index_add_ does not.
+    """Adds the squared gradient of each occurrence of an id to its accumulator, then updates the id's row."""
+    # With an expanded index, scatter_add_ processes rows in parallel, unlike index_add_.
     index = ids if grad.dim() == 1 else ids[:, None].expand_as(grad)
     accum.scatter_add_(0, index, grad * grad)
     w.scatter_add_(0, index, grad * (-lr) / (accum[ids].sqrt() + 1e-10))
@@ -48,7 +47,7 @@ DIM, HIDDEN = 16, (256, 128)
 
 
 def loss(y, x, rows, *dense):
-    """Mean log loss and predictions; rows are [batch, field, DIM + 1], the last a linear weight."""
+    """Returns the mean log loss and the predictions. `rows` is [batch, field, DIM + 1]; the last value is a linear weight."""
     e = rows[:, :, :DIM]
     total = e.sum(1)
     fm = 0.5 * (total * total - (e * e).sum(1)).sum(1)
@@ -84,7 +83,7 @@ class DeepFM:
         mean, p = compiled(y, x, rows, *self.dense)
         mean.backward()
         with torch.no_grad():
-            # By example, as a batch of one would see it: the mean of a batch all but stops rare ids.
+            # Scale to per-example gradients. With the batch's mean, rare ids would hardly learn.
             sparse_adagrad(self.w, self.wa, 0.02, rows.grad.view(-1, DIM + 1) * len(y), flat)
             for v, a in zip(self.dense, self.accums):
                 adagrad(v, a, 0.01)
@@ -96,12 +95,12 @@ def main():
     p.add_argument("--source", choices=["memory", "parquet"], default="memory")
     a = p.parse_args()
     if a.source == "parquet" and a.model == "logistic":
-        a.threads = max(1, a.threads - 1)  # its steps are so small that a further thread only spins, and takes the reader's core
+        a.threads = max(1, a.threads - 1)  # steps are so small that another thread would only spin on the reader's core
     torch.set_num_threads(a.threads)
     y, x, ids = peer.load(a.rows, in_memory=a.source == "memory")
     if a.source == "memory":
-        ids = ids.astype(np.int64)  # what scatter_add_ takes
-    n = len(y) // a.batch * a.batch  # one shape, so that it is compiled once
+        ids = ids.astype(np.int64)  # scatter_add_ requires int64 indexes
+    n = len(y) // a.batch * a.batch  # drop a partial last batch, so that only one shape is compiled
     if n == 0:
         raise SystemExit(f"{len(y)} rows are less than a batch of {a.batch}")
 
@@ -118,7 +117,7 @@ def main():
         return torch.cat(out).numpy()
 
     if a.model == "deepfm":
-        train(make(), [[np.array(t[: min(n, 2 * a.batch)]) for t in (y, x, ids)]])  # compiles
+        train(make(), [[np.array(t[: min(n, 2 * a.batch)]) for t in (y, x, ids)]])  # warm-up, which compiles the model
     else:
         torch.set_grad_enabled(False)
     model = make()

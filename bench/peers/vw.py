@@ -1,7 +1,7 @@
 """Vowpal Wabbit: logistic regression in one pass, from text or from its cache.
 
-Speed is of a pass that writes no predictions; quality is of a second, identical pass that writes
-them, which is not timed: VW is deterministic.
+Speed is measured on a pass that writes no predictions. Quality is measured on a second, untimed pass that writes them. VW is
+deterministic, so both passes train the same model.
 """
 
 import os
@@ -14,7 +14,7 @@ import peer
 
 
 def options(model, bits):
-    """How VW is told to learn; the rates were chosen for AUC over the last tenth of a million rows."""
+    """Returns VW's training options. The rates were tuned for the AUC over the last tenth of a million rows."""
     common = ["--loss_function", "logistic", "-b", str(bits), "--quiet", "--no_stdin"]
     if model == "ftrl":
         return [*common, "--ftrl", "--ftrl_alpha", "0.1", "--ftrl_beta", "1"]
@@ -22,7 +22,7 @@ def options(model, bits):
 
 
 def run(args):
-    """One pass over what args name: VW reads and learns inside of its own loop."""
+    """Runs one pass of VW with these arguments. VW reads and learns inside its own loop."""
     vw = vowpalwabbit.Workspace(" ".join(args))
     vw.finish()
 
@@ -31,11 +31,11 @@ def main():
     p = peer.arguments(__doc__, "adaptive", "ftrl")
     p.add_argument("--source", choices=["cache", "text"], default="cache")
     a = p.parse_args()
-    os.chdir(a.rows)  # VW splits its command line at spaces, which the folder's name may have
+    os.chdir(a.rows)  # VW splits its command line at spaces, and the folder's path may contain some
     text, cache = "rows.vw", "rows.cache"
     how = options(a.model, a.bits)
     if a.source == "cache" and not os.path.exists(cache):
-        # Made by a pass that is not timed, under another name until it is whole.
+        # An untimed pass builds the cache, under a temporary name until it is complete.
         run([*how, "-d", text, "--cache_file", cache + ".part", "-k"])
         os.rename(cache + ".part", cache)
     source = ["-d", text, "--cache_file", cache] if a.source == "cache" else ["-d", text]
@@ -51,7 +51,7 @@ def main():
     if len(scores) != n:
         raise SystemExit(f"VW predicted {len(scores)} of {n} rows")
     tail = peer.last_tenth(n)
-    # The learner and, for what it reads, a parser of its own.
+    # VW uses two threads: the learner and a parser.
     peer.say(n, took, peer.auc(scores[tail:], labels[tail:]), threads=2, version=vowpalwabbit.__version__)
 
 

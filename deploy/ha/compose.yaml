@@ -1,4 +1,4 @@
-# Three NATS servers, a bucket and three Tidemill nodes. README.md says how to start them.
+# Three NATS servers, a bucket and three Tidemill nodes. README.md explains how to start them.
 name: tidemill
 
 x-nats: &nats
@@ -26,7 +26,7 @@ x-node: &node
     - --join=node-1:7946,node-2:7946,node-3:7946
     - --stream=nats://nats-1:4222,nats://nats-2:4222,nats://nats-3:4222
     - --stream-replicas=3
-    - --max-store=32GiB # as NATS_MAX_STORE
+    - --max-store=32GiB # the same size as NATS_MAX_STORE
     - --stream-user=tidemill
     - --stream-password-file=/run/secrets/nats-password
     - --store=${TIDEMILL_STORE:-s3://models?endpoint=http://bucket:9000}
@@ -36,7 +36,7 @@ x-node: &node
   secrets: [nats-password]
   depends_on: [nats-1, nats-2, nats-3, bucket]
   restart: unless-stopped
-  # Longer than --drain-timeout and --serve-grace together.
+  # This must exceed the sum of --drain-timeout and --serve-grace.
   stop_grace_period: 60s
 
 services:

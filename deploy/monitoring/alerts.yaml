@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. What each metric means is in docs/CLUSTER.md, "What to watch".
+# Alert rules for Prometheus. The metrics are described in docs/CLUSTER.md, "What to watch".
 # Prometheus renames the label job of these metrics to exported_job, unless the scrape has honor_labels. The rules work either way.
 # Nodes are recognised by a scrape job with "tidemill" in its name, or by the labels of the Helm chart's pods, which the usual
 # job kubernetes-pods copies. alerts_test.yaml tests both.
@@ -6,7 +6,7 @@ groups:
   - name: tidemill
     rules:
       - alert: TidemillNoLeader
-        # One sum for each scrape job and Helm release. A cluster without a trainer has no sum: absent() and the offset find it.
+        # There is one sum per scrape job and Helm release. A cluster without a trainer has none; absent() and the offset detect that.
         expr: >-
           sum by (cluster, namespace, job, app_kubernetes_io_instance) (tidemill_trainer_leads) != 1
           or absent(tidemill_trainer_leads)

@@ -1,12 +1,12 @@
 //go:build ignore
 
-// Gen writes clicks.csv: made-up people see made-up items and click or do not. Everything is
-// drawn from one seed, so running it again gives the same bytes:
+// Gen writes clicks.csv, in which synthetic users see items and may click on them. All values
+// are drawn from one seed, so running it again gives the same bytes:
 //
 //	go run gen.go > clicks.csv
 //
-// A click depends on the item's appeal, on how well the person's taste (two hidden numbers)
-// fits the item's, on the device and on the hour. Only the tastes are hidden from the model.
+// A click depends on the item's appeal, on how well the user's taste (two latent numbers)
+// matches the item's, on the device and on the hour. Only the tastes are hidden from the model.
 package main
 
 import (

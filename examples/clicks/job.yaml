@@ -1,4 +1,4 @@
-# Will this person click on this item? Made-up clicks, one a row, by a factorisation machine.
+# Predicts whether a user clicks on an item, with a factorisation machine. Each synthetic row is one impression.
 model: clicks
 stream: {topic: clicks, from: earliest}
 label: {column: clicked, positive: 1}

@@ -1,4 +1,4 @@
--- The job of job.sql where fraud shows later, as a chargeback within seven days of the payment.
+-- The job of job.sql with late labels: fraud is revealed by a chargeback within seven days of the payment.
 -- The join sets label.delay to its interval.
 CREATE MODEL chargeback AS
 SELECT card, amount, shop, country,

@@ -1,14 +1,14 @@
 //go:build ignore
 
-// Gen writes made-up payments as CSV, everything drawn from one seed: running it again gives the same bytes.
+// Gen writes synthetic payments as CSV. All values are drawn from one seed, so running it again gives the same bytes.
 //
 //	go run gen.go [ROWS [CHARGEBACKS.csv]] > payments.csv
 //
-// One payment in 200 is fraud. Who has stolen a card pays with it again and again within minutes, until it is blocked; amounts and
-// shops of such payments are only a little unusual. So a single row tells little, and what the card did just before tells much.
+// One payment in 200 is fraud. A thief uses a stolen card repeatedly within minutes, until it is blocked. The amounts and shops of
+// such payments are only slightly unusual, so the card's recent activity predicts fraud much better than a single row does.
 //
-// Nobody knows of fraud at once: the card's owner sees it on a bill, and claims the money back. The second table holds these
-// chargebacks, up to seven days after their payments, in the order in which they come. As in life, a few come twice, and a few too late.
+// Fraud becomes known late, when the card's owner sees it on a bill and claims the money back. The second table holds these
+// chargebacks in order of arrival, up to seven days after their payments. A few are duplicated, and a few arrive too late.
 package main
 
 import (
@@ -25,25 +25,25 @@ import (
 const (
 	cards = 4000
 	shops = 60
-	rate  = 0.005 // of fraud
-	burst = 10    // payments with a stolen card, on average
-	odd   = 0.02  // of chargebacks that come twice, and of those that come too late
+	rate  = 0.005 // share of payments that are fraud
+	burst = 10    // mean number of payments with one stolen card
+	odd   = 0.02  // probability that a chargeback is duplicated, and also that it is late
 	week  = 7 * 24 * time.Hour
 )
 
-// theft is a card in the wrong hands.
+// theft is a stolen card, with the number of payments left and the time of the next one.
 type theft struct {
 	card, left int
 	next       time.Time
 }
 
-// chargeback says that a payment was fraud.
+// chargeback reports that a payment was fraud.
 type chargeback struct {
 	payment int
 	at      time.Time
 }
 
-// back returns what comes back of a payment.
+// back returns the chargebacks for a fraudulent payment: usually one, sometimes two.
 func back(r *rand.Rand, payment int, paid time.Time) []chargeback {
 	after := time.Duration(r.Float64() * float64(week-time.Minute)).Truncate(time.Second)
 	if r.Float64() < odd {
@@ -77,7 +77,7 @@ func main() {
 		rows = n
 	}
 	r := rand.New(rand.NewPCG(2026, 29))
-	habits := make([]float64, cards) // log of what a card usually pays
+	habits := make([]float64, cards) // logarithm of each card's typical amount
 	for i := range habits {
 		habits[i] = 3 + 0.7*r.NormFloat64()
 	}
@@ -86,7 +86,7 @@ func main() {
 	now := time.Date(2026, 5, 1, 0, 0, 0, 0, time.UTC)
 	var stolen []theft
 	var backs []chargeback
-	later := rand.New(rand.NewPCG(2026, 30)) // of its own: payments are the same without
+	later := rand.New(rand.NewPCG(2026, 30)) // separate generator, so that chargebacks do not affect the payments
 	for id := range rows {
 		now = now.Add(time.Duration(r.ExpFloat64() * float64(6*time.Second)))
 		card, shop, fraud := r.IntN(cards), r.IntN(shops), 0
@@ -98,7 +98,7 @@ func main() {
 			if t := &stolen[i]; !t.next.After(now) {
 				card, fraud = t.card, 1
 				amount = habits[card] + 0.5 + 0.9*r.NormFloat64()
-				if r.Float64() < 0.5 { // some shops ask less
+				if r.Float64() < 0.5 { // thieves prefer the quarter of shops with weaker checks
 					shop = r.IntN(shops / 4)
 				}
 				t.left--

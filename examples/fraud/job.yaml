@@ -1,4 +1,4 @@
-# Is this payment fraud? What its card did within the last hour and day tells more than the payment itself.
+# Predicts whether a payment is fraud. The card's activity in the last hour and day matters more than the payment itself.
 model: fraud
 stream: {topic: payments, from: earliest}
 label: {column: fraud, delay: 7d} # fraud is known only once the card's owner has claimed the money back

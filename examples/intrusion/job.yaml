@@ -1,4 +1,4 @@
-# Normal traffic or an attack? NSL-KDD, one connection a row.
+# Predicts whether a network connection is an attack. The data is NSL-KDD, with one connection per row.
 model: intrusion
 stream: {topic: intrusion, from: earliest}
 label: {column: attack, negative: normal}   # everything that is not normal is an attack

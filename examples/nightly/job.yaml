@@ -1,4 +1,4 @@
-# An online model that corrects a LightGBM model. run.py writes model.txt anew each night.
+# An online model that corrects a LightGBM model. run.py rewrites model.txt each night.
 model: nightly
 stream: {topic: prices}
 label: {column: class, positive: 1}

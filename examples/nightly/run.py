@@ -18,7 +18,7 @@ here = Path(__file__).parent
 nights = int(sys.argv[1]) if len(sys.argv) > 1 else 5
 rows = pd.read_csv(here.parent / "power" / "elec2.csv.gz")
 x, y = rows.drop(columns="class"), rows["class"]
-# The first third is history. The topic gets only later rows: a score is too good on the rows that its model was trained on.
+# The first third is history. The topic gets only later rows, because a score is too optimistic on its model's training rows.
 edges = np.linspace(len(rows) // 3, len(rows), nights + 1).astype(int)
 
 with tempfile.TemporaryDirectory() as folder, tidemill.local() as node:

@@ -1,4 +1,4 @@
-# Will the price of electricity go up? Elec2, one half hour a row, one row a batch.
+# Predicts whether the price of electricity goes up. The data is Elec2, with one row per half hour. Each row is its own batch.
 model: power
 stream: {topic: power, from: earliest}
 label: {column: class, positive: 1}

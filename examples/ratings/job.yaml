@@ -1,4 +1,4 @@
-# Will this viewer like this film? MovieLens 100K, one rating a row, four stars or more is a yes.
+# Predicts whether a viewer rates a film four stars or more. The data is MovieLens 100K, with one rating per row.
 model: ratings
 stream: {topic: ratings, from: earliest}
 label: {column: rating, at_least: 4}

@@ -1,4 +1,4 @@
-# Which films should this viewer see next? The same ratings as in job.yaml, with a history and attention.
+# Ranks films for a viewer. It uses the same ratings as job.yaml, with attention over the viewer's history.
 model: rank
 stream: {topic: ratings, from: earliest}
 label: {column: rating, at_least: 4}

@@ -1,4 +1,4 @@
-# Rows in a NATS cluster, jobs that read Kafka, as many workers and replicas as there is work.
+# An external NATS cluster, jobs that read Kafka, and autoscaling of workers and serving replicas.
 nats: {url: "nats://nats-0.nats:4222,nats://nats-1.nats:4222", credsSecret: nats-tidemill}
 kafka: {secret: kafka-client, registry: "http://registry:8081"}
 gossip: {secret: my-gossip-key}

@@ -1,4 +1,4 @@
-# One pod that does everything.
+# One pod that runs all roles.
 nodes:
   stream:
     roles: [stream, trainer, ps, worker, serving]

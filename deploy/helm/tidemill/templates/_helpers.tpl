@@ -2,7 +2,7 @@
 {{- default .Chart.Name .Values.nameOverride | trunc 30 | trimSuffix "-" -}}
 {{- end -}}
 
-{{- /* Long enough to be told apart, short enough for the names of pods. */ -}}
+{{- /* The prefix of resource names. It is truncated so that pod names stay within the length limit. */ -}}
 {{- define "tidemill.fullname" -}}
 {{- $name := include "tidemill.name" . -}}
 {{- if contains $name .Release.Name -}}
@@ -96,7 +96,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- /* With rows in NATS and models in a bucket, none of them is needed. */ -}}
+{{- /* With rows in an external NATS cluster and models in a bucket, no pod needs the role stream. */ -}}
 {{- $bucket := and .Values.store.url (not (hasPrefix "file:" .Values.store.url)) -}}
 {{- if (.Values.ha).enabled -}}
 {{- if or .Values.nats.url .Values.nats.credsSecret -}}

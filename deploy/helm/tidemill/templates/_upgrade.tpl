@@ -33,7 +33,7 @@
 {{- toJson (dict "image" ($image | default "chrislusf/seaweedfs:4.18") "minio" $minio) -}}
 {{- end -}}
 
-{{- /* Without a cluster to read, each rendering would have new secrets, and could replace MinIO. */ -}}
+{{- /* Without access to the cluster, each rendering would generate new secrets, and could replace MinIO. */ -}}
 {{- define "tidemill.checkOffline" -}}
 {{- if not (or .Values.freshInstall (lookup "apps/v1" "StatefulSet" .Release.Namespace "")) -}}
 {{- $missing := list -}}

@@ -11,7 +11,7 @@ metadata:
   labels:
     {{- include "tidemill.labels" . | nindent 4 }}
 type: Opaque
-{{- /* Made once. NATS would read a password that begins with a digit as a number. */}}
+{{- /* The passwords are generated once. The NATS password begins with a letter, or NATS would parse it as a number. */}}
 {{- $old := lookup "v1" "Secret" .Release.Namespace $secret }}
 data:
   {{- range list "nats" "bucket" }}
@@ -36,7 +36,7 @@ data:
 {{- $server = include "tidemill.bucketServer" $ | fromJson }}
 {{- end }}
 {{- $seaweed := not (or $nats $server.minio) }}
-{{- /* Another name than the nodes have, whose services would select these pods too. */}}
+{{- /* These pods have a different name label than the nodes, so that the nodes' services do not select them. */}}
 {{- $selector := dict "app.kubernetes.io/name" (printf "%s-%s" (include "tidemill.name" $) $name) "app.kubernetes.io/instance" $.Release.Name | toYaml }}
 ---
 apiVersion: v1
@@ -198,7 +198,7 @@ spec:
         - name: config
           configMap: {name: {{ $full }}-nats}
       {{- with $.Values.ha.spreadBy }}
-      # Two servers in one place would fail together, and the third has no majority.
+      # Spread the servers out. If two failed together, the third would have no majority.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

@@ -21,7 +21,7 @@ spec:
   {{- if not $scaled }}
   replicas: {{ int $node.replicas }}
   {{- else }}
-  {{- /* The current number is repeated, because Kubernetes resets a field that is removed to 1. */}}
+  {{- /* The installed replica count is repeated, because Kubernetes resets it to 1 if the field is removed. */}}
   {{- with get $installed (printf "%s-%s" $full $name) }}
   replicas: {{ int .spec.replicas }}
   {{- end }}
@@ -59,7 +59,7 @@ spec:
         - name: {{ . }}
         {{- end }}
       {{- end }}
-      # Longer than what --drain-timeout and --serve-grace take together.
+      # This must exceed the sum of --drain-timeout and --serve-grace.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -79,7 +79,7 @@ spec:
             - --data-dir=/data
             - --listen=0.0.0.0
             {{- if $tls }}
-            # The name that the certificate has to cover.
+            # The node's certificate must cover this name.
             - --advertise=$(POD_NAME).{{ $service }}.{{ $.Release.Namespace }}.svc
             - --tls-cert=/tls/tls.crt
             - --tls-key=/tls/tls.key
@@ -109,7 +109,7 @@ spec:
             {{- if $.Values.nats.credsSecret }}
             - --stream-creds=/nats/user.creds
             {{- end }}
-            {{- /* A directory is that of one node; a bucket is reached by all of them. */}}
+            {{- /* A file: store is passed only to the node with role stream. A bucket is passed to all nodes. */}}
             {{- if and $.Values.store.url (or (has "stream" $node.roles) (not (hasPrefix "file:" $.Values.store.url))) }}
             - --store={{ $.Values.store.url }}
             {{- end }}
@@ -133,7 +133,7 @@ spec:
             {{- end }}
             {{- $reserved := concat (list "POD_NAME" "POD_IP" "TIDEMILL_GOSSIP_KEY") (ternary (list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY") list (not (empty $ownBucket))) }}
             {{- $env := concat ($.Values.env | default list) ($node.env | default list) }}
-            {{- /* The last entry of a name wins, and keeps its place: $(NAME) refers only to earlier variables. */}}
+            {{- /* If a variable is set twice, the last entry wins and keeps its position, because $(NAME) refers only to earlier variables. */}}
             {{- $last := dict }}
             {{- range $i, $var := $env }}
             {{- if has $var.name $reserved }}
@@ -290,7 +290,7 @@ spec:
         target: {type: AverageValue, averageValue: {{ $node.autoscaling.target | quote }}}
     {{- end }}
   behavior:
-    # Partitions and requests move at each change: down slowly.
+    # Scale down slowly, because every change moves partitions and requests.
     scaleDown:
       stabilizationWindowSeconds: 600
       policies:

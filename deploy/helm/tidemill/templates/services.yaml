@@ -1,5 +1,5 @@
 {{- $full := include "tidemill.fullname" . -}}
-# Names for each pod, and all of them as seeds of gossip; nodes find each other before they are ready.
+# A DNS name for each pod, and one for all pods as gossip seeds. Nodes must find each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,7 +15,7 @@ spec:
     - {name: gossip, port: 7946, targetPort: gossip}
     - {name: rpc, port: 7947, targetPort: rpc}
 ---
-# Commands: --server {{ $full }}-admin:7947
+# The service for commands: --server {{ $full }}-admin:7947
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,7 +29,7 @@ spec:
   ports:
     - {name: rpc, port: 7947, targetPort: rpc}
 ---
-# Predictions. gRPC keeps connections: clients that balance by themselves use the pods' names.
+# The service for predictions. gRPC keeps connections open, so clients that balance their own load should use the pods' names.
 apiVersion: v1
 kind: Service
 metadata:
@@ -68,14 +68,14 @@ metadata:
   labels:
     {{- include "tidemill.labels" . | nindent 4 }}
 type: Opaque
-{{- /* Made once: nodes that hold another key cannot hear each other. */}}
+{{- /* The key is generated once, because nodes with different keys cannot gossip with each other. */}}
 {{- $old := lookup "v1" "Secret" .Release.Namespace (include "tidemill.gossipSecret" .) }}
 data:
   key: {{ if $old }}{{ index $old.data "key" }}{{ else }}{{ randBytes 32 | b64enc }}{{ end }}
 {{- end }}
 {{- if .Values.networkPolicy.enabled }}
 ---
-# Predictions are for everybody in the cluster; what nodes say to each other is for the pods of this release.
+# Any pod in the cluster may request predictions. The ports between nodes are open only to this release's pods and to producers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
