@@ -3,7 +3,9 @@ package progress
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/metric"
@@ -244,7 +246,7 @@ func (s *State) report(t *Sums) Report {
 	case tidemill.Regression:
 		r.PriorLoss = (t.LabelSq/n - mean*mean) / 2
 	case tidemill.Multiclass:
-		r.PriorLoss = metric.Entropy(s.classes, s.total.Weight)
+		r.PriorLoss = metric.Entropy(slices.Sorted(maps.Values(s.classes)), s.total.Weight)
 	default:
 		r.PriorLoss = metric.Entropy([]float64{mean, 1 - mean}, 1)
 		var ranking metric.Ranking
