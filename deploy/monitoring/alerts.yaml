@@ -6,7 +6,7 @@ groups:
   - name: tidemill
     rules:
       - alert: TidemillNoLeader
-        # One sum for each scrape job and Helm release. A cluster without a trainer has no sum: absent() and the offset find it.
+        # There is one sum per scrape job and Helm release. A cluster without a trainer has none; absent() and the offset detect that.
         expr: >-
           sum by (cluster, namespace, job, app_kubernetes_io_instance) (tidemill_trainer_leads) != 1
           or absent(tidemill_trainer_leads)

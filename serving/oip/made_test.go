@@ -18,7 +18,7 @@ import (
 	pb "github.com/tidemill/tidemill/serving/servingpb"
 )
 
-// Requests see the columns that the model made of their rows, where they name them.
+// A request can ask for the model's derived columns as outputs.
 func TestMadeColumns(t *testing.T) {
 	w := start(t, serving.Config{Models: []string{"m"}})
 	w.write(computing(t))
@@ -116,5 +116,12 @@ func TestMadeColumnsInJSON(t *testing.T) {
 	head, tail := ask(`[{"name":"near","parameters":{"binary_data":true}},{"name":"prediction"},{"name":"twice","parameters":{"binary_data":true}}]`)
 	if err := json.Unmarshal(head, &got); err != nil || len(got.Outputs[1].Data) != 2 || got.Outputs[2].Parameters["nulls"] != "1" || len(tail) != 4+3+4+16 {
 		t.Errorf("%s and %d bytes, %v", head, len(tail), err)
+	}
+}
+
+func TestContentsOfBooleanLists(t *testing.T) {
+	got, err := contents(&serving.Made{Datatype: "BOOL", Raw: []byte{1, 0, 0, 1}, Width: []int64{2}}, 2)
+	if want := []bool{true, false, false, true}; err != nil || !slices.Equal(got.GetBoolContents(), want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// Places in kernel.eight.
+// Field offsets and size of kernel.eight, in bytes.
 const (
 	eightPick   = 0
 	eightSpread = 32
@@ -14,7 +14,8 @@ const (
 	eightBytes  = 72
 )
 
-// columns are loops over rows, and over the vectors of eight columns that some of these are in.
+// columns emits the loops of PickColumns and SpreadColumns. They iterate over rows, and over the vectors of eight
+// columns that cover the selection.
 func columns() {
 	eachVector := func(name, doc string, each func(dst, src, chosen GPVirtual, at Mem), step func(dst, src GPVirtual)) {
 		TEXT(name, NOSPLIT, "func(dst, src *float32, vectors *int32, n, rows, dstStride, srcStride int)")
@@ -44,19 +45,19 @@ func columns() {
 		VZEROUPPER()
 		RET()
 	}
-	eachVector("pickColumns256", "pickColumns256 copies what vectors choose of rows of src to those of dst, and writes up to seven values beyond.",
+	eachVector("pickColumns256", "pickColumns256 copies the selected columns of each row of src to dst. It may write up to seven values past a row's end.",
 		func(dst, src, chosen GPVirtual, v Mem) {
 			which, values := YMM(), YMM()
 			VMOVDQU(v.Offset(eightPick), which)
 			VPERMPS(Mem{Base: src}, which, values)
 			VMOVUPS(values, Mem{Base: dst, Index: chosen, Scale: 1})
 		}, func(_, src GPVirtual) { ADDQ(Imm(32), src) })
-	eachVector("spreadColumns256", "spreadColumns256 adds rows of src to what vectors choose of those of dst, and reads up to seven values beyond.",
+	eachVector("spreadColumns256", "spreadColumns256 adds each row of src to the selected columns of dst. It may read up to seven values past a row's end.",
 		func(dst, src, chosen GPVirtual, v Mem) {
 			which, values, nothing := YMM(), YMM(), YMM()
 			VMOVDQU(v.Offset(eightSpread), which)
 			VPERMPS(Mem{Base: src, Index: chosen, Scale: 1}, which, values)
-			VPSLLD(Imm(31), which, nothing) // -0 where no column is chosen
+			VPSLLD(Imm(31), which, nothing) // yields -0 in lanes whose column is not selected
 			VBLENDVPS(which, nothing, values, values)
 			VADDPS(Mem{Base: dst}, values, values)
 			VMOVUPS(values, Mem{Base: dst})

@@ -6,12 +6,12 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// A vectorOp is an elementwise loop: dst (and a second destination, where there is one) from
-// sources, with scalars broadcast before.
+// A vectorOp is an elementwise loop that computes one or two destinations from its sources. Scalars are broadcast
+// before the loop.
 type vectorOp struct {
 	name, signature, doc string
-	ptrs                 []string // pointer parameters
-	scalars              []string // float32 parameters
+	ptrs                 []string // names of the pointer parameters
+	scalars              []string // names of the float32 parameters
 	consts               func(w width) []VecVirtual
 	body                 func(w width, v map[string]vec, s map[string]VecVirtual, c []VecVirtual)
 }
@@ -19,14 +19,14 @@ type vectorOp struct {
 // width abstracts over whole vectors, masked ones and single elements.
 type width struct {
 	bytes  int
-	mask   Register // of a masked 512-bit vector
-	single bool     // one element in an XMM register
+	mask   Register // mask register for a partial 512-bit vector
+	single bool     // true for a single element in an XMM register
 }
 
 type vec struct {
 	w     width
 	at    Mem
-	lanes VecVirtual // mask of a 256-bit vector, or nil
+	lanes VecVirtual // lane mask for a partial 256-bit vector; nil for a whole vector
 }
 
 func (w width) reg() VecVirtual {
@@ -102,7 +102,7 @@ var vectorOps = []vectorOp{
 		},
 	},
 	{
-		name: "axpySquares", signature: "func(sum, squares *float32, alpha float32, x *float32, n int)", doc: "adds t = alpha·x to sum and t² to squares.",
+		name: "axpySquares", signature: "func(sum, squares *float32, alpha float32, x *float32, n int)", doc: "computes t = alpha·x, and adds t to sum and t² to squares.",
 		ptrs: []string{"sum", "squares", "x"}, scalars: []string{"alpha"},
 		body: func(w width, v map[string]vec, s map[string]VecVirtual, _ []VecVirtual) {
 			t, sum, sq := v["x"].load(), v["sum"].load(), v["squares"].load()
@@ -146,11 +146,11 @@ var vectorOps = []vectorOp{
 		},
 	},
 	{
-		name: "relu", signature: "func(dst, x *float32, n int)", doc: "writes max(0, x), NaN for NaN.",
+		name: "relu", signature: "func(dst, x *float32, n int)", doc: "writes max(0, x) to dst. NaN values stay NaN.",
 		ptrs: []string{"dst", "x"}, consts: zero,
 		body: func(w width, v map[string]vec, _ map[string]VecVirtual, c []VecVirtual) {
 			x := v["x"].load()
-			// The second operand is the answer when either is NaN, and when both are zero.
+			// The maximum instructions return x if either operand is NaN, or if both are zero.
 			if w.single {
 				VMAXSS(x, c[0].AsX(), x)
 			} else {
@@ -160,11 +160,11 @@ var vectorOps = []vectorOp{
 		},
 	},
 	{
-		name: "reluGrad", signature: "func(grad, y *float32, n int)", doc: "writes 0 where y ≤ 0.",
+		name: "reluGrad", signature: "func(grad, y *float32, n int)", doc: "sets grad[i] to 0 wherever y[i] ≤ 0.",
 		ptrs: []string{"grad", "y"}, consts: zero,
 		body: func(w width, v map[string]vec, _ map[string]VecVirtual, c []VecVirtual) {
 			g, y := v["grad"].load(), v["y"].load()
-			const notLE = 0x16 // not less or equal, unordered included, quiet
+			const notLE = 0x16 // quiet comparison for "not less or equal", which is true for NaN
 			switch {
 			case w.bytes == 64:
 				keep := K()
@@ -275,7 +275,7 @@ func (op vectorOp) emit(bytes int) {
 	RET()
 }
 
-// xmm is the low lane of a register.
+// xmm returns the low 128 bits of a register.
 func xmm(r VecVirtual) VecVirtual { return r.AsX().(VecVirtual) }
 
 // tailMask returns a mask of the n < 16 low lanes.
@@ -288,15 +288,15 @@ func tailMask(n Register) Register {
 	return k
 }
 
-// dot sums products in four vectors of lanes, then joins them: (0+1)+(2+3), then the upper
-// half to the lower until one is left; dots and squares do so for each row of a matrix.
+// dot emits the function dot, dots or squares. It accumulates products in four vectors, combines them as (0+1)+(2+3),
+// and then repeatedly adds the upper half to the lower. dots and squares do this for each row of a matrix.
 func dot(bytes int, name string) {
-	doc, signature := " returns the sum of a·b.", "func(a, b *float32, n int) float32"
+	doc, signature := " returns the dot product of a and b.", "func(a, b *float32, n int) float32"
 	switch name {
 	case "dots":
-		doc, signature = " adds the dot product of each of m contiguous rows of a with b to c.", "func(c, a, b *float32, m, n int)"
+		doc, signature = " adds the dot product of b and row i of a to c[i], for m contiguous rows.", "func(c, a, b *float32, m, n int)"
 	case "squares":
-		doc, signature = " adds the dot product of each of m contiguous rows of a with itself to c.", "func(c, a *float32, m, n int)"
+		doc, signature = " adds the sum of the squares of row i of a to c[i], for m contiguous rows.", "func(c, a *float32, m, n int)"
 	}
 	rows, other := name != "dot", name != "squares"
 	if bytes == 64 {

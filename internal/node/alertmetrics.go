@@ -1,0 +1,120 @@
+package node
+
+import (
+	"context"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// alertCollector reads the metrics that operators alert on, such as job states, drift and loss, on each scrape.
+type alertCollector struct{ n *Node }
+
+var (
+	jobState   = prometheus.NewDesc("tidemill_trainer_job_state", "Whether each job is running, paused or failed: 1 for the state that it is in. Reported by the leading trainer.", []string{"job", "state"}, nil)
+	certExpiry = prometheus.NewDesc("tidemill_certificate_expiry_timestamp_seconds", "When the node's certificate expires; +Inf if it has none.", nil, nil)
+	drift      = prometheus.NewDesc("tidemill_judge_drift", "1 for each column whose newest values have drifted; an empty column label means that predictions have become worse. 0, without labels, if nothing drifts.", []string{"model", "column"}, nil)
+	loss       = prometheus.NewDesc("tidemill_judge_loss", "Log loss (RMSE for a regression) on the newest rows, for imported and labelled versions, for rivals, and for the model's own job.", contenderLabels, nil)
+	accuracy   = prometheus.NewDesc("tidemill_judge_accuracy", "Accuracy on the rows of tidemill_judge_loss.", contenderLabels, nil)
+	auc        = prometheus.NewDesc("tidemill_judge_auc", "Area under the ROC curve on the rows of tidemill_judge_loss.", contenderLabels, nil)
+	served     = prometheus.NewDesc("tidemill_served_loss", "Mean loss of the served predictions on rows that they were not trained on, at the job's label delay.", []string{"model"}, nil)
+	baseline   = prometheus.NewDesc("tidemill_served_baseline_loss", "Mean loss of the constant baseline on the rows of tidemill_served_loss.", []string{"model"}, nil)
+	atDelay    = prometheus.NewDesc("tidemill_served_at_delay", "1 if tidemill_served_loss was measured at the job's label delay, 0 if its rows were scored sooner after training.", []string{"model"}, nil)
+	unreached  = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
+)
+
+// contenderLabels distinguish the contenders of a model. A single version is identified by its number, and a job's
+// newest versions by the job's name.
+var contenderLabels = []string{"model", "version", "trained_by"}
+
+// Describe implements prometheus.Collector.
+func (alertCollector) Describe(c chan<- *prometheus.Desc) {
+	c <- jobState
+	c <- certExpiry
+	c <- drift
+	c <- loss
+	c <- accuracy
+	c <- auc
+	c <- served
+	c <- baseline
+	c <- atDelay
+	c <- unreached
+}
+
+// Collect implements prometheus.Collector.
+func (k alertCollector) Collect(c chan<- prometheus.Metric) {
+	if t := k.n.local.trainer.Load(); t != nil {
+		for job, is := range t.States() {
+			for _, state := range []string{tidemill.JobRunning, tidemill.JobPaused, tidemill.JobFailed} {
+				v := 0.0
+				if is == state {
+					v = 1
+				}
+				c <- prometheus.MustNewConstMetric(jobState, prometheus.GaugeValue, v, job, state)
+			}
+		}
+	}
+	drifts := false
+	if j := k.n.local.judge.Load(); j != nil {
+		for model, all := range j.Drifting() {
+			for _, n := range all {
+				drifts = true
+				c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 1, model, n.Column)
+			}
+		}
+		for _, of := range j.Measured() {
+			collectQuality(c, &of)
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), servedWithin)
+		defer cancel()
+		for model, s := range j.Served(ctx) {
+			collectServed(c, model, s)
+		}
+	}
+	if !drifts { // emit a 0, so that "no drift" differs from "no such metric"
+		c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 0, "", "")
+	}
+	ids, _ := k.n.reach.unreached()
+	c <- prometheus.MustNewConstMetric(unreached, prometheus.GaugeValue, float64(len(ids)))
+	expires := math.Inf(1)
+	if k.n.cfg.Security.TLS() {
+		if own, ok, err := k.n.cfg.Security.Own(); err == nil && ok {
+			expires = float64(own.Expires.Unix())
+		}
+	}
+	c <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, expires)
+}
+
+// servedWithin limits the time that a scrape spends reading the losses of finished jobs from the store.
+const servedWithin = time.Second
+
+func collectServed(c chan<- prometheus.Metric, model string, s *tidemill.ServedLoss) {
+	values := map[*prometheus.Desc]float64{served: s.Loss, baseline: s.Baseline, atDelay: 0}
+	if s.AtDelay {
+		values[atDelay] = 1
+	}
+	for desc, value := range values {
+		c <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, model)
+	}
+}
+
+func collectQuality(c chan<- prometheus.Metric, of *wire.Contender) {
+	q := of.Recent
+	if q == nil {
+		return
+	}
+	version, job := "", of.Name
+	if of.Followed() {
+		version, job = strconv.FormatInt(of.Version, 10), ""
+	}
+	for desc, value := range map[*prometheus.Desc]*float64{loss: &q.Loss, accuracy: q.Accuracy, auc: q.AUC} {
+		if value != nil {
+			c <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, *value, of.Model, version, job)
+		}
+	}
+}

@@ -1,0 +1,154 @@
+package serving
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/predict"
+)
+
+// This file fills in the current time as the event time of request rows that omit it.
+
+// timeColumn returns the name of the model's event time column if a request may omit it, and otherwise "". That column
+// is the job's time.column, or else the only time column that the model reads.
+func timeColumn(m *predict.Model) string {
+	spec, columns := m.Spec(), m.Columns()
+	if len(columns) < 2 {
+		return "" // a request without the only column would be empty
+	}
+	parts := func(name string) bool {
+		return slices.ContainsFunc(spec.Features, func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part != "" })
+	}
+	dated := func(name string) bool { // a date such as a date of birth must not default to now
+		return spec.Choice != nil && slices.ContainsFunc(spec.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.Name == name && u.As == tidemill.AsDate })
+	}
+	named := m.InStream(spec.Time.Column) // false if the job has no time column or computes it from another
+	var times []feature.Column
+	for _, c := range columns {
+		if c.Name == spec.Time.Column || !named && !dated(c.Name) && (isTime(c.Type) || parts(c.Name)) {
+			times = append(times, c)
+		}
+	}
+	if len(times) != 1 {
+		return ""
+	}
+	name := times[0].Name
+	if isTime(times[0].Type) {
+		return name
+	}
+	// Numbers and strings can encode a time in many ways. The encoding matters unless the model reads only parts such
+	// as the hour and weekday.
+	other := func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part == "" }
+	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().Computed()) > 0 {
+		return ""
+	}
+	c, err := newColumn(name, times[0].Type)
+	if err != nil {
+		return ""
+	}
+	switch c.elem.ID() {
+	case arrow.INT64, arrow.FLOAT64, arrow.STRING:
+		return name
+	}
+	return ""
+}
+
+func isTime(t arrow.DataType) bool {
+	switch t.ID() {
+	case arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64:
+		return true
+	}
+	return false
+}
+
+// encodeTime returns t in the column's representation, either as a number or as a string. A column without a time zone
+// gets the job's local time.
+func (c *column) encodeTime(t time.Time) (int64, string) {
+	switch elem := c.elem.(type) {
+	case *arrow.TimestampType:
+		t = c.localTime(t)
+		switch elem.Unit {
+		case arrow.Second:
+			return t.Unix(), ""
+		case arrow.Millisecond:
+			return t.UnixMilli(), ""
+		case arrow.Microsecond:
+			return t.UnixMicro(), ""
+		}
+		return t.UnixNano(), ""
+	case *arrow.Date32Type:
+		return int64(math.Floor(float64(t.Unix()) / 86400)), ""
+	case *arrow.Date64Type:
+		return t.Truncate(24 * time.Hour).UnixMilli(), ""
+	case *arrow.Float64Type:
+		return int64(math.Float64bits(float64(t.UnixMilli()) / 1000)), ""
+	case *arrow.StringType:
+		return 0, t.UTC().Format(time.RFC3339)
+	}
+	return t.UnixMilli(), ""
+}
+
+// addEventTime appends the current time as the event time to a request that lacks it. place is the result of arrange,
+// and is updated.
+func (v *version) addEventTime(inputs []Input, place []int, rows int, now time.Time) []Input {
+	at := slices.IndexFunc(v.columns, func(c column) bool { return c.role == roleNow })
+	if at < 0 || place[at] != 0 {
+		return inputs
+	}
+	c := &v.columns[at]
+	number, text := c.encodeTime(now)
+	var one []byte
+	if c.datatype == "BYTES" {
+		one = append(binary.LittleEndian.AppendUint32(nil, uint32(len(text))), text...)
+	} else {
+		one = binary.LittleEndian.AppendUint64(nil, uint64(number))
+	}
+	place[at] = len(inputs) + 1
+	return append(inputs, Input{Name: c.name, Datatype: c.datatype, Shape: []int64{int64(rows)}, Raw: slices.Repeat(one, rows)})
+}
+
+// fillEventTimes replaces the nulls in a column of event times with now. It takes ownership of arr, and the caller
+// releases the result.
+func (c *column) fillEventTimes(arr arrow.Array, now time.Time) arrow.Array {
+	if arr.NullN() == 0 {
+		return arr
+	}
+	defer arr.Release()
+	number, text := c.encodeTime(now)
+	b := array.NewBuilder(memory.DefaultAllocator, c.elem)
+	defer b.Release()
+	b.Reserve(arr.Len())
+	for i := range arr.Len() {
+		null := arr.IsNull(i)
+		switch b := b.(type) {
+		case *array.TimestampBuilder:
+			b.Append(pick(null, arrow.Timestamp(number), arr.(*array.Timestamp).Value, i))
+		case *array.Date32Builder:
+			b.Append(pick(null, arrow.Date32(number), arr.(*array.Date32).Value, i))
+		case *array.Date64Builder:
+			b.Append(pick(null, arrow.Date64(number), arr.(*array.Date64).Value, i))
+		case *array.Int64Builder:
+			b.Append(pick(null, number, arr.(*array.Int64).Value, i))
+		case *array.Float64Builder:
+			b.Append(pick(null, math.Float64frombits(uint64(number)), arr.(*array.Float64).Value, i))
+		case *array.StringBuilder:
+			b.Append(pick(null, text, arr.(*array.String).Value, i))
+		}
+	}
+	return b.NewArray()
+}
+
+func pick[T any](null bool, now T, value func(int) T, i int) T {
+	if null {
+		return now
+	}
+	return value(i)
+}

@@ -1,0 +1,79 @@
+package worker
+
+import (
+	"cmp"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// undecodable records the records in the batch's range that the stream could not decode as bad rows.
+func (b *batcher) undecodable(pieces []tidemill.Batch) {
+	from := len(b.bad)
+	for _, p := range pieces {
+		for _, r := range p.Bad {
+			b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: r.Offset, Cause: cmp.Or(r.Cause, tidemill.BadDecode), Reason: r.Reason})
+		}
+	}
+	b.reportBad(b.bad[from:])
+}
+
+// drop removes rows from the batch and records them as bad rows.
+func (b *batcher) drop(bad []feature.BadRow) {
+	if len(bad) == 0 {
+		return
+	}
+	b.fillOffsets()
+	from := len(b.bad)
+	for _, r := range bad {
+		b.bad = append(b.bad, snapshot.BadRow{Partition: b.o.source, Offset: b.rowOf[r.Row], Cause: r.Cause, Reason: r.Column + ": " + r.Reason})
+	}
+	b.remove(bad)
+	b.reportBad(b.bad[from:])
+}
+
+// fillOffsets fills in b.rowOf, the offset of each row, if it is not set yet.
+func (b *batcher) fillOffsets() {
+	if b.rowOf == nil {
+		for i := range b.rec.NumRows() {
+			b.rowOf = append(b.rowOf, b.rng.First+i)
+		}
+	}
+}
+
+// remove removes rows from the batch. fillOffsets must have been called.
+func (b *batcher) remove(rows []feature.BadRow) {
+	rec := feature.Drop(b.rec, rows)
+	b.rec.Release()
+	b.rec = rec
+	gone := map[int]bool{}
+	for _, r := range rows {
+		gone[r.Row] = true
+	}
+	keep := b.rowOf[:0]
+	for i, off := range b.rowOf {
+		if !gone[i] {
+			keep = append(keep, off)
+		}
+	}
+	b.rowOf = keep
+	b.sparse = false
+}
+
+// reportBad passes the number of skipped rows for each cause to Events.Bad.
+func (b *batcher) reportBad(bad []snapshot.BadRow) {
+	f := b.o.w.cfg.Events.Bad
+	if f == nil || len(bad) == 0 {
+		return
+	}
+	n := map[string]int{}
+	for _, r := range bad {
+		n[r.Cause]++
+	}
+	for _, cause := range tidemill.BadCauses() {
+		if n[cause] > 0 {
+			f(b.o.job, cause, n[cause])
+		}
+	}
+}
