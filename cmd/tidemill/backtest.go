@@ -31,7 +31,7 @@ func newBacktest(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "backtest JOB… [FILE|TOPIC]",
-		Short: "Replay history and measure what clients would have got from jobs and model files",
+		Short: "Replay history, and measure the loss that jobs and model files would have served",
 		Long: `Replay labelled rows in event time, and print the loss of the answers that clients would have got,
 in all and by period. Each loss is compared with the baseline, with the last known label and with the
 other JOBs, with a 95 % confidence interval for each difference. The cluster is not changed, and is

@@ -85,7 +85,7 @@ func (d *Difference) interval() string {
 // Tables returns three tables: the overall losses, their differences, and the losses by period.
 func (r *Result) Tables() []chart.Table {
 	all := &r.All
-	losses := chart.Table{Title: "What clients would have got", Head: []string{"predictor", "loss", "vs constant", "without the gate", "answered by baseline", "takeovers"}}
+	losses := chart.Table{Title: "Served loss", Head: []string{"predictor", "loss", "vs baseline", "without the gate", "answered by baseline", "takeovers"}}
 	differences := chart.Table{Title: "Differences in loss (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
 	for k, c := range all.Contenders {
 		losses.Rows = append(losses.Rows, []string{

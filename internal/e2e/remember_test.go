@@ -378,9 +378,9 @@ func TestRecalled(t *testing.T) {
 			t.Fatal(err)
 		}
 		counts := slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsCount })
-		told, want := strings.Join(st.Choice.Notes, "\n"), "count rows that came before"
+		told, want := strings.Join(st.Choice.Notes, "\n"), "added windowed counts of earlier rows"
 		if topic == "apart" {
-			want = "rows produced with --key card could be counted by it"
+			want = "produce the rows with --key card to allow windowed counts by it"
 		}
 		if counts != (topic != "apart") || doc.Spec.Remembers() != counts || !strings.Contains(told, want) {
 			t.Errorf("%s: %+v", topic, st.Choice)

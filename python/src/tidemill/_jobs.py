@@ -245,4 +245,4 @@ def upload_parts(command: Callable[..., Any], graph: str, data: bytes, file: str
                     return graph
         except ConflictError:  # a new trainer has become leader and lacks the earlier pieces
             continue
-    raise UnavailableError(f"graph file {file} was sent, and the trainer does not have it (try again)")
+    raise UnavailableError(f"graph file {file} was uploaded, but the trainer does not have it (try again)")

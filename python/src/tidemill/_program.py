@@ -58,7 +58,10 @@ def is_placeholder(program: Path) -> bool:
 
 
 def failure(code: int, said: Sequence[str], stdout: str) -> TidemillError:
-    """Converts the exit code and standard error of the program to an exception. With --json, the last line of `stdout` names the error's kind."""
+    """Converts the exit code and standard error of the program to an exception.
+
+    With --json, the last line of `stdout` names the kind of error.
+    """
     at = next((i for i, line in enumerate(said) if line.startswith("tidemill: ")), max(0, len(said) - 1))
     text = "\n".join(said[at:]).removeprefix("tidemill: ") or f"tidemill exited with code {code} and printed no error"
     if code == 2:

@@ -174,7 +174,7 @@ def find_store(path: Path) -> tuple[Path, tuple[str, int] | None]:
     if p.is_dir() and p.name.isdigit() and p.parent.name == "snapshot":
         return p.parent.parent.parent.parent, (p.parent.parent.name, int(p.name))
     if not path.exists():
-        raise NotFoundError(f"{path.name}: not found")
+        raise NotFoundError(f"{path.name} was not found")
     raise InvalidError(
         f"there is no store in {path.name!r} (name a node's data directory, its subfolder store, or a snapshot's folder)"
     )

@@ -169,7 +169,7 @@ def file_input(path: Path, ident: str | None, key: str | None) -> Input:
         else:
             batches, total = arrow_batches(path), None
     except FileNotFoundError as e:
-        raise NotFoundError(f"file {path.name}: not found") from e
+        raise NotFoundError(f"file {path.name} was not found") from e
     except (OSError, pa.ArrowInvalid) as e:
         raise InvalidError(f"{path.name} cannot be read: {e}") from e
     odd: dict[str, str] = {}

@@ -262,7 +262,7 @@ class Stream:
             ack = await self.send(subject, r.write(), {"Nats-Expected-Last-Subject-Sequence": str(expect)})
         except ApiError as e:
             if e.code in WRONG_LAST:
-                raise ConflictError(f"write the record of topic {topic!r}: conflict") from e
+                raise ConflictError(f"write the record of topic {topic!r}: another client changed it (try again)") from e
             raise api_error(e, f"write the record of topic {topic!r}") from e
         except TransientError as e:
             # The write may have succeeded. The caller finds out when it reads the record again.
@@ -378,7 +378,7 @@ class Stream:
         while True:
             r = await self.load(name) if await self.has_bucket() else None
             if r is None:
-                raise NotFoundError(f"topic {name!r}: not found")
+                raise NotFoundError(f"topic {name!r} was not found")
             try:
                 if r.state != "deleting":
                     r.state = "deleting"
