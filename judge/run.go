@@ -345,7 +345,10 @@ func (r *run) caughtUp(d rows.Demand) bool {
 
 // status returns the value of the model's lease, without the gate's part.
 func (r *run) status(d rows.Demand) wire.Judging {
-	return wire.Judging{Judge: r.j.cfg.Member, Seen: r.seen, Record: r.records.Last, From: d.Retain, Drift: r.rows.Notices(), Contenders: r.policy.Contenders()}
+	return wire.Judging{
+		Judge: r.j.cfg.Member, Seen: r.seen, Record: r.records.Last, From: d.Retain, Contenders: r.policy.Contenders(),
+		Drift: r.rows.Notices(), Distributions: r.rows.Distributions(),
+	}
 }
 
 // poll offers the versions that have come, and finds out whether more will.

@@ -40,6 +40,8 @@ type Alarm struct {
 	Kind   string
 	What   string // in a sentence
 	Row    int64  // after how many rows it was raised
+
+	Distribution *Distribution
 }
 
 // Watch watches the columns of a model, its label and its loss. It is not safe for concurrent use.
@@ -78,10 +80,11 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 			s.again()
 			return
 		}
+		d := s.distribution(column, c)
 		if !s.alarm(c) {
 			return
 		}
-		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.words(column), Row: w.rows + int64(at) + 1})
+		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.words(column), Row: w.rows + int64(at) + 1, Distribution: d})
 	}
 	for i, name := range w.columns {
 		s := w.series[i]
@@ -186,6 +189,8 @@ type change struct {
 	texts         bool
 	rare, fresh   bool // words are
 	more, numbers bool // numbers are larger; there are some
+
+	counts []float64 // the block's row counts, indexed by share
 }
 
 // changed describes a share of the block beside those before.
@@ -193,7 +198,7 @@ func (s *series) changed(k int) *change {
 	n := float64(s.rows)
 	c := &change{share: k, now: s.count[k] / n, mean: s.average(), meant: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}
 	was := math.Sin(min(math.Pi/2, max(0, s.shares[k].mean/(2*math.Sqrt(n)))))
-	c.was, c.more = was*was, c.mean > c.meant
+	c.was, c.more, c.counts = was*was, c.mean > c.meant, slices.Clone(s.count)
 	if first := bins + 2*len(s.edges) + 1; s.texts && k >= first {
 		if k -= first; k < len(s.names) {
 			c.word = s.names[k]

@@ -40,6 +40,8 @@ type Judging struct {
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Drift says what the newest rows have that those before had not.
 	Drift []Notice `json:"drift,omitempty"`
+	// Distributions has the reference and recent distributions of the first alarms in Drift.
+	Distributions []Distribution `json:"distributions,omitempty"`
 	// Contenders are the model's followed versions, its rivals and, beside these, its own job.
 	Contenders []Contender `json:"contenders,omitempty"`
 	// Pending is the newest version if it does not serve, and Lacks the evidence that it lacks now. It may be held already.

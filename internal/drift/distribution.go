@@ -1,0 +1,78 @@
+package drift
+
+import (
+	"math"
+	"strconv"
+)
+
+// Distribution compares a column's values before an alarm with those of the block that raised it.
+type Distribution struct {
+	Column string   // "" for the loss
+	Bins   []string // names of the bins: ranges of numbers, frequent values, or "(missing)"
+	// Reference and Recent are the shares of rows in each bin. Each list sums to 1.
+	Reference, Recent []float64
+	RecentRows        int
+}
+
+// distribution returns the distributions behind c. It must be called before the alarm resets the monitor.
+func (m *monitor) distribution(column string, c *change) *Distribution {
+	reference := m.quiet.shares // the moving averages have already moved towards the change
+	if len(reference) != len(c.counts) {
+		reference = m.shares
+	}
+	shares := func(k int) (was, now float64) {
+		root := math.Sin(min(math.Pi/2, max(0, reference[k].mean/(2*math.Sqrt(float64(m.block)))))) // the inverse of scale
+		return root * root, c.counts[k] / float64(m.block)
+	}
+	const negligible = 0.0005
+	d, total := &Distribution{Column: column, RecentRows: m.block}, 0.0
+	add := func(name string, was, now float64) {
+		if was+now > negligible {
+			d.Bins, d.Reference, d.Recent, total = append(d.Bins, name), append(d.Reference, was), append(d.Recent, now), total+was
+		}
+	}
+	addShare := func(name string, k int) { was, now := shares(k); add(name, was, now) }
+	switch firstWord := bins + 2*len(m.edges) + 1; {
+	case m.trends || len(m.edges) == 0:
+		was, now := shares(missing)
+		add("(present)", 1-was, 1-now)
+	case m.texts && !m.ids:
+		for k, name := range m.names {
+			addShare(name, firstWord+k)
+		}
+		addShare("(other)", firstWord+len(m.names))
+		addShare("(new)", firstWord+len(m.names)+1)
+	default:
+		unit := ""
+		if m.texts {
+			unit = " characters"
+		}
+		for k, edge := range m.edges { // each edge has a share for the values below it, and one for those equal to it
+			wasBelow, nowBelow := shares(bins + 2*k)
+			wasEqual, nowEqual := shares(bins + 2*k + 1)
+			name := edgeText(edge)
+			switch {
+			case wasBelow+nowBelow <= negligible:
+			case k == 0:
+				name = "≤ " + name
+			default:
+				name = edgeText(m.edges[k-1]) + " to " + name
+			}
+			add(name+unit, wasBelow+wasEqual, nowBelow+nowEqual)
+		}
+		addShare("> "+edgeText(m.edges[len(m.edges)-1])+unit, firstWord-1)
+	}
+	addShare("(missing)", missing)
+	for k := range d.Reference {
+		d.Reference[k] /= max(total, negligible)
+	}
+	return d
+}
+
+// edgeText formats the edge of a bin with three significant digits, or as a whole number if it has more digits before the point.
+func edgeText(x float64) string {
+	if math.Abs(x) >= 100 && math.Abs(x) < 1e12 {
+		return strconv.FormatFloat(x, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(x, 'g', 3, 64)
+}
