@@ -74,7 +74,7 @@ func (j *Judge) history(ctx context.Context, model string, args map[string]strin
 // pointOf returns a version's entry in the history.
 func pointOf(m *snapshot.VersionManifest) history.Version {
 	v := &m.Version
-	out := history.Version{Number: v.Number, Examples: v.Examples, Made: v.Created.UnixMilli(), Watermark: v.Watermark}
+	out := history.Version{Number: v.Number, Examples: v.Examples, Made: v.Created.UnixMilli(), Watermark: v.Watermark, Outside: v.Outside()}
 	if v.Ready != nil {
 		topic := m.Spec.Stream.Topic
 		out.Missed = max(0, v.Ready.Rows()-v.Cut.OfTopic(topic, topic, v.Origins).Rows())

@@ -278,6 +278,9 @@ func (j *Judge) Answer(ctx context.Context, verb string, args map[string]string)
 	case history.VerbJudged:
 		return j.history(ctx, model, args)
 	case history.VerbMatters:
+		if args["measure"] == history.MeasureCurves {
+			return j.curves(ctx, model)
+		}
 		return j.matters(ctx, model)
 	case VerbPromote:
 		return j.ByHand(ctx, Order{gate.KindPromote, model, version, args["by"], args["why"]})

@@ -11,114 +11,116 @@ import (
 	"github.com/tidemill/tidemill/internal/progress"
 )
 
-// Verbs of commands that tell parts of a Model.
+// Verbs of the commands that return the parts of a Model.
 const (
-	VerbJudged  = "judged"  // model, versions_after, changes_after: a Judged
-	VerbLearned = "learned" // of a job: a progress.Curve
-	VerbMatters = "matters" // model: a Matters
+	VerbJudged  = "judged"  // takes model, versions_after and changes_after; returns a Judged
+	VerbLearned = "learned" // returns a job's progress.Curve
+	VerbMatters = "matters" // takes model and measure; returns a Matters, or an Evaluation for MeasureCurves
 )
 
-// Most of what is told, the newest; the rest has its records joined or removed after a while.
+// Limits on the length of a history. The newest entries are kept; the records of older ones are eventually merged or deleted.
 const (
 	MostVersions = 200
 	MostChanges  = 400
 	MostServed   = 600
 )
 
-// Model is how a model has done so far.
+// Model is a model's history and its current state.
 type Model struct {
 	Judged
 	Learned progress.Curve `json:"learned"`
 	Now     Now            `json:"now"`
 }
 
-// Now is how a model stands.
+// Now is a model's current state.
 type Now struct {
 	At       int64   `json:"at_ms"` // Unix milliseconds
 	Examples int64   `json:"examples"`
-	Behind   int64   `json:"behind"`         // rows that wait to be learned
-	Live     *Losses `json:"live,omitempty"` // of what serves, on the newest rows
+	Behind   int64   `json:"behind"`         // number of rows that are waiting to be trained on
+	Live     *Losses `json:"live,omitempty"` // losses of the champion on the newest rows
 	Drift    []Drift `json:"drift,omitempty"`
 
 	Served *tidemill.ServedLoss `json:"served,omitempty"` // the model's headline figure
 }
 
-// Drift is a column whose newest values are unlike those before; without a column, predictions have become worse.
+// Drift is an alarm about a column whose recent values differ from earlier ones. An empty Column means that the loss has risen.
 type Drift struct {
 	Column string `json:"column"`
 	What   string `json:"what"`
 }
 
-// Judged is what the records of a model's versions tell, oldest first.
+// Judged is the part of a history that comes from version, decision and champion records. Each list is ordered oldest first.
 type Judged struct {
 	Model    string    `json:"model"`
 	Label    Label     `json:"label"`
 	Versions []Version `json:"versions"`
 	Served   []Served  `json:"served"`
 	Changes  []Change  `json:"changes"`
-	Seq      int64     `json:"seq"` // of the last record of what serves
+	Seq      int64     `json:"seq"` // number of the last champion record
 }
 
-// Label says what a model predicts.
+// Label describes the column that a model predicts.
 type Label struct {
 	Column   string `json:"column,omitempty"`
 	Type     string `json:"type,omitempty"`     // binary, multiclass or regression
-	Positive string `json:"positive,omitempty"` // the class that a probability is of
+	Positive string `json:"positive,omitempty"` // the class whose probability a binary model predicts
 }
 
-// Version is a version when it was made.
+// Version describes a version at the time of its creation.
 type Version struct {
 	Number    int64 `json:"version"`
-	Examples  int64 `json:"examples"`     // that it has learned
-	Made      int64 `json:"made_ms"`      // Unix milliseconds
-	Watermark int64 `json:"watermark_ms"` // it knows every event up to this time; 0: rows have none
-	Missed    int64 `json:"missed"`       // rows that had come when it was ready, and that it does not know
+	Examples  int64 `json:"examples"`     // number of rows that the version was trained on
+	Made      int64 `json:"made_ms"`      // creation time, in Unix milliseconds
+	Watermark int64 `json:"watermark_ms"` // the version was trained on all events up to this time; 0 if rows have no event time
+	Missed    int64 `json:"missed"`       // number of untrained rows in the topic when the version became ready
+	// Outside is set for imports and for copies of a rival's version. Their Examples do not count rows of the model's own job.
+	Outside bool `json:"outside,omitempty"`
 }
 
-// Served is how what served did from the decision before up to one on a version.
+// Served has the champion's losses between two consecutive decisions of the gate.
 type Served struct {
-	At int64 `json:"at_us"` // Unix microseconds
+	At int64 `json:"at_us"` // time of the later decision, in Unix microseconds
 	Losses
 }
 
-// Losses are the mean loss of a version, and that of a constant on the same rows.
+// Losses holds the mean losses of a version and of the constant baseline on the same rows.
 type Losses struct {
-	Version  int64   `json:"version"` // 0: the constant itself
+	Version  int64   `json:"version"` // 0 if the baseline served
 	Rows     int64   `json:"rows"`
 	Loss     float64 `json:"loss"`
 	Constant float64 `json:"constant_loss"`
 }
 
-// Change is that something other than the next version took over: an earlier one, a constant, or what somebody chose.
+// Change is a switch of the champion other than to the next version: a rollback, a fallback to the baseline, or a manual promotion.
 type Change struct {
 	Seq     int64  `json:"seq"`
 	At      int64  `json:"at_ms"`
-	Version int64  `json:"version"` // 0: a constant
+	Version int64  `json:"version"` // the new champion; 0 for the baseline
 	By      string `json:"by"`
 	Why     string `json:"why"`
 }
 
-// CheckServed names the evidence that Served is made of.
+// CheckServed is the name of the check, in a decision's evidence, that holds the values of a Served.
 const CheckServed = "served"
 
-// Matters is what each column is worth to a version, on rows that came after it.
+// Matters is the permutation importance of a version's columns, measured on rows that it was not trained on.
 type Matters struct {
 	Version int64 `json:"version"`
 	*attribution.Importance
 }
 
-// Asker carries out commands at a node.
+// Asker sends commands to a node.
 type Asker interface {
 	Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error)
 }
 
-// Ask asks for what a model's records tell beyond what is known; nil: nothing is.
+// Ask fetches a model's Judged. If known is not nil, it fetches only the newer entries and merges them with known.
 func Ask(ctx context.Context, a Asker, model string, known *Judged) (*Judged, error) {
 	args := map[string]string{"model": model}
 	if known != nil {
-		// The last decisions on the newest versions may have been others since.
-		if n := len(known.Versions); n > revised {
-			args["versions_after"] = strconv.FormatInt(known.Versions[n-revised-1].Number, 10)
+		// The newest versions are fetched again, because the gate may have made further decisions on them.
+		if n := len(known.Versions); n > refetchedVersions {
+			args["versions_after"] = strconv.FormatInt(known.Versions[n-refetchedVersions-1].Number, 10)
 		}
 		args["changes_after"] = strconv.FormatInt(known.Seq, 10)
 	}
@@ -130,23 +132,23 @@ func Ask(ctx context.Context, a Asker, model string, known *Judged) (*Judged, er
 	if err != nil {
 		return nil, err
 	}
-	if known != nil && len(now.Versions) > 0 { // the newest one is always told
-		now.follow(known)
+	if known != nil && len(now.Versions) > 0 { // the answer always includes the newest version, unless the model was deleted
+		now.prepend(known)
 	}
 	return &now, nil
 }
 
-const revised = 10
+const refetchedVersions = 10
 
-// follow puts what was known before in front of j.
-func (j *Judged) follow(known *Judged) {
+// prepend merges the earlier entries of known into j.
+func (j *Judged) prepend(known *Judged) {
 	j.Versions = join(known.Versions, j.Versions, MostVersions, func(v Version) int64 { return v.Number })
 	j.Changes = join(known.Changes, j.Changes, MostChanges, func(c Change) int64 { return c.Seq })
 	j.Served = join(known.Served, j.Served, MostServed, func(s Served) int64 { return s.At })
 }
 
-// join merges two lists that are sorted by a key. Where both have one, that of now counts.
-func join[T any](was, now []T, most int, key func(T) int64) []T {
+// join merges two lists that are sorted by key, and returns the last limit entries. If both lists have a key, the entry of now is kept.
+func join[T any](was, now []T, limit int, key func(T) int64) []T {
 	var out []T
 	for len(was) > 0 || len(now) > 0 {
 		switch {
@@ -158,10 +160,10 @@ func join[T any](was, now []T, most int, key func(T) int64) []T {
 			out, now = append(out, now[0]), now[1:]
 		}
 	}
-	return out[max(0, len(out)-most):]
+	return out[max(0, len(out)-limit):]
 }
 
-// AskLearned asks how the learner of a job has done; a node that is older than this program does not know.
+// AskLearned fetches a job's progressive validation curve. The curve is empty if the node is too old to have the command.
 func AskLearned(ctx context.Context, a Asker, job string) (progress.Curve, error) {
 	var c progress.Curve
 	data, err := a.Command(ctx, job, VerbLearned, map[string]string{})

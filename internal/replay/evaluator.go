@@ -43,6 +43,7 @@ type Evaluation struct {
 	LowThresholds []evaluate.Threshold `json:"low_thresholds,omitempty"`
 	Curve         evaluate.Curve       `json:"curve,omitempty"`
 	Choices       []evaluate.Choice    `json:"chosen_thresholds,omitempty"`
+	Diagnostics   evaluate.Diagnostics `json:"-"` // data for the charts of multiclass and regression models
 
 	// Unlabelled rows have no label, or one that the model does not know. Like the skipped and the refused rows, they are not in Result.
 	Unlabelled int64 `json:"unlabelled"`
@@ -369,6 +370,7 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
 	}
 	out.Result, out.Skipped = e.sheet.Result(), e.Skipped
+	out.Diagnostics = e.sheet.Diagnostics()
 	curve := e.sheet.Curve()
 	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
 	for _, g := range e.Goals {

@@ -1,0 +1,110 @@
+package judge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/snapshot"
+)
+
+// Limits of the evaluation behind the web page's curves.
+const (
+	minCurveRows    = 100    // fewer unseen rows are not evaluated
+	wantedCurveRows = 10_000 // enough rows for a rare class; small topics use a twentieth of their rows
+	maxCurveRows    = 20_000
+	maxVersionsBack = 128
+	curvesTimeout   = 10 * time.Second
+)
+
+// curves answers history.AskEvaluation. It evaluates the champion on rows that it was not trained on. A job that keeps training has few
+// such rows, so an earlier version with more of them usually takes the champion's place.
+func (j *Judge) curves(ctx context.Context, model string) (*history.Evaluation, error) {
+	ctx, cancel := context.WithTimeout(ctx, curvesTimeout)
+	defer cancel()
+	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
+	if err != nil {
+		return nil, err
+	}
+	champion, err := registry.Serving(ctx, j.cfg.Bucket, model)
+	if err != nil {
+		return nil, err
+	}
+	if champion != nil && len(champion.Constant) == 0 {
+		numbers = slices.DeleteFunc(numbers, func(n int64) bool { return n > champion.Version })
+	}
+	if len(numbers) == 0 {
+		return nil, fmt.Errorf("model %s has no version: %w", model, tidemill.ErrNotFound)
+	}
+	newest, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, numbers[len(numbers)-1])
+	if err != nil {
+		return nil, err
+	}
+	log, err := (&replay.Replay{Spec: &newest.Spec, Stream: j.cfg.Source}).OpenLog(ctx, newest.Spec.Stream.Topic)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Topic.Close()
+	v, err := j.versionWithUnseenRows(ctx, log, newest, numbers)
+	if err != nil {
+		return nil, err
+	}
+	return j.evaluateUnseen(ctx, log, v)
+}
+
+// versionWithUnseenRows goes back from newest in doubling steps, until a version of the same training run has enough unseen rows. numbers
+// lists the model's versions up to newest.
+func (j *Judge) versionWithUnseenRows(ctx context.Context, log *replay.Log, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
+	wanted := min(max(log.Info.Next.Rows()/20, 5*minCurveRows), wantedCurveRows)
+	v, last := newest, len(numbers)-1
+	for back := 1; log.Unseen(&v.Version) < wanted && !newest.Version.Outside() && back <= min(maxVersionsBack, 2*last-1); back *= 2 {
+		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, newest.Version.Model, numbers[max(0, last-back)])
+		switch {
+		case errors.Is(err, tidemill.ErrNotFound): // removed since it was listed
+		case err != nil:
+			return nil, err
+		case m.Version.Lineage == newest.Version.Lineage && !m.Version.Outside():
+			v = m
+		}
+	}
+	if log.Unseen(&v.Version) < minCurveRows {
+		return nil, fmt.Errorf("fewer than %d rows followed the versions of model %s: %w", minCurveRows, v.Version.Model, tidemill.ErrNotFound)
+	}
+	return v, nil
+}
+
+func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot.VersionManifest) (*history.Evaluation, error) {
+	files, err := j.cfg.Tables.ReadFiles(ctx, j.cfg.Bucket, v, nil)
+	if err != nil {
+		return nil, err
+	}
+	m, err := predict.LoadIn(files, j.cfg.Isolator)
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	scorer := m.NewScorer()
+	evaluator := replay.Evaluator{
+		Replay:  replay.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
+		Version: v.Version,
+		Inputs:  func(*arrow.Schema) []string { return nil }, // only importance needs the inputs
+		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) { return scorer.Predict(nil, rows) },
+	}
+	e, err := evaluator.OnUnseen(ctx, log, maxCurveRows)
+	if err != nil {
+		return nil, err
+	}
+	return &history.Evaluation{
+		Version: e.Version, Label: history.Label{Column: e.Label, Type: v.Spec.Label.Type, Positive: e.Positive},
+		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
+	}, nil
+}
