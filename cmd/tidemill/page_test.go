@@ -12,10 +12,10 @@ import (
 	"testing"
 )
 
-// playwrightVersion drives a Chromium that is installed already; it brings none.
+// playwrightVersion is the npm package that drives the installed Chromium. It includes no browser of its own.
 const playwrightVersion = "playwright-core@1.56.1"
 
-// browser returns Node.js, a folder with playwright-core, and Chromium.
+// browser returns the paths of Node.js, of a directory with playwright-core, and of Chromium.
 func browser(t *testing.T) (node, modules, chromium string) {
 	t.Helper()
 	node, err := exec.LookPath("node")
@@ -43,17 +43,32 @@ func browser(t *testing.T) (node, modules, chromium string) {
 	return node, modules, chromium
 }
 
-// testPage uses the page in a real browser. With TIDEMILL_SCREENSHOTS its pictures are kept in that folder.
-func testPage(t *testing.T, n *liveNode, model string) {
-	node, modules, chromium := browser(t)
-	shots := os.Getenv("TIDEMILL_SCREENSHOTS")
-	if shots == "" {
-		shots = t.TempDir()
+// screenshotDir returns the directory that TIDEMILL_SCREENSHOTS names, or a temporary one.
+func screenshotDir(t *testing.T) string {
+	if dir := os.Getenv("TIDEMILL_SCREENSHOTS"); dir != "" {
+		return dir
 	}
-	out, err := pipe(t, nil, node, filepath.Join("testdata", "clients", "page.mjs"), modules, chromium, "http://"+n.Info().HTTP+"/", shots)
+	return t.TempDir()
+}
+
+// runBrowser runs a script of testdata/clients against a node's page, and decodes each line of its output into result.
+func runBrowser(t *testing.T, n *liveNode, result any, script string, args ...string) {
+	t.Helper()
+	node, modules, chromium := browser(t)
+	args = append([]string{filepath.Join("testdata", "clients", script), modules, chromium, "http://" + n.Info().HTTP + "/", screenshotDir(t)}, args...)
+	out, err := pipe(t, nil, node, args...)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	for line := range bytes.Lines(out) {
+		if err := json.Unmarshal(line, result); err != nil {
+			t.Fatalf("%v: %s", err, line)
+		}
+	}
+}
+
+// testPage checks in a real browser that the overview and a model's page work by keyboard, with a screen reader, in dark mode and on a phone.
+func testPage(t *testing.T, n *liveNode, model string) {
 	var saw struct {
 		Keyboard struct{ First, Kept, Result, Version string }
 		Reader   struct {
@@ -71,30 +86,26 @@ func testPage(t *testing.T, n *liveNode, model string) {
 		Phone    struct{ Wide int }
 		Problems []string
 	}
-	for line := range bytes.Lines(out) {
-		if err := json.Unmarshal(line, &saw); err != nil {
-			t.Fatalf("%v: %s", err, line)
-		}
-	}
+	runBrowser(t, n, &saw, "page.mjs", model)
 	k := saw.Keyboard
 	if k.Kept != "typed" || !strings.Contains(k.Result, "answered by version") || !strings.Contains(k.Version, ", serving") {
 		t.Errorf("by keyboard: %+v", k)
 	}
-	if saw.Reader.Unnamed > 0 || len(saw.Reader.Headings) < 4 || saw.Reader.Region != "model-"+model {
+	if saw.Reader.Unnamed > 0 || len(saw.Reader.Headings) < 4 || saw.Reader.Region != model {
 		t.Errorf("for a screen reader: %+v", saw.Reader)
 	}
 	for name, c := range map[string]float64{"light": saw.Contrast.Light.Ratio, "dark": saw.Contrast.Dark.Ratio} {
 		if c < 4.5 {
-			t.Errorf("%s: the least contrast is %.1f: %+v", name, c, saw.Contrast)
+			t.Errorf("%s: the lowest contrast is %.1f: %+v", name, c, saw.Contrast)
 		}
 	}
-	if saw.Contrast.Back == "rgb(246, 247, 248)" {
-		t.Error("who prefers the dark gets the light page")
+	if saw.Contrast.Back == "rgb(246, 247, 249)" {
+		t.Error("dark mode shows the light theme")
 	}
 	if saw.Phone.Wide > 320 {
 		t.Errorf("on a phone of 320 pixels the page is %d wide", saw.Phone.Wide)
 	}
 	if len(saw.Problems) > 0 {
-		t.Errorf("the browser complains: %q", saw.Problems)
+		t.Errorf("browser errors: %q", saw.Problems)
 	}
 }

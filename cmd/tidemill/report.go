@@ -150,6 +150,7 @@ func (r *summaryPage) page(rows string) *chart.Report {
 		page.Evaluation = &chart.Evaluation{
 			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
 			By: e.By, Slices: e.Slices[:min(len(e.Slices), mostReported)], Importance: e.Importance, Remarks: e.Remarks(count),
+			Diagnostics: e.Diagnostics,
 		}
 	}
 	return page

@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"cmp"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/progress"
 )
 
-// model has a history of so many versions, one for each 1,000 rows and each minute.
+// model returns a history with the given number of versions, 1,000 rows and one minute apart.
 func model(versions int) *history.Model {
 	m := &history.Model{Judged: history.Judged{Model: "m", Label: history.Label{Column: "<b>bought</b>", Type: tidemill.Binary, Positive: `"yes" & no`}}}
 	for n := int64(1); n <= int64(versions); n++ {
@@ -36,19 +37,19 @@ func model(versions int) *history.Model {
 	return m
 }
 
-// Each figure ends with what is true now, in its words, its picture and its table; what people wrote is text; and the whole is well formed.
+// Each figure's caption and last table row show the current values. User-supplied names are escaped, and the SVG is well formed.
 func TestFigures(t *testing.T) {
 	m := model(200)
 	figures := Figures(m, time.UTC)
 	var said []string
 	for _, f := range figures {
-		said = append(said, f.ID+": "+f.Says+" | "+strings.Join(f.Rows[len(f.Rows)-1], ", "))
+		said = append(said, f.ID+": "+cmp.Or(f.Headline, f.Says)+" | "+strings.Join(f.Rows[len(f.Rows)-1], ", "))
 	}
 	want := []string{
-		"loss: Version 200 has a loss of 0.234 on the newest 900 rows; a constant has a loss of 0.7. | 200,123, 15 Jan 2027 11:20:00, 15 Jan 2027 11:19:55, 200, 0.234, 0.3, 0.7",
-		`calibration: Probabilities that <b>bought</b> is "yes" & no are off by 8.75 % on average, on the newest rows, each predicted before training on it. | 0.9 to 1, 10, 0.95, 0.75`,
-		"lag: 4,567 rows are waiting to be trained. The line shows, for each version, the rows that had arrived when it was ready but that it was not trained on. | 200,123, 15 Jan 2027 11:20:01, 4,567",
-		"age: When the last version was created, the newest event it was trained on was 5 s old. | 200,000, 15 Jan 2027 11:20:00, 5 s",
+		"loss: Served: log loss 0.234, baseline 0.7, on the newest 900 rows. | 200,123, 15 Jan 2027 11:20:00, 15 Jan 2027 11:19:55, 200, 0.234, 0.3, 0.7",
+		`calibration: How often <b>bought</b> was "yes" & no, by progressive validation on the newest rows. Calibration error 8.75 %. | 0.9 to 1, 10, 0.95, 0.75`,
+		"lag: Rows waiting to be trained on when each version became ready. Now: 4,567. | 200,123, 15 Jan 2027 11:20:01, 4,567",
+		"age: Age of the newest trained event when each version was created. Latest: 5 s. | 200,000, 15 Jan 2027 11:20:00, 5 s",
 	}
 	if got := strings.Join(said, "\n"); got != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", got, strings.Join(want, "\n"))
@@ -59,7 +60,7 @@ func TestFigures(t *testing.T) {
 			t.Errorf("%d bytes for a width of %g", len(page), width)
 		}
 		if strings.Contains(page, "<b>bought") || strings.Contains(page, "NaN") || strings.Contains(page, "Inf") || strings.Contains(page, "style=") {
-			t.Errorf("at %g there is what does not belong: %.300s", width, page)
+			t.Errorf("at width %g the markup has unescaped text, an invalid number or an inline style: %.300s", width, page)
 		}
 		for _, svg := range regexp.MustCompile(`(?s)<svg.*?</svg>`).FindAllString(page, -1) {
 			d := xml.NewDecoder(strings.NewReader(svg))
@@ -76,8 +77,8 @@ func TestFigures(t *testing.T) {
 	}
 }
 
-// A model that has hardly begun, or of which little is known, has the charts that its history can fill.
-func TestFiguresOfLittle(t *testing.T) {
+// A model with a short or partial history gets only the charts that it has data for.
+func TestFiguresOfShortHistories(t *testing.T) {
 	one := model(1)
 	one.Served, one.Now, one.Learned, one.Label.Type = nil, history.Now{}, progress.Curve{}, tidemill.Regression
 	numbers := model(3)
@@ -104,10 +105,10 @@ func TestFiguresOfLittle(t *testing.T) {
 		}
 	}
 	if page := HTML(Figures(drifts, time.UTC), 500); !strings.Contains(page, "<dt>&lt;i&gt;</dt><dd>column &lt;i&gt; is missing in 40 %") || !strings.Contains(page, "<dt>predictions</dt>") {
-		t.Error("what drifts is not told")
+		t.Error("the drift alarms are not listed")
 	}
-	if says := Figures(numbers, time.UTC)[0].Says; !strings.HasPrefix(says, "Version 3 is off by 12 (root mean square) on the newest 900 rows;") {
-		t.Error(says)
+	if got := Figures(numbers, time.UTC)[0].Headline; got != "Served: RMSE 12, baseline 1.18, on the newest 900 rows." {
+		t.Error(got)
 	}
 }
 
@@ -131,7 +132,7 @@ func TestTicks(t *testing.T) {
 	}
 }
 
-// A report runs no script, asks nobody for anything, and shows what people wrote as text, however it is written.
+// A report has no scripts and no external resources, and escapes all user-supplied text.
 func TestReport(t *testing.T) {
 	const evil = `<script src="https://example.com/x.js">alert(1)</script>' onload="x`
 	m := model(30)
@@ -156,9 +157,12 @@ func TestReport(t *testing.T) {
 			t.Errorf("the report has %q", bad)
 		}
 	}
-	for _, want := range []string{"Version 30 has a loss of 0.234 on the newest 900 rows", "Column importance", "By &lt;script", "<td>0.5</td>", "on average, on these rows"} {
+	for _, want := range []string{"log loss 0.234, baseline 0.7, on the newest 900 rows", "Column importance", "By &lt;script", "<td>0.5</td>", "Calibration error 2 %"} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the report lacks %q", want)
 		}
+	}
+	if n := strings.Count(page, "baseline 0.7"); n != 1 {
+		t.Errorf("the report states the baseline %d times", n)
 	}
 }

@@ -2,36 +2,166 @@ package chart
 
 import (
 	"fmt"
+	"math"
 	"strconv"
+
+	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/progress"
 )
 
-// curves draws the precision-recall curve and the ROC curve of a binary model.
-func curves(e *Evaluation) []Figure {
-	if len(e.Curve) == 0 {
-		return nil
+// Curves returns the charts of an evaluation. A classifier has ROC, precision-recall and calibration curves. A regression has the actual
+// by the predicted value, and a histogram of errors.
+func Curves(e *history.Evaluation) []Figure {
+	d := &e.Diagnostics
+	if len(d.Fit) > 0 {
+		return present(fit(e), errorHistogram(e))
 	}
-	pr := Figure{ID: "precision-recall", Title: "Precision by recall", Head: []string{"Recall", "Precision", "Threshold", "Share of rows"}}
-	roc := Figure{ID: "roc", Title: "ROC curve", Head: []string{"False positive rate", "Recall", "Threshold"}}
-	precision := Line{Name: "precision, by recall", Class: served}
-	recall := Line{Name: "recall, by false positive rate", Class: served, X: []float64{0}, Y: []float64{0}}
-	for _, p := range e.Curve {
-		precision.X, precision.Y = append(precision.X, p.Recall), append(precision.Y, p.Precision)
-		recall.X, recall.Y = append(recall.X, p.FalsePositiveRate), append(recall.Y, p.Recall)
-		pr.Rows = append(pr.Rows, []string{percent(p.Recall), percent(p.Precision), Number(p.At), percent(p.Share)})
-		roc.Rows = append(roc.Rows, []string{percent(p.FalsePositiveRate), percent(p.Recall), Number(p.At)})
+	if len(d.Confidence) > 0 {
+		roc, pr := classCurves(e)
+		return present(roc, pr, calibration(weighted(d.Confidence), "How often the most probable class was correct."))
 	}
-	below := func(x float64) []string { return []string{fmt.Sprintf("%.0f %%", 100*x)} }
-	baseline := Line{Name: "constant", Class: constant, X: []float64{0, 1}, Y: []float64{*e.PositiveRate, *e.PositiveRate}}
-	pr.Plot = &Plot{Lines: []Line{precision, baseline}, Values: precision.X, Below: below, Left: []string{""}}
-	roc.Plot = &Plot{Lines: []Line{recall}, Share: true, Values: recall.X[1:], Below: below, Left: []string{""}}
-	pr.Key = []Line{{Name: precision.Name, Class: served}, {Name: baseline.Name, Class: constant}}
-	roc.Key = []Line{{Name: recall.Name, Class: served}, {Name: baseline.Name, Class: constant}}
-	pr.Says = fmt.Sprintf("The average precision is %s. A constant has %s, the share of positive rows.", maybe(e.AveragePrecision), maybe(e.PositiveRate))
-	roc.Says = fmt.Sprintf("The area under the curve is %s. A constant has 0.5.", maybe(e.AUC))
-	return []Figure{pr, roc}
+	roc, pr := binaryCurves(e)
+	return present(roc, pr, calibration(weighted(e.Calibration), positiveRate(e.Label)+"."))
 }
 
-// percent prints a share with three significant digits.
+// newCurves returns a ROC and a precision-recall chart without any line.
+func newCurves() (roc, pr *Figure) {
+	roc = &Figure{ID: "roc", Title: "ROC curve", Head: []string{"False positive rate", "Recall", "Threshold"}}
+	roc.Plot = &Plot{Share: true, Below: percentLabel, XTitle: "false positive rate", YTitle: "recall"}
+	pr = &Figure{ID: "precision-recall", Title: "Precision-recall curve", Head: []string{"Recall", "Precision", "Threshold", "Share of rows"}}
+	pr.Plot = &Plot{Percent: true, Below: percentLabel, XTitle: "recall", YTitle: "precision"}
+	return roc, pr
+}
+
+// addCurve adds one line to both charts, and its points to their tables. cells are appended to each table row.
+func addCurve(roc, pr *Figure, c evaluate.Curve, name, class string, cells ...string) {
+	recall, precision := Line{Name: name, Class: class, X: []float64{0}, Y: []float64{0}}, Line{Name: name, Class: class}
+	for _, p := range c {
+		recall.X, recall.Y = append(recall.X, p.FalsePositiveRate), append(recall.Y, p.Recall)
+		precision.X, precision.Y = append(precision.X, p.Recall), append(precision.Y, p.Precision)
+		roc.Rows = append(roc.Rows, append([]string{percent(p.FalsePositiveRate), percent(p.Recall), Number(p.At)}, cells...))
+		pr.Rows = append(pr.Rows, append([]string{percent(p.Recall), percent(p.Precision), Number(p.At), percent(p.Share)}, cells...))
+	}
+	roc.Plot.Lines, roc.Key = append(roc.Plot.Lines, recall), append(roc.Key, recall)
+	pr.Plot.Lines, pr.Key = append(pr.Plot.Lines, precision), append(pr.Key, precision)
+}
+
+func binaryCurves(e *history.Evaluation) (roc, pr *Figure) {
+	if len(e.Curve) == 0 {
+		return nil, nil
+	}
+	roc, pr = newCurves()
+	addCurve(roc, pr, e.Curve, "model", served)
+	roc.Plot.Values, pr.Plot.Values = roc.Plot.Lines[0].X[1:], pr.Plot.Lines[0].X
+	baseline := Line{Name: "constant baseline", Class: constant, X: []float64{0, 1}, Y: []float64{*e.PositiveRate, *e.PositiveRate}}
+	pr.Plot.Lines, pr.Key, roc.Key = append(pr.Plot.Lines, baseline), append(pr.Key, baseline), append(roc.Key, baseline)
+	roc.Says = fmt.Sprintf("AUC %s.", optional(e.AUC))
+	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", optional(e.AveragePrecision), percent(*e.PositiveRate))
+	return roc, pr
+}
+
+func classCurves(e *history.Evaluation) (roc, pr *Figure) {
+	curves := e.Diagnostics.ClassCurves
+	if len(curves) == 0 {
+		return nil, nil
+	}
+	roc, pr = newCurves()
+	roc.Head, pr.Head = append(roc.Head, "Class"), append(pr.Head, "Class")
+	for i, c := range curves {
+		addCurve(roc, pr, c.Curve, c.Class, Series(i), c.Class)
+	}
+	caption := "Each class against all others."
+	if len(curves) < len(e.Labels) {
+		caption = fmt.Sprintf("The %d most frequent of %d classes, each against all others.", len(curves), len(e.Labels))
+	}
+	roc.Says, pr.Says = caption, caption
+	if e.AUC != nil {
+		roc.Says += fmt.Sprintf(" Mean AUC %s.", Number(*e.AUC))
+	}
+	return roc, pr
+}
+
+// TrainingCalibration returns the calibration of the model in training, or nil unless the label is binary.
+func TrainingCalibration(m *history.Model) *Figure {
+	return calibration(m.Learned.Calibration, positiveRate(m.Label)+", by progressive validation on the newest rows.")
+}
+
+func positiveRate(l history.Label) string { return "How often " + l.Column + " was " + l.Positive }
+
+// weighted converts an evaluation's calibration bins to the bin type of progressive validation.
+func weighted(bins []evaluate.Bin) (out []progress.Bin) {
+	for _, b := range bins {
+		out = append(out, progress.Bin{From: b.From, To: b.To, Rows: float64(b.Rows), Mean: b.Mean, True: b.True})
+	}
+	return out
+}
+
+// calibration charts the observed rate by the predicted probability. caption is the first sentence of its caption.
+func calibration(bins []progress.Bin, caption string) *Figure {
+	if len(bins) == 0 {
+		return nil
+	}
+	line := Line{Name: "predictions", Class: served, Dotted: true}
+	fig := &Figure{ID: "calibration", Title: "Calibration", Head: []string{"Predicted", "Rows", "Mean prediction", "Observed rate"}}
+	total, largest, errorSum := 0.0, 0.0, 0.0
+	for _, b := range bins {
+		total, largest, errorSum = total+b.Rows, max(largest, b.Rows), errorSum+b.Rows*math.Abs(b.Mean-b.True)
+	}
+	for _, b := range bins {
+		line.X, line.Y, line.Size = append(line.X, b.Mean), append(line.Y, b.True), append(line.Size, b.Rows/largest)
+		fig.Rows = append(fig.Rows, []string{fmt.Sprintf("%g to %g", b.From, b.To), Number(b.Rows), Number(b.Mean), Number(b.True)})
+	}
+	fig.Plot = &Plot{Lines: []Line{line}, Share: true, Values: line.X, Below: percentLabel, XTitle: "predicted probability", YTitle: "observed rate"}
+	fig.Key = []Line{{Name: "bins, sized by rows", Class: served + " round"}, {Name: "perfect calibration", Class: constant}}
+	fig.Says = fmt.Sprintf("%s Calibration error %s.", caption, percent(errorSum/total))
+	return fig
+}
+
+// fit charts the mean label of a regression by the mean prediction.
+func fit(e *history.Evaluation) *Figure {
+	fig := &Figure{ID: "fit", Title: "Actual by predicted " + e.Label.Column, Head: []string{"Mean prediction", "Mean actual value", "Rows"}}
+	line := Line{Name: "groups of rows", Class: served, Dotted: true}
+	low, high := math.Inf(1), math.Inf(-1)
+	for _, b := range e.Diagnostics.Fit {
+		line.X, line.Y, line.Size = append(line.X, b.Predicted), append(line.Y, b.Actual), append(line.Size, 0.05)
+		low, high = min(low, b.Predicted, b.Actual), max(high, b.Predicted, b.Actual)
+		fig.Rows = append(fig.Rows, []string{Number(b.Predicted), Number(b.Actual), Count(b.Rows)})
+	}
+	diagonal := Line{Name: "perfect prediction", Class: constant, X: []float64{low, high}, Y: []float64{low, high}}
+	fig.Plot = &Plot{
+		Lines: []Line{diagonal, line}, Values: line.X, FitY: true, XTitle: "predicted", YTitle: "actual",
+		Below: func(x float64) []string { return []string{tickLabel(x)} },
+	}
+	fig.Key = []Line{{Name: line.Name, Class: served + " round"}, diagonal}
+	fig.Says = fmt.Sprintf("Each point is the mean of rows with similar predictions. R² %s.", optional(e.R2))
+	return fig
+}
+
+func errorHistogram(e *history.Evaluation) *Figure {
+	bins := e.Diagnostics.Errors
+	if len(bins) == 0 {
+		return nil
+	}
+	h := &Histogram{Series: []Line{{Name: "Share of rows", Class: served}}, XTitle: "prediction minus actual value"}
+	for i, b := range bins {
+		name := tickLabel(b.From) + " to " + tickLabel(b.To)
+		switch {
+		case len(bins) > 1 && i == 0:
+			name = "< " + tickLabel(b.To)
+		case len(bins) > 1 && i == len(bins)-1:
+			name = "≥ " + tickLabel(b.From)
+		}
+		h.Bins, h.Series[0].Y = append(h.Bins, name), append(h.Series[0].Y, b.Share)
+	}
+	fig := h.figure("errors", "Distribution of errors", "Error")
+	fig.Says = fmt.Sprintf("Positive errors are predictions that were too high. Mean error %s.", optional(e.MeanError))
+	return fig
+}
+
+func percentLabel(x float64) []string { return []string{fmt.Sprintf("%.0f %%", 100*x)} }
+
+// percent formats a share with three significant digits.
 func percent(share float64) string {
 	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(100*share, 'g', 3, 64), 64)
 	return strconv.FormatFloat(rounded, 'f', -1, 64) + " %"

@@ -7,18 +7,23 @@ import (
 	"strings"
 )
 
-// CSS is the style of figures. It takes colours from variables of the page around them.
+// CSS is the style sheet of figures. The surrounding page defines the colour variables --card, --text, --quiet and --line.
 //
 //go:embed chart.css
 var CSS string
 
-const gap = 24.0
+// Sizes in pixels that must match chart.css.
+const (
+	gap     = 12.0 // space between figures
+	padding = 34.0 // horizontal padding and border of a figure, both sides together
+)
 
-// HTML writes figures for a place of width pixels: side by side where they fit. Of several widths, chart.css shows the pictures for the one
-// that fits.
+// HTML renders figures in a grid of the given width in pixels. With several widths, each chart is rendered once for each, and chart.css
+// shows the one that fits.
 func HTML(figures []Figure, widths ...float64) string {
 	var b strings.Builder
-	b.WriteString(`<div class="figures"><div class="charts">`)
+	perRow := maxPerRow(figures)
+	fmt.Fprintf(&b, `<div class="figures"><div class="charts by%g">`, perRow)
 	for i := range figures {
 		f := &figures[i]
 		class := ""
@@ -28,18 +33,18 @@ func HTML(figures []Figure, widths ...float64) string {
 		fmt.Fprintf(&b, `<figure%s data-key="%s"><figcaption><b>%s</b> %s`, class, html.EscapeString(f.ID), html.EscapeString(f.Title), html.EscapeString(f.Says))
 		f.key(&b)
 		b.WriteString(`</figcaption>`)
-		if f.Plot == nil && f.Bars == nil {
+		if f.Plot == nil && f.Bars == nil && f.Histogram == nil {
 			f.list(&b)
 			continue
 		}
 		if len(widths) == 1 {
-			b.WriteString(f.picture(widths[0]))
+			b.WriteString(f.svg(widths[0], perRow))
 		} else {
 			for _, width := range widths {
-				fmt.Fprintf(&b, `<div class="for%g">%s</div>`, columns(width), f.picture(width))
+				fmt.Fprintf(&b, `<div class="for%g">%s</div>`, columns(width), f.svg(width, perRow))
 			}
 		}
-		b.WriteString(`<output></output>`) // for scripts that read values out
+		b.WriteString(`<output></output>`) // scripts show the values under the pointer here
 		f.table(&b)
 		b.WriteString(`</figure>`)
 	}
@@ -47,7 +52,24 @@ func HTML(figures []Figure, widths ...float64) string {
 	return b.String()
 }
 
-// columns is how many figures lie side by side; chart.css says the same.
+// maxPerRow returns the number of figures per row on a wide screen, chosen so that the last row is full where possible.
+func maxPerRow(figures []Figure) float64 {
+	narrow := 0
+	for i := range figures {
+		if !figures[i].Wide {
+			narrow++
+		}
+	}
+	switch narrow {
+	case 0, 1:
+		return 1
+	case 2, 4:
+		return 2
+	}
+	return 3
+}
+
+// columns returns the number of figures that fit side by side in a width. chart.css has the same limits.
 func columns(width float64) float64 {
 	switch {
 	case width < 560:
@@ -58,23 +80,29 @@ func columns(width float64) float64 {
 	return 3
 }
 
-func (f *Figure) picture(width float64) string {
-	height := 190.0
-	if n := columns(width); n > 1 {
-		if f.Wide {
-			height = 260
-		} else {
-			width = (width - (n-1)*gap) / n
-		}
+// svg draws the figure for a grid of the given width, with at most perRow figures in a row.
+func (f *Figure) svg(width, perRow float64) string {
+	height, n := 170.0, min(columns(width), perRow)
+	switch {
+	case f.Wide:
+		height, n = 220, 1
+	case f.Plot != nil && f.Plot.XTitle != "", f.Histogram != nil && f.Histogram.XTitle != "":
+		height = 240
+	case f.Histogram != nil:
+		height = 200
 	}
+	width = (width-(n-1)*gap)/n - padding
 	title := f.Title + ": " + f.Says
-	if f.Bars != nil {
+	switch {
+	case f.Bars != nil:
 		return f.Bars.svg(width, title)
+	case f.Histogram != nil:
+		return f.Histogram.svg(width, height, title)
 	}
 	return f.Plot.svg(width, height, title)
 }
 
-// list writes the rows of a figure that has no picture.
+// list writes the rows of a figure that has no chart.
 func (f *Figure) list(b *strings.Builder) {
 	b.WriteString(`<dl>`)
 	for _, row := range f.Rows {
@@ -93,6 +121,8 @@ func (f *Figure) key(b *strings.Builder) {
 		switch l.Class {
 		case served + " round":
 			sign = `<circle class="dot served" cx="9" cy="6" r="5"/>`
+		case constant + " square", learner + " square":
+			sign = `<rect class="bar ` + l.Class + `" x="4" y="1" width="10" height="10" rx="2"/>`
 		case "versions":
 			sign = `<path class="versions" d="M5 3v6M9 3v6M13 3v6"/>`
 		case "change":

@@ -7,29 +7,29 @@ import (
 	"github.com/tidemill/tidemill/internal/history"
 )
 
-// mostColumns is how many bars a picture has; the table has all columns.
-const mostColumns = 12
+// maxBars is the greatest number of columns in the chart. Its table lists all columns.
+const maxBars = 12
 
-// Importance draws what each column is worth to a model.
+// Importance charts the permutation importance of a model's columns. It returns nil if none was measured.
 func Importance(i *attribution.Importance, label history.Label) *Figure {
 	if i == nil || len(i.Columns) == 0 {
 		return nil
 	}
 	loss := "log loss"
 	if i.Loss == "rmse" {
-		loss = "error of " + label.Column
+		loss = "RMSE of " + label.Column
 	}
 	bars := &Bars{Write: func(k int) string { return Number(i.Columns[k].Importance) }}
-	fig := &Figure{ID: "importance", Title: "Column importance", Bars: bars, Head: []string{"Column", "Importance", "Spread"}}
+	fig := &Figure{ID: "importance", Title: "Column importance", Bars: bars, Wide: true, Head: []string{"Column", "Importance", "Spread"}}
 	for k, c := range i.Columns {
 		fig.Rows = append(fig.Rows, []string{c.Name, Number(c.Importance), Number(c.Spread)})
-		if k < mostColumns {
+		if k < maxBars {
 			bars.Names, bars.Values, bars.Spread = append(bars.Names, c.Name), append(bars.Values, c.Importance), append(bars.Spread, c.Spread)
 		}
 	}
-	fig.Says = fmt.Sprintf("Increase in the %s (%s unshuffled) when a column's values are shuffled among %s rows.", loss, Number(i.Value), Count(i.Rows))
-	if n := len(i.Columns); n > mostColumns {
-		fig.Says += fmt.Sprintf(" The first %d of %d columns.", mostColumns, n)
+	fig.Says = fmt.Sprintf("Increase in the %s when a column's values are shuffled among %s rows.", loss, Count(i.Rows))
+	if n := len(i.Columns); n > maxBars {
+		fig.Says += fmt.Sprintf(" The chart shows the top %d of %d columns.", maxBars, n)
 	}
 	return fig
 }

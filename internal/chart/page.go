@@ -1,7 +1,6 @@
 package chart
 
 import (
-	_ "embed"
 	"fmt"
 	"html"
 	"io"
@@ -14,7 +13,7 @@ type Page struct {
 	Title   string
 	Text    []string // paragraphs below the title
 	Figures []Figure
-	Tables  []Table // those without rows are left out
+	Tables  []Table // tables without rows are omitted
 	Notes   []string
 }
 
@@ -25,13 +24,10 @@ type Table struct {
 	Rows  [][]string
 }
 
-//go:embed series.css
-var seriesCSS string
-
-// seriesColours is the number of colours in series.css.
+// seriesColours is the number of series colours in chart.css.
 const seriesColours = 6
 
-// Series returns the Line.Class for the i-th of several models on a Page.
+// Series returns the Line.Class for the i-th of several models or classes.
 func Series(i int) string { return fmt.Sprintf("series%d", i%seriesColours) }
 
 // ShortTime returns a label for t on an axis from first to last.
@@ -45,9 +41,9 @@ func (p *Page) WriteHTML(w io.Writer) error {
 	fmt.Fprintf(&b, `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><meta name="color-scheme" content="light dark">
 <meta http-equiv="Content-Security-Policy" content="%s"><title>%[2]s</title><style>
-%s%s%s</style></head><body>
+%s%s</style></head><body>
 <h1>%[2]s</h1>
-`, policy, html.EscapeString(p.Title), reportCSS, CSS, seriesCSS)
+`, policy, html.EscapeString(p.Title), reportCSS, CSS)
 	for _, text := range p.Text {
 		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(text))
 	}

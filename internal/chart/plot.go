@@ -5,183 +5,244 @@ import (
 	"html"
 	"math"
 	"strings"
+	"unicode/utf8"
 )
 
-// Plot has lines and points over an axis of numbers.
+// Plot is a chart of lines and points over a numeric X axis.
 type Plot struct {
 	Lines  []Line
-	Marks  []float64 // on the X axis: versions
-	Events []float64 // lines from top to bottom: something else took over
-	// Below writes what stands under a place of the X axis, a line each; Left names these lines.
-	Below func(x float64) []string
-	Left  []string
-	Unit  string // of the other axis; "": none
-	// Share: both axes go from 0 to 1, and the diagonal is drawn.
-	Share bool
-	// Top bounds the Y axis; lines that go beyond end at its rim. 0: nothing goes beyond.
+	Marks  []float64 // X of each version, drawn as a tick on the axis
+	Events []float64 // X of each change of the champion, drawn as a vertical line
+	// Below returns the labels of a tick on the X axis, one for each line of text. Left has the names of these lines.
+	Below          func(x float64) []string
+	Left           []string
+	XTitle, YTitle string // axis titles; optional
+	Unit           string // unit of the Y axis; optional
+	// Percent makes both axes run from 0 to 100 %. Share does the same, and also draws the diagonal.
+	Percent, Share bool
+	// FitY starts the Y axis near the lowest value, instead of at 0.
+	FitY bool
+	// Top limits the Y axis; higher values are drawn at its upper edge. 0 means no limit.
 	Top float64
-	// Values are the X of the table's rows, for whoever points at one.
+	// Values has the X of each row of the figure's table. Scripts use it to show the row under the pointer.
 	Values []float64
 }
 
 // Line is one series.
 type Line struct {
 	Name   string
-	Class  string // of chart.css: served, learner, constant or one
+	Class  string // CSS class: served, learner, constant, last, or a result of Series
 	X, Y   []float64
-	Dotted bool      // points without a line between them
-	Size   []float64 // of the points, 0 to 1
+	Dotted bool      // the points are drawn without a line between them
+	Size   []float64 // relative area of each point, 0 to 1; optional
 }
 
+// Sizes in pixels.
 const (
-	letter    = 6.6 // width of a letter, about
-	textLine  = 14.0
-	rightRim  = 14.0
-	topRim    = 12.0
-	leastRim  = 34.0
-	tickWidth = 84.0
-	fewEvents = 25 // that have lines from top to bottom
+	charWidth     = 6.6 // estimated width of a character
+	lineHeight    = 14.0
+	rightMargin   = 14.0
+	topMargin     = 12.0
+	minLeftMargin = 34.0
+	tickWidth     = 84.0
 )
 
-// svg draws into a picture of width and height pixels, with title for whoever does not see it.
+// maxEventLines is the greatest number of Events that are drawn with vertical lines. More are drawn as markers only.
+const maxEventLines = 25
+
+func textWidth(s string) float64 { return charWidth * float64(utf8.RuneCountInString(s)) }
+
+// truncate shortens s to at most limit characters, ending it with an ellipsis.
+func truncate(s string, limit int) string {
+	if r := []rune(s); len(r) > limit {
+		return string(r[:limit-1]) + "…"
+	}
+	return s
+}
+
+// openSVG writes the opening tag of a chart. title is its text for screen readers. rows has the pixel position of each table row.
+func openSVG(b *strings.Builder, width, height float64, title string, rows []float64, bottom float64) {
+	fmt.Fprintf(b, `<svg viewBox="0 0 %.0f %.0f" role="img" aria-label="%s"`, width, height, html.EscapeString(title))
+	if len(rows) > 0 {
+		fmt.Fprintf(b, ` data-at="%s" data-bottom="%.0f"`, strings.Trim(fmt.Sprintf("%.0f", rows), "[]"), bottom)
+	}
+	b.WriteString(`>`)
+}
+
+func gridLine(b *strings.Builder, left, right, y float64, label string) {
+	fmt.Fprintf(b, `<path class="grid" d="M%.1f %.1fH%.1f"/><text x="%.1f" y="%.1f" text-anchor="end">%s</text>`, left, y, right, left-6, y+4, html.EscapeString(label))
+}
+
+func xTitle(b *strings.Builder, centre, height float64, title string) {
+	if title != "" {
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, centre, height-2, html.EscapeString(title))
+	}
+}
+
+// svg draws the plot at a size in pixels. title is its text for screen readers.
 func (p *Plot) svg(width, height float64, title string) string {
-	lowX, highX, highY := p.bounds()
+	lowX, highX, lowY, highY := p.bounds()
 	if math.IsInf(lowX, 0) {
 		return ""
 	}
-	write := func(v float64) string {
-		if p.Share {
-			return fmt.Sprintf("%.0f %%", 100*v)
+	label := func(v float64) string {
+		if p.Share || p.Percent {
+			return percentLabel(v)[0]
 		}
-		return strings.TrimSpace(Number(v) + " " + p.Unit)
+		return strings.TrimSpace(tickLabel(v) + " " + p.Unit)
 	}
-	unit := step(highY, int(height/50))
-	highY = math.Ceil(highY/unit*(1-1e-9)) * unit
-	left := leastRim
-	for v := 0.0; v <= highY*(1+1e-9); v += unit {
-		left = max(left, letter*float64(len([]rune(write(v))))+10)
+	unit := step(highY-lowY, int(height/42))
+	first, last := math.Floor(lowY/unit), math.Ceil(highY/unit-1e-9)
+	lowY, highY = first*unit, last*unit
+	left := minLeftMargin
+	for k := range int(last-first) + 1 {
+		left = max(left, textWidth(label((first+float64(k))*unit))+10)
 	}
 	for _, s := range p.Left {
-		left = max(left, letter*float64(len(s))+6)
+		left = max(left, textWidth(s)+6)
 	}
-	bottom := height - textLine*float64(max(1, len(p.Left))) - 8
-	right := width - rightRim
+	bottom, right := height-lineHeight*float64(max(1, len(p.Left)))-8, width-rightMargin
+	if p.XTitle != "" {
+		bottom -= lineHeight
+	}
+	if p.YTitle != "" {
+		left += lineHeight
+	}
 	x := func(v float64) float64 { return left + (right-left)*(v-lowX)/(highX-lowX) }
-	y := func(v float64) float64 { return topRim + (bottom-topRim)*(1-min(max(v, 0), highY)/highY) }
+	y := func(v float64) float64 {
+		return bottom - (bottom-topMargin)*(min(max(v, lowY), highY)-lowY)/(highY-lowY)
+	}
 
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg viewBox="0 0 %g %g" role="img" aria-label="%s"`, width, height, html.EscapeString(title))
-	if len(p.Values) > 0 {
-		at := make([]string, len(p.Values))
-		for i, v := range p.Values {
-			at[i] = fmt.Sprintf("%.0f", x(v))
-		}
-		fmt.Fprintf(&b, ` data-at="%s" data-bottom="%.0f"`, strings.Join(at, " "), bottom)
+	rows := make([]float64, len(p.Values))
+	for i, v := range p.Values {
+		rows[i] = x(v)
 	}
-	b.WriteString(`>`)
-	for v := 0.0; v <= highY*(1+1e-9); v += unit {
-		fmt.Fprintf(&b, `<path class="grid" d="M%.1f %.1fH%.1f"/><text x="%.1f" y="%.1f" text-anchor="end">%s</text>`, left, y(v), right, left-6, y(v)+4, html.EscapeString(write(v)))
+	openSVG(&b, width, height, title, rows, bottom)
+	for k := range int(last-first) + 1 {
+		v := (first + float64(k)) * unit
+		gridLine(&b, left, right, y(v), label(v))
 	}
-	p.below(&b, x, lowX, highX, left, bottom, right)
+	p.xLabels(&b, x, lowX, highX, left, bottom, right)
+	xTitle(&b, (left+right)/2, height, p.XTitle)
+	if p.YTitle != "" {
+		fmt.Fprintf(&b, `<text transform="translate(9 %.1f)rotate(-90)" text-anchor="middle">%s</text>`, (topMargin+bottom)/2, html.EscapeString(p.YTitle))
+	}
 	if p.Share {
 		fmt.Fprintf(&b, `<path class="line constant" d="M%.1f %.1fL%.1f %.1f"/>`, x(0), y(0), x(1), y(1))
 	}
-	if marks := spread(p.Marks, x, 3); len(marks) > 0 {
-		b.WriteString(`<path class="versions" d="`)
-		for _, at := range marks {
-			fmt.Fprintf(&b, "M%.1f %.1fv-5", at, bottom)
-		}
-		b.WriteString(`"/>`)
-	}
-	if events := spread(p.Events, x, 6); len(events) > 0 {
-		b.WriteString(`<path class="change" d="`)
-		for _, at := range events {
-			fmt.Fprintf(&b, "M%.1f %.1fl-4 -7h8z", at, topRim)
-		}
-		b.WriteString(`"/>`)
-		if len(events) <= fewEvents {
-			b.WriteString(`<path class="since" d="`)
-			for _, at := range events {
-				fmt.Fprintf(&b, "M%.1f %.1fV%.1f", at, topRim, bottom)
-			}
-			b.WriteString(`"/>`)
-		}
-	}
+	p.markers(&b, x, bottom)
 	for i := range p.Lines {
-		p.Lines[i].draw(&b, x, y)
+		p.Lines[i].draw(&b, x, y, p.XTitle == "")
 	}
 	b.WriteString("</svg>")
 	return b.String()
 }
 
-// bounds returns what the axes reach; an infinite X where there is nothing to draw.
-func (p *Plot) bounds() (lowX, highX, highY float64) {
-	lowX, highX = math.Inf(1), math.Inf(-1)
+// markers draws Marks and Events.
+func (p *Plot) markers(b *strings.Builder, x func(float64) float64, bottom float64) {
+	path := func(class string, positions []float64, y float64, shape string) {
+		if len(positions) == 0 {
+			return
+		}
+		fmt.Fprintf(b, `<path class="%s" d="`, class)
+		for _, at := range positions {
+			fmt.Fprintf(b, "M%.1f %.1f%s", at, y, shape)
+		}
+		b.WriteString(`"/>`)
+	}
+	path("versions", thin(p.Marks, x, 3), bottom, "v-5")
+	events := thin(p.Events, x, 6)
+	path("change", events, topMargin, "l-4 -7h8z")
+	if len(events) <= maxEventLines {
+		path("since", events, topMargin, fmt.Sprintf("V%.1f", bottom))
+	}
+}
+
+// bounds returns the ranges of both axes. lowX is infinite if the plot has no data.
+func (p *Plot) bounds() (lowX, highX, lowY, highY float64) {
+	if p.Share || p.Percent {
+		return 0, 1, 0, 1
+	}
+	lowX, highX, lowY, highY = math.Inf(1), math.Inf(-1), math.Inf(1), math.Inf(-1)
 	for _, l := range p.Lines {
 		for i, y := range l.Y {
-			lowX, highX, highY = min(lowX, l.X[i]), max(highX, l.X[i]), max(highY, y)
+			lowX, highX, lowY, highY = min(lowX, l.X[i]), max(highX, l.X[i]), min(lowY, y), max(highY, y)
 		}
 	}
 	for _, x := range p.Marks {
 		lowX, highX = min(lowX, x), max(highX, x)
 	}
+	if !p.FitY {
+		lowY = 0
+	}
 	if p.Top > 0 {
 		highY = min(highY, p.Top)
 	}
-	if highY <= 0 {
-		highY = 1
-	}
-	if highX <= lowX {
-		highX = lowX + 1
-	}
-	if p.Share {
-		return 0, 1, 1
-	}
-	return lowX, highX, highY
+	return lowX, widen(lowX, highX), lowY, widen(lowY, highY)
 }
 
-// ticks returns the round numbers of a stretch, so many at most.
-func ticks(low, high, most float64) []float64 {
-	unit := step(high-low, int(4*most))
-	for math.Floor(high/unit)-math.Ceil(low/unit)+1 > most {
-		unit = step(1.01*unit, 1) // the next one
+// widen returns an upper bound that differs enough from low for an axis to have ticks.
+func widen(low, high float64) float64 {
+	if least := 1e-9 * math.Abs(low); high-low <= least {
+		return low + max(1, least)
 	}
+	return high
+}
+
+// ticks returns at most limit round numbers between low and high.
+func ticks(low, high, limit float64) []float64 {
+	unit := step(high-low, int(4*limit))
+	for math.Floor(high/unit)-math.Ceil(low/unit)+1 > max(1, limit) {
+		unit = step(1.01*unit, 1) // the next larger round step
+	}
+	first := math.Ceil(low / unit)
 	var out []float64
-	for k := math.Ceil(low / unit); k*unit <= high*(1+1e-9); k++ {
-		out = append(out, k*unit)
+	for k := range int(math.Floor(high/unit+1e-9)-first) + 1 {
+		out = append(out, (first+float64(k))*unit)
 	}
 	return out
 }
 
-// below writes what the places of the X axis are.
-func (p *Plot) below(b *strings.Builder, x func(float64) float64, lowX, highX, left, bottom, right float64) {
+// xLabels writes the labels of the X axis. A label that equals its left neighbour is omitted.
+func (p *Plot) xLabels(b *strings.Builder, x func(float64) float64, lowX, highX, left, bottom, right float64) {
 	if p.Below == nil {
 		return
 	}
 	for i, s := range p.Left {
-		fmt.Fprintf(b, `<text class="what" x="%.1f" y="%.1f" text-anchor="end">%s</text>`, left-6, bottom+textLine*float64(i+1)+4, html.EscapeString(s))
+		fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="end">%s</text>`, left-6, bottom+lineHeight*float64(i+1)+4, html.EscapeString(s))
 	}
-	for _, v := range ticks(lowX, highX, (right-left)/tickWidth) {
-		at := x(v)
-		for i, s := range p.Below(v) {
-			half := letter * float64(len([]rune(s))) / 2
-			fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, min(max(at, left+half), right+rightRim-half), bottom+textLine*float64(i+1)+4, html.EscapeString(s))
+	limit := (right - left) / tickWidth
+	if p.Share || p.Percent {
+		limit = max(3, 2*limit) // percentages are short
+	}
+	var previous []string
+	for _, v := range ticks(lowX, highX, limit) {
+		labels := p.Below(v)
+		for i, s := range labels {
+			if s == "" || i < len(previous) && s == previous[i] {
+				continue
+			}
+			half := textWidth(s) / 2
+			fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, min(max(x(v), left+half), right+rightMargin-half), bottom+lineHeight*float64(i+1)+4, html.EscapeString(s))
 		}
+		previous = labels
 	}
 }
 
-// spread returns where values lie, without those that would lie upon each other.
-func spread(values []float64, x func(float64) float64, apart float64) []float64 {
+// thin returns the pixel positions of ascending values, omitting each one that is less than gap pixels after the previous one.
+func thin(values []float64, x func(float64) float64, gap float64) []float64 {
 	var out []float64
 	for _, v := range values {
-		if at := x(v); len(out) == 0 || at-out[len(out)-1] >= apart {
+		if at := x(v); len(out) == 0 || at-out[len(out)-1] >= gap {
 			out = append(out, at)
 		}
 	}
 	return out
 }
 
-func (l *Line) draw(b *strings.Builder, x, y func(float64) float64) {
+// draw writes the line, or its points if it is Dotted. markEnd adds a dot at the end of any line but the baseline.
+func (l *Line) draw(b *strings.Builder, x, y func(float64) float64, markEnd bool) {
 	if !l.Dotted && len(l.Y) > 1 {
 		fmt.Fprintf(b, `<path class="line %s" d="`, l.Class)
 		for i := range l.Y {
@@ -194,12 +255,12 @@ func (l *Line) draw(b *strings.Builder, x, y func(float64) float64) {
 		b.WriteString(`"/>`)
 	}
 	for i := range l.Y {
-		if !l.Dotted && (i < len(l.Y)-1 || l.Class == constant) {
-			continue // of a line its end
+		if end := markEnd && i == len(l.Y)-1 && l.Class != constant; !l.Dotted && !end && len(l.Y) > 1 {
+			continue
 		}
-		size := 3.5
+		size := 3.0
 		if l.Size != nil {
-			size = 3 + 9*math.Sqrt(l.Size[i])
+			size += 5 * math.Sqrt(l.Size[i])
 		}
 		fmt.Fprintf(b, `<circle class="dot %s" cx="%.1f" cy="%.1f" r="%.1f"/>`, l.Class, x(l.X[i]), y(l.Y[i]), size)
 	}

@@ -12,41 +12,41 @@ import (
 	"github.com/tidemill/tidemill/internal/attribution"
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/history"
-	"github.com/tidemill/tidemill/internal/progress"
 )
 
-// Report is a page about a model for somebody who has no access to it.
+// Report is a self-contained HTML page about a model, for readers without access to the cluster.
 type Report struct {
 	Model      *history.Model
-	Serves     string // in words
+	Serves     string // a sentence that names the serving version
 	Zone       *time.Location
-	Evaluation *Evaluation // nil: on no rows
+	Evaluation *Evaluation // nil if no labelled rows were given
 }
 
-// Evaluation is how good a version's predictions are on some labelled rows.
+// Evaluation has the metrics of a version on labelled rows.
 type Evaluation struct {
-	Of      string // where the rows are from
-	Version int64  // 0: a constant
+	Of      string // name of the file or topic with the rows
+	Version int64  // 0 for the constant baseline
 	evaluate.Result
 	LowThresholds []evaluate.Threshold
 	Curve         evaluate.Curve
+	Diagnostics   evaluate.Diagnostics
 	Choices       []evaluate.Choice
-	By            string // column whose values Slices are of
+	By            string // the column by which Slices are grouped
 	Slices        []evaluate.Group
 	Importance    *attribution.Importance
-	Remarks       []string // about rows that were left out
+	Remarks       []string // sentences about rows that were left out
 }
 
 //go:embed report.css
 var reportCSS string
 
-// policy keeps a browser from asking anybody for anything, whatever a page says.
+// policy is the Content Security Policy of reports. It forbids scripts and all network requests.
 const policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:"
 
-// Widths that a report has its pictures in.
-var widths = []float64{330, 700, 1040}
+// widths are the page widths, in pixels, for which a report's charts are rendered.
+var widths = []float64{350, 700, 1150}
 
-// WriteHTML writes the report as one page without scripts or anything from elsewhere.
+// WriteHTML writes the report as one page without scripts or external resources.
 func (r *Report) WriteHTML(w io.Writer) error {
 	name := html.EscapeString(r.Model.Model)
 	var b strings.Builder
@@ -57,15 +57,15 @@ func (r *Report) WriteHTML(w io.Writer) error {
 <h1>%s</h1>
 <p>%s. As of %s.</p>
 `, policy, name, reportCSS, CSS, name, html.EscapeString(r.Serves), html.EscapeString(time.UnixMilli(r.Model.Now.At).In(r.Zone).Format("2 January 2006, 15:04 MST")))
-	if s := r.Model.Now.Served; s != nil {
-		fmt.Fprintf(&b, "<p><b>Served:</b> %s.</p>\n", html.EscapeString(s.String()))
+	if subject, text := headline(r.Model); text != "" {
+		fmt.Fprintf(&b, "<p><b>%s</b> %s</p>\n", subject, html.EscapeString(text))
 	}
 	rows, figures := r.Figures()
 	if r.Evaluation != nil {
 		r.evaluation(&b, rows)
 	}
 	if len(figures) > 0 {
-		b.WriteString("<h2>Over time</h2>\n")
+		b.WriteString("<h2>History</h2>\n")
 		b.WriteString(HTML(figures, widths...))
 	}
 	b.WriteString("\n</body></html>\n")
@@ -73,37 +73,27 @@ func (r *Report) WriteHTML(w io.Writer) error {
 	return err
 }
 
-// Figures returns those of the labelled rows, and those over time.
+// Figures returns the charts of the evaluation, and the charts of the model's history.
 func (r *Report) Figures() (rows, past []Figure) {
 	past = Figures(r.Model, r.Zone)
 	e, l := r.Evaluation, r.Model.Label
 	if e == nil {
 		return nil, past
 	}
-	if len(e.Calibration) > 0 {
-		bins := make([]progress.Bin, len(e.Calibration))
-		for i, c := range e.Calibration {
-			bins[i] = progress.Bin{From: c.From, To: c.To, Rows: float64(c.Rows), Mean: c.Mean, True: c.True}
-		}
-		rows = append(rows, *Calibration(bins, l, "these rows"))
-		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == rows[0].ID }) // that of the learner would only confuse
+	rows = Curves(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
+	if len(e.Calibration) > 0 { // a second calibration chart, from training, would confuse
+		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
 	}
-	rows = append(rows, curves(e)...)
-	if e.Importance != nil {
-		if f := Importance(e.Importance, l); f != nil {
-			rows = append(rows, *f)
-		}
-	}
-	return rows, past
+	return append(rows, present(Importance(e.Importance, l))...), past
 }
 
 func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 	e, l := r.Evaluation, r.Model.Label
-	who := "Version " + version(e.Version)
+	subject := "Version " + versionName(e.Version)
 	if e.Version == 0 {
-		who = "The constant that answers"
+		subject = "The constant baseline"
 	}
-	fmt.Fprintf(b, "<h2>How good its predictions are</h2>\n<p>%s, on %s rows of %s.</p>\n", who, Count(e.Rows), html.EscapeString(e.Of))
+	fmt.Fprintf(b, "<h2>Evaluation</h2>\n<p>%s, on %s rows of %s.</p>\n", subject, Count(e.Rows), html.EscapeString(e.Of))
 	for _, remark := range e.Remarks {
 		fmt.Fprintf(b, "<p>%s.</p>\n", html.EscapeString(remark))
 	}
@@ -111,7 +101,7 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 		if v == nil {
 			return nil
 		}
-		return []string{what, maybe(v), maybe(constant)}
+		return []string{what, optional(v), optional(constant)}
 	}
 	rows := [][]string{
 		figure("Log loss", e.LogLoss, e.ConstantLogLoss),
@@ -120,41 +110,43 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 		figure("Accuracy", e.Accuracy, nil),
 		figure("Precision of "+l.Positive, e.Precision, nil),
 		figure("Recall of "+l.Positive, e.Recall, nil),
-		figure(l.Column+" is off by, root mean square", e.RMSE, e.ConstantRMSE),
-		figure(l.Column+" is off by, on average", e.MAE, nil),
-		figure("Mean error (above 0: too high)", e.MeanError, nil),
+		figure("RMSE of "+l.Column, e.RMSE, e.ConstantRMSE),
+		figure("Mean absolute error", e.MAE, nil),
+		figure("Mean error (prediction minus actual value)", e.MeanError, nil),
 		figure("R²", e.R2, nil),
 	}
-	table(b, "", []string{"", "Model", "Constant"}, rows)
+	b.WriteString(`<div class="tables">`)
+	table(b, "Metrics", []string{"Metric", "Model", "Baseline"}, rows)
+	r.classes(b)
+	b.WriteString(`</div>`)
 	if len(figures) > 0 {
 		b.WriteString(HTML(figures, widths...))
 	}
-	r.classes(b)
 	r.slices(b)
 }
 
-// mostClasses is up to how many classes the confusion matrix is shown.
-const mostClasses = 12
+// maxMatrixClasses is the greatest number of classes for which the confusion matrix is shown.
+const maxMatrixClasses = 12
 
 func (r *Report) classes(b *strings.Builder) {
 	e := r.Evaluation
-	if n := len(e.Confusion); n > 0 && n <= mostClasses {
-		head, rows := []string{"True " + r.Model.Label.Column}, [][]string{}
+	if n := len(e.Confusion); n > 0 && n <= maxMatrixClasses {
+		head, rows := []string{"Actual " + r.Model.Label.Column}, [][]string{}
 		for i, l := range e.Labels {
-			head = append(head, "predicted "+l)
+			head = append(head, "Predicted "+l)
 			row := []string{l}
 			for _, v := range e.Confusion[i] {
 				row = append(row, Number(v))
 			}
 			rows = append(rows, row)
 		}
-		table(b, "What was predicted", head, rows)
+		table(b, "Confusion matrix", head, rows)
 	}
 	var rows [][]string
 	for _, t := range slices.Concat(e.LowThresholds, e.Thresholds) {
-		rows = append(rows, []string{percent(t.At), maybe(t.Precision), maybe(t.Recall), percent(t.Share)})
+		rows = append(rows, []string{percent(t.At), optional(t.Precision), optional(t.Recall), percent(t.Share)})
 	}
-	table(b, "Precision and recall of "+r.Model.Label.Positive+" by threshold", []string{"From", "Precision", "Recall", "Share of rows"}, rows)
+	table(b, "Precision and recall of "+r.Model.Label.Positive+" by threshold", []string{"Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Choices {
 		row := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
@@ -163,10 +155,10 @@ func (r *Report) classes(b *strings.Builder) {
 		}
 		rows = append(rows, row)
 	}
-	table(b, "Chosen thresholds", []string{"Wanted", "Threshold", "Precision", "Recall", "Share of rows"}, rows)
+	table(b, "Chosen thresholds", []string{"Target", "Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Classes {
-		rows = append(rows, []string{c.Class, Count(c.Rows), maybe(c.Precision), maybe(c.Recall), maybe(c.F1), maybe(c.AUC)})
+		rows = append(rows, []string{c.Class, Count(c.Rows), optional(c.Precision), optional(c.Recall), optional(c.F1), optional(c.AUC)})
 	}
 	table(b, "By class", []string{"Class", "Rows", "Precision", "Recall", "F1", "AUC"}, rows)
 }
@@ -181,25 +173,26 @@ func (r *Report) slices(b *strings.Builder) {
 		row := []string{s.Value, Count(s.Rows)}
 		switch {
 		case e.RMSE != nil:
-			head = []string{e.By, "Rows", "RMSE", "Constant", "Mean absolute error", "Mean error"}
-			row = append(row, maybe(s.RMSE), maybe(s.ConstantRMSE), maybe(s.MAE), maybe(s.MeanError))
+			head = []string{e.By, "Rows", "RMSE", "Baseline", "Mean absolute error", "Mean error"}
+			row = append(row, optional(s.RMSE), optional(s.ConstantRMSE), optional(s.MAE), optional(s.MeanError))
 		case s.Positives != nil:
-			head = []string{e.By, "Rows", "Positives", "Log loss", "Constant", "AUC", "Average precision", "Accuracy"}
-			row = append(row, Count(*s.Positives), maybe(s.LogLoss), maybe(s.ConstantLogLoss), maybe(s.AUC), maybe(s.AveragePrecision), maybe(s.Accuracy))
+			head = []string{e.By, "Rows", "Positives", "Log loss", "Baseline", "AUC", "Average precision", "Accuracy"}
+			row = append(row, Count(*s.Positives), optional(s.LogLoss), optional(s.ConstantLogLoss), optional(s.AUC), optional(s.AveragePrecision), optional(s.Accuracy))
 		default:
-			head = []string{e.By, "Rows", "Log loss", "Constant", "AUC", "Accuracy"}
-			row = append(row, maybe(s.LogLoss), maybe(s.ConstantLogLoss), maybe(s.AUC), maybe(s.Accuracy))
+			head = []string{e.By, "Rows", "Log loss", "Baseline", "AUC", "Accuracy"}
+			row = append(row, optional(s.LogLoss), optional(s.ConstantLogLoss), optional(s.AUC), optional(s.Accuracy))
 		}
 		rows = append(rows, row)
 	}
 	table(b, "By "+e.By, head, rows)
 }
 
-// table writes rows, without those that are nil; none, and there is no table.
+// table writes a table, skipping nil rows. It writes nothing if rows is empty.
 func table(b *strings.Builder, title string, head []string, rows [][]string) {
 	if len(rows) == 0 {
 		return
 	}
+	b.WriteString("<section>")
 	if title != "" {
 		fmt.Fprintf(b, "<h3>%s</h3>\n", html.EscapeString(title))
 	}
@@ -218,10 +211,11 @@ func table(b *strings.Builder, title string, head []string, rows [][]string) {
 		}
 		b.WriteString("</tr>\n")
 	}
-	b.WriteString("</tbody></table></div>\n")
+	b.WriteString("</tbody></table></div></section>\n")
 }
 
-func maybe(v *float64) string {
+// optional formats a metric, or returns a dash if it is undefined.
+func optional(v *float64) string {
 	if v == nil {
 		return "–"
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// step returns the least of 1, 2 and 5 times a power of ten that divides span into at most n parts.
+// step returns the smallest round step that divides span into at most n parts. A round step is 1, 2 or 5 times a power of ten.
 func step(span float64, n int) float64 {
 	if !(span > 0) || math.IsInf(span, 0) {
 		return 1
@@ -22,8 +22,11 @@ func step(span float64, n int) float64 {
 	return 10 * power
 }
 
-// Number writes a number with three digits that count.
+// Number formats a number with three significant digits, or as a whole number from 1,000 on.
 func Number(v float64) string {
+	if math.Abs(v) >= 1e18 { // beyond the range of Count
+		return strconv.FormatFloat(v, 'g', 3, 64)
+	}
 	if math.Abs(v) >= 1000 {
 		return Count(int64(math.Round(v)))
 	}
@@ -34,7 +37,18 @@ func Number(v float64) string {
 	return s
 }
 
-// Count writes a whole number with commas.
+// tickLabel formats a round number of an axis. Unlike Number it keeps the digits that distinguish close ticks, such as 100.2 and 100.4.
+func tickLabel(v float64) string {
+	switch {
+	case v == 0: // also negative zero
+		return "0"
+	case math.Abs(v) >= 1000 && math.Abs(v) < 1e15 && math.Abs(v-math.Round(v)) < 1e-6:
+		return Count(int64(math.Round(v)))
+	}
+	return strconv.FormatFloat(v, 'g', 10, 64)
+}
+
+// Count formats a whole number with thousands separators.
 func Count(n int64) string {
 	digits := strconv.FormatInt(n, 10)
 	sign := ""
@@ -51,7 +65,7 @@ func Count(n int64) string {
 	return sign + b.String()
 }
 
-// unitOf returns the unit that suits so many seconds, in seconds.
+// unitOf returns a suitable unit for a duration of s seconds: the unit's length in seconds, and its symbol.
 func unitOf(s float64) (size float64, name string) {
 	switch {
 	case s >= 2*86400:
@@ -66,13 +80,13 @@ func unitOf(s float64) (size float64, name string) {
 	return 1, "s"
 }
 
-// Span writes seconds in the unit that suits them.
+// Span formats a duration of s seconds in a suitable unit.
 func Span(s float64) string {
 	size, name := unitOf(s)
 	return Number(s/size) + " " + name
 }
 
-// clock writes times of a stretch as short as tells them apart. Times are Unix milliseconds.
+// clock formats the times on an axis with just enough detail to distinguish them. Times are Unix milliseconds.
 type clock struct {
 	zone   *time.Location
 	layout string
@@ -95,7 +109,7 @@ func newClock(zone *time.Location, first, last int64) clock {
 
 func (c clock) short(ms int64) string { return time.UnixMilli(ms).In(c.zone).Format(c.layout) }
 
-// moment writes a time whole.
-func moment(zone *time.Location, ms int64) string {
+// fullTime formats a time with its date and seconds.
+func fullTime(zone *time.Location, ms int64) string {
 	return time.UnixMilli(ms).In(zone).Format("2 Jan 2006 15:04:05")
 }

@@ -155,4 +155,6 @@ var callTable = map[string]entry{
 	routeKey + "/page/versions/{model...}": {effect: readOnly, roles: operators},
 	routeKey + "/page/charts/{model...}":   {effect: readOnly, roles: operators},
 	routeKey + "/page/matters/{model...}":  {effect: readOnly, roles: operators},
+	routeKey + "/page/curves/{model...}":   {effect: readOnly, roles: operators},
+	routeKey + "/page/drift/{model...}":    {effect: readOnly, roles: operators},
 }

@@ -1,9 +1,12 @@
 package node
 
 import (
+	"context"
 	"net/http"
 
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/node/page"
+	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -11,6 +14,9 @@ import (
 func (n *Node) page() *page.Page {
 	return page.New(page.Config{
 		Node: page.Node{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: standInTrainer{n}, Serving: n.serving,
+		Judging: func(ctx context.Context, model string) (*wire.Judging, error) {
+			return jobrecord.Judging(ctx, n.sessions, model)
+		},
 		Sees: func(r *http.Request) page.Rights {
 			if n.access != nil { // the route has checked the right to watch
 				return page.Rights{Jobs: true, Predictions: true, Model: n.watched(r)}

@@ -277,6 +277,8 @@ func routes(n *Node) map[[2]string][]string {
 		{http.MethodGet, "/page/versions/m"}: admins,
 		{http.MethodGet, "/page/charts/m"}:   admins,
 		{http.MethodGet, "/page/matters/m"}:  admins,
+		{http.MethodGet, "/page/curves/m"}:   admins,
+		{http.MethodGet, "/page/drift/m"}:    admins,
 	}
 	if !n.cfg.has(RoleServing) {
 		return all

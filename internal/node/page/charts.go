@@ -7,6 +7,7 @@ import (
 	"html"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -17,119 +18,202 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// freshCharts is how often a model's history is asked for while somebody looks.
-const freshCharts = 10 * time.Second
-
-// Widths in pixels that charts are drawn for.
+// Cache lifetimes. Evaluations and importance are kept longer, because the judge loads a version and predicts rows for them.
 const (
-	leastWidth = 240
-	mostWidth  = 1600
+	historyTTL    = 10 * time.Second
+	evaluationTTL = time.Minute
+	importanceTTL = 10 * time.Minute
 )
 
-// freshMatters is for how long it is kept what columns are worth: that takes a second to find out.
-const freshMatters = 10 * time.Minute
+// evaluationTimeout is slightly above the judge's own limit, and below the browser's.
+const evaluationTimeout = 12 * time.Second
 
-// matters answers with what each column is worth to a model. Only who asks for it has it measured.
-func (p *Page) matters(w http.ResponseWriter, r *http.Request) {
+// Limits of the width, in pixels, that charts are drawn for.
+const (
+	minWidth = 240
+	maxWidth = 1600
+)
+
+// serveCharts responds with the charts of a model's history. ?offset= is the viewer's offset from UTC, in minutes. ?range= is "all" or a
+// duration such as 6h, and selects the charts over time. Without it, the response also has the calibration and the drift alarms.
+func (p *Page) serveCharts(w http.ResponseWriter, r *http.Request) {
+	var since time.Time
+	timeRange := r.FormValue("range")
+	if timeRange != "" && timeRange != "all" {
+		d, err := time.ParseDuration(timeRange)
+		if err != nil || d <= 0 {
+			writeError(w, http.StatusBadRequest, `range must be "all" or a positive duration, such as 6h`)
+			return
+		}
+		since = time.Now().Add(-d)
+	}
+	m, err := p.history(r.Context(), r.PathValue("model"))
+	if err != nil {
+		writeUnavailable(w, err)
+		return
+	}
+	offset, _ := strconv.Atoi(r.FormValue("offset")) // the default is UTC
+	zone := time.FixedZone("", 60*min(max(offset, -14*60), 14*60))
+	if timeRange == "" {
+		writeFigures(w, r, "", chart.Figures(m, zone))
+		return
+	}
+	figures, note := chart.OverTime(m, zone, since), ""
+	switch {
+	case len(figures) > 0:
+	case since.IsZero():
+		note = emptyNote("This model has no training history.")
+	default:
+		note = emptyNote("No version was trained in this time range.")
+	}
+	writeFigures(w, r, note, figures)
+}
+
+// serveDrift responds with the reference and recent distributions of each drifting column.
+func (p *Page) serveDrift(w http.ResponseWriter, r *http.Request) {
+	model := r.PathValue("model")
+	if err := snapshot.CheckName("model", model); err != nil {
+		writeUnavailable(w, err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), fetchTimeout)
+	defer cancel()
+	judging, err := p.cfg.Judging(ctx, model)
+	switch {
+	case err != nil:
+		writeUnavailable(w, err)
+	case judging == nil || len(judging.Distributions) == 0:
+		writeFigures(w, r, emptyNote("No distributions are available yet. They appear when the drift detector has seen enough rows."), nil)
+	case len(judging.Distributions) < len(judging.Drift):
+		note := fmt.Sprintf("The first %d of %d drifting columns.", len(judging.Distributions), len(judging.Drift))
+		writeFigures(w, r, textNote(note), chart.Drift(judging.Distributions))
+	default:
+		writeFigures(w, r, "", chart.Drift(judging.Distributions))
+	}
+}
+
+// serveCurves responds with the curves of a recent version on rows that it was not trained on. If the version cannot be evaluated, the
+// response gives the reason, and the calibration from training.
+func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 	model := r.PathValue("model")
 	m, err := p.history(r.Context(), model)
 	if err != nil {
-		fail(w, http.StatusServiceUnavailable, said(err))
+		writeUnavailable(w, err)
 		return
 	}
-	found, err := kept(p, p.worth, model).get("", freshMatters, func() (history.Matters, error) {
-		return ask[history.Matters](r.Context(), p.cfg.Command, history.VerbMatters, map[string]string{"model": model})
+	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.Evaluation, error) {
+		p.evaluating.Lock()
+		defer p.evaluating.Unlock()
+		ctx, cancel := detach(r.Context(), evaluationTimeout)
+		defer cancel()
+		return history.AskEvaluation(ctx, p.cfg.Command, model)
 	})
-	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) { // too few rows, or it is no such model
-		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = fmt.Fprintf(w, "<p>Not measured: %s.</p>", html.EscapeString(said(err))) // whoever has gone needs no answer
+	if reason := notMeasured(err); reason != "" {
+		var figures []chart.Figure
+		if f := chart.TrainingCalibration(m); f != nil {
+			figures = append(figures, *f)
+		}
+		writeFigures(w, r, emptyNote(reason+" To evaluate the model on a file, run: tidemill evaluate "+model+" FILE"), figures)
 		return
 	}
 	if err != nil {
-		fail(w, http.StatusServiceUnavailable, said(err))
+		writeUnavailable(w, err)
+		return
+	}
+	note := fmt.Sprintf("Version %d on %s rows that it was not trained on.", e.Version, chart.Count(e.Rows))
+	if s := m.Now.Served; s != nil && s.Version > e.Version {
+		note += " Later versions have too few such rows."
+	}
+	if s := m.Now.Served; s != nil && s.Delay != (tidemill.Delay{}).String() {
+		note += " Unlike the served loss, these curves ignore the label delay."
+	}
+	if e.Positives != nil && len(e.Curve) == 0 {
+		note += " ROC and precision-recall curves need both classes, and these rows have only one."
+	}
+	for _, text := range e.Notes {
+		note += " Note: " + text + "."
+	}
+	writeFigures(w, r, textNote(note), chart.Curves(e))
+}
+
+// serveImportance responds with the permutation importance of a model's columns. It is measured only on request.
+func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
+	model := r.PathValue("model")
+	m, err := p.history(r.Context(), model)
+	if err != nil {
+		writeUnavailable(w, err)
+		return
+	}
+	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (history.Matters, error) {
+		return fetch[history.Matters](r.Context(), p.cfg.Command, history.VerbMatters, map[string]string{"model": model})
+	})
+	if reason := notMeasured(err); reason != "" {
+		writeFigures(w, r, emptyNote(reason), nil)
+		return
+	}
+	if err != nil {
+		writeUnavailable(w, err)
 		return
 	}
 	var figures []chart.Figure
-	if f := chart.Importance(found.Importance, m.Label); f != nil {
-		f.Says += fmt.Sprintf(" Measured with version %d, on rows that it was not trained on.", found.Version)
+	if f := chart.Importance(measured.Importance, m.Label); f != nil {
+		f.Says += fmt.Sprintf(" Measured with version %d, on rows that it was not trained on.", measured.Version)
 		figures = append(figures, *f)
 	}
-	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Header().Set("Content-Security-Policy", policy)
-	_, _ = io.WriteString(w, chart.HTML(figures, widthOf(r))) // whoever has gone needs no answer
+	writeFigures(w, r, "", figures)
 }
 
-// kept returns the memo of a model.
-func kept[T any](p *Page, all map[string]*memo[T], model string) *memo[T] {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	m := all[model]
-	if m == nil {
-		if len(all) > mostStories { // names that were asked for, and models that nobody looks at any more
-			clear(all)
-		}
-		m = &memo[T]{}
-		all[model] = m
+// notMeasured returns a sentence if err means that the model or its rows are unsuitable for a measurement, and otherwise "".
+func notMeasured(err error) string {
+	switch {
+	case errors.Is(err, tidemill.ErrNotFound):
+		return "Not measured: the topic has too few rows that the model was not trained on."
+	case errors.Is(err, tidemill.ErrInvalid):
+		return "Not measured: " + errorText(err) + "."
 	}
-	return m
+	return ""
 }
 
-// widthOf is how wide the place is that charts are for.
-func widthOf(r *http.Request) float64 {
+func textNote(text string) string  { return `<p class="note">` + html.EscapeString(text) + "</p>" }
+func emptyNote(text string) string { return `<p class="empty">` + html.EscapeString(text) + "</p>" }
+
+// writeFigures responds with an HTML fragment: note, which is HTML, followed by the figures at ?width= pixels.
+func writeFigures(w http.ResponseWriter, r *http.Request, note string, figures []chart.Figure) {
 	width, err := strconv.Atoi(r.FormValue("width"))
 	if err != nil {
 		width = 800
 	}
-	return float64(min(max(width, leastWidth), mostWidth))
-}
-
-// charts answers with the charts of a model, for a place of ?width= pixels and times that are ?offset= minutes ahead of UTC.
-func (p *Page) charts(w http.ResponseWriter, r *http.Request) {
-	model := r.PathValue("model")
-	offset, _ := strconv.Atoi(r.FormValue("offset")) // "": UTC
-	m, err := p.history(r.Context(), model)
-	if err != nil {
-		fail(w, http.StatusServiceUnavailable, said(err))
-		return
-	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Security-Policy", policy)
-	zone := time.FixedZone("", 60*min(max(offset, -14*60), 14*60))
-	_, _ = io.WriteString(w, chart.HTML(chart.Figures(m, zone), widthOf(r))) // whoever has gone needs no answer
+	_, _ = io.WriteString(w, note+chart.HTML(figures, float64(min(max(width, minWidth), maxWidth)))) // fails only if the client has gone
 }
 
-// history returns how a model has done. What is known of it is kept, so that only news is asked for.
+// history returns a model's history. The previous result is kept, so that only newer entries are fetched.
 func (p *Page) history(ctx context.Context, model string) (*history.Model, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return nil, err
 	}
-	list, err := p.all(ctx)
+	all, err := p.jobStatuses(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var job *jobs.Status
-	for _, j := range list {
-		if j.Model == model && j.Pipe == nil {
-			job = &j
-			break
-		}
+	if i := slices.IndexFunc(all, func(j jobs.Status) bool { return j.Model == model && j.Pipe == nil }); i >= 0 {
+		job = &all[i]
 	}
-	m := kept(p, p.stories, model)
-	return m.get("", freshCharts, func() (*history.Model, error) {
+	c := p.histories.forModel(model)
+	return c.get("", historyTTL, func() (*history.Model, error) {
 		var known *history.Judged
-		if m.v != nil {
-			known = &m.v.Judged
+		if c.value != nil {
+			known = &c.value.Judged
 		}
-		return tell(ctx, p.cfg.Command, model, job, known)
+		return fetchHistory(ctx, p.cfg.Command, model, job, known)
 	})
 }
 
-// mostStories bounds the memory for them: some 50 kB each.
-const mostStories = 100
-
-func tell(ctx context.Context, c history.Asker, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
-	// Others wait for the same answer: it does not end with the one who asked.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+// fetchHistory fetches the entries that follow known, and adds the job's current state. job and known may be nil.
+func fetchHistory(ctx context.Context, c history.Asker, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
+	ctx, cancel := detach(ctx, fetchTimeout)
 	defer cancel()
 	judged, err := history.Ask(ctx, c, model, known)
 	if err != nil {

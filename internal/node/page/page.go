@@ -5,13 +5,11 @@ import (
 	"embed"
 	"encoding/json"
 	"io"
-	"io/fs"
 	"net/http"
 	"path"
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc/status"
 
@@ -25,29 +23,31 @@ import (
 	"github.com/tidemill/tidemill/trainer/link"
 )
 
-// Config says what a page shows and to whom.
+// Config has the data sources of a Page and its access rule.
 type Config struct {
 	Node Node
-	// Command asks the leading trainer.
+	// Command sends commands to the leading trainer.
 	Command link.Commander
-	// Serving is the node's own; nil: it does not serve.
+	// Serving is this node's prediction server, or nil if the node does not serve.
 	Serving *serving.Server
-	// Sees says which parts of /page/state the sender of a request may see.
+	// Judging returns the status that a model's judge has published, or nil if the model is not being judged.
+	Judging func(ctx context.Context, model string) (*wire.Judging, error)
+	// Sees returns the parts of /page/state that the sender of a request may see.
 	Sees func(*http.Request) Rights
 }
 
-// Node is who shows the page.
+// Node identifies the node that serves the page.
 type Node struct {
 	ID      string   `json:"id"`
 	Version string   `json:"version,omitempty"`
 	Roles   []string `json:"roles"`
 }
 
-// Rights are those of the routes and methods that give the same: what the page shows nobody learns who may not ask there.
+// Rights are a viewer's permissions. The routes and RPCs with the same data require the same permissions, so the page reveals nothing extra.
 type Rights struct {
-	Jobs        bool // jobs, versions, members, rows
-	Predictions bool // models, and what they answer
-	// Model reports whether a model or pipe is shown. Nil: all are.
+	Jobs        bool // the viewer may see jobs, versions, cluster members and example rows
+	Predictions bool // the viewer may see the served models and their inputs
+	// Model reports whether the viewer may see a model or pipe. If it is nil, all are visible.
 	Model func(name string) bool
 }
 
@@ -57,37 +57,41 @@ func (r Rights) hides(name string) bool { return r.Model != nil && !r.Model(name
 //go:embed static
 var static embed.FS
 
-// policy keeps the page to itself: nothing from elsewhere runs in it, and nobody shows it in a frame.
+// policy is the page's Content Security Policy. It forbids external resources, and embedding the page in a frame.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// Page answers the routes / and /page/. Make one with New.
+// Page handles the routes / and /page/. Create one with New.
 type Page struct {
-	cfg        Config
-	jobs       memo[[]jobs.Status]
-	who        memo[[]wire.Session]
-	contenders memo[[]wire.Contender]
+	cfg Config
 
-	mu       sync.Mutex // guards the rest
-	versions map[string]*memo[[]judge.VersionStatus]
-	past     map[string]*past // by model
-	stories  map[string]*memo[*history.Model]
-	worth    map[string]*memo[history.Matters]
+	jobs        cache[[]jobs.Status]
+	sessions    cache[[]wire.Session]
+	contenders  cache[[]wire.Contender]
+	versions    modelCaches[[]judge.VersionStatus]
+	histories   modelCaches[*history.Model]
+	evaluations modelCaches[*history.Evaluation]
+	importance  modelCaches[history.Matters]
+
+	evaluating sync.Mutex // allows one evaluation at a time, because each loads a version in the judge
+
+	mu     sync.Mutex        // guards meters
+	meters map[string]*meter // indexed by model
 }
 
 // New returns a Page.
-func New(cfg Config) *Page {
-	return &Page{cfg: cfg, versions: map[string]*memo[[]judge.VersionStatus]{}, past: map[string]*past{}, stories: map[string]*memo[*history.Model]{}, worth: map[string]*memo[history.Matters]{}}
-}
+func New(cfg Config) *Page { return &Page{cfg: cfg, meters: map[string]*meter{}} }
 
 // Routes returns the page's handlers by their http.ServeMux patterns. The caller decides who may use each route.
 func (p *Page) Routes() map[string]http.HandlerFunc {
 	routes := map[string]http.HandlerFunc{
-		"/{$}":                      index,
-		"/page/":                    asset,
-		"/page/state":               func(w http.ResponseWriter, r *http.Request) { answer(w, p.state(r.Context(), p.cfg.Sees(r))) },
-		"/page/versions/{model...}": p.listVersions,
-		"/page/charts/{model...}":   p.charts,
-		"/page/matters/{model...}":  p.matters,
+		"/{$}":                      serveIndex,
+		"/page/":                    serveAsset,
+		"/page/state":               p.serveState,
+		"/page/versions/{model...}": p.serveVersions,
+		"/page/charts/{model...}":   p.serveCharts,
+		"/page/drift/{model...}":    p.serveDrift,
+		"/page/curves/{model...}":   p.serveCurves,
+		"/page/matters/{model...}":  p.serveImportance,
 	}
 	for pattern, h := range routes {
 		routes[pattern] = readOnly(h)
@@ -95,7 +99,7 @@ func (p *Page) Routes() map[string]http.HandlerFunc {
 	return routes
 }
 
-// readOnly sets the headers that all answers have, and refuses methods other than GET and HEAD.
+// readOnly sets the headers that all responses have, and refuses methods other than GET and HEAD.
 func readOnly(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
@@ -104,112 +108,59 @@ func readOnly(next http.HandlerFunc) http.HandlerFunc {
 		h.Set("Cache-Control", "no-cache")
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			h.Set("Allow", "GET, HEAD")
-			fail(w, http.StatusMethodNotAllowed, "GET is expected")
+			writeError(w, http.StatusMethodNotAllowed, "GET is expected")
 			return
 		}
 		next(w, r)
 	}
 }
 
-func index(w http.ResponseWriter, _ *http.Request) {
+func serveIndex(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Security-Policy", policy)
-	file(w, "index.html")
+	writeFile(w, "index.html", "text/html")
 }
 
-// asset answers with a style sheet or a script.
-func asset(w http.ResponseWriter, r *http.Request) {
-	switch name := strings.TrimPrefix(r.URL.Path, "/page/"); name {
-	case "charts.css":
+// serveAsset responds with a style sheet or a script.
+func serveAsset(w http.ResponseWriter, r *http.Request) {
+	switch name := strings.TrimPrefix(r.URL.Path, "/page/"); {
+	case name == "charts.css":
 		w.Header().Set("Content-Type", "text/css; charset=utf-8")
 		_, _ = io.WriteString(w, chart.CSS) // fails only if the client has gone
-	case "style.css", "script.js", "charts.js":
-		file(w, name)
+	case path.Ext(name) == ".css":
+		writeFile(w, name, "text/css")
+	case path.Ext(name) == ".js":
+		writeFile(w, name, "text/javascript")
 	default:
-		fail(w, http.StatusNotFound, "no such page")
+		writeError(w, http.StatusNotFound, "no such page")
 	}
 }
 
-func (p *Page) listVersions(w http.ResponseWriter, r *http.Request) {
-	all, err := p.story(r.Context(), r.PathValue("model"))
+// writeFile responds with a file of static/.
+func writeFile(w http.ResponseWriter, name, mediaType string) {
+	data, err := static.ReadFile("static/" + name)
 	if err != nil {
-		fail(w, http.StatusServiceUnavailable, said(err))
+		writeError(w, http.StatusNotFound, "no such page")
 		return
 	}
-	answer(w, all)
-}
-
-func file(w http.ResponseWriter, name string) {
-	data, err := fs.ReadFile(static, path.Join("static", name))
-	if err != nil { // it is compiled in
-		fail(w, http.StatusInternalServerError, "internal error")
-		return
-	}
-	w.Header().Set("Content-Type", map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8"}[path.Ext(name)])
+	w.Header().Set("Content-Type", mediaType+"; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(len(data)))
-	_, _ = w.Write(data) // whoever has gone needs no answer
+	_, _ = w.Write(data) // fails only if the client has gone
 }
 
-func answer(w http.ResponseWriter, v any) {
+func writeJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // as above
+	_ = json.NewEncoder(w).Encode(v) // fails only if the client has gone
 }
 
-func fail(w http.ResponseWriter, code int, message string) {
+func writeError(w http.ResponseWriter, code int, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_ = json.NewEncoder(w).Encode(map[string]string{"error": message}) // as above
+	_ = json.NewEncoder(w).Encode(map[string]string{"error": message}) // fails only if the client has gone
 }
 
-// said is the text of an error as others may read it.
-func said(err error) string { return status.Convert(rpc.ToStatus(err)).Message() }
-
-// memo keeps an answer for a while, so that many who look cost no more than one.
-type memo[T any] struct {
-	mu   sync.Mutex
-	at   time.Time
-	took time.Duration
-	key  string
-	v    T
-	err  error
+func writeUnavailable(w http.ResponseWriter, err error) {
+	writeError(w, http.StatusServiceUnavailable, errorText(err))
 }
 
-// sparing is how many times as long as an answer takes it is kept at least: a page that is open costs a small share of a processor, however
-// many jobs, versions and lookers there are. What answers uses more than one.
-const sparing = 1000
-
-// get returns what ask says, or said less than fresh ago under the same key.
-func (m *memo[T]) get(key string, fresh time.Duration, ask func() (T, error)) (T, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.err != nil {
-		fresh = min(fresh, freshError)
-	}
-	if m.at.IsZero() || m.key != key || time.Since(m.at) > max(fresh, min(sparing*m.took, mostKept)) {
-		began := time.Now()
-		m.v, m.err = ask()
-		m.at, m.key = time.Now(), key
-		m.took = m.at.Sub(began)
-	}
-	return m.v, m.err
-}
-
-// freshError is for how long it is kept that there was no answer.
-const freshError = 5 * time.Second
-
-// mostKept bounds how old an answer gets where a busy machine answers late.
-const mostKept = 10 * time.Second
-
-// patience bounds how long a page waits for the trainer.
-const patience = 4 * time.Second
-
-func ask[T any](ctx context.Context, c link.Commander, verb string, args map[string]string) (T, error) {
-	var v T
-	// Others wait for the same answer: it does not end with the one who asked.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
-	defer cancel()
-	data, err := c.Command(ctx, "", verb, args)
-	if err == nil {
-		err = json.Unmarshal(data, &v)
-	}
-	return v, err
-}
+// errorText returns the message that an RPC client would get for err. It has no internal details such as addresses.
+func errorText(err error) string { return status.Convert(rpc.ToStatus(err)).Message() }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -23,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// cluster answers commands as a trainer does, and counts them.
+// cluster is a fake trainer that counts the commands it receives.
 type cluster struct {
 	jobs       []jobs.Status
 	members    []wire.Session
@@ -31,11 +32,12 @@ type cluster struct {
 	contenders []wire.Contender
 	judged     history.Judged
 	err        error
-	asked      map[string]int
+	evaluation *history.Evaluation // nil if there are too few rows
+	calls      map[string]int
 }
 
 func (c *cluster) Command(_ context.Context, _, verb string, args map[string]string) ([]byte, error) {
-	c.asked[verb+args["model"]]++
+	c.calls[verb+args["measure"]+args["model"]]++
 	if c.err != nil {
 		return nil, c.err
 	}
@@ -51,16 +53,22 @@ func (c *cluster) Command(_ context.Context, _, verb string, args map[string]str
 	case history.VerbJudged:
 		return json.Marshal(c.judged)
 	case history.VerbMatters:
+		if args["measure"] == history.MeasureCurves {
+			if c.evaluation == nil {
+				return nil, tidemill.ErrNotFound
+			}
+			return json.Marshal(c.evaluation)
+		}
 		return json.Marshal(history.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}})
 	case history.VerbLearned:
 		return json.Marshal(progress.Curve{Windows: []progress.Window{{Until: 900, Loss: 0.31, Constant: 0.62}}})
 	}
-	return nil, fmt.Errorf("the page gives the command %s", verb)
+	return nil, fmt.Errorf("unexpected command %s", verb)
 }
 
 func newCluster() *cluster {
 	return &cluster{
-		asked: map[string]int{},
+		calls: map[string]int{},
 		jobs: []jobs.Status{{
 			Job: "clicks", Model: "clicks", State: tidemill.JobRunning, Champion: 4, Examples: 900, Behind: []int64{3, 40},
 			Partitions: []string{"n1-aa", "n2-bb"}, Shards: map[string]int{"n1-aa": 64}, Gate: []string{"version 5 is under test: 10 of 1,000 rows"},
@@ -91,8 +99,8 @@ func get(t *testing.T, p *Page, path string, into any) (code int, body string) {
 	return w.Code, body
 }
 
-// Contenders are shown with their model, also where no job trains it.
-func TestStateTellsOfContenders(t *testing.T) {
+// Contenders are listed with their model, even if the model has no job.
+func TestStateListsContenders(t *testing.T) {
 	c := newCluster()
 	c.contenders = []wire.Contender{
 		{Model: "clicks", Kind: wire.ContenderRival, Name: "wide", Recent: &wire.Quality{Rows: 500, Loss: 0.25}},
@@ -105,8 +113,8 @@ func TestStateTellsOfContenders(t *testing.T) {
 	}
 }
 
-func TestStateTellsOfJobsAndMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // answers are cached by the clock
+func TestStateListsJobsAndMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the cache depends on the clock
 		c := newCluster()
 		p := New(Config{Node: Node{ID: "n1"}, Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
 		var st State
@@ -115,8 +123,8 @@ func TestStateTellsOfJobsAndMembers(t *testing.T) {
 				t.Fatal(body)
 			}
 		}
-		if c.asked[jobs.VerbJobs] != 1 {
-			t.Errorf("three looks within a second asked the trainer %d times", c.asked[jobs.VerbJobs])
+		if c.calls[jobs.VerbJobs] != 1 {
+			t.Errorf("three requests within a second called the trainer %d times", c.calls[jobs.VerbJobs])
 		}
 		m := st.Models[0]
 		if m.Serves != "version 4" || m.Behind != 43 || m.Live == nil || m.Live.Loss != 0.2 || m.Live.Constant != 0.6 || m.Served.Basis != "on 4,000 unseen rows, at the label delay of 7d" || len(m.Waits) != 1 {
@@ -126,7 +134,7 @@ func TestStateTellsOfJobsAndMembers(t *testing.T) {
 			t.Errorf("the members: %+v", st.Members)
 		}
 		if len(st.Wrong) != 0 {
-			t.Errorf("something is wrong with a cluster that is well: %+v", st.Wrong)
+			t.Errorf("a healthy cluster has alerts: %+v", st.Wrong)
 		}
 		var all []Version
 		get(t, p, "/page/versions/clicks", &all)
@@ -136,14 +144,14 @@ func TestStateTellsOfJobsAndMembers(t *testing.T) {
 	})
 }
 
-// Who may not ask the trainer for jobs does not learn of them here.
+// A client that may not list jobs does not see them on the page either.
 func TestStateKeepsToRights(t *testing.T) {
 	c := newCluster()
 	p := New(Config{Node: Node{ID: "n1"}, Command: c, Sees: func(*http.Request) Rights { return Rights{Predictions: true} }})
 	var st State
 	_, body := get(t, p, "/page/state", &st)
-	if strings.Contains(body, "clicks") || len(st.Members) != 0 || st.Limits == "" || len(c.asked) != 0 {
-		t.Errorf("a client is told %s", body)
+	if strings.Contains(body, "clicks") || len(st.Members) != 0 || st.Limits == "" || len(c.calls) != 0 {
+		t.Errorf("a client gets %s", body)
 	}
 }
 
@@ -164,7 +172,7 @@ func TestStateKeepsToScope(t *testing.T) {
 	}
 }
 
-func TestUnreachableTrainerIsTold(t *testing.T) {
+func TestUnreachableTrainerIsReported(t *testing.T) {
 	c := newCluster()
 	c.err = fmt.Errorf("dial 10.1.2.3:7947: %w", tidemill.ErrUnavailable)
 	p := New(Config{Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }})
@@ -179,50 +187,50 @@ func TestUnreachableTrainerIsTold(t *testing.T) {
 	}
 }
 
-func TestTroubles(t *testing.T) {
+func TestAlerts(t *testing.T) {
 	for name, c := range map[string]struct {
 		job   jobs.Status
 		model Model
-		says  string // "": nothing is wrong
+		want  string // part of the expected alert; "" if none is expected
 		minor bool
 	}{
 		"well":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, Model{}, "", false},
 		"young":     {jobs.Status{State: tidemill.JobRunning}, Model{}, "", false},
 		"paused":    {jobs.Status{Job: "j", State: tidemill.JobPaused, Reason: "too many bad rows", Champion: 1}, Model{}, "too many bad rows", false},
 		"failed":    {jobs.Status{State: tidemill.JobFailed, Reason: "no rows", Champion: 1}, Model{}, "no rows", false},
-		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, Model{}, "the constant is served", false},
+		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, Model{}, "so the baseline is served", false},
 		"behind it": {jobs.Status{State: tidemill.JobRunning, Champion: 3, Live: &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}}, Model{}, "The serving version 3 does worse", false},
 		"too late":  {jobs.Status{State: tidemill.JobFinished}, Model{}, "no more will be created", false},
 		"judged":    {jobs.Status{State: tidemill.JobFinished, Judging: true}, Model{}, "", false},
 		"notice":    {jobs.Status{State: tidemill.JobRunning, Champion: 1, Notices: []wire.Notice{{What: "column x stopped coming"}}}, Model{}, "column x", true},
-		"slow":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, Model{CatchesUp: -1, Behind: 7}, "7 are waiting", true},
+		"slow":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, Model{CatchesUp: -1, Behind: 7}, "7 rows are waiting", true},
 	} {
-		got := troubles(&c.job, &c.model)
+		got := jobAlerts(&c.job, &c.model)
 		switch {
-		case c.says == "" && len(got) > 0:
+		case c.want == "" && len(got) > 0:
 			t.Errorf("%s: %+v", name, got)
-		case c.says != "" && (len(got) != 1 || !strings.Contains(got[0].What, c.says) || got[0].Do == "" || got[0].Minor != c.minor):
-			t.Errorf("%s: %+v, want one that says %q", name, got, c.says)
+		case c.want != "" && (len(got) != 1 || !strings.Contains(got[0].What, c.want) || got[0].Do == "" || got[0].Title == "" || got[0].Minor != c.minor):
+			t.Errorf("%s: %+v, want one that contains %q", name, got, c.want)
 		}
 	}
-	refused := served(&Model{Name: "m", Traffic: &Rates{Seconds: 9, Answered: 90, Refused: 10}}, "")
+	refused := servingAlerts(&Model{Name: "m", Traffic: &Rates{Seconds: 9, Answered: 90, Refused: 10}}, "")
 	if len(refused) != 1 || !strings.Contains(refused[0].What, "10 %") {
 		t.Errorf("%+v", refused)
 	}
-	if got := served(&Model{Traffic: &Rates{Seconds: 9, Answered: 90}}, "its files are damaged"); len(got) != 1 || !strings.Contains(got[0].What, "damaged") {
+	if got := servingAlerts(&Model{Traffic: &Rates{Seconds: 9, Answered: 90}}, "its files are damaged"); len(got) != 1 || !strings.Contains(got[0].What, "damaged") {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestRatesAreOfTheLastMinute(t *testing.T) {
-	var p past
+	var p meter
 	at := time.Unix(1000, 0)
 	if r := p.rates(at, serving.Traffic{Answered: 1000}); r.Seconds != 0 || r.Altogether != 1000 {
 		t.Errorf("at first: %+v", r)
 	}
 	traffic := serving.Traffic{Answered: 1000}
 	var r *Rates
-	for range 300 { // five minutes: ten a second, 9 of 10 below 50 µs and the others below 200 µs
+	for range 300 { // five minutes at ten requests per second: nine take less than 50 µs, and one less than 200 µs
 		at = at.Add(time.Second)
 		traffic.Answered += 10
 		traffic.Latency[0] += 9
@@ -230,67 +238,77 @@ func TestRatesAreOfTheLastMinute(t *testing.T) {
 		r = p.rates(at, traffic)
 	}
 	if r.Answered != 10 || r.Seconds < 59 || r.Seconds > 61 || r.Median > 0.05 || r.Slow < 0.1 || r.Slow > 0.2 || len(p.traffic) > 62 {
-		t.Errorf("%+v, %d looks kept", r, len(p.traffic))
+		t.Errorf("%+v, %d samples kept", r, len(p.traffic))
 	}
 }
 
-func TestPaceTellsWhenRowsAreTrained(t *testing.T) {
+func TestCatchUpTime(t *testing.T) {
 	at := time.Unix(1000, 0)
 	for _, c := range []struct {
 		examples, from, to int64
 		want               float64
 	}{{1000, 50_000, 40_000, 80}, {1000, 50_000, 60_000, -1}, {1000, 0, 0, 0}, {100_000, 10, 90, 0}} {
-		var p past
-		p.pace(at, 0, c.from)
-		if got := p.pace(at.Add(20*time.Second), c.examples, c.to); got != c.want {
+		var p meter
+		p.catchUpTime(at, 0, c.from)
+		if got := p.catchUpTime(at.Add(20*time.Second), c.examples, c.to); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
 }
 
-// Charts show what the cluster knows now, and further requests within some seconds are answered from a cache.
+// Charts show the cluster's current state, and repeated requests are answered from the cache.
 func TestCharts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // answers are cached by the clock
+	synctest.Test(t, func(t *testing.T) { // the cache depends on the clock
 		c := newCluster()
 		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
 		p := New(Config{Command: c})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)
-			if code != http.StatusOK || !strings.Contains(body, "Served: loss 0.3, baseline 0.6 (ratio 0.500), on 4,000 unseen rows") || !strings.Contains(body, "43 rows are waiting") {
+			if code != http.StatusOK || !strings.Contains(body, "<td>4<td>0.2<td>0.31<td>0.6<") || !strings.Contains(body, "Now: 43.") {
 				t.Errorf("%q: %d %.500s", query, code, body)
 			}
 		}
-		if n := c.asked[history.VerbJudged+"clicks"]; n != 1 {
+		if n := c.calls[history.VerbJudged+"clicks"]; n != 1 {
 			t.Errorf("the judge was asked %d times", n)
 		}
 		for range 3 {
 			if code, body := get(t, p, "/page/matters/clicks?width=500", nil); code != http.StatusOK || !strings.Contains(body, ">city</text>") || !strings.Contains(body, "Measured with version 3") {
-				t.Errorf("what matters: %d %.300s", code, body)
+				t.Errorf("importance: %d %.300s", code, body)
 			}
 		}
-		if n := c.asked[history.VerbMatters+"clicks"]; n != 1 {
-			t.Errorf("what matters was measured %d times", n)
+		if n := c.calls[history.VerbMatters+"clicks"]; n != 1 {
+			t.Errorf("importance was measured %d times", n)
 		}
 		if code, _ := get(t, p, "/page/charts/..%2Fx", nil); code != http.StatusServiceUnavailable {
-			t.Errorf("a name that none can be: %d", code)
+			t.Errorf("an invalid name: %d", code)
 		}
 	})
 }
 
-// Nothing on the page comes from elsewhere.
+// The page loads no external resources.
 func TestPageStandsAlone(t *testing.T) {
 	p := New(Config{Command: newCluster(), Sees: func(*http.Request) Rights { return Rights{} }})
-	for _, path := range []string{"/", "/page/style.css", "/page/script.js", "/page/charts.css", "/page/charts.js"} {
+	_, index := get(t, p, "/", nil)
+	paths := []string{"/"}
+	for _, match := range regexp.MustCompile(`"(page/[^"]+)"`).FindAllStringSubmatch(index, -1) {
+		paths = append(paths, "/"+match[1])
+	}
+	if len(paths) < 5 {
+		t.Errorf("the page loads only %q", paths)
+	}
+	for _, path := range paths {
 		code, body := get(t, p, path, nil)
 		if code != http.StatusOK || len(body) < 1000 {
 			t.Errorf("%s: %d, %d bytes", path, code, len(body))
 		}
 		rest := strings.ReplaceAll(body, "http://www.w3.org/2000/svg", "")
 		if strings.Contains(rest, "://") || strings.Contains(rest, "@import") {
-			t.Errorf("%s refers to another place", path)
+			t.Errorf("%s refers to an external resource", path)
 		}
 	}
-	if code, _ := get(t, p, "/page/..%2F..%2Fsecret", nil); code != http.StatusNotFound {
-		t.Errorf("another file: %d", code)
+	for _, path := range []string{"/page/..%2F..%2Fsecret", "/page/..%2Fstatic%2Fscript.js", "/page/none.js", "/page/index.html"} {
+		if code, _ := get(t, p, path, nil); code != http.StatusNotFound {
+			t.Errorf("%s: %d", path, code)
+		}
 	}
 }

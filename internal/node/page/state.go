@@ -3,73 +3,87 @@ package page
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
 )
 
-// State is what the page shows.
+// State is the response of /page/state.
 type State struct {
 	Node Node `json:"node"`
-	// Limits says what is not shown, and why.
+	// Limits explains which data the viewer is not allowed to see.
 	Limits  string    `json:"limits,omitempty"`
 	Wrong   []Trouble `json:"wrong"`
 	Models  []Model   `json:"models"`
 	Members []Member  `json:"members"`
 }
 
-// Model is a model with its job, as far as either is known.
+// Model describes a model and its job, or a pipe. Fields are zero if the model has no job, or if this node does not serve it.
 type Model struct {
 	Name   string `json:"name"`
-	Serves string `json:"serves"` // in words
-	// Key changes when the model's versions, or the decisions on them, may have.
+	Serves string `json:"serves"` // description of the champion, such as "version 4"
+	// Version is the champion, or 0 if there is none. Baseline is set if the constant baseline serves.
+	Version     int64 `json:"version,omitempty"`
+	Baseline    bool  `json:"baseline,omitempty"`
+	Provisional bool  `json:"provisional,omitempty"`
+	// Since is the time at which the champion began to serve, in Unix milliseconds.
+	Since      int64  `json:"since,omitempty"`
+	Regression bool   `json:"regression,omitempty"`
+	Topic      string `json:"topic,omitempty"` // the topic that the job or pipe reads
+	// Pipe is set if the entry is a pipe instead of a model.
+	Pipe *Pipe `json:"pipe,omitempty"`
+	// Key changes whenever the model's versions or the decisions on them may have changed.
 	Key string `json:"key"`
-	// State of the job, and why it is in it.
-	State  string `json:"state,omitempty"`
-	Reason string `json:"reason,omitempty"`
+	// JobState is the job's state, and State the same with details. Reason explains a pause or a failure.
+	JobState string `json:"job_state,omitempty"`
+	State    string `json:"state,omitempty"`
+	Reason   string `json:"reason,omitempty"`
 	// Served is the headline figure.
 	Served *Served `json:"served,omitempty"`
-	// Live is how what serves does on the newest rows; Learns how the model that is being trained does, each row predicted before it
-	// was learnt from.
+	// Live is the champion's loss on the newest rows. Learns is the progressive validation loss of the model in training.
 	Live     *Losses `json:"live,omitempty"`
 	Learns   *Losses `json:"learns,omitempty"`
 	Examples int64   `json:"examples,omitempty"`
 	Behind   int64   `json:"behind"`
-	// CatchesUp is in how many seconds nothing is behind any more at the present pace; 0: not known, -1: it falls further behind.
+	// CatchesUp is the estimated number of seconds until the backlog is trained. It is 0 if unknown, and -1 if the backlog is growing.
 	CatchesUp float64  `json:"catches_up,omitempty"`
 	Waits     []string `json:"waits,omitempty"`
-	// Made is when the version that answers here was made, Knows up to when it has seen events; Unix milliseconds.
+	// Made is the creation time of the version that this node serves, and Knows its watermark. Both are Unix milliseconds.
 	Made    int64  `json:"made,omitempty"`
 	Knows   int64  `json:"knows,omitempty"`
 	Traffic *Rates `json:"traffic,omitempty"`
 	Try     *Form  `json:"try,omitempty"`
-	// Contenders are its rivals, imports and labelled versions, beside its own job.
+	// Contenders lists the model's rivals, imports and labelled versions, and its own job for comparison.
 	Contenders []wire.Contender `json:"contenders,omitempty"`
 }
 
-// Losses are a loss beside that of a constant prediction on the same rows.
+// Pipe describes the output of a pipe.
+type Pipe struct {
+	Into    string `json:"into"`    // the topic that the pipe writes
+	Written int64  `json:"written"` // approximate number of rows written
+}
+
+// Losses holds a mean loss, and the constant baseline's loss on the same rows.
 type Losses struct {
 	Loss     float64 `json:"loss"`
 	Constant float64 `json:"constant"`
 	Rows     int64   `json:"rows"`
 }
 
-// Served is a model's headline figure, with the words for its rows.
+// Served is a model's headline figure. Basis describes the rows that it was measured on.
 type Served struct {
 	tidemill.ServedLoss
 	Basis string `json:"basis"`
 }
 
-// Form is what a prediction takes.
+// Form describes the inputs and the classes of a model, for the prediction form.
 type Form struct {
 	Inputs  []Input  `json:"inputs"`
 	Classes []string `json:"classes,omitempty"`
@@ -86,35 +100,39 @@ type Input struct {
 // Member is a process of the cluster.
 type Member struct {
 	ID      string   `json:"id"`
-	Here    bool     `json:"here,omitempty"` // it shows this page
+	Here    bool     `json:"here,omitempty"` // the process serves this page
 	Roles   []string `json:"roles"`
 	Does    []string `json:"does"`
-	Behind  int64    `json:"behind"` // rows of its partitions that are not trained yet
+	Behind  int64    `json:"behind"` // number of untrained rows in the process's partitions
 	Leaving bool     `json:"leaving,omitempty"`
 }
 
 const notForClients = "jobs, versions and members are shown only to clients with an admin certificate"
 
-// What the page remembers, and for how long.
-const (
-	freshJobs     = time.Second
-	freshVersions = 10 * time.Second
-	mostVersions  = 20
-)
+// stateTTL is how long the trainer's lists of jobs, members and contenders are cached.
+const stateTTL = time.Second
 
-// state puts together what somebody with rights may see.
-func (p *Page) state(ctx context.Context, rights Rights) *State {
+// serveState responds with the State. With ?form=MODEL only that model has a prediction form, and with an empty value no model has one.
+// The overview omits the forms, because each needs the model's example row to be decoded.
+func (p *Page) serveState(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	wantsForm := func(model string) bool { return !query.Has("form") || query.Get("form") == model }
+	writeJSON(w, p.state(r.Context(), p.cfg.Sees(r), wantsForm))
+}
+
+// state assembles the parts of the State that rights allow.
+func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model string) bool) *State {
 	st := &State{Node: p.cfg.Node, Wrong: []Trouble{}, Models: []Model{}, Members: []Member{}}
 	var all []jobs.Status
 	if rights.Jobs {
 		var err error
-		all, err = p.all(ctx)
+		all, err = p.jobStatuses(ctx)
 		if err != nil {
 			st.Wrong = append(st.Wrong, unreachable(err))
 		}
-		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.hides(ofJob(&j).Name) })
-		if members, err := p.who.get("", freshJobs, func() ([]wire.Session, error) {
-			return ask[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
+		all = slices.DeleteFunc(slices.Clone(all), func(j jobs.Status) bool { return rights.hides(modelOf(&j).Name) })
+		if members, err := p.sessions.get("", stateTTL, func() ([]wire.Session, error) {
+			return fetch[[]wire.Session](ctx, p.cfg.Command, jobs.VerbMembers, nil)
 		}); err == nil {
 			st.Members = p.members(members, all)
 		}
@@ -123,14 +141,14 @@ func (p *Page) state(ctx context.Context, rights Rights) *State {
 	}
 	shown := map[string]bool{}
 	for i := range all {
-		m := ofJob(&all[i])
+		m := modelOf(&all[i])
 		if shown[m.Name] {
 			continue
 		}
 		shown[m.Name] = true
-		m.CatchesUp = p.remember(m.Name).pace(time.Now(), m.Examples, m.Behind)
+		m.CatchesUp = p.meterOf(m.Name).catchUpTime(time.Now(), m.Examples, m.Behind)
 		st.Models = append(st.Models, m)
-		st.Wrong = append(st.Wrong, troubles(&all[i], &m)...)
+		st.Wrong = append(st.Wrong, jobAlerts(&all[i], &m)...)
 	}
 	if rights.Jobs {
 		p.addContenders(ctx, st, rights)
@@ -144,13 +162,13 @@ func (p *Page) state(ctx context.Context, rights Rights) *State {
 			continue
 		}
 		m := st.model(name)
-		p.served(ctx, m, rights)
-		st.Wrong = append(st.Wrong, served(m, s.Trouble(name))...)
+		p.addServing(ctx, m, rights, wantsForm(name))
+		st.Wrong = append(st.Wrong, servingAlerts(m, s.Trouble(name))...)
 	}
 	return st
 }
 
-// model returns the model of a name, which it adds if no job has.
+// model returns the entry with the given name. It adds an entry if there is none, as for a model without a job.
 func (st *State) model(name string) *Model {
 	at := slices.IndexFunc(st.Models, func(m Model) bool { return m.Name == name })
 	if at < 0 {
@@ -160,10 +178,10 @@ func (st *State) model(name string) *Model {
 	return &st.Models[at]
 }
 
-// addContenders gives each model its contenders. A cluster that cannot be asked was reported with the jobs.
+// addContenders adds each model's contenders. It ignores errors, because state has already reported an unreachable trainer.
 func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
-	all, _ := p.contenders.get("", freshJobs, func() ([]wire.Contender, error) {
-		return ask[[]wire.Contender](ctx, p.cfg.Command, jobs.VerbRivals, nil)
+	all, _ := p.contenders.get("", stateTTL, func() ([]wire.Contender, error) {
+		return fetch[[]wire.Contender](ctx, p.cfg.Command, jobs.VerbRivals, nil)
 	})
 	for _, c := range all {
 		if rights.hides(c.Model) {
@@ -171,50 +189,58 @@ func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
 		}
 		m := st.model(c.Model)
 		if m.Contenders = append(m.Contenders, c); c.Serves && m.State == "" {
-			m.Serves = fmt.Sprintf("version %d", c.Version)
+			m.Serves, m.Version = fmt.Sprintf("version %d", c.Version), c.Version
 		}
 	}
 }
 
-// served adds what this node's serving knows.
-func (p *Page) served(ctx context.Context, m *Model, rights Rights) {
+// addServing adds the data of this node's prediction server: traffic, freshness and, if withForm is set, the prediction form.
+func (p *Page) addServing(ctx context.Context, m *Model, rights Rights, withForm bool) {
 	s := p.cfg.Serving
-	m.Traffic = p.remember(m.Name).rates(time.Now(), s.Traffic(m.Name))
+	m.Traffic = p.meterOf(m.Name).rates(time.Now(), s.Traffic(m.Name))
 	d, err := s.Describe(ctx, m.Name, "")
 	if err != nil {
 		return
 	}
 	if m.State == "" {
-		m.Serves = fmt.Sprintf("version %d", d.Version)
+		m.Serves, m.Version = fmt.Sprintf("version %d", d.Version), d.Version
 		if d.Version == 0 {
-			m.Serves = "a constant"
+			m.Serves, m.Baseline = "a constant", true
 		}
 	}
-	m.Made = d.Created.UnixMilli()
+	m.Made, m.Regression = d.Created.UnixMilli(), len(d.Classes) == 0
 	if !d.Watermark.IsZero() {
 		m.Knows = d.Watermark.UnixMilli()
 	}
+	if !withForm {
+		return
+	}
 	m.Try = &Form{Classes: slices.Clone(d.Classes)}
-	if len(d.Classes) == 2 && d.Classes[0] != "0" && d.Classes[1] == "1" { // the job names the other one alone
+	if len(d.Classes) == 2 && d.Classes[0] != "0" && d.Classes[1] == "1" { // the job names only the negative class
 		m.Try.Classes[1] = "not " + d.Classes[0]
 	}
 	var row map[string]json.RawMessage
-	if rights.Jobs { // it is of the data that the model learnt from
-		row, _ = s.Example(ctx, m.Name) // the form is then empty
+	if rights.Jobs { // the example row is training data
+		row, _ = s.Example(ctx, m.Name) // without an example the fields start empty
 	}
 	for _, f := range d.Inputs {
 		m.Try.Inputs = append(m.Try.Inputs, Input{Name: f.Name, Datatype: f.Datatype, List: len(f.Shape) > 1, Example: row[f.Name]})
 	}
 }
 
-// ofJob says how a job's model stands.
-func ofJob(j *jobs.Status) Model {
+// modelOf converts the status of a job or pipe.
+func modelOf(j *jobs.Status) Model {
 	m := Model{Name: j.Model, Serves: "no version yet", State: j.State, Reason: j.Reason, Examples: j.Examples, Waits: j.Gate}
+	m.JobState, m.Topic, m.Version, m.Baseline, m.Provisional = j.State, j.Topic, j.Champion, len(j.Constant) > 0, j.Provisional
+	if !j.ChampionAt.IsZero() {
+		m.Since = j.ChampionAt.UnixMilli()
+	}
 	switch {
 	case j.Pipe != nil:
 		m.Name, m.Serves = j.Job, "no model: it fills topic "+j.Pipe.Into
+		m.Pipe = &Pipe{Into: j.Pipe.Into, Written: j.Pipe.Written}
 	case len(j.Constant) > 0:
-		m.Serves = "the constant " + numbers(j.Constant)
+		m.Serves = "the constant " + formatNumbers(j.Constant)
 	case j.Champion > 0 && j.Provisional:
 		m.Serves = fmt.Sprintf("version %d, provisionally", j.Champion)
 	case j.Champion > 0:
@@ -235,13 +261,13 @@ func ofJob(j *jobs.Status) Model {
 	if r := j.Recent; r.Examples > 0 {
 		m.Learns = &Losses{r.Loss, r.PriorLoss, r.Examples}
 	}
-	if j.Pipe == nil { // else there are no versions to show
+	if j.Pipe == nil { // a pipe has no versions
 		m.Key = fmt.Sprint(j.Snapshot, j.Champion, j.State, j.Judging, j.Gate)
 	}
 	return m
 }
 
-func numbers(values []float32) string {
+func formatNumbers(values []float32) string {
 	words := make([]string, len(values))
 	for i, v := range values {
 		words[i] = strconv.FormatFloat(float64(v), 'g', 4, 32)
@@ -249,7 +275,7 @@ func numbers(values []float32) string {
 	return strings.Join(words, ", ")
 }
 
-// members says what each process does and how far it is behind.
+// members returns the work and the backlog of each process.
 func (p *Page) members(all []wire.Session, jobs []jobs.Status) []Member {
 	out := make([]Member, 0, len(all))
 	for _, s := range all {
@@ -270,9 +296,13 @@ func (p *Page) members(all []wire.Session, jobs []jobs.Status) []Member {
 					m.Behind += j.Behind[part]
 				}
 			}
-			if parts > 0 && j.Pipe != nil {
-				m.Does = append(m.Does, fmt.Sprintf("fills topic %s from %s", j.Pipe.Into, j.Topic))
-			} else if parts > 0 {
+			switch {
+			case parts == 0:
+			case j.Pipe != nil:
+				m.Does = append(m.Does, fmt.Sprintf("writes topic %s from %s", j.Pipe.Into, j.Topic))
+			case parts == len(j.Partitions):
+				m.Does = append(m.Does, "trains "+j.Job)
+			default:
 				m.Does = append(m.Does, fmt.Sprintf("trains %d of %d partitions of %s", parts, len(j.Partitions), j.Job))
 			}
 			if n := j.Shards[s.ID]; n > 0 {
@@ -284,98 +314,21 @@ func (p *Page) members(all []wire.Session, jobs []jobs.Status) []Member {
 	return out
 }
 
-// Version is a version with the decision on it.
-type Version struct {
-	Number   int64            `json:"version"`
-	Serves   bool             `json:"serves,omitempty"`
-	Decision string           `json:"decision"`
-	Reason   string           `json:"reason"`
-	Made     int64            `json:"made"`
-	Examples int64            `json:"examples"`
-	Evidence []tidemill.Check `json:"evidence"`
-}
-
-// story returns a model's newest versions and the one that serves, the newest first.
-func (p *Page) story(ctx context.Context, model string) ([]Version, error) {
-	if err := snapshot.CheckName("model", model); err != nil {
-		return nil, err
-	}
-	key := ""
-	for _, j := range p.known() {
-		if j.Model == model {
-			key = ofJob(&j).Key
-		}
-	}
-	p.mu.Lock()
-	m := p.versions[model]
-	if m == nil {
-		if len(p.versions) > 1000 { // names that were asked for, and no models
-			clear(p.versions)
-		}
-		m = &memo[[]judge.VersionStatus]{}
-		p.versions[model] = m
-	}
-	p.mu.Unlock()
-	all, err := m.get(key, freshVersions, func() ([]judge.VersionStatus, error) {
-		all, err := ask[[]judge.VersionStatus](ctx, p.cfg.Command, jobs.VerbVersions, map[string]string{"model": model, "evidence": "true"})
-		if errors.Is(err, tidemill.ErrNotFound) {
-			return nil, nil // there will be some
-		}
-		return all, err
-	})
-	if err != nil {
-		return nil, err
-	}
-	out := []Version{}
-	for i, v := range slices.Backward(all) {
-		if len(all)-i <= mostVersions || v.Serves {
-			out = append(out, told(&v))
-		}
-	}
-	return out, nil
-}
-
-// all returns the jobs.
-func (p *Page) all(ctx context.Context) ([]jobs.Status, error) {
-	return p.jobs.get("", freshJobs, func() ([]jobs.Status, error) {
-		return ask[[]jobs.Status](ctx, p.cfg.Command, jobs.VerbJobs, nil)
+// jobStatuses returns the status of all jobs and pipes. The caller must not modify the list.
+func (p *Page) jobStatuses(ctx context.Context) ([]jobs.Status, error) {
+	return p.jobs.get("", stateTTL, func() ([]jobs.Status, error) {
+		return fetch[[]jobs.Status](ctx, p.cfg.Command, jobs.VerbJobs, nil)
 	})
 }
 
-// known returns the jobs as last heard of.
-func (p *Page) known() []jobs.Status {
-	p.jobs.mu.Lock()
-	defer p.jobs.mu.Unlock()
-	return p.jobs.v
-}
-
-func told(v *judge.VersionStatus) Version {
-	out := Version{Number: v.Number, Serves: v.Serves, Decision: v.Decision, Reason: v.Reason, Made: v.Created.UnixMilli(), Examples: v.Examples, Evidence: v.Evidence}
-	switch {
-	case v.Waits != "":
-		out.Decision, out.Reason = "under test", v.Waits
-	case v.Withdrawn:
-		out.Decision = "withdrawn"
-	case v.Provisional:
-		out.Decision += " provisionally"
-	}
-	if len(v.Constant) > 0 {
-		out.Reason += "; in its place the constant " + numbers(v.Constant) + " answers"
-	}
-	if out.Evidence == nil {
-		out.Evidence = []tidemill.Check{}
-	}
-	return out
-}
-
-// remember returns what was seen of a model before.
-func (p *Page) remember(model string) *past {
+// meterOf returns a model's meter, creating it if needed.
+func (p *Page) meterOf(model string) *meter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	m := p.past[model]
+	m := p.meters[model]
 	if m == nil {
-		m = &past{}
-		p.past[model] = m
+		m = &meter{}
+		p.meters[model] = m
 	}
 	return m
 }

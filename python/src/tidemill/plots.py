@@ -58,7 +58,7 @@ def draw(ax: Any, figure: dict[str, Any]) -> None:
         return
     ax.grid(axis="y", alpha=0.3)
     for line in figure.get("lines", []):
-        style = STYLES[line["class"]]
+        style = {"color": f"C{line['series']}"} if "series" in line else STYLES[line["class"]]
         if line.get("dotted"):
             ax.scatter(line["x"], line["y"], s=[20 + 180 * s for s in line["size"]], color=style["color"], alpha=0.85)
         else:
@@ -66,7 +66,7 @@ def draw(ax: Any, figure: dict[str, Any]) -> None:
     if share:
         ax.plot([0, 1], [0, 1], **STYLES["constant"])
     else:
-        ax.set_ylim(0, figure.get("top"))
+        ax.set_ylim(figure.get("bottom", 0), figure.get("top"))
     if taken := figure.get("takeovers"):
         ax.plot(
             taken,

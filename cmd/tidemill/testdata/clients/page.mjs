@@ -1,85 +1,93 @@
-// Uses the page of a node as people do: by keyboard alone, in the dark, on a phone. Arguments: where playwright-core is, Chromium,
-// the address, a folder for screenshots. It prints what it found, an object a line.
-import { createRequire } from "node:module";
+// Uses the overview and a model's page by keyboard alone, in dark mode, and on a phone. Further argument: the name of the model.
+import { args, browser, chartsLoaded, newPage, print, problems, screenshot, scrollWidth, url } from "./browser.mjs";
 
-const [modules, executablePath, url, shots] = process.argv.slice(2);
-const { chromium } = createRequire(modules + "/")("playwright-core");
-const browser = await chromium.launch({
-  executablePath,
-  args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
-});
-const problems = [];
-const say = (what) => console.log(JSON.stringify(what));
+const [model] = args;
 
-async function open(name, options) {
-  const context = await browser.newContext({ viewport: { width: 1100, height: 800 }, ...options });
-  const page = await context.newPage();
-  page.on("console", (m) => m.type() === "error" && problems.push(`${name}: ${m.text()}`));
-  page.on("pageerror", (e) => problems.push(`${name}: ${e.message}`));
-  page.on("request", (r) => r.url().startsWith(url) || r.url().startsWith("data:") || problems.push(`${name} asks ${r.url()}`));
+// contrast runs in the page. It returns the text with the lowest contrast against its background, as WCAG 2 computes it.
+const contrast = () => {
+  const rgb = (s) => (s.match(/[\d.]+/g) ?? []).map(Number);
+  const luminance = (c) => c.slice(0, 3).reduce((sum, v, i) => sum + [0.2126, 0.7152, 0.0722][i] * (v / 255 <= 0.04045 ? v / 255 / 12.92 : ((v / 255 + 0.055) / 1.055) ** 2.4), 0);
+  let worst = { ratio: 99 };
+  for (const el of document.querySelectorAll("body *")) {
+    if (![...el.childNodes].some((n) => n.nodeType === 3 && n.data.trim()) || !el.checkVisibility()) continue;
+    let back = el;
+    while (back && (rgb(getComputedStyle(back).backgroundColor)[3] ?? 1) === 0) back = back.parentElement;
+    const [a, b] = [luminance(rgb(getComputedStyle(el).color)), luminance(rgb(getComputedStyle(back ?? document.body).backgroundColor))];
+    const ratio = (Math.max(a, b) + 0.05) / (Math.min(a, b) + 0.05);
+    if (ratio < worst.ratio) worst = { ratio, text: el.textContent.trim().slice(0, 40) };
+  }
+  return worst;
+};
+const lower = (a, b) => (a.ratio < b.ratio ? a : b);
+
+// openOverview returns a page that shows the overview.
+async function openOverview(name, width, colorScheme) {
+  const page = await newPage(name, width, colorScheme);
   await page.goto(url);
-  await page.waitForSelector("article");
+  await page.waitForSelector("#models tbody tr");
   return page;
 }
 
-// With the keyboard alone: to the form of the first model, fill in, send, hear the answer.
-const page = await open("keyboard", { colorScheme: "light" });
+// By keyboard alone: open the model's page, list its versions, fill in the form and send it.
+const page = await openOverview("keyboard", 1100);
+const overviewContrast = await page.evaluate(contrast);
 const focused = () => page.evaluate(() => document.activeElement.textContent.trim() || document.activeElement.name);
-async function tabTo(what) {
+async function tabTo(text) {
   for (let i = 0; i < 80; i++) {
     await page.keyboard.press("Tab");
-    if ((await focused()) === what) return;
+    if ((await focused()) === text) return;
   }
-  throw new Error(`the keyboard does not reach "${what}"`);
+  throw new Error(`the keyboard does not reach "${text}"`);
 }
+await tabTo(model);
+await page.keyboard.press("Enter");
+await chartsLoaded(page);
+await page.waitForSelector(".try");
 await tabTo("Versions and decisions");
 await page.keyboard.press("Enter");
-await page.waitForSelector(".versions li.serving");
+await page.waitForSelector(".decisions li.serving");
 await tabTo("Try a prediction");
 await page.keyboard.press("Enter");
 await page.keyboard.press("Tab");
 const first = await focused();
 await page.keyboard.press("Control+A");
 await page.keyboard.type("typed");
-await page.waitForResponse((r) => r.url().endsWith("/page/state")); // what is typed outlives news
-await page.waitForResponse((r) => r.url().endsWith("/page/state"));
+await page.waitForResponse(/page\/state/); // typed text must survive updates of the page
+await page.waitForResponse(/page\/state/);
 const kept = await page.evaluate(() => document.activeElement.value);
 await page.keyboard.press("Enter");
 await page.waitForSelector(".result p");
-say({ keyboard: { first, kept, result: await page.innerText(".result"), version: await page.innerText(".versions li.serving h4") } });
-const model = page.locator("article").first();
-say({
+print({ keyboard: { first, kept, result: await page.innerText(".result"), version: await page.innerText(".decisions li.serving h3") } });
+print({
   reader: {
     headings: await page.getByRole("heading").allInnerTexts(),
-    unnamed: await page.evaluate(() => [...document.querySelectorAll("input")].filter((i) => !i.labels.length || !i.labels[0].textContent).length),
-    region: await model.getAttribute("aria-labelledby"),
+    unnamed: await page.evaluate(() => [...document.querySelectorAll("input, select")].filter((i) => !i.labels[0]?.textContent && !i.ariaLabel).length),
+    region: await page.textContent("#" + (await page.getAttribute("article", "aria-labelledby"))),
   },
 });
-await page.screenshot({ path: `${shots}/light.png`, fullPage: true });
+await screenshot(page, "light");
 
-// What is written is to be read: the contrast of every text with what is behind it, as WCAG 2 computes it.
-const contrast = () => {
-  const rgb = (s) => (s.match(/[\d.]+/g) ?? []).map(Number);
-  const light = (c) => c.slice(0, 3).reduce((sum, v, i) => sum + [0.2126, 0.7152, 0.0722][i] * (v / 255 <= 0.04045 ? v / 255 / 12.92 : ((v / 255 + 0.055) / 1.055) ** 2.4), 0);
-  let worst = { ratio: 99 };
-  for (const el of document.querySelectorAll("body *")) {
-    if (![...el.childNodes].some((n) => n.nodeType === 3 && n.data.trim()) || !el.checkVisibility()) continue;
-    let back = el;
-    while (back && (rgb(getComputedStyle(back).backgroundColor)[3] ?? 1) === 0) back = back.parentElement;
-    const [a, b] = [light(rgb(getComputedStyle(el).color)), light(rgb(getComputedStyle(back ?? document.body).backgroundColor))];
-    const ratio = (Math.max(a, b) + 0.05) / (Math.min(a, b) + 0.05);
-    if (ratio < worst.ratio) worst = { ratio, text: el.textContent.trim().slice(0, 40) };
-  }
-  return worst;
-};
-const dark = await open("dark", { colorScheme: "dark" });
-await dark.screenshot({ path: `${shots}/dark.png`, fullPage: true });
-say({ contrast: { light: await page.evaluate(contrast), dark: await dark.evaluate(contrast), back: await dark.evaluate(() => getComputedStyle(document.body).backgroundColor) } });
+const dark = await openOverview("dark", 1100, "dark");
+const darkOverviewContrast = await dark.evaluate(contrast);
+await dark.getByRole("link", { name: model, exact: true }).click();
+await chartsLoaded(dark);
+await screenshot(dark, "dark");
+print({
+  contrast: {
+    light: lower(overviewContrast, await page.evaluate(contrast)),
+    dark: lower(darkOverviewContrast, await dark.evaluate(contrast)),
+    back: await dark.evaluate(() => getComputedStyle(document.body).backgroundColor),
+  },
+});
 
-const phone = await open("phone", { viewport: { width: 320, height: 640 }, colorScheme: "light" });
-for (const part of await phone.locator("summary:visible").all()) await part.click();
-await phone.waitForSelector(".versions li");
-await phone.screenshot({ path: `${shots}/phone.png`, fullPage: true });
-say({ phone: { wide: await phone.evaluate(() => document.documentElement.scrollWidth) } });
-say({ problems });
+const phone = await openOverview("phone", 320);
+const overviewWidth = await scrollWidth(phone);
+await phone.getByRole("link", { name: model, exact: true }).click();
+await chartsLoaded(phone);
+await phone.waitForSelector(".try");
+await phone.locator("details").evaluateAll((all) => all.forEach((details) => (details.open = true)));
+await phone.waitForSelector(".decisions li");
+await screenshot(phone, "phone");
+print({ phone: { wide: Math.max(overviewWidth, await scrollWidth(phone)) } });
+print({ problems });
 await browser.close();

@@ -1,91 +1,89 @@
 "use strict";
-// Shows a model's charts, which the node draws for the width that there is, and reads out the values of the place that is pointed at.
+// Loads charts, which the node renders for the available width, and shows the values under the pointer.
 
-const redrawn = 10000;
+// reloadInterval is the shortest time, in milliseconds, between two loads of the same charts.
+const reloadInterval = 10000;
 
-// showCharts asks for charts while they can be seen: again when the model has learned more, or the page has another width.
-async function showCharts(el, model) {
-  const width = Math.round(el.clientWidth / 20) * 20;
-  const want = [width, model.key, model.examples, model.behind].join();
-  const old = Date.now() - Number(el.dataset.at ?? 0) > redrawn;
-  if (!width || document.hidden || el.dataset.have === want || el.dataset.asks || (!old && el.dataset.width === String(width))) return;
-  el.dataset.asks = "1";
+// loadCharts fills a panel with the charts at path. It loads at once if the path, the parameters or the width have changed. If only
+// revision has changed, or the last load failed, it waits until reloadInterval has passed.
+async function loadCharts(panel, path, parameters, revision) {
+  const width = Math.floor(panel.clientWidth / 10) * 10;
+  if (!width) return;
+  const url = `${path}?${new URLSearchParams({ ...parameters, width })}`;
+  const last = panel.lastLoad;
+  if (last?.url === url && (last.pending || document.hidden || last.revision === revision || Date.now() - last.at < reloadInterval)) return;
+  const load = (panel.lastLoad = { url, revision, at: Date.now(), pending: true });
   try {
-    const resp = await fetch(`page/charts/${encodeURIComponent(model.name)}?width=${width}&offset=${-new Date().getTimezoneOffset()}`, { signal: AbortSignal.timeout(15000) });
-    if (!resp.ok) return;
-    const drawn = document.createElement("template");
-    drawn.innerHTML = await resp.text();
-    replaceCharts(el, drawn.content);
-    Object.assign(el.dataset, { have: want, width, at: Date.now() });
-  } catch {
-    // The page says itself when the node does not answer.
+    const markup = await (await request(url)).text();
+    if (panel.lastLoad !== load) return; // a later request has replaced this one
+    const template = document.createElement("template");
+    template.innerHTML = markup;
+    replaceCharts(panel, template.content);
+  } catch (err) {
+    load.revision = null;
+    const outdated = last?.url !== url || !panel.querySelector("figure");
+    if (panel.lastLoad === load && outdated) panel.replaceChildren(element("p", { class: "empty" }, `The charts cannot be loaded: ${err.message}`));
   } finally {
-    delete el.dataset.asks;
+    load.pending = false;
   }
 }
 
-// replaceCharts leaves open what is open, and the focus and the place that is read out where they are.
-function replaceCharts(el, drawn) {
-  for (const now of drawn.querySelectorAll("figure")) {
-    const svg = now.querySelector(":scope > svg");
-    if (svg?.dataset.at) readable(now, svg);
-    const was = [...el.querySelectorAll("figure")].find((f) => f.dataset.key === now.dataset.key);
+// replaceCharts replaces a panel's content. It preserves open tables, their scroll position and the keyboard focus.
+function replaceCharts(panel, content) {
+  const focusable = ["summary", ".values", ":scope > svg"];
+  const before = new Map([...panel.querySelectorAll("figure")].map((figure) => [figure.dataset.key, {
+    open: Boolean(figure.querySelector("details")?.open),
+    scrollTop: figure.querySelector(".values")?.scrollTop,
+    focus: focusable.find((selector) => figure.querySelector(selector) === document.activeElement),
+  }]));
+  panel.replaceChildren(content);
+  for (const figure of panel.querySelectorAll("figure")) {
+    const svg = figure.querySelector(":scope > svg");
+    if (svg?.dataset.at) addTooltip(figure, svg);
+    const was = before.get(figure.dataset.key);
     if (!was || !svg) continue;
-    now.querySelector("details").open = was.querySelector("details").open;
-    const scrolled = was.querySelector(".values").scrollTop;
-    const focused = was.contains(document.activeElement) && document.activeElement.closest("summary, .values, svg");
-    was.replaceChildren(...now.childNodes);
-    was.querySelector(".values").scrollTop = scrolled;
-    if (focused) was.querySelector(focused.matches("summary") ? "summary" : focused.matches("svg") ? ":scope > svg" : ".values").focus();
-    now.replaceWith(was);
+    figure.querySelector("details").open = was.open;
+    figure.querySelector(".values").scrollTop = was.scrollTop;
+    if (was.focus) figure.querySelector(was.focus).focus({ preventScroll: true });
   }
-  el.replaceChildren(drawn);
 }
 
-// readable has a chart say the row of its table that is pointed at, or gone to by the arrow keys.
-function readable(figure, svg) {
-  const places = svg.dataset.at.split(" ").map(Number);
-  const said = figure.querySelector("output");
-  const hair = document.createElementNS("http://www.w3.org/2000/svg", "path");
-  hair.setAttribute("class", "hair");
-  svg.append(hair);
+// addTooltip makes a chart show the table row nearest to the pointer. The arrow keys, Home and End step through the rows.
+function addTooltip(figure, svg) {
+  const positions = svg.dataset.at.split(" ").map(Number);
+  const tooltip = figure.querySelector("output");
+  const crosshair = document.createElementNS("http://www.w3.org/2000/svg", "path");
+  crosshair.setAttribute("class", "crosshair");
+  svg.append(crosshair);
   svg.tabIndex = 0;
-  let at = places.length;
-  const read = (i) => {
-    at = Math.max(0, Math.min(places.length - 1, i));
-    hair.setAttribute("d", `M${places[at]} 12V${svg.dataset.bottom}`);
-    const heads = [...figure.querySelectorAll("th")].map((th) => th.textContent);
-    const cells = figure.querySelectorAll("tbody tr")[at].children;
-    said.textContent = heads.map((h, k) => `${h}: ${cells[k].textContent}`).join(" · ");
+  let current = positions.length;
+  const select = (i) => {
+    current = Math.max(0, Math.min(positions.length - 1, i));
+    crosshair.setAttribute("d", `M${positions[current]} 12V${svg.dataset.bottom}`);
+    const cells = figure.querySelectorAll("tbody tr")[current].children;
+    tooltip.textContent = [...figure.querySelectorAll("th")].map((th, k) => `${th.textContent}: ${cells[k].textContent}`).join("\n");
+    const [chart, frame] = [svg.getBoundingClientRect(), figure.getBoundingClientRect()];
+    const x = chart.left - frame.left + (positions[current] * chart.width) / svg.viewBox.baseVal.width;
+    tooltip.style.left = "0"; // gives the tooltip its natural width before it is measured
+    tooltip.style.left = `${Math.max(0, x + 12 + tooltip.offsetWidth < frame.width ? x + 12 : x - 12 - tooltip.offsetWidth)}px`;
+    tooltip.style.top = `${chart.top - frame.top + 12}px`;
+  };
+  const hide = () => {
+    tooltip.textContent = "";
+    tooltip.style.left = "0";
+    crosshair.removeAttribute("d");
   };
   svg.addEventListener("pointermove", (e) => {
     const box = svg.getBoundingClientRect();
     const x = ((e.clientX - box.left) * svg.viewBox.baseVal.width) / box.width;
-    let near = 0;
-    places.forEach((p, i) => {
-      if (Math.abs(p - x) < Math.abs(places[near] - x)) near = i;
-    });
-    read(near);
+    select(positions.reduce((best, p, i) => (Math.abs(p - x) < Math.abs(positions[best] - x) ? i : best), 0));
   });
+  svg.addEventListener("pointerleave", hide);
+  svg.addEventListener("blur", hide);
   svg.addEventListener("keydown", (e) => {
-    const to = { ArrowLeft: at - 1, ArrowRight: at + 1, Home: 0, End: places.length - 1 }[e.key];
+    const to = { ArrowLeft: current - 1, ArrowRight: current + 1, Home: 0, End: positions.length - 1 }[e.key];
     if (to === undefined) return;
     e.preventDefault();
-    read(to);
+    select(to);
   });
-}
-
-// showMatters asks what each column is worth when somebody opens it.
-async function showMatters(el, model) {
-  if (!el.open) return;
-  const [told, drawn] = [el.querySelector(".told"), el.querySelector(".drawn")];
-  if (!drawn.children.length) told.textContent = "Shuffling the values of each column …";
-  try {
-    const resp = await fetch(`page/matters/${encodeURIComponent(model)}?width=${el.clientWidth}`, { signal: AbortSignal.timeout(15000) });
-    if (!resp.ok) throw new Error((await resp.json()).error);
-    drawn.innerHTML = await resp.text();
-    told.textContent = "";
-  } catch (err) {
-    told.textContent = `This cannot be measured here: ${err.message}`;
-  }
 }

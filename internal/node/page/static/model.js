@@ -1,0 +1,132 @@
+"use strict";
+// The page of one model. Its name and the time range are in the URL.
+
+// createModelPage returns the empty page of a model. render redraws the page, and overviewURL is the target of the breadcrumb.
+function createModelPage(name, overviewURL, render) {
+  const page = $("model-page").content.firstElementChild.cloneNode(true);
+  page.dataset.name = name;
+  page.querySelector("h1").textContent = name;
+  page.querySelector(".back").href = overviewURL;
+  for (const button of page.querySelectorAll(".ranges button")) {
+    button.addEventListener("click", () => {
+      setQuery({ range: button.value === "all" ? "" : button.value });
+      render();
+    });
+  }
+  for (const details of page.querySelectorAll(".importance, .decisions")) details.addEventListener("toggle", render);
+  page.querySelector("form").addEventListener("submit", predict);
+  return page;
+}
+
+function showModelPage(page, m, state) {
+  const part = (selector) => page.querySelector(selector);
+  const alerts = state.wrong.filter((a) => a.model === m.name);
+  showState(part(".state"), m);
+  setText(part(".source"), [m.topic && `Topic ${m.topic}`, m.state?.slice(m.job_state.length + 2), m.reason].filter(Boolean).join(" · "));
+  showAlerts(part(".alerts"), alerts, false);
+  showTiles(part(".tiles"), m);
+  syncChildren(part(".waits"), m.waits ?? [], (s, i) => i, () => element("li"), (li, s) => setText(li, `Gate: ${s}`));
+  showContenders(part(".contenders"), m.contenders ?? []);
+  part(".try").hidden = !m.try;
+  if (m.try) showForm(part(".try"), m);
+
+  // The node refuses the remaining routes to a viewer who may not see jobs.
+  for (const el of page.querySelectorAll(".admin")) el.hidden = Boolean(state.limits);
+  const drift = alerts.filter((a) => a.drift);
+  part(".drift").hidden = drift.length === 0;
+  if (state.limits) return;
+  const path = (route) => `page/${route}/${encodeURIComponent(m.name)}`;
+  const revision = [m.key, m.version].join();
+
+  const buttons = [...page.querySelectorAll(".ranges button")];
+  const range = buttons.some((b) => b.value === query("range")) ? query("range") : "all";
+  for (const b of buttons) b.setAttribute("aria-pressed", b.value === range);
+  const minute = Math.floor(Date.now() / 60000); // the range moves on, and the node's cached history may lag behind the state
+  loadCharts(part(".history .panel"), path("charts"), { range, offset: -new Date().getTimezoneOffset() }, [revision, m.examples, m.behind, minute].join());
+  if (drift.length) loadCharts(part(".drift .panel"), path("drift"), {}, [minute, ...drift.map((a) => a.what)].join());
+
+  // Measurements are expensive. The page repeats one only while it has no result.
+  const measure = (panel, route) => {
+    const missing = panel.lastLoad && !panel.lastLoad.pending && panel.querySelector(".empty");
+    loadCharts(panel, path(route), {}, missing ? revision : panel.lastLoad?.revision ?? revision);
+  };
+  measure(part(".curves .panel"), "curves");
+  if (part(".importance").open) measure(part(".importance .panel"), "matters");
+  if (part(".decisions").open) loadVersions(part(".decisions"), path("versions"), revision);
+}
+
+function showTiles(tiles, m) {
+  const tile = (name, value, detail) => {
+    const el = tiles.querySelector(`.${name}`);
+    el.hidden = !value;
+    if (!value) return;
+    setText(el.querySelector("b"), value);
+    setText(el.querySelector("small"), detail);
+  };
+  const h = headline(m);
+  const share = h ? gain(h.loss, h.baseline) : 0;
+  setText(tiles.querySelector(".loss dt"), `${h?.progressive ? "Progressive" : "Served"} ${m.regression ? "RMSE" : m.made ? "log loss" : "loss"}`);
+  tile("loss", h ? formatLoss(h.loss) : "–", h ? `Baseline ${formatLoss(h.baseline)}, ${h.basis}` : "No rows have been scored yet");
+  tiles.querySelector(".gain").className = `gain ${gainClass(share)}`;
+  setText(tiles.querySelector(".gain"), h ? `${formatGain(share)} ${gainClass(share) ? "than" : "as"} baseline` : "");
+
+  tile("serving", formatServing(m), capitalize([m.provisional && "provisional", m.since && `since ${formatTime(m.since)}`].filter(Boolean).join(", ")));
+  const fresh = freshness(m);
+  tile("freshness", fresh && formatAge(fresh.at), fresh && capitalize(fresh.basis) + (m.knows && m.knows !== fresh.at ? `; events up to ${formatTime(m.knows)}` : ""));
+  tile("trained", m.state && whole(m.examples ?? 0), describeBacklog(m));
+  tile("requests", m.traffic && (m.traffic.seconds ? `${short(m.traffic.answered)}/s` : "–"), m.traffic && describeTraffic(m.traffic));
+}
+
+function describeBacklog(m) {
+  if (!m.behind) return m.job_state === "running" ? "No backlog" : "";
+  const trend = m.catches_up > 0 ? `, about ${whole(Math.max(1, m.catches_up))} s to catch up` : m.catches_up < 0 ? " and growing" : "";
+  return `Backlog ${plural(m.behind, "row")}${trend}`;
+}
+
+function describeTraffic(t) {
+  const latency = t.median_ms ? [`Median ${short(t.median_ms)} ms, p99 ${short(t.p99_ms)} ms`] : [];
+  const errors = [["refused", "refused"], ["wrong", "malformed"], ["failed", "failed"]].filter(([k]) => t[k] > 0).map(([k, word]) => `${short(t[k])}/s ${word}`);
+  return [...latency, `${whole(t.altogether)} answered in total`, ...errors].join("; ");
+}
+
+// showContenders fills the table of a model's job, rivals, imports and labelled versions.
+function showContenders(details, contenders) {
+  details.hidden = contenders.length === 0;
+  syncRows(details.querySelector("table"), contenders, (c, i) => i, (cells, c) => {
+    const q = c.recent ?? {};
+    const name = c.name + (c.version ? `, version ${c.version}` : "") + (c.serves ? " (serving)" : "");
+    const against = c.recent ? formatGain(gain(q.loss, q.baseline_loss)) : "–";
+    const metrics = [q.accuracy, q.auc].map((x) => (x === undefined ? "–" : short(x)));
+    [name, c.kind, whole(q.rows ?? 0), against, ...metrics].forEach((s, i) => setText(cells[i], s));
+  });
+}
+
+// loadVersions fills the list of versions, unless it is already up to date with revision.
+async function loadVersions(details, path, revision) {
+  if (details.revision === revision || details.pending) return;
+  details.pending = true;
+  try {
+    const versions = await getJSON(path);
+    setText(details.querySelector(".note"), versions.length ? "" : "There are no versions yet. The first is created from the first snapshot.");
+    const create = () => element("li", {}, element("h3"), element("p"), element("details", {}, element("summary"), element("ul", { class: "checks" })));
+    syncChildren(details.querySelector("ol"), versions, (v) => v.version, create, showVersion);
+    details.revision = revision;
+  } catch (err) {
+    setText(details.querySelector(".note"), `The versions cannot be loaded: ${err.message}`);
+  } finally {
+    details.pending = false;
+  }
+}
+
+function showVersion(li, v) {
+  const [heading, reason, evidence] = li.children;
+  li.classList.toggle("serving", Boolean(v.serves));
+  heading.replaceChildren(`Version ${v.version}: ${v.decision}${v.serves ? ", serving" : ""} `, element("span", {}, `${plural(v.examples, "row")}, created ${formatTime(v.made)}`));
+  setText(reason, capitalize(v.reason));
+  evidence.hidden = !v.evidence.length;
+  setText(evidence.firstChild, `Evidence for version ${v.version}`);
+  syncChildren(evidence.lastChild, v.evidence, (check) => check.name, () => element("li"), (item, check) => {
+    item.className = check.status;
+    setText(item, `${check.name.replaceAll("_", " ")}, ${check.status}${check.detail ? ": " + check.detail : ""}`);
+  });
+}
