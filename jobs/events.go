@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/judge/gate"
 )
 
 // shownRecords is the number of recent snapshots, versions and champion records from which Events reports.
@@ -91,8 +92,21 @@ func (svc *Service) versionsMade(ctx context.Context, a *tidemill.Assignment) ([
 			return nil, err
 		}
 		if err == nil && c.Kind != registry.ChampionFence && c.Kind != "gate" {
-			out = append(out, jobrecord.Event{At: c.At, Kind: "champion", What: fmt.Sprintf("%s to version %d by %s: %s", c.Kind, c.Version, c.By, c.Why)})
+			out = append(out, jobrecord.Event{At: c.At, Kind: "champion", What: fmt.Sprintf("%s version %d by %s: %s", changeNoun(c.Kind), c.Version, c.By, c.Why)})
 		}
 	}
 	return out, nil
+}
+
+// changeNoun returns the words that precede the version's number in the event for a champion record of the given kind.
+func changeNoun(kind string) string {
+	switch kind {
+	case gate.KindWithdraw:
+		return "withdrawal of"
+	case gate.KindPromote:
+		return "promotion of"
+	case gate.KindTakeover:
+		return "switch to"
+	}
+	return kind + " to"
 }

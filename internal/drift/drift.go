@@ -42,6 +42,8 @@ type Alarm struct {
 	Kind   string
 	What   string // description for the user, in one sentence
 	Row    int64  // number of rows that had been added when the alarm was raised
+
+	Distribution *Distribution // the reference and recent distributions of the changed values
 }
 
 // Watch detects drift in a model's columns, its label and its loss. It is not safe for concurrent use.
@@ -82,10 +84,11 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 			s.relearn()
 			return
 		}
+		d := s.distribution(column, c)
 		if !s.alarm(c) {
 			return
 		}
-		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.describe(column), Row: w.rows + int64(at) + 1})
+		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.describe(column), Row: w.rows + int64(at) + 1, Distribution: d})
 	}
 	for i, name := range w.columns {
 		s := w.series[i]
@@ -190,6 +193,8 @@ type change struct {
 	texts         bool
 	rare, fresh   bool // whether the share counts rare words, or words never seen before
 	rose, numbers bool // whether the mean has risen, and whether the block has any values
+
+	counts []float64 // the block's row counts, indexed by share
 }
 
 // changed compares share k of the current block with its history.
@@ -197,7 +202,7 @@ func (s *series) changed(k int) *change {
 	n := float64(s.rows)
 	c := &change{share: k, now: s.count[k] / n, mean: s.average(), oldMean: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}
 	was := math.Sin(min(math.Pi/2, max(0, s.shares[k].mean/(2*math.Sqrt(n)))))
-	c.was, c.rose = was*was, c.mean > c.oldMean
+	c.was, c.rose, c.counts = was*was, c.mean > c.oldMean, slices.Clone(s.count)
 	if first := bins + 2*len(s.edges) + 1; s.texts && k >= first {
 		if k -= first; k < len(s.names) {
 			c.word = s.names[k]

@@ -42,6 +42,8 @@ type Judging struct {
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Drift describes how the newest rows differ from earlier ones.
 	Drift []Notice `json:"drift,omitempty"`
+	// Distributions has the reference and recent distributions of the first alarms in Drift.
+	Distributions []Distribution `json:"distributions,omitempty"`
 	// Contenders lists the model's followed versions and rivals, and the model's own job for comparison with them.
 	Contenders []Contender `json:"contenders,omitempty"`
 	// Pending is the newest version if it is not serving; it may already be held. Lacks describes the evidence that it

@@ -106,6 +106,7 @@ func (r *Report) page(rows string) *chart.Report {
 		page.Evaluation = &chart.Evaluation{
 			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
 			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.Remarks(display.Count),
+			Diagnostics: e.Diagnostics,
 		}
 	}
 	return page
