@@ -178,7 +178,7 @@ func (c *child) dense(r *reader, w *writer) {
 // laneState holds the stepper and the buffers of one lane in the child.
 type laneState struct {
 	c     *child
-	model engine.Model // the model from which step was made
+	model engine.Model // the model that created this lane's Stepper
 	step  engine.Stepper
 	req   request
 	preds []float32

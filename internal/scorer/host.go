@@ -288,7 +288,7 @@ func (w *supervisor) replace(p *process, why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.p != p {
-		return // another request has already replaced it
+		return // another request has already replaced this child
 	}
 	p.kill()
 	w.lost(p)

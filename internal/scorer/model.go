@@ -16,7 +16,7 @@ type Model struct {
 	fields     int
 
 	mu    sync.Mutex // guards the fields below
-	id    uint64     // id of the set of dense tensors that dense points to
+	id    uint64     // id of the most recently used set of dense tensors
 	dense unsafe.Pointer
 	done  bool
 }
@@ -54,8 +54,8 @@ func (m *Model) Close() error {
 // NewStepper implements engine.Model.
 func (m *Model) NewStepper() engine.Stepper { return &stepper{m: m} }
 
-// set returns the id of a set of dense tensors. It assigns a new id whenever the slice differs from the previous
-// call's.
+// set returns the id of a set of dense tensors. It assigns a new id whenever it is called with a different slice than
+// the previous time.
 func (m *Model) set(dense [][]float32) uint64 {
 	at := unsafe.Pointer(unsafe.SliceData(dense))
 	m.mu.Lock()

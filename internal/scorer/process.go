@@ -23,13 +23,13 @@ const firstLane = 3
 // process is one running child process.
 type process struct {
 	cmd   *exec.Cmd
-	lanes chan *lane // idle lanes
+	lanes chan *lane // lanes that no request is using
 	all   []*lane
 	ended chan struct{} // closed when the process has exited
-	state string        // exit status of the process; written before ended is closed
+	state string        // exit status of the process; it may be read once the channel ended is closed
 	last  *tail
 
-	mu   sync.Mutex // guards sent
+	mu   sync.Mutex // guards the field sent
 	sent map[uint64]bool
 }
 

@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// beChild acts as the scoring command, or misbehaves in the way that how selects.
+// beChild acts as the scoring command, or misbehaves in the way that its argument selects.
 func beChild(how string, args []string) int {
 	flag := func(name string) int {
 		n, err := strconv.Atoi(args[slices.Index(args, name)+1])
@@ -69,7 +69,7 @@ func beChild(how string, args []string) int {
 	return 0
 }
 
-// odd is a model that misbehaves on requests with one particular number of examples.
+// odd is a model that misbehaves on requests that have exactly 13 examples (the constant trigger).
 type odd struct {
 	engine.Model
 	how string

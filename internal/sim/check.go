@@ -37,8 +37,9 @@ type checks struct {
 
 	mergeChecks
 
-	// view is the state of a replica that applies deltas. appliedDeltas counts the deltas applied to it, and missed
-	// those that could not be taken. equal counts how often the view was compared with a snapshot at the same cut.
+	// view is the state of a replica that applies deltas. The counters hold the number of deltas that were applied to
+	// it (appliedDeltas), of deltas that could not be created (missed), and of comparisons with a snapshot at the same
+	// cut (equal).
 	view                         view
 	appliedDeltas, missed, equal int
 
@@ -501,7 +502,8 @@ func (x *psWatch) restored(p *psNode, a tidemill.Assignment) {
 	x.began(p, a.Generation, order.Start(&a))
 }
 
-// began resets the watch to the cut at which p starts, after a restore or when it takes over its first shard.
+// began resets the tracked offsets to the cut at which server p starts, after a restore or when it takes over its first
+// shard.
 func (x *psWatch) began(p *psNode, generation uint64, cut tidemill.Cut) {
 	*x = psWatch{generation, map[int]int64{}, map[int]int64{}, map[int]uint64{}, map[int][]tidemill.Range{}}
 	for i, next := range cut {

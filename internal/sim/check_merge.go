@@ -15,8 +15,10 @@ type mergeChecks struct {
 	parents map[int64]*snapshot.Manifest // committed manifests, by snapshot number
 	orders  map[string]order.Span        // orders as they were written, by file name; used only after the store has lost data
 	grants  map[uint64][]laneRound       // rounds granted to the lanes in rank order, by generation
-	// These fields count snapshots with lanes, by the kind of parent. resumed: the parent is from an earlier
-	// generation. widened: the parent has fewer topic partitions. begun: the parent has no lanes.
+	// These fields count the snapshots of jobs with lanes by the kind of their parent:
+	//   - resumed: the parent is from an earlier generation
+	//   - widened: the parent has fewer topic partitions
+	//   - begun: the parent has no lanes
 	resumed, widened, begun int
 }
 
@@ -130,7 +132,8 @@ func (c *checks) granted(w *World, a *tidemill.Assignment, e *trainercore.Effect
 		return true
 	}
 	rounds := c.grants[a.Generation]
-	if len(rounds) == 0 || rounds[len(rounds)-1].end <= e.Order.Rank { // otherwise the grant repeats a run that is already recorded
+	// record the grant's rounds, unless it repeats a run that is already recorded
+	if len(rounds) == 0 || rounds[len(rounds)-1].end <= e.Order.Rank {
 		for k := int64(1); k <= e.Run.Count; k++ {
 			r := laneRound{e.Order.Rank + k*e.Order.Rows/e.Run.Count, map[int]int64{}}
 			for _, p := range e.Run.Parts {

@@ -108,8 +108,8 @@ func (w *World) do(n *node, f func(ctx context.Context, b *blob.Bucket) error, d
 // storeRunner runs code on the store. It is World.do or World.process.
 type storeRunner func(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error))
 
-// retryStore runs f with how, and retries until f succeeds, fails permanently, or active returns false. It treats the
-// same errors as permanent as the real trainer does.
+// retryStore runs f through the given storeRunner. It retries until f succeeds or fails permanently, or until the
+// function active returns false. It treats the same errors as permanent as the real trainer does.
 func (w *World) retryStore(n *node, active func() bool, how storeRunner, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
 	wait := int64(20 * ms)
 	var try func()

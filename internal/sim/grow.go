@@ -43,7 +43,8 @@ func (w *World) widen(rows int) {
 	w.join(w.added)
 }
 
-// join asks the leader to add partitions to the job, until the record lists the last of them.
+// join asks the leader to add partitions to the job. It repeats the request until the job's record lists the last of
+// these partitions.
 func (w *World) join(origins []tidemill.Origin) {
 	if a := &w.records.asg; slices.ContainsFunc(a.Origins, origins[len(origins)-1].SameLog) || tidemill.JobOver(a.State) {
 		return

@@ -18,7 +18,8 @@ type network struct {
 // link is one direction between two nodes, for one kind of message. An empty kind stands for all messages.
 type link struct{ from, to, kind string }
 
-// cut blocks messages of a kind from one node to another if by is 1. It removes such a block if by is −1.
+// cut blocks or unblocks messages of one kind from one node to another. Passing by = 1 adds a block, and by = −1
+// removes one.
 func (w *World) cut(from, to, kind string, by int) {
 	l := link{from, to, kind}
 	if w.net.cuts[l] += by; w.net.cuts[l] <= 0 {

@@ -24,13 +24,13 @@ import (
 type since struct {
 	rows  map[uint64]bool // ids of the rows changed since the last capture
 	base  []snapshot.Blob // blobs of the last committed snapshot, oldest first
-	known bool            // true if base is valid; otherwise the whole shard must be written
+	known bool            // true if the list of base blobs is valid; otherwise the whole shard must be written
 	tried *tried
 }
 
 // tried is a capture whose commit is not confirmed yet.
 type tried struct {
-	rows  map[uint64]bool // ids of the rows that differ from the base
+	rows  map[uint64]bool // ids of the rows that differ from the last committed snapshot
 	wrote []snapshot.Blob
 	done  bool // true once the capture has been written
 }

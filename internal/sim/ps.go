@@ -252,7 +252,8 @@ func (p *psNode) handle(ev pscore.Event, ids []uint64, answer func(any, error)) 
 	p.step(&ev)
 }
 
-// snapshot captures the shards, calls marked, writes the capture to the store, and replies with the written part.
+// snapshot captures the shards and then calls the callback marked. It writes the capture to the store, and replies with
+// the written part.
 func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer func(any, error)) {
 	p.handle(ev, nil, func(v any, err error) {
 		if err != nil {

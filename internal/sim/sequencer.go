@@ -47,12 +47,12 @@ type sequencer struct {
 	merge   *order.Merge // merges the partitions; nil until the topic's end is known
 	stopped bool
 
-	read, end tidemill.Cut // for each partition, the offsets below read were added to merge, and those below end exist
+	read, end tidemill.Cut // For each partition, read is the offset below which rows were added to the merge, and end is the known end offset.
 	reading   []bool       // true while a read is in flight, indexed by partition
 
-	rank, due int64 // ranks below rank were taken from merge, and those below due have waited for linger
+	rank, due int64 // rank is the next rank to take from the merge. due is the rank below which all rows have waited for the linger time.
 	sent      trainercore.Event
-	sending   bool // true while the event in sent has not reached the core
+	sending   bool // true while the most recently sent event has not reached the core
 }
 
 // sequence carries out the effect Sequence. The former sequencer stops a little later, so the core may still get its results.
@@ -135,7 +135,8 @@ func (s *sequencer) fetch(p int) {
 	})
 }
 
-// send sends the core the next ranks, or any change of state. No ranks become due while the topic has further rows.
+// send reports the next ranks, or any change of state, to the core. While the topic has further rows, it does not mark
+// any more ranks as due for training.
 func (s *sequencer) send() {
 	if s.sending {
 		return

@@ -26,7 +26,7 @@ type validator struct {
 	queue []func(done func())
 	busy  bool
 	final bool // true once no further snapshot will arrive
-	done  bool // true once final is set and every candidate has a decision
+	done  bool // true once no further snapshot will arrive and every candidate has a decision
 
 	offered  map[int64]bool  // snapshots from which a version was made
 	examples map[int64]int64 // number of training examples, by version

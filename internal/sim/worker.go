@@ -29,20 +29,20 @@ type loop struct {
 	pss        []string
 	source     int   // the job's partition that the loop reads; −1 for a lane
 	lane       *lane // the lane that the loop trains; nil if it trains a partition
-	first      int64 // offset at which the part begins
+	first      int64 // first offset of the partition or lane that the loop trains
 	end        int64 // end offset in a bounded job; −1 otherwise
 
 	rows    []uint64 // the rows of the batch that is being pulled
 	pushed  []uint64 // the rows of the batch that was computed last
 	have    tidemill.Range
-	waiting []workercore.Effect // requests that wait for the rows
+	waiting []workercore.Effect // requests to parameter servers that wait until the batch's rows have been read
 	pulled  uint64
 	grad    uint64
 
 	joined  bool
 	welcome bool // true once the trainer has sent the loop its position
 	offers  []wire.Offer
-	upTo    int64 // offset at which the offers end
+	upTo    int64 // offset after the last batch offered to the trainer
 	pending int64 // time at which the partial batch at the log's end was first seen; 0 if there is none
 	relinks bool  // true while a reconnection to the trainer is pending
 }

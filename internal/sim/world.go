@@ -39,8 +39,9 @@ type Config struct {
 	Heat uint64
 	// Deltas makes the trainer request deltas continuously.
 	Deltas bool
-	// Lanes above 0 makes the job one of edition 3: it merges its topic, and takes one optimizer step per round.
-	// Lanes, Round and FirstBatch are those of tidemill.TrainSpec. Round and FirstBatch need more than one lane.
+	// If Lanes is above 0, the job uses edition 3: it merges its topic, and takes one optimizer step per round. Lanes,
+	// Round and FirstBatch have the same meaning as in tidemill.TrainSpec. Round and FirstBatch need more than one
+	// lane.
 	Lanes, Round, FirstBatch int
 }
 

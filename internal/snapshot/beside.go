@@ -27,7 +27,7 @@ type Beside struct {
 	Pause func()
 
 	held   []*slab
-	shares atomic.Int32 // number of additional users that must also call Free
+	shares atomic.Int32 // number of additional users of the memory, each of which must also call Free
 }
 
 // Share registers an additional user of the memory, which must also call Free.
@@ -109,8 +109,8 @@ func (m *Memory) take(n int) *slab {
 	return s
 }
 
-// give returns the slabs in held to the pool. Older free slabs did not fit the recent versions, so they are kept only
-// while the total stays within maxWords.
+// give returns a version's slabs to the pool. Slabs that were already free did not fit the recent versions, so they are
+// kept only while the total stays within maxWords.
 func (m *Memory) give(held []*slab) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -22,7 +22,7 @@ const LargeTables = 4 << 20
 type Cache struct {
 	mu      sync.Mutex
 	tables  map[string]weak.Pointer[sparse.Table]
-	loading map[string]chan struct{} // closed when the load of that key ends
+	loading map[string]chan struct{} // loads in progress, by key; each channel is closed when its load ends
 }
 
 // find returns the cached table with the given key, or nil.
@@ -131,7 +131,7 @@ func (c *Cache) readThin(ctx context.Context, b *blob.Bucket, m *VersionManifest
 		if top.Top().Dim != t.Dim {
 			return Corrupt(l.Blobs[0].Name, "two tables list it as a layer")
 		}
-		if top.Below() != t.Stack { // a lower layer was loaded twice
+		if top.Below() != t.Stack { // a lower layer was loaded twice, so put this layer on top of the copy that this version uses
 			top = top.Onto(1, t.Stack)
 		}
 		t.Stack, v.stored[top] = top, l

@@ -105,7 +105,7 @@ func (c *Chain) Append(ctx context.Context, n int64, record []byte) error {
 		return tidemill.Invalid("record number %d is out of range", "use a number from 1 to 999999999", n)
 	}
 	if n == 1 {
-		// Since the caller saw an empty chain, other writers may have appended records and removed the oldest ones.
+		// The caller saw an empty chain, but other writers may since have appended records and removed the oldest ones.
 		if all, err := c.List(ctx, 0); err != nil {
 			return err
 		} else if len(all) > 0 {
@@ -202,7 +202,7 @@ func Create(ctx context.Context, b *blob.Bucket, name string, data []byte) error
 // contentType is set on every write so that the store does not have to detect it.
 const contentType = "application/octet-stream"
 
-// readAll returns the contents of a blob, or tidemill.ErrCorrupt if it has more than limit bytes.
+// readAll returns the contents of a blob. It returns tidemill.ErrCorrupt if the blob's size in bytes exceeds the limit.
 func readAll(ctx context.Context, b *blob.Bucket, name string, limit int64) ([]byte, error) {
 	return readPieces(ctx, b, name, limit, func(n int64) []byte { return make([]byte, n) }, nil)
 }

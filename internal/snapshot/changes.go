@@ -277,7 +277,7 @@ func (e *exporter) vanished(table int) (gone []uint64) {
 		return nil
 	}
 	for _, l := range old.Layers() {
-		next := make([]int, e.shards) // next position in wholeIDs, indexed by shard
+		next := make([]int, e.shards) // for each shard, the position of the next id to compare in its sorted list (wholeIDs)
 		for _, id := range l.Top().IDs {
 			s := sparse.ShardOf(id, e.shards)
 			if layered[s] {

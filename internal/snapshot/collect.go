@@ -345,7 +345,7 @@ func (c *Collector) records(ctx context.Context) ([]ChainRecord, error) {
 			}
 			switch {
 			case errors.Is(err, tidemill.ErrCorrupt):
-				r = ChainRecord{Number: n, Damaged: true} // not cached, because the record may still be repaired
+				r = ChainRecord{Number: n, Damaged: true} // a damaged record is not cached, because it may still be repaired
 			case err != nil:
 				return nil, err
 			default:

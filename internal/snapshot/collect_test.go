@@ -151,7 +151,7 @@ func TestNothingReachableIsTaken(t *testing.T) {
 				p.records = append(p.records, ChainRecord{Number: p.last() + 1, Fence: true})
 				pending = ChainRecord{}
 			case 5:
-				what = "savepoint" // writes the savepoint first, then checks whether the snapshot was collected
+				what = "savepoint" // creating a savepoint writes its record first, and then checks whether the snapshot was collected
 				if len(p.records) > 0 {
 					if rec := p.records[rng.IntN(len(p.records))]; !rec.Fence && !p.taken.Has(rec.Number) {
 						p.held[rec.Number] = true

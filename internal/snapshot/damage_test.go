@@ -45,7 +45,7 @@ func committed(t testing.TB) map[string][]byte {
 	return contents(t, b)
 }
 
-// readEverything reads the snapshot and the version that the function committed wrote.
+// readEverything reads the snapshot and the version from a store that the helper "committed" has filled.
 func readEverything(b *blob.Bucket) error {
 	chain, err := Snapshots(b, "job")
 	if err != nil {

@@ -157,15 +157,15 @@ type exporter struct {
 	shards   int
 
 	pack          bool // whether weights are packed to the precision of their table
-	onlyDiffering bool // whether rows that are equal in the old tables are omitted
-	continues     bool // whether the snapshot is known to descend from the snapshot of the old tables
+	onlyDiffering bool // whether to omit rows that are unchanged since the earlier snapshot
+	continues     bool // whether this snapshot is known to descend from the earlier snapshot that it is compared with
 
 	// The remaining fields are indexed by table.
 	old      []*sparse.Table    // rows of each table at an earlier snapshot
 	layered  []map[int]bool     // set of shards for which only the changed rows are read
-	changes  [][]sparse.Rows    // changed rows of the layered shards, oldest first
+	changes  [][]sparse.Rows    // changed rows of the shards that are not read in full, oldest first
 	whole    [][]sparse.Rows    // rows of the shards that are read in full
-	wholeIDs []map[int][]uint64 // sorted ids of each shard that is read in full; set only if mayLoseRows
+	wholeIDs []map[int][]uint64 // sorted ids of each shard that is read in full; set only if rows may have been deleted (see mayLoseRows)
 }
 
 // age returns the number of examples trained since an average was last caught up.

@@ -31,7 +31,7 @@ func (b flat) field(table, n int) int {
 	return 0
 }
 
-// follow returns the position that the reference stored at position at points to.
+// follow reads the reference at the given position, and returns the position that it points to.
 func (b flat) follow(at int) int { return at + b.u32(at) }
 
 // vector returns the position of the first element of a table's vector field, and the number of elements. size is the
@@ -80,8 +80,8 @@ func checkFooter(data []byte) (batches []int64) {
 	return batches
 }
 
-// checkFields checks the Arrow fields in vector n of a table, and their children. left limits the number of fields,
-// which prevents endless recursion in a buffer that refers to itself.
+// checkFields checks the Arrow fields in vector n of a table, and their children. *left is the number of fields that
+// may still be visited. That limit prevents endless recursion in a buffer that refers to itself.
 func (b flat) checkFields(table, n int, left *int) {
 	first, count := b.vector(table, n, 4)
 	for i := range count {

@@ -32,7 +32,8 @@ const (
 	takenSuffix = ".taken"
 )
 
-// graphName returns the blob name, without suffix, of a graph that has been collected taken times before.
+// graphName returns a graph's blob name, without suffix. The argument taken is the number of times that the graph has
+// been garbage-collected before.
 func graphName(sum string, taken int) (string, error) {
 	if raw, err := hex.DecodeString(sum); err != nil || len(raw) != sha256.Size || hex.EncodeToString(raw) != sum {
 		return "", tidemill.Invalid("graph %q", "a graph is named by the 64 hexadecimal digits of its SHA-256", Clip(sum))

@@ -26,7 +26,7 @@ import (
 // yieldingBucket is one caller's handle on an in-memory store. It yields before each access, so that the test can
 // interleave callers.
 type yieldingBucket struct {
-	driver.Bucket // nil; only the methods defined below are called
+	driver.Bucket // the embedded interface is nil; only the methods defined below are called
 	blobs         map[string][]byte
 	yield         func(string) bool
 }

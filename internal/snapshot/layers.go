@@ -316,7 +316,7 @@ type tablePage struct {
 	shard int
 	ids   []uint64
 	rows  []float32
-	spare []float32 // buffer saved for reuse while the rows field is nil
+	spare []float32 // row buffer, kept for reuse while the page lists deleted rows and therefore has no values
 }
 
 // decodeIDs decodes a batch that lists deleted rows.

@@ -27,10 +27,10 @@ func mergeFrom(shard int, base []Blob) int {
 	return from
 }
 
-// mergeLayers prepares the merge of one table's layers if a shard has reached the limit. It truncates the table's Base
-// in shards, in place, and returns the sorted ids of the rows to rewrite for each shard. All shards are merged at once,
-// because they share files. If a file cannot be read, nothing is merged, and each shard is rewritten in full when it
-// reaches the limit.
+// mergeLayers prepares the merge of one table's layers if a shard has reached the limit on layers. It shortens the
+// table's Base in each shard image, in place, and returns the sorted ids of the rows to rewrite for each shard. All
+// shards are merged at once, because they share files. If a file cannot be read, nothing is merged, and each shard is
+// rewritten in full when it reaches the limit.
 func mergeLayers(ctx context.Context, b *blob.Bucket, t TableLayout, table int, shards []ShardImage) map[int][]uint64 {
 	var live int64
 	due := false

@@ -78,7 +78,7 @@ func safeName(name string) string {
 type PartName struct {
 	Job        string
 	Number     int64  // number of the snapshot being attempted
-	Generation uint64 // together with Epoch, separates late writes by a fenced owner from current ones
+	Generation uint64 // the job's generation; together with Epoch, it separates a fenced owner's late writes from the current owner's
 	Epoch      uint64 // highest epoch among the server's shards
 	Attempt    int64  // counts the process's snapshot attempts, because a failed snapshot number is retried
 	Member     string

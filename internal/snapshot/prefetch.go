@@ -16,7 +16,7 @@ type prefetcher struct {
 	blobs    []Blob
 	items    []prefetchItem
 	maxBytes int64               // limit on the bytes that are prefetched but not yet taken
-	budget   *semaphore.Weighted // unused part of maxBytes
+	budget   *semaphore.Weighted // bytes that may still be prefetched before the limit is reached
 }
 
 // prefetchItem is one blob, fetched by the first goroutine that claims it. Other goroutines wait on a channel rather

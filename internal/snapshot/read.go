@@ -69,7 +69,7 @@ func readParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want
 	ahead.Go(func() error { return s.fetchAhead(ctx) })
 	defer func() {
 		stop()
-		_ = ahead.Wait() // fetch errors were already returned by take
+		_ = ahead.Wait() // the method take has already returned any fetch errors
 	}()
 	return deliverAll(ctx, s, l, want, sink, n)
 }

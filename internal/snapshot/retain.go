@@ -122,10 +122,13 @@ func Decide(records []ChainRecord, was Collection, blobs []string, prefix string
 	return taken, gone
 }
 
-// Confirm returns the blobs in gone that are still safe to delete after the collection was recorded. It keeps the blobs
-// of held snapshots and of records above last, the last record that Decide saw. The caller must read records after
-// held. A process that resumed from an older snapshot before the collection was recorded is then visible: either its
-// savepoint still exists, or it committed a snapshot before deleting the savepoint.
+// Confirm filters the blobs that Decide selected (gone), and returns those that are still safe to delete after the
+// collection was recorded. It keeps the blobs of held snapshots, and of records that are newer than the last record
+// that Decide saw (last).
+//
+// The caller must determine the held snapshots first, and read the records afterwards. A process that resumed from an
+// older snapshot before the collection was recorded is then visible: either its savepoint still exists, or it committed
+// a snapshot before deleting the savepoint.
 func Confirm(gone []string, records []ChainRecord, last int64, held map[int64]bool) []string {
 	needed := map[string]bool{}
 	for _, r := range records {

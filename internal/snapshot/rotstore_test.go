@@ -87,7 +87,7 @@ func RotStore(t *testing.T, dir string) {
 	must(t, err)
 	taken, err := collections(b, "job")
 	must(t, err)
-	for n := int64(1); n <= 2; n++ { // two records, as if a collector had stopped before it removed the first
+	for n := int64(1); n <= 2; n++ { // write two collection records, as if a collector had stopped before it removed the first
 		record, err := Seal(&collectionRecord{Format: collectionFormat, Job: "job", Collection: Collection{Below: 1, Snapshots: []int64{1}}, By: "t"})
 		must(t, err)
 		must(t, taken.Append(ctx, n, record))

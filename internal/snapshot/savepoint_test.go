@@ -136,7 +136,7 @@ func TestDamagedSavepoint(t *testing.T) {
 			t.Fatalf("bit %d: list %+v, %v", bit, all, err)
 		}
 	}
-	// A record that was moved contains a name that differs from its file name.
+	// After a record is moved, the name inside it differs from its file name.
 	must(t, b.WriteAll(ctx, "jobs/job/savepoint/moved.json", record, nil))
 	if _, err := ReadSavepoint(ctx, b, "job", "moved"); !errors.Is(err, tidemill.ErrCorrupt) {
 		t.Errorf("a moved record: %v", err)

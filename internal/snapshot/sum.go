@@ -134,7 +134,7 @@ func (s *sums) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended = slices.DeleteFunc(s.ended, func(f *fileSum) bool {
-		if len(f.pages) > 0 { // the file ended after reduce returned
+		if len(f.pages) > 0 { // this file ended after the hashing above, so it still has queued pages
 			return false
 		}
 		var sum []byte

@@ -210,7 +210,7 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 	if img.Rows == nil {
 		return img.Clean, nil
 	}
-	known := len(img.Base) > 0 // with a base, only the changed rows need to be hashed
+	known := len(img.Base) > 0 // if an earlier snapshot stores the unchanged rows, only the changed rows need to be hashed
 	if known {
 		sum = img.Clean
 	}

@@ -34,7 +34,8 @@ const layerFileBytes = 32 << 20
 // LayerPrefix returns the prefix of the layer files of a model. Each name continues with the number of the version that wrote the file.
 func LayerPrefix(model string) string { return "models/" + model + "/layer/" }
 
-// key identifies the layer together with the layers below it, which are the same in every version that has it.
+// key returns a string that identifies the layer. It also identifies the layers below, because they are the same in
+// every version that contains this layer.
 func (l *Layer) key() string { return l.Blobs[0].Name + l.Blobs[0].SHA256 }
 
 // checkLayers rejects layers that are inconsistent with the manifest's format or tables.
@@ -62,8 +63,8 @@ func (v *VersionManifest) checkLayers() error {
 	return nil
 }
 
-// writeLayers writes the layers of v that are not yet stored. It returns a description of every layer, and for each the
-// sparse.Table whose top layer it is.
+// writeLayers writes the layers of v that are not yet stored. It returns a description of every layer. tops[i] is the
+// sparse.Table that has layers[i] as its top layer.
 func (v *VersionFiles) writeLayers(ctx context.Context, b *blob.Bucket) (layers []Layer, tops []*sparse.Table, err error) {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(openFiles)

@@ -62,7 +62,7 @@ type Frozen struct {
 	Stack *sparse.Table
 }
 
-// Rows returns IDs, Weights and Gone as a layer.
+// Rows returns the table's IDs, Weights and Gone fields as one sparse.Rows value.
 func (t *Frozen) Rows() sparse.Rows {
 	return sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}
 }

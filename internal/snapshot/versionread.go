@@ -36,8 +36,8 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 	return ReadVersionBeside(ctx, b, m, nil)
 }
 
-// ReadVersionBeside is like ReadVersion, but takes a manifest and loads in the background as configured by how. The
-// result must not be used after how.Free.
+// ReadVersionBeside is like ReadVersion, but takes a manifest and loads in the background, as the given Beside
+// configures. The result must not be used after that Beside's Free method is called.
 func ReadVersionBeside(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
 	if m.Format == ThinFormat {
 		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)
@@ -153,7 +153,7 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 }
 
 // eachBlob verifies each blob and calls decode with its index and bytes. An error from decode is reported as corruption
-// of the blob. Blobs are read concurrently, or one at a time if how has a Pause function.
+// of the blob. Blobs are read concurrently, or one at a time if the Beside has a Pause function.
 func eachBlob(ctx context.Context, b *blob.Bucket, blobs []Blob, how *Beside, decode func(i int, data []byte) error) error {
 	use := func(i int, data []byte) error {
 		if err := decode(i, data); err != nil {

@@ -81,8 +81,8 @@ func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	return writeVersion(ctx, b, v, func(*Layer, *sparse.Table) {})
 }
 
-// writeVersion implements WriteVersion. It calls stored with each layer of a thin version before it writes the
-// manifest.
+// writeVersion implements WriteVersion. For a thin version, it passes each layer to the callback stored before it
+// writes the manifest.
 func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) error {
 	if !v.Thin {
 		v = v.Flat()

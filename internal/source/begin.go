@@ -51,7 +51,7 @@ func Begin(ctx context.Context, topic Topic, info Info, s *tidemill.StreamSpec, 
 	return out, nil
 }
 
-// Selected returns a phrase that names the start offsets in from and counts the topic's rows at or after them.
+// Selected returns a phrase that names the given start offsets and counts the topic's rows at or after them.
 func Selected(info Info, from tidemill.Cut) string {
 	const listed = 16 // maximum number of partitions whose offsets are listed
 	at := fmt.Sprintf("offsets %v", []int64(from))

@@ -89,8 +89,8 @@ func (k Key) String() string {
 	return fmt.Sprintf("%s/%d..%d", k.Prefix, k.After, k.Number)
 }
 
-// Follows returns ErrConflict if k is conditional and k.After does not match last. last is the number of the prefix's
-// last key, or -1 if it has none, and must be below k.Number.
+// Follows returns ErrConflict if k is conditional and k.After is not the number of the prefix's last key. The argument
+// last is that number, or -1 if the prefix has no key. It must be below k.Number.
 func (k Key) Follows(topic string, p int, last int64) error {
 	if k.Number < 0 || k.After < 0 || max(0, last) == k.After {
 		return nil
@@ -99,8 +99,8 @@ func (k Key) Follows(topic string, p int, last int64) error {
 		topic, p, k, FormatKey(k.Prefix, max(0, last)), tidemill.ErrConflict)
 }
 
-// OutOfOrder returns Append's error for a new key whose number is below last. The error is ErrConflict for a
-// conditional key (AFTER..NUMBER), and ErrInvalid otherwise.
+// OutOfOrder returns Append's error for a new key whose number is below that of the prefix's last key. The error is
+// ErrConflict for a conditional key (AFTER..NUMBER), and ErrInvalid otherwise.
 func (k Key) OutOfOrder(topic string, p int, last int64) error {
 	if k.After >= 0 {
 		return k.Follows(topic, p, last)

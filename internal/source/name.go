@@ -70,8 +70,8 @@ func CheckPartitions(topic string, n int) error {
 	return nil
 }
 
-// CheckExisting returns tidemill.ErrInvalid if an existing topic's number of partitions differs from want. A want of 0
-// accepts any number.
+// CheckExisting returns tidemill.ErrInvalid if an existing topic's number of partitions differs from the requested
+// number. A request for 0 accepts any number.
 func CheckExisting(topic string, has, want int) error {
 	if want != 0 && has != want {
 		remedy := "keep the current number of partitions, or use another topic"
@@ -103,7 +103,8 @@ func CheckOffset(topic string, p int, offset, first, next int64) error {
 	return nil
 }
 
-// CheckGrow returns tidemill.ErrInvalid unless a topic's number of partitions may change from has to want.
+// CheckGrow returns tidemill.ErrInvalid unless a topic may change from its current number of partitions (has) to the
+// requested number (want).
 func CheckGrow(topic string, has, want int) error {
 	if err := CheckPartitions(topic, want); err != nil {
 		return err

@@ -12,8 +12,9 @@ import (
 // places is the number of positions in a topic at which Sample reads rows.
 const places = 8
 
-// Sample calls f with a sample of a topic's rows, in offset order. most limits the size of the sample. Each partition
-// contributes the same number of rows, read at several positions. f must retain any record that it keeps.
+// Sample calls f with a sample of a topic's rows, in offset order. The argument most is the maximum number of rows.
+// Each partition contributes the same number of rows, read at several positions. f must retain any record that it
+// keeps.
 func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(partition int, rec arrow.RecordBatch)) error {
 	left, partitions := most, int64(info.Partitions)
 	for p := range info.Partitions {

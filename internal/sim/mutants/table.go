@@ -5,7 +5,7 @@ package main
 type mutant struct {
 	name  string
 	edits []edit
-	args  []string // flags that select the schedules, or the test if roles is set
+	args  []string // flags that select the schedules to run; for a variant tested by package roles, they select the test
 	// roles is true if the broken code is outside the cores, so that only the tests of package roles can detect it.
 	roles bool
 }

@@ -33,7 +33,7 @@ type cluster struct {
 	sessions *lease.Mem
 	stream   *mem.Stream
 	store    *store
-	bucket   *blob.Bucket // the roles' handle to store
+	bucket   *blob.Bucket // the bucket through which the roles access the simulated store
 	log      *slog.Logger
 	inject   *injector // injects errors into calls; nil if the test injects none
 

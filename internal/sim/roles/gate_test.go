@@ -24,8 +24,9 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// gatedJob predicts y from one column. Its arguments are the model, the column and further keys. With a higher learning rate the versions
-// would be so noisy that a lucky anchor stays better than the newest ones.
+// gatedJob is the template of a job that predicts y from one column. Its arguments are the model name, the column and
+// further YAML keys. With a higher learning rate, the versions would be so noisy that an anchor that was good by chance
+// would stay better than the newest versions.
 const gatedJob = `
 model: %s
 stream: {topic: counts}
@@ -122,7 +123,9 @@ func playGate(t *testing.T, seed uint64) {
 
 	f.feed(ctx, 15*time.Second)
 	for i := 0; !c.newestServes(); i++ {
-		if i == 300 { // allow a long time: an anchor with the true probabilities is replaced only through the slack of 2 % of its loss
+		// Allow a long time. An anchor that predicts the true probabilities is replaced only because the gate tolerates
+		// a loss that is 2 % higher.
+		if i == 300 {
 			rec, err := registry.Serving(ctx, c.store.in, jobName)
 			c.errorf("the newest version does not serve: %+v, %v", rec, err)
 			break

@@ -29,8 +29,8 @@ type store struct {
 	full    bool     // true while writes are refused
 	failing bool     // true while half of all accesses return an error; half of those still take effect
 	lying   bool     // true while writes are acknowledged without being durable
-	unsafe  []string // names of the objects written while lying was set
-	lied    bool     // true once a power cut has lost some of the unsafe objects
+	unsafe  []string // names of the objects whose writes were acknowledged without being durable
+	lied    bool     // true once a power cut has lost objects whose writes were acknowledged
 }
 
 func newStore(c *cluster) *store { return &store{in: memblob.OpenBucket(nil), c: c} }

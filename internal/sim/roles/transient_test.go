@@ -169,7 +169,7 @@ end of trees
 // jobKind is a kind of job that TestTransientErrors trains.
 type jobKind struct {
 	name, yaml string
-	pull       string // the operation at which the job's last pull of a batch fails
+	pull       string // name of the injector operation for a batch's last pull: "pull" or "second pull"
 	rivalOf    string
 }
 

@@ -41,7 +41,7 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 
 // writer writes a blob to a temporary file, which Close publishes under the blob's name.
 type writer struct {
-	ctx        context.Context // cancelling it aborts the write, as driver.Bucket requires
+	ctx        context.Context // context of the write; cancelling it aborts the write, as driver.Bucket requires
 	b          *bucket
 	name, temp string
 	f          file
@@ -125,7 +125,7 @@ func (w *writer) publish() error {
 		return kindOf(err)
 	}
 	if err := w.b.files.syncDir(parent); err != nil {
-		// Readers wait for the claim, so none has seen the blob and it is safe to remove.
+		// Readers wait until this write releases the name, so none has seen the blob and it is safe to remove.
 		return errors.Join(kindOf(err), pathless(os.Remove(path)))
 	}
 	return nil

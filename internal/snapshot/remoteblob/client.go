@@ -102,7 +102,7 @@ type reader struct {
 	cancel context.CancelFunc
 	in     rpc.Held // most recently received message
 	chunk  []byte   // unread bytes of the current message
-	left   int64    // bytes not yet returned by Read, including chunk
+	left   int64    // number of bytes that Read has not returned yet, including the rest of the current message
 	attrs  driver.ReaderAttributes
 }
 
@@ -163,7 +163,7 @@ func (b *bucket) NewTypedWriter(ctx context.Context, name, _ string, opts *drive
 
 // writer writes one blob through a Put stream.
 type writer struct {
-	ctx    context.Context // cancelling it aborts the write, as driver.Bucket requires
+	ctx    context.Context // context of the write; cancelling it aborts the write, as driver.Bucket requires
 	cancel context.CancelFunc
 	stream grpc.ClientStreamingClient[storepb.PutRequest, storepb.PutReply]
 	buf    *[]byte // buffer for the next chunk; nil while there is nothing to send

@@ -266,7 +266,7 @@ func (s suite) listing(t *testing.T, b *blob.Bucket) {
 	} {
 		got := keys(t, b, c.prefix, c.delimiter)
 		if s.Tree {
-			// an empty folder left by the probe that ran when the store was opened
+			// ignore the empty folder that the probe left behind when the store was opened
 			got = slices.DeleteFunc(got, func(key string) bool { return key == "probe/" })
 			slices.Sort(got)
 		}

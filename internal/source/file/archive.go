@@ -22,13 +22,13 @@ type Sheet interface {
 	Name() string
 	// Notices returns remarks for the user on how the sheet was chosen and read.
 	Notices() []string
-	// Cell maps a field of the CSV record that begins in line to its row in the sheet and its cell name, such as C7.
-	// Lines, fields and rows count from 1.
+	// Cell takes the first line of a CSV record and a field number, and returns the field's row in the sheet and its
+	// cell name, such as C7. Lines, fields and rows count from 1.
 	Cell(line, field int) (row int, name string)
 }
 
-// placeInSheet rewrites err so that it names the sheet and the cell. f is the fault in the CSV record raw, which began
-// in line.
+// placeInSheet rewrites err so that it names the sheet and the cell. f is the fault, raw is the CSV record that
+// contains it, and line is the number of the record's first line.
 func placeInSheet(err *tidemill.InputError, s Sheet, f *fault, raw []byte, line int) {
 	field, quoted := 1, false
 	for _, c := range raw[:min(f.at, len(raw))] {

@@ -157,7 +157,8 @@ func parseFloat(bits int, r reading) parseFunc {
 			}
 		}
 		v, err := strconv.ParseFloat(str(text), bits)
-		if err != nil && !errors.Is(err, strconv.ErrRange) { // a value such as 12.5- passes numeric, but still needs normalizing
+		// a value such as 12.5- has only the characters of a number, but must be normalized before it parses
+		if err != nil && !errors.Is(err, strconv.ErrRange) {
 			var buf [64]byte
 			if p, ok := r.normalize(b, &buf); ok {
 				text = p

@@ -137,7 +137,7 @@ func (p *codePage) count(word []byte, letters string) (all, places int) {
 		case r < 0x80 && p.nonLatin && unicode.IsLetter(r), at < 0 && r >= 0x80 && (unicode.IsLetter(r) || unicode.IsMark(r) || unicode.IsControl(r)):
 			return 0, 0
 		case r >= 0x80 && !unicode.IsLetter(r) && inside && !last && r != '’' && r != '–':
-			return 0, 0 // a symbol inside a word
+			return 0, 0 // reject a word that has a symbol inside it
 		case inside && r != small && unicode.IsLower(text[i-1]), r == 'ς' && !last, r == 'σ' && last && inside:
 			return 0, 0
 		case at >= 0 && r >= 0x80:

@@ -20,7 +20,7 @@ type csvScanner struct {
 	comma     byte
 	quotes    bool // whether fields may be quoted
 	backslash bool // whether a backslash escapes a quote inside a quoted field
-	spaces    bool // whether spaces around fields are padding, also outside quotes
+	spaces    bool // whether spaces around fields, including quoted fields, are padding
 	trim      bool // whether spaces around unquoted fields are removed
 	above     int  // number of lines to skip before the header or the first row
 	header    bool
@@ -35,11 +35,11 @@ type csvScanner struct {
 	long       []byte // buffer for a record that spans several lines
 	line       int    // number of the line in which the current record begins
 	fields     [][]byte
-	starts     []int    // byte offset of each field in raw
-	at         int      // offset in raw up to which it has been parsed
+	starts     []int    // byte offset of each field in the current record
+	at         int      // offset up to which the current record has been parsed
 	inside     bool     // whether the parser is inside a quoted field
 	open       int      // offset of the last opening quote
-	from       int      // offset in buf at which the current quoted field begins
+	from       int      // offset at which the current quoted field begins in the buffer of unescaped contents
 	buf        []byte   // unescaped contents of the quoted fields
 	names      []string // name of each field; a field with an empty name is ignored
 	fieldIndex []int    // field index of each bound column; -1 if the file lacks the column

@@ -261,7 +261,7 @@ func knownNames(fields []string, opts *Options) bool {
 // rowLike returns the reason why the first line looks like a row instead of a header, or "" if it looks like a header.
 // If sure is false, the user has to decide.
 func rowLike(head record, body []record) (why string, sure bool) {
-	values, plain := 0, 0 // numbers of first-line cells that match, and do not match, the non-text type of their column
+	values, plain := 0, 0 // counts of the first line's cells that fit the non-text type of their column (values), and that do not (plain)
 	numbers := true       // whether the cells count 0, 1, 2, …, as generated column names do
 	steps := map[float64]int{}
 	last, before := 0.0, false
@@ -425,7 +425,7 @@ func (d *Decision) columns(name string, in *inference, opts *Options) error {
 				if c.Type == nil {
 					continue
 				}
-				in.column(c.Name) // the member may first appear after the sample
+				in.column(c.Name) // add the declared column, because its JSON member may first appear after the sample
 				continue
 			}
 			return noColumn(name, c, in.names)

@@ -625,7 +625,7 @@ func FuzzRecords(f *testing.F) {
 			t.Fatalf("%d rows of %q, %v", rows.NumRows(), record, err)
 		}
 		n, text := int64(0), ""
-		if whole, ok := new(big.Rat).SetString(string(want["a"])); ok { // if the member is null or absent, n keeps its value
+		if whole, ok := new(big.Rat).SetString(string(want["a"])); ok { // if the member is null or absent, the expected number stays 0
 			if n = whole.Num().Int64(); !whole.IsInt() {
 				t.Fatalf("%q is taken for a whole number", want["a"])
 			}

@@ -45,22 +45,24 @@ type evidence struct {
 
 	numbers                         int // number of values that are numbers in any notation
 	floats                          int // count of numbers with a fraction or an exponent
-	point, comma                    int // counts of values that are numbers only with a decimal point, or only with a decimal comma
+	point, comma                    int // counts of values that parse only if the decimal mark is a point, and only if it is a comma
 	eitherPoint, eitherComma        int // counts of values such as 1.234 and 1,234, which are numbers with either decimal mark
 	money, percent, grouped, spaced int
-	codes, powers, huge, wide       int // counts of values that a numeric type would alter: 007, 10e1, beyond int64, beyond 2⁵³
-	times, dayFirst, monthFirst     int
-	eitherOrder                     int // number of dates that fit both orders, such as 01/02/2024
-	zoned                           int // number of times that state their offset from UTC
-	odd                             int // number of values that are not numbers, booleans or times
-	oddCodes                        int // number of odd values that contain digits and no space, such as 12A
+	// counts of values that a numeric type would alter: codes such as 007, forms such as 10e1, integers beyond int64,
+	// and integers beyond 2⁵³
+	codes, powers, huge, wide   int
+	times, dayFirst, monthFirst int
+	eitherOrder                 int // number of dates that fit both orders, such as 01/02/2024
+	zoned                       int // number of times that state their offset from UTC
+	odd                         int // number of values that are not numbers, booleans or times
+	oddCodes                    int // number of text values that look like codes: they contain digits and no space, such as 12A
 
 	samples   []string
 	ambiguous string // the first value that can be read in two ways
 
 	unit     string    // unit that follows the numbers, such as kg
 	amounts  *evidence // evidence for the numbers without their unit; nil if no value has a unit
-	withUnit int       // count of numbers that have that unit
+	withUnit int       // number of values that are followed by the column's unit
 
 	typ   arrow.DataType // type that the format itself states, as JSON does; nil otherwise
 	empty bool           // whether an empty list was seen, whose element type is unknown
@@ -326,9 +328,9 @@ func widens(from, to arrow.DataType) bool {
 	return ok && ok2 && widens(l.Elem(), m.Elem())
 }
 
-// mostly reports whether n matching values out of all are enough to give the column their type. It tolerates one
-// outlier, or 2 % of the values, if n is at least atLeast. It tolerates none if some values look like codes, because
-// codes often begin as plain integers.
+// mostly reports whether enough of a column's values fit a type to give the column that type. n is the number of values
+// that fit, and all is the total. If n reaches the minimum atLeast, one outlier or 2 % of the values are tolerated. No
+// outlier is tolerated if some values look like codes, because codes often begin as plain integers.
 func mostly(n, all int, e *evidence, atLeast int) bool {
 	if n == all {
 		return n > 0

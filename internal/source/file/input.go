@@ -41,8 +41,8 @@ func inflate(name string, r io.Reader, opts *Options) (io.Reader, error) {
 	return &decompressor{name: name, kind: "gzip", r: z}, nil
 }
 
-// unsupportedFormats lists the signatures of compressed and binary formats that are not supported. A text file may
-// begin with the first few bytes of some signatures.
+// unsupportedFormats lists the signatures of compressed and binary formats that are not supported. The first few bytes
+// of some signatures can also begin a text file.
 var unsupportedFormats = []struct{ magic, what, remedy string }{
 	{"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "an Excel workbook from before 2007, or one with a password", "save it as .xlsx without a password, or export the sheet as csv"},
 	{"\xfd7zXZ\x00", "xz data", "decompress it with xz -d"},

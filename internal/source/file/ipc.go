@@ -61,7 +61,7 @@ type batchRows struct {
 	fit      *rows.Fitter
 	mem      memory.Allocator
 	cur      arrow.RecordBatch
-	at       int64 // index of the next row in cur
+	at       int64 // index of the next row in the current batch
 	index    int64 // index of the next row in the file
 }
 

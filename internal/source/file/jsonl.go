@@ -29,7 +29,7 @@ type jsonScanner struct {
 	inner       map[string]bool // names of objects that contain columns, such as a for the column a.b
 	layer       Layer           // the object being read, if the record is in an envelope
 	nulls       int             // number of lines that were null, such as tombstones in a dump of a Kafka topic
-	outer       bool            // whether another layer follows the current one
+	outer       bool            // whether the record has another Layer to read after the current one
 
 	list   bool // whether the objects are in a list or span lines, instead of one per line
 	part   bool // whether the text is only the first part of a file
@@ -324,7 +324,7 @@ func (s *jsonScanner) members(p *jsonParser, within []byte, f func(name []byte, 
 		case s.layer.Convert[str(name)] != nil:
 			bad = s.converted(p, name, at, f)
 		case object && s.outer && !s.inner[str(name)]:
-			bad = p.skip() // the column of this name is in a later layer
+			bad = p.skip() // skip the object, because a later Layer supplies the column of this name
 		case object && (!s.known(name) || s.inner[str(name)]):
 			p.i++
 			if bad = s.deeper(p); bad == nil {

@@ -50,7 +50,8 @@ func Members(object []byte, f func(name, value []byte)) bool {
 	return p.i == len(p.b)
 }
 
-// converted reads the value at p through the layer's function for its column, and passes the result to f.
+// converted parses the next value, rewrites it with the Layer's Convert function for its column, and passes the result
+// to f.
 func (s *jsonScanner) converted(p *jsonParser, name []byte, at int, f func(name []byte, at int, v jsonValue) *fault) *fault {
 	from := p.i
 	if bad := p.skip(); bad != nil {
@@ -80,10 +81,10 @@ func (s *jsonScanner) connectFields(p *jsonParser) bool {
 	return list && ahead.take('{') && bytes.Contains(s.raw, []byte(`"payload"`))
 }
 
-// settleObjects removes the columns that were only seen as null and are objects in other rows.
+// settleObjects removes the columns that were null in some rows and are objects in the others.
 //
-// A dump of change records often begins with many inserts, whose "before" is null. If rows follow the sample, the columns of "after"
-// are therefore also expected in "before".
+// A dump of change records often begins with many inserts, whose "before" is null. If the file has more rows than the
+// sample, the columns of "after" are therefore also expected in "before".
 func (in *inference) settleObjects(rowsFollow bool) {
 	objects := map[string]bool{}
 	for _, name := range in.names {

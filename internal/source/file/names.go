@@ -9,9 +9,10 @@ import (
 )
 
 // unique makes column names unique. A repeated name gets a number (id, id_1), and an unnamed column gets its positional
-// name (c3). An empty name is kept if out reports that the column is omitted. Each renaming produces a warning.
+// name (c3). An empty name is kept if the callback out reports that the column is omitted. Each renaming produces a
+// warning.
 func unique(names []string, out func(i int) bool) (renamed, warnings []string) {
-	// taken holds all names in use; given holds those assigned to earlier columns
+	// The set taken holds all names in use. The set given holds the names assigned to earlier columns.
 	taken, given := make(map[string]bool, len(names)), make(map[string]bool, len(names))
 	for _, n := range names {
 		taken[n] = true

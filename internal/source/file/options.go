@@ -26,13 +26,13 @@ const (
 	LibSVM  Format = "libsvm"  // "label index:value …" per line
 	VW      Format = "vw"      // Vowpal Wabbit's text format, with one single-label example per line
 	Arrow   Format = "arrow"   // Arrow IPC, file or stream
-	Parquet Format = "parquet" // needs Options.Parquet
+	Parquet Format = "parquet" // Apache Parquet; readable only if Options.Parquet is set
 )
 
 var extensions = map[string]Format{
 	".csv": CSV, ".tsv": TSV, ".tab": TSV, ".jsonl": JSONL, ".ndjson": JSONL, ".json": JSONL,
 	".libsvm": LibSVM, ".svm": LibSVM, ".svmlight": LibSVM, ".vw": VW,
-	".xlsx": CSV, ".xlsm": CSV, // a sheet is read as csv
+	".xlsx": CSV, ".xlsm": CSV, // a workbook's sheet is converted to CSV and read as such
 	".arrow": Arrow, ".arrows": Arrow, ".ipc": Arrow, ".feather": Arrow, ".parquet": Parquet, ".pq": Parquet,
 }
 

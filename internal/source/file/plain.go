@@ -83,8 +83,8 @@ func oldList(t *arrow.StructType) arrow.DataType {
 	return nil
 }
 
-// plainList returns a list type whose element is plainType(elem). If the element type does not change, it returns the
-// original list type was, unless that is nil.
+// plainList returns a list type whose element is plainType(elem). The second argument is the original list type, or
+// nil. If it is given and the element type does not change, plainList returns it.
 func plainList(elem, was arrow.DataType) arrow.DataType {
 	p := plainType(elem)
 	switch {

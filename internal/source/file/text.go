@@ -74,7 +74,7 @@ type textRows struct {
 	build     *array.RecordBuilder
 	add       []func(*cell)
 	index     int64  // index of the next row in the file
-	ready     bool   // whether a parsed record is waiting to be emitted, either in cells or as the fault in held
+	ready     bool   // whether a parsed record, valid or malformed, is waiting to be emitted
 	held      *fault // fault of the waiting record; nil if it is valid
 	sum       uint64 // running hash of the records before the next row
 	emptyRows int    // number of pending rows with only empty fields; spreadsheets write such rows below a table
@@ -187,7 +187,7 @@ func (t *textRows) widen(f *fault) bool {
 		return false
 	}
 	was, how := t.cols[i], t.how[name]
-	how.lossless = true // the earlier integers may be codes, so refuse values that would lose digits
+	how.lossless = true // the column's integers may be codes, so refuse values that would lose digits
 	t.cols[i].typ, t.cols[i].parse = arrow.PrimitiveTypes.Float64, parserOf(arrow.PrimitiveTypes.Float64, how)
 	again := t.sc.bind(t.cols)
 	if t.held = t.check(); again != nil || t.held != nil && t.held.column == f.column {
@@ -273,7 +273,8 @@ func readError(name string, err error) error {
 	return fmt.Errorf("read %s: %w", name, err)
 }
 
-// place converts the fault to an error with file, line and column. raw is the record, which began in line.
+// place converts the fault to an error with file, line and column. raw is the record, and line is the number of its
+// first line.
 func (f *fault) place(name string, raw []byte, line int) *tidemill.InputError {
 	at := min(f.at, len(raw))
 	line += bytes.Count(raw[:at], []byte{'\n'})

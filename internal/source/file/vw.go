@@ -40,7 +40,7 @@ type vwScanner struct {
 // vwColumn counts the occurrences of one feature in the sample.
 type vwColumn struct {
 	space        string
-	valued, rows int // number of occurrences with a value, and in total
+	valued, rows int // number of the feature's occurrences that have a value, and of all its occurrences
 }
 
 const vwNoName = "features"

@@ -59,7 +59,7 @@ func nextLarge(c Chunk, lo, hi int64, limit int) (row int64, size int, err error
 		}
 		return nextLarge(c, mid, hi, limit)
 	}
-	if size = rows.Size(part); size > 64*limit { // rows.Size may overestimate, but never by this factor
+	if size = rows.Size(part); size > 64*limit { // rows.Size may overestimate, but never by a factor of 64
 		return lo, size, nil
 	}
 	b, err := rows.AppendEncoded(nil, part, memory.DefaultAllocator)

@@ -33,9 +33,9 @@ type prefetcher struct {
 	consumed chan struct{} // signaled when the reader takes a batch; capacity 1
 
 	mu    sync.Mutex
-	queue []decoded // guarded by mu
+	queue []decoded // guarded by mu; decoded batches that the reader has not taken yet
 	sizes []int     // guarded by mu; size in bytes of each batch in queue
-	bytes int       // guarded by mu; sum of sizes
+	bytes int       // guarded by mu; total size of the queued batches, in bytes
 	nrows int       // guarded by mu; number of rows in queue
 	end   int64     // guarded by mu; last known end of the log, in the same offsets as the batches
 	err   error     // guarded by mu; the error that stopped the prefetcher
@@ -78,7 +78,7 @@ func signal(ch chan struct{}) {
 func (a *prefetcher) run(ctx context.Context) {
 	defer close(a.done)
 	defer a.free()
-	wait, refused := retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}, 0 // refused counts consecutive failures
+	wait, refused := retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}, 0 // the variable refused counts consecutive failures
 	for {
 		err := a.step(ctx)
 		if ctx.Err() != nil {
@@ -89,7 +89,7 @@ func (a *prefetcher) run(ctx context.Context) {
 			wait.Reset()
 			continue
 		}
-		a.polls.leave(a.sub) // the subscription may have advanced beyond a.at
+		a.polls.leave(a.sub) // unsubscribe, because the shared requests may have advanced beyond this reader's position
 		if !isTransient(err) {
 			a.mu.Lock()
 			a.err = err
@@ -107,7 +107,8 @@ func (a *prefetcher) run(ctx context.Context) {
 	}
 }
 
-// next returns the records from a.at on. An empty result means that the caller should try again.
+// next returns the records from the prefetcher's current offset on. An empty result means that the caller should try
+// again.
 func (a *prefetcher) next(ctx context.Context) (fetched, error) {
 	none := fetched{next: a.at}
 	ans, ok, on := a.polls.take(a.sub)

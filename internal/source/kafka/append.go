@@ -230,7 +230,7 @@ type attempt struct {
 	mark           uint64
 	rows           int64
 	write          string  // value of source.WriteHeader, or "" for none
-	data           []byte  // the encoded frame, sealed again for each try; nil if there are no rows
+	data           []byte  // the encoded frame, whose offset and checksum are rewritten for each try; nil if there are no rows
 	unacknowledged []int64 // offsets at which unacknowledged tries may have stored the rows
 }
 

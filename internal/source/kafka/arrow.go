@@ -29,11 +29,12 @@ type arrowTopic struct {
 	index   topicID
 	zero    *partition // partition 0, whose index holds the topic's record
 
-	mu         sync.Mutex
-	parts      []*partition             // guarded by mu; the slice is replaced when the topic grows, and never modified
-	former     []int                    // guarded by mu; earlier partition counts of the topic, oldest first
-	deleted    bool                     // guarded by mu; whether the topic was deleted
-	recordName string                   // guarded by mu; record.Topic of this topic if the brokers assign no ids; "" until it is known
+	mu      sync.Mutex
+	parts   []*partition // guarded by mu; the slice is replaced when the topic grows, and never modified
+	former  []int        // guarded by mu; earlier partition counts of the topic, oldest first
+	deleted bool         // guarded by mu; whether the topic was deleted
+	// guarded by mu; the topic's identifier (record.Topic) if the brokers assign no ids; "" until it is known
+	recordName string
 	known      map[uint64]*arrow.Schema // guarded by mu; all known schema versions, by fingerprint
 	current    *arrow.Schema            // guarded by mu; newest known schema
 	print      uint64                   // guarded by mu; fingerprint of the current schema
@@ -49,8 +50,8 @@ type partition struct {
 
 	mu    sync.Mutex
 	prod  *kgo.Client // guarded by mu; producer that holds the transactional id; nil if there is none
-	start int64       // guarded by mu; Kafka log start offset for which first is valid; -1 if there is none
-	first int64       // guarded by mu; offset of the first row at start
+	start int64       // guarded by mu; Kafka log start offset for which the first row offset is cached; -1 if none is cached
+	first int64       // guarded by mu; cached offset of the first row in the log
 }
 
 func newArrowTopic(s *Stream, name string, data, ix meta) *arrowTopic {

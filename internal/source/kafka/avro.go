@@ -12,16 +12,16 @@ import (
 
 // avroType describes a type of the Avro 1.12 specification, in as much detail as binary decoding needs.
 type avroType struct {
-	kind    string // null, boolean, int, long, float, double, bytes, string, enum, fixed, array, map, record, union
+	kind    string // one of null, boolean, int, long, float, double, bytes, string, enum, fixed, array, map, record and union
 	logical string
 	connect string      // the name of Kafka Connect's or Debezium's logical type
 	scale   int         // number of digits after the point, for a decimal
-	size    int64       // size in bytes, for a fixed
-	symbols []string    // symbols, for an enum
+	size    int64       // size in bytes of a value of the Avro type "fixed"
+	symbols []string    // symbols of an enum type
 	elem    *avroType   // element type, for an array or a map
-	fields  []avroField // fields, for a record
-	of      []*avroType // branches, for a union
-	shape   *shape      // cached result of describe
+	fields  []avroField // fields of a record type
+	of      []*avroType // alternative types of a union
+	shape   *shape      // the type's shape, cached by the method describe
 }
 
 type avroField struct {

@@ -21,7 +21,7 @@ func (s *avroSchema) read(record []byte, b *binding, values []value) error {
 	return nil
 }
 
-// avroReader reads Avro's binary encoding. Nothing is allocated by lengths that the bytes state.
+// avroReader reads Avro's binary encoding. It never allocates memory based on a length read from the input.
 type avroReader struct {
 	b      []byte
 	at     int
@@ -58,7 +58,7 @@ func (r *avroReader) bytes() ([]byte, error) {
 	return r.take(n)
 }
 
-// field reads a field into the slots that b names. b is nil for a field that is not needed.
+// field reads a field into the slots of its binding b. b is nil for a field that is not needed.
 func (r *avroReader) field(t *avroType, b *binding, depth int) error {
 	if b == nil || len(b.slots) == 0 {
 		return r.value(t, nil, b, depth)
@@ -68,8 +68,8 @@ func (r *avroReader) field(t *avroType, b *binding, depth int) error {
 	return err
 }
 
-// value reads a value into c, or skips it if c is nil. For a record, within holds the bindings of its fields; it may be
-// nil.
+// value reads a value into c, or skips it if c is nil. For a record, the argument within holds the bindings of its
+// fields, and may be nil.
 func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) error {
 	if depth > 2*maxAvroDepth {
 		return errors.New("it nests too deeply")
@@ -77,7 +77,7 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 	target := c
 	if c == nil {
 		c = &r.unused
-	} else if t.kind != "union" && t.shape != nil { // only a null branch has no shape
+	} else if t.kind != "union" && t.shape != nil { // every type has a shape, except the null branch of a union
 		c.kind, c.unit, c.scale = t.shape.kind, t.shape.unit, t.shape.scale
 	}
 	// Types such as null take no bytes, so a small record could otherwise expand to an unlimited number of values.

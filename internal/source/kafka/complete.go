@@ -234,8 +234,10 @@ func leftOut(leaves []leaf, columns []tidemill.ColumnSpec) (notes []string) {
 
 // trial is the result of decoding a sample.
 type trial struct {
-	rows, usable, bad int      // counts of decoded rows, rows with a value in the fullest column, and unreadable records
-	updates           int      // number of records that stream.kafka.updates: skip would skip
+	// rows counts the decoded rows, and bad the unreadable records. usable is the largest number of values that any one
+	// column has.
+	rows, usable, bad int
+	updates           int      // number of records that the setting "stream.kafka.updates: skip" would skip
 	firstBad          error    // error of the first unreadable record
 	empty             []string // columns without a value in any row
 }

@@ -31,7 +31,7 @@ type recordType interface {
 
 // A binding maps a field to the decoder slots that receive its value. It is nil for a field that is not read.
 type binding struct {
-	slots  []int      // positions in the decoder's values
+	slots  []int      // indexes of the decoder slots that receive the field's value
 	fields []*binding // the bindings of a record's fields, by position; trailing nils are omitted
 }
 
@@ -55,7 +55,7 @@ func (b *binding) field(i int) *binding {
 	return b.fields[i]
 }
 
-// share copies the value in the first slot to the others.
+// share copies the value in the binding's first slot to its other slots.
 func (b *binding) share(values []value) {
 	for _, slot := range b.slots[1:] {
 		values[slot].set(&values[b.slots[0]])

@@ -26,7 +26,7 @@ type fetcher struct {
 	p            int
 	holes        bool // whether rows may be missing from the middle of the log, as after compaction
 	leader       leader
-	leaderKnown  bool // whether leader is valid
+	leaderKnown  bool // whether the partition's leader is known
 	hidesOffsets bool // whether the brokers are Redpanda, which hides some offsets; see gaps
 	gaps         gaps
 	maxBytes     int32
@@ -142,7 +142,7 @@ const redpanda = "redpanda."
 // gaps detects offsets at the end of a log that no fetch will ever return. Redpanda assigns an offset to the start of a
 // transaction but hides it from clients, so a reader would wait for it forever.
 type gaps struct {
-	at, end int64 // the offset at which fetches return nothing, and the log's end when that was first seen
+	at, end int64 // at is the offset at which fetches return nothing. end is the log's end at the first such fetch.
 	seen    int
 }
 

@@ -22,8 +22,8 @@ type recordFormat struct {
 	changes changePolicy
 
 	// The following fields are used only for Avro and Protobuf.
-	own      writerSchema // the schema in the spec, or nil
-	ownType  recordType   // the type in own that the records have
+	own      writerSchema // the schema given in the job's spec; nil if the spec has none
+	ownType  recordType   // the records' type within the spec's schema
 	prefixed bool         // whether each record carries a schema id, as clients of a schema registry write it
 	registry *registry    // schema registry; nil if all records use the spec's own schema
 }

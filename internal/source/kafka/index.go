@@ -18,7 +18,7 @@ const indexSuffix = ".tidemill-index"
 
 // Keys of the records in an index topic.
 const (
-	keyAppend = "k:" // followed by the prefix of the append's key
+	keyAppend = "k:" // start of the index key for an append; the prefix of the append's key follows it
 	keyTopic  = "t"  // key of the topic's record, which is only in partition 0
 )
 

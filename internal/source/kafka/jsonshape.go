@@ -13,7 +13,7 @@ import (
 // connectSchema is the schema that Kafka Connect writes beside a JSON payload.
 type connectSchema struct {
 	Type       string          `json:"type"`
-	Name       string          `json:"name"` // the logical type, if any
+	Name       string          `json:"name"` // name of the logical type; empty if there is none
 	Field      string          `json:"field"`
 	Fields     []connectSchema `json:"fields"`
 	Items      *connectSchema  `json:"items"`
@@ -95,7 +95,7 @@ func (s *shape) observe(text []byte, depth int) {
 		s.kind = kindFloat64
 	case is(kindInts, kindFloats):
 		s.kind = kindFloats
-	case seen != kindNone && max(s.kind, seen) <= kindTime: // both kinds are scalars
+	case seen != kindNone && max(s.kind, seen) <= kindTime: // scalars of different kinds are all read as text
 		s.kind = kindText
 	default:
 		*s = shape{name: "values of different types"}

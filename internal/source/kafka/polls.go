@@ -26,9 +26,9 @@ type polls struct {
 	cfg *Config
 
 	mu      sync.Mutex
-	pollers map[pollerKey]*poller // guarded by mu
+	pollers map[pollerKey]*poller // guarded by mu; running pollers, by broker and protocol version
 	readers int                   // guarded by mu; number of readers that share the prefetch budget
-	closed  bool                  // guarded by mu
+	closed  bool                  // guarded by mu; whether the stream has been closed
 	done    sync.WaitGroup        // counts the goroutines of the pollers
 }
 
@@ -43,7 +43,7 @@ type poller struct {
 	polls *polls
 	key   pollerKey
 	wake  chan struct{}   // signaled when a subscription is added or removed, or has buffer space again; capacity 1
-	subs  []*subscription // guarded by polls.mu; subscriptions, with the one that most recently got records last
+	subs  []*subscription // guarded by polls.mu; the poller's subscriptions, ordered by when they last got records, most recent last
 }
 
 // subscription is the state of one reader in the shared fetch requests.
@@ -141,8 +141,8 @@ func (s *polls) drop(pl *subscription) {
 	pl.poller = nil
 }
 
-// take returns the next unread response. If there is none, ok is false, and on reports whether the subscription is
-// still active.
+// take returns the next unread response. If there is none, ok is false. The result named on reports whether the
+// subscription is still active.
 func (s *polls) take(pl *subscription) (a answer, ok, on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 
-	// A registry lets schemas import these files without a reference.
+	// A schema registry lets schemas import these .proto files without declaring a reference.
 	_ "google.golang.org/genproto/googleapis/type/calendarperiod"
 	_ "google.golang.org/genproto/googleapis/type/color"
 	_ "google.golang.org/genproto/googleapis/type/date"
@@ -57,7 +57,7 @@ type protoSchema struct {
 	file protoreflect.FileDescriptor
 
 	mu    sync.Mutex
-	types map[protoreflect.FullName]*protoType // guarded by mu
+	types map[protoreflect.FullName]*protoType // guarded by mu; cached message types, by full name
 }
 
 // parseProto compiles the .proto file of a spec. It also returns the message with that name, or the first one if name is "".
@@ -104,7 +104,7 @@ func compileProto(ctx context.Context, text string, imports map[string]string) (
 		return protocompile.SearchResult{Source: strings.NewReader(mapEntryOption.ReplaceAllString(source, ""))}, nil
 	}
 	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(resolve)), MaxParallelism: 1}
-	// A cancelled compilation would look like a faulty schema.
+	// Ignore cancellation, because a cancelled compilation would look like a faulty schema.
 	files, err := compiler.Compile(context.WithoutCancel(ctx), main)
 	if err != nil {
 		return nil, errors.New(strings.TrimPrefix(err.Error(), main+":"))

@@ -19,15 +19,15 @@ import (
 type arrowReader struct {
 	part *partition
 	a    *prefetcher
-	cur  *rows.Cursor // used only by the caller's goroutine
+	cur  *rows.Cursor // the caller's read position; used only by the caller's goroutine
 
 	// The following fields are used only by the prefetcher's goroutine.
 	expect   int64 // next row offset to queue; the next frame must contain it
 	decoders frame.Decoders
 }
 
-// newArrowReader returns a reader that starts at the row offset, which it finds by reading from the Kafka offset at.
-// end is the last known end of the partition.
+// newArrowReader returns a reader that starts at the given row offset. It looks for that row from a Kafka offset on,
+// which is the argument at. end is the last known end of the partition.
 func newArrowReader(p *partition, offset, at, end int64) *arrowReader {
 	a := p.t.s.newPrefetcher(p.t.name, p.t.id, p.p, false, at, max(offset, end))
 	r := &arrowReader{part: p, a: a, cur: rows.NewCursor(p.p, offset, p.t.s.cfg.Mem), expect: offset, decoders: frame.NewDecoders(p.t.schemaOf, p.t.s.cfg.Mem)}
@@ -43,7 +43,8 @@ func (r *arrowReader) decode(ctx context.Context, got fetched, _ int64) (out []d
 	for _, rec := range got.records {
 		f, err := frame.Parse(rec.Value)
 		if err != nil {
-			// Producers take offsets from the index. If this message held rows, the next frame reveals them as a gap.
+			// Skipping the message is safe, because producers take offsets from the index. If the message held rows,
+			// the next frame reveals them as a gap.
 			r.part.t.s.cfg.Logger.Warn("skipped a message that is not in Tidemill's format", "partition", r.part.String(), "offset", rec.Offset, "err", err)
 			continue
 		}
@@ -148,7 +149,7 @@ func (r *arrowReader) Close() error {
 type plainReader struct {
 	p        int
 	a        *prefetcher
-	dec      recordDecoder // used only by the prefetcher's goroutine
+	dec      recordDecoder // decoder of the records; used only by the prefetcher's goroutine
 	registry *registry     // schema registry; nil if none is used
 	cur      decoded
 	last     []int64 // the timestamps of the rows that Next returned last

@@ -32,7 +32,7 @@ type registry struct {
 	maxWait time.Duration // how long to wait for a schema that the registry does not have yet
 
 	mu    sync.Mutex
-	known map[schemaName]schemaLookup // guarded by mu
+	known map[schemaName]schemaLookup // guarded by mu; cached results of schema lookups
 }
 
 // schemaName identifies the schema of a record, in the form of its URL path in the registry.

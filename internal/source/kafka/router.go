@@ -18,7 +18,7 @@ type Router struct {
 
 	mu     sync.Mutex
 	open   map[string]*Stream // guarded by mu; open Kafka streams, keyed by their KafkaSpec as JSON
-	closed bool               // guarded by mu
+	closed bool               // guarded by mu; whether the Router has been closed
 }
 
 var (
@@ -26,7 +26,7 @@ var (
 	_ source.Completer  = (*Router)(nil)
 )
 
-// NewRouter returns a Router that wraps own. The caller still owns that stream. cfg.Spec is not used.
+// NewRouter returns a Router that wraps the given stream. The caller still owns that stream. cfg.Spec is not used.
 func NewRouter(own source.Stream, cfg Config) *Router {
 	return &Router{Stream: own, cfg: cfg, open: map[string]*Stream{}}
 }

@@ -39,7 +39,7 @@ type shape struct {
 	kind   kind
 	name   string        // the schema's own word for the type, for messages
 	unit   time.Duration // the unit of a time that is written as a number; 0 if it is written as text
-	scale  int           // a decimal's digits after the point, or anyScale
+	scale  int           // number of digits after the point in a decimal, or anyScale
 	fields []field       // a record's fields, in the schema's order
 }
 

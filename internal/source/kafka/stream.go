@@ -26,7 +26,7 @@ type Stream struct {
 
 	mu     sync.Mutex
 	topics map[string]*arrowTopic // guarded by mu; open topic handles, shared so that appends to a partition are serialized
-	closed bool                   // guarded by mu
+	closed bool                   // guarded by mu; whether the stream has been closed
 }
 
 var _ source.Stream = (*Stream)(nil)

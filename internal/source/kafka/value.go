@@ -22,8 +22,8 @@ type value struct {
 	i      int64 // value of a boolean, integer, enum or time
 	f      float64
 	b      []byte        // value of a text or bytes field, or a decimal's digits in big-endian two's complement
-	unit   time.Duration // a time's unit; 0 if b holds the time as text
-	scale  int           // a decimal's digits after the point
+	unit   time.Duration // unit of a time value; 0 if the time is held as text
+	scale  int           // number of digits after the point in a decimal
 	ints   []int64
 	floats []float64
 	texts  [][]byte
@@ -32,7 +32,7 @@ type value struct {
 // reset makes v null, and keeps its buffers.
 func (v *value) reset() { *v = value{ints: v.ints[:0], floats: v.floats[:0], texts: v.texts[:0]} }
 
-// set copies from, without sharing its lists.
+// set makes v a copy of another value. The lists are copied, not shared.
 func (v *value) set(from *value) {
 	ints, floats, texts := append(v.ints[:0], from.ints...), append(v.floats[:0], from.floats...), append(v.texts[:0], from.texts...)
 	*v = *from

@@ -31,10 +31,10 @@ type Stream struct {
 	cfg Config
 
 	mu     sync.Mutex
-	topics map[string]*topic // guarded by mu
+	topics map[string]*topic // guarded by mu; the stream's topics, by name
 	made   int               // guarded by mu; number of topics ever created, used for topic identities
 	bytes  int64             // guarded by mu; size of all rows held
-	closed bool              // guarded by mu
+	closed bool              // guarded by mu; whether the stream has been closed
 }
 
 var _ source.Stream = (*Stream)(nil)

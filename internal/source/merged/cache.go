@@ -14,7 +14,7 @@ import (
 type Cache struct {
 	mu    sync.Mutex
 	parts [][]tidemill.Batch // cached batches, indexed by partition, in offset order
-	sizes [][]int            // size in bytes of each batch in parts
+	sizes [][]int            // size in bytes of each cached batch
 	bytes int
 }
 

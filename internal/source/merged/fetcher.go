@@ -191,8 +191,11 @@ type View struct {
 	share order.Share
 	parts []viewed
 	left  int64 // number of offsets in the share that Next has not yet returned
-	// These fields hold the position in the span. picks holds the entries that are not yet started. The current entry
-	// belongs to partition and has pending offsets left. inRound is the number of ranks passed in the current round.
+	// These fields hold the View's position in the span:
+	//   - picks: the entries that are not yet started
+	//   - partition: the partition of the current entry
+	//   - pending: the number of offsets left in the current entry
+	//   - inRound: the number of ranks passed in the current round
 	picks            order.Picks
 	partition        int
 	pending, inRound int64
@@ -207,7 +210,8 @@ type viewed struct {
 	batches []tidemill.Batch
 	at      int   // index of the batch that held the last offset read
 	next    int64 // next offset to read in the partition
-	// During call number call of View.Next, the rows of batches[at] are View.from[source].
+	// source is the index of the current batch's rows in View.from. It is valid only during one call of View.Next, and
+	// the field call holds the number of that call.
 	call   int
 	source int32
 }
@@ -225,9 +229,9 @@ func (v *View) Close() {
 	v.parts = nil
 }
 
-// Next returns the next offsets of the share as a batch whose range begins at first. It returns at least one offset,
-// and most is the upper limit. Offsets that hold no row are gaps in the batch. mem allocates the rows; nil means the Go
-// heap.
+// Next returns the next offsets of the View's share as a batch. The argument first is the start of the batch's range,
+// and most is the maximum number of offsets. Next returns at least one offset. Offsets that hold no row are gaps in the
+// batch. mem allocates the rows; nil means the Go heap.
 func (v *View) Next(first, most int64, mem memory.Allocator) (out tidemill.Batch, err error) {
 	out.Range = tidemill.Range{First: first, Next: first}
 	v.calls, v.from, v.refs = v.calls+1, v.from[:0], v.refs[:0]
@@ -279,7 +283,7 @@ func (v *View) copy(out *tidemill.Batch, q *viewed, n int64) int64 {
 			out.Bad[len(out.Bad)-1].Offset += shift
 		}
 	}
-	if int64(hi-lo) < n && out.Offsets == nil { // from the first gap on, out needs explicit offsets
+	if int64(hi-lo) < n && out.Offsets == nil { // from the first gap on, the result needs an explicit offset for each row
 		out.Offsets = make([]int64, len(v.refs), len(v.refs)+1)
 		for i := range out.Offsets {
 			out.Offsets[i] = out.Range.First + int64(i)

@@ -47,9 +47,9 @@ func (r *Reader) Close() {
 // Cut returns the offsets below which Next has returned all rows.
 func (r *Reader) Cut() tidemill.Cut { return r.queue.Cut() }
 
-// Next waits for the next rows and returns them; most is an approximate limit on their number. The batch's offsets are
-// the ranks in span, counted from the Reader's first row. The caller releases the rows. At the end of a bounded Reader
-// the error is io.EOF.
+// Next waits for the next rows and returns them. The argument most is an approximate limit on their number. The batch's
+// offsets are the ranks in the returned span, counted from the Reader's first row. The caller releases the rows. At the
+// end of a bounded Reader the error is io.EOF.
 func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span order.Span, err error) {
 	next, err := r.seq.Next(ctx, most, time.Time{})
 	if err != nil {

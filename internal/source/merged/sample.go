@@ -41,11 +41,11 @@ const (
 	scannedRows = 1 << 18
 )
 
-// Sample is like source.Sample, but for the merged log. It calls f with rows from several places, in rank order; most
-// limits their number. For a small topic, it picks the same rows as source.Sample would if they were all in one
-// partition. f does not release the rows.
+// Sample is like source.Sample, but for the merged log. It calls f with rows from several places, in rank order. The
+// argument most is the maximum number of rows. For a small topic, Sample picks the same rows as source.Sample would if
+// they were all in one partition. f does not release the rows.
 func Sample(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, most int64, f func(arrow.RecordBatch)) error {
-	// scan passes the rows with the wanted ranks to f. Ranks are counted from the cut from.
+	// scan passes the rows with the wanted ranks to f. Ranks are counted from the given cut.
 	scan := func(from tidemill.Cut, wanted []tidemill.Range) error {
 		err := Scan(ctx, topic, info, s, from, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
 			defer b.Rows.Release()

@@ -117,7 +117,8 @@ type write struct {
 	old bool
 }
 
-// held describes offsets of a partition, up to next, that have arrived but are not yet released to the merge.
+// held describes offsets of a partition that have arrived but are not yet released to the merge. Its field next is the
+// offset after the last of them.
 type held struct {
 	partition int
 	next      int64
@@ -182,7 +183,7 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 		a.describe(times, stamps)
 		s.arrivals <- a
 		select {
-		case <-turn: // the Sequencer is done with the slices in a, so they can be reused
+		case <-turn: // the Sequencer is done with this arrival's slices, so they can be reused
 		case <-ctx.Done():
 			return nil
 		}
@@ -190,7 +191,8 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 	return nil
 }
 
-// describe fills in a.rows and a.writes. times and stamps have an entry for each row, or are empty.
+// describe computes the sort key of each row (a.rows), and groups the rows by the write that they belong to (a.writes).
+// The slices times and stamps have an entry for each row, or are empty.
 func (a *arrival) describe(times []int64, stamps []source.Stamp) {
 	a.rows, a.writes = a.rows[:0], a.writes[:0]
 	for i := range int(a.Rows.NumRows()) {
@@ -241,9 +243,9 @@ type Ordered struct {
 	CaughtUp bool
 }
 
-// Next waits until more offsets are ordered and returns them; most is an approximate limit on their number. If until is
-// not zero, Next returns by that time, possibly without offsets. A bounded Sequencer that has reached its end returns
-// at once.
+// Next waits until more offsets are ordered and returns them. The argument most is an approximate limit on their
+// number. If the deadline (until) is not zero, Next returns by that time, possibly without offsets. A bounded Sequencer
+// that has reached its end returns at once.
 func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Ordered, error) {
 	var out Ordered
 	timer := time.NewTimer(time.Hour)

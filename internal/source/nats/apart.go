@@ -27,8 +27,9 @@ type Apart struct {
 	Inputs    []string         `json:"inputs,omitempty"` // input IDs (append key prefixes) of the rows, at most 20
 }
 
-// Apart lists the rows that s has and other lacks. One of the two streams is a copy of the other, and they have
-// diverged since. Derived rows, such as dead letters and the output of pipes, are omitted because jobs recreate them.
+// Apart lists the rows that s has and the other stream lacks. One of the two streams is a copy of the other, and they
+// have diverged since. Derived rows, such as dead letters and the output of pipes, are omitted because jobs recreate
+// them.
 func (s *Stream) Apart(ctx context.Context, other *Stream) ([]Apart, error) {
 	var all []Apart
 	err := s.apart(ctx, other, func(p *partition, _ *topic, m message) error {
@@ -50,8 +51,8 @@ func (s *Stream) Apart(ctx context.Context, other *Stream) ([]Apart, error) {
 	return all, err
 }
 
-// Bring appends the rows that Apart lists to other, and returns their number. It is idempotent: repeated calls copy
-// each row only once.
+// Bring appends the rows that Apart lists to the other stream, and returns their number. It is idempotent: repeated
+// calls copy each row only once.
 func (s *Stream) Bring(ctx context.Context, other *Stream) (n int64, err error) {
 	decoders := map[string]frame.Decoders{}
 	defer func() {
@@ -100,8 +101,8 @@ func (m message) copyKey(p *partition) string {
 	return source.FormatKey(fmt.Sprintf("copy:%s/%d", p.t.identity, p.p), m.First+1)
 }
 
-// apart calls f, in order, with each message that other lacks. It also passes the topic of the same name in other, or
-// nil if there is none.
+// apart calls f, in order, with each message that the other stream lacks. It also passes that stream's topic of the
+// same name, or nil if there is none.
 func (s *Stream) apart(ctx context.Context, other *Stream, f func(p *partition, to *topic, m message) error) error {
 	names, err := s.Topics(ctx)
 	if err != nil {

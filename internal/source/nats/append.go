@@ -77,14 +77,16 @@ const maxSpaceRetries = 64
 
 // attempt holds the state of one Append call across its retries.
 type attempt struct {
-	p              *partition
-	token          string
-	key            source.Key
-	mark           uint64
-	rows           int64
-	write          string    // value of source.WriteHeader, or "" for none
-	data           []byte    // the encoded frame, sealed again for each try; nil if there are no rows
-	unacknowledged []uint64  // expected last sequences of the tries that were not acknowledged; the message may be stored after any of them
+	p     *partition
+	token string
+	key   source.Key
+	mark  uint64
+	rows  int64
+	write string // value of source.WriteHeader, or "" for none
+	data  []byte // the encoded frame, whose offset and checksum are rewritten for each try; nil if there are no rows
+	// for each unacknowledged try, the sequence that it expected to be last; the message may be stored right after any
+	// of them
+	unacknowledged []uint64
 	spaceRetries   int       // number of retries after growing or purging the partition
 	waitingSince   time.Time // time at which the append began to wait for space; zero if it has not waited
 }
@@ -259,7 +261,7 @@ func (a *attempt) publish(ctx context.Context) (uint64, error) {
 func (a *attempt) findStored(ctx context.Context) (tidemill.Range, bool, error) {
 	for _, exp := range a.unacknowledged {
 		if a.p.tail.seq <= exp {
-			continue // nothing was stored since; the retry has the same condition, so only one of the two can succeed
+			continue // the log has not grown since that try; the retry has the same condition, so only one of the two can succeed
 		}
 		m, err := a.p.at(ctx, exp+1)
 		if errors.Is(err, errNone) || errors.Is(err, tidemill.ErrCorrupt) {

@@ -25,9 +25,9 @@ type backupHold struct {
 	Copied []string `json:"copied,omitempty"`
 }
 
-// HoldAll prevents all partitions from dropping rows, except those whose streams are named in copied. The hold expires
-// after the duration lasts, unless HoldAll is called again with the same id. A drop that has already begun may still
-// complete.
+// HoldAll prevents all partitions from dropping rows, except those whose streams are listed as already copied. The hold
+// expires after the given duration, unless HoldAll is called again with the same id. A drop that has already begun may
+// still complete.
 func (s *Stream) HoldAll(ctx context.Context, id string, lasts time.Duration, copied []string) error {
 	kv, err := s.bucket(ctx)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// corruptedTopic returns a topic whose messages hold the ids {100, 200}, {101, 201} and so on. The message with the id
-// bad is damaged on the server's disk. The last message has a key.
+// corruptedTopic returns a topic whose messages hold the ids {100, 200}, {101, 201} and so on. The message that holds
+// the given id is damaged on the server's disk. The last message has a key.
 func corruptedTopic(t *testing.T, messages int64, bad byte) source.Topic {
 	t.Helper()
 	dir := t.TempDir()

@@ -39,7 +39,7 @@ type pendingWrites struct {
 	writing bool               // whether a goroutine is writing to the bucket
 }
 
-// reached records that the offset after the message with sequence seq is next.
+// reached records an end of the log: a message's sequence, and the offset after its last row.
 func (p *partition) reached(seq uint64, next int64) {
 	p.raiseHighestNext(next)
 	p.mu.Lock()
@@ -110,8 +110,8 @@ func (p *partition) note(ctx context.Context, link uint64, at end, keys map[stri
 	return raise(ctx, p.t.s, link, endKey(p.t.name, p.t.identity, p.p), at, func(old end) bool { return old.Seq >= at.Seq })
 }
 
-// raise writes v under key, unless enough reports that the stored value is at least as new. It fails if the connection
-// is no longer link.
+// raise writes v under key, unless the callback enough reports that the stored value is at least as new. link is a
+// connection number, and raise fails if that connection is no longer the current one.
 func raise[T any](ctx context.Context, s *Stream, link uint64, key string, v T, enough func(old T) bool) error {
 	kv, err := s.bucket(ctx)
 	if err != nil {
@@ -158,8 +158,8 @@ func (p *partition) notedEnd(ctx context.Context) (e end, err error) {
 	return e, nil
 }
 
-// lastEnd returns the newest end up to sequence last that is cached or stored in the bucket. It waits briefly for the
-// end of sequence last itself, which its producer may be about to store.
+// lastEnd returns the newest known end of the log, from the cache or the bucket, whose sequence is not above the given
+// one. It waits briefly for the end at exactly that sequence, which its producer may be about to store.
 func (p *partition) lastEnd(ctx context.Context, last uint64) (end, error) {
 	p.mu.Lock()
 	best := p.known

@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// Fill returns the bytes that the connection's account stores and its limit, both summed over replicas. If the account
-// has no limit, bound is perServer for each replica, because a server does not report its own limit to clients.
+// Fill returns the bytes that the connection's account stores and its limit, both summed over replicas. A server does
+// not report its own limit to clients. If the account has no limit, Fill therefore assumes perServer bytes for each
+// replica.
 func (s *Stream) Fill(ctx context.Context, perServer int64) (stored, bound int64, err error) {
 	info, err := s.js.AccountInfo(ctx)
 	if err != nil {

@@ -81,8 +81,8 @@ func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, er
 	return p.orPurged(ctx, prefix, token, lastKey{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
 }
 
-// orPurged returns held, the last key in the log, unless the bucket has a later key whose message was purged or deleted
-// manually.
+// orPurged returns a prefix's last key. That is the last key found in the log (held), unless the bucket has a later key
+// whose message was purged or deleted manually.
 //
 // The bucket's key is ignored if the log cannot have lost that message. A producer of an earlier release may have
 // written the key to a stream that was restored from a backup. Trusting it would skip its rows as duplicates.

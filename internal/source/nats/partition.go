@@ -29,16 +29,16 @@ type partition struct {
 
 	// The following fields are guarded by the append lock (turn).
 	tail    *tail
-	link    uint64             // number of the connection on which tail was read
-	keys    map[string]lastKey // last key of each prefix, valid as of tail
+	link    uint64             // number of the connection on which the cached tail was read
+	keys    map[string]lastKey // last key of each prefix, valid as of the cached tail
 	growErr error              // error from the last failed attempt to grow the partition
 
 	mu        sync.Mutex
 	cacheLink uint64        // guarded by mu; number of the connection on which the fields below were read
 	firstSeq  uint64        // guarded by mu; first stored sequence when last read; 0 if never read
-	cached    cachedBounds  // guarded by mu
+	cached    cachedBounds  // guarded by mu; the partition's bounds when they were last read
 	known     end           // guarded by mu; newest end of the log that this process has seen
-	pending   pendingWrites // guarded by mu
+	pending   pendingWrites // guarded by mu; the end and the keys that have yet to be written to the bucket
 
 	requests map[string]*requestSlot // guarded by mu; indexes of request keys, by subject token
 }
@@ -122,8 +122,8 @@ func (p *partition) parse(m *jetstream.RawStreamMsg) (message, error) {
 // AppendedHeader is set on messages restored from a backup. It holds the original append time, in Unix nanoseconds.
 const AppendedHeader = "Tidemill-Appended"
 
-// Appended returns the time at which a message's rows were first appended. Without an AppendedHeader that is at, the
-// time at which the server stored the message.
+// Appended returns the time at which a message's rows were first appended. Without an AppendedHeader it returns its
+// argument at, the time at which the server stored the message.
 func Appended(h nats.Header, at time.Time) time.Time {
 	if v, ok := h[AppendedHeader]; ok && len(v) > 0 {
 		if ns, err := strconv.ParseInt(v[0], 10, 64); err == nil {
@@ -294,7 +294,7 @@ func (p *partition) state(ctx context.Context, opts ...jetstream.StreamInfoOpt) 
 	case info.Config.Metadata[metaIdentity] != p.t.identity: // the stream belongs to a newer topic of the same name
 		return jetstream.StreamState{}, p.t.gone()
 	}
-	p.dropStaleCache() // every read of the log starts with state, so check for a reconnect here
+	p.dropStaleCache() // every read of the log starts by calling this method, so check for a reconnect here
 	return info.State, nil
 }
 
@@ -402,8 +402,8 @@ func (p *partition) bounds(ctx context.Context) (bounds, error) {
 }
 
 // notedBounds derives the bounds of a log in state st without reading messages. The first offset is 0 for sequence 1,
-// or comes from the earlier bounds in before. The end comes from the cache or the bucket. ok is false if either is
-// unknown.
+// or is taken from the previously known bounds (before). The end comes from the cache or the bucket. ok is false if
+// either is unknown.
 func (p *partition) notedBounds(ctx context.Context, st jetstream.StreamState, before bounds) (b bounds, ok bool) {
 	if st.Msgs == 0 {
 		return b, false
@@ -460,7 +460,7 @@ func (p *partition) first(ctx context.Context, seq uint64, end tail) (uint64, in
 		if err != nil {
 			return 0, 0, err
 		}
-		if st.FirstSeq < m.seq { // only a purge advances FirstSeq, so the messages between it and m are damaged
+		if st.FirstSeq < m.seq { // only a purge advances FirstSeq, so the messages from FirstSeq up to the one that was found are damaged
 			r, _, err := p.t.record(ctx)
 			if err != nil {
 				return 0, 0, err

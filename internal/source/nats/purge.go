@@ -127,8 +127,8 @@ func (p *partition) drop(ctx context.Context, d dropOptions) (int64, error) {
 // errHeld means that a new holder or a running backup needs the rows selected for dropping.
 var errHeld = errors.New("held")
 
-// purgeBelow drops the messages before sequence keep, whose first offset is floor. It first raises the floor and then
-// rechecks the holders; see Retain.
+// purgeBelow drops the messages before a sequence. The argument keep is that sequence, and floor is the offset of its
+// first row. purgeBelow first raises the partition's floor and then rechecks the holders; see Retain.
 func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d dropOptions) error {
 	if !d.exclusive {
 		if held, err := p.heldByBackup(ctx); err != nil {

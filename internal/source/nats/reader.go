@@ -22,17 +22,17 @@ type reader struct {
 	p       *partition
 	cancel  context.CancelFunc
 	done    chan struct{} // closed when the goroutine has ended
-	cur     *rows.Cursor  // used only by the caller's goroutine
+	cur     *rows.Cursor  // the caller's read position; used only by the caller's goroutine
 	current messageSize   // size of the cursor's current piece; used only by the caller's goroutine
 
 	wake     chan struct{} // signaled when a piece is queued or err is set; capacity 1
 	consumed chan struct{} // signaled when the caller has consumed rows; capacity 1
 
 	mu    sync.Mutex
-	queue []fetched // guarded by mu
+	queue []fetched // guarded by mu; decoded messages that the caller has not taken yet
 	bytes int       // guarded by mu; total size of queue, in bytes
 	nrows int       // guarded by mu; number of rows in queue
-	rest  int       // guarded by mu; size of the unread rows in cur, in bytes
+	rest  int       // guarded by mu; size of the cursor's unread rows, in bytes
 	end   int64     // guarded by mu; last known end offset of the log
 	err   error     // guarded by mu; the error that stopped the reader
 

@@ -35,7 +35,7 @@ type schemaEdit struct {
 // operation.
 const (
 	stateMaking   = "making"
-	stateGrowing  = "growing" // the last entry of Former is the number of partitions that are already usable
+	stateGrowing  = "growing" // in this state, the last entry of record.Former is the number of partitions that are already usable
 	stateReady    = "ready"
 	stateDeleting = "deleting"
 )

@@ -102,7 +102,7 @@ func (p *partition) readRequestKey(ctx context.Context, prefix string) (lastKey,
 		if err := p.readSlot(ctx, token, s); err != nil {
 			return lastKey{}, err
 		}
-		if p.slot(token) == s { // a different slot means a reconnect, after which the log may differ; then read again
+		if p.slot(token) == s { // if the slot was replaced, the client has reconnected and the log may differ, so the loop reads again
 			p.mu.Lock()
 			defer p.mu.Unlock()
 			return s.find(prefix), nil

@@ -71,8 +71,8 @@ func reservations(parts []diskspace.Part) (used, unused int64) {
 	return used, unused
 }
 
-// settle reduces each partition's unused reservation to the fraction keep. It reports whether any reservation was
-// reduced.
+// settle shrinks each partition's unused reservation to the given fraction of its size. It reports whether any
+// reservation was reduced.
 func (s *Stream) settle(ctx context.Context, parts []diskspace.Part, keep float64) (some bool, err error) {
 	for _, at := range parts {
 		unused := at.Reserved - at.Bytes

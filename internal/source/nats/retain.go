@@ -224,7 +224,7 @@ func (p *partition) raiseFloor(ctx context.Context, floor int64) error {
 	}
 }
 
-// keysBelow returns the messages before sequence keep that hold the last key of their prefix.
+// keysBelow returns the messages before the given sequence that hold the last key of their prefix.
 func (p *partition) keysBelow(ctx context.Context, keep uint64) ([]message, error) {
 	info, err := p.info(ctx, jetstream.WithSubjectFilter(p.subjects()))
 	if err != nil {

@@ -37,10 +37,10 @@ type Stream struct {
 	reclaims singleflight.Group // lets partitions that run out of space at the same time share one reclaim
 
 	mu        sync.Mutex
-	kv        jetstream.KeyValue // guarded by mu; nil until first used
+	kv        jetstream.KeyValue // guarded by mu; the topics bucket, or nil until it is first used
 	replicas  int                // guarded by mu; number of replicas for new partitions, valid once kv is set
 	topics    map[string]*topic  // guarded by mu; open topic handles, shared so that appends to a partition are serialized
-	closed    bool               // guarded by mu
+	closed    bool               // guarded by mu; whether the stream has been closed
 	diagnosis fullDiagnosis      // guarded by mu; cached result of diagnoseFull
 }
 
@@ -271,7 +271,7 @@ func (s *Stream) Delete(ctx context.Context, name string) error {
 	for began := false; ; began = true {
 		r, rev, err := s.load(ctx, name)
 		if errors.Is(err, jetstream.ErrKeyNotFound) {
-			if began { // deleted by this call, whose last reply was lost, or by a concurrent call
+			if began { // the record was deleted by a concurrent call, or by this call although the reply was lost
 				return nil
 			}
 			if left, err := s.eraseLeftovers(ctx, name); left || err != nil {

@@ -107,7 +107,8 @@ func (s *Stream) fillClaims(ctx context.Context, name string, parts []*diskspace
 type readers struct {
 	holders map[string]tidemill.Cut // each holder's cut, by job name
 	done    tidemill.Cut            // furthest cut that former holders reached; set only if there are no holders
-	yields  bool                    // value for diskspace.Claims.Yields; set only if there are no holders
+	// whether the operator allows unread rows to be deleted (diskspace.Claims.Yields); set only if there are no holders
+	yields bool
 }
 
 func (s *Stream) readers(ctx context.Context, name, identity string) (readers, error) {

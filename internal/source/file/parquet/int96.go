@@ -85,7 +85,7 @@ func (m *int96Column) read(n int, mem memory.Allocator) (arrow.Array, error) {
 // insertTimes returns rec, which holds the other columns, with the INT96 columns inserted at their positions.
 func insertTimes(rec arrow.RecordBatch, cols []*int96Column, schema *arrow.Schema, mem memory.Allocator) (arrow.RecordBatch, error) {
 	all := slices.Clone(rec.Columns())
-	for _, m := range cols { // cols is in schema order, so each insertion position is correct
+	for _, m := range cols { // the INT96 columns are in schema order, so each insertion position is correct
 		a, err := m.read(int(rec.NumRows()), mem)
 		if err != nil {
 			return nil, err

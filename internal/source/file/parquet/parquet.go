@@ -89,11 +89,11 @@ const batchRows = 8192
 
 type batches struct {
 	f      *pq.Reader
-	r      pqarrow.RecordReader // reader of the other columns; nil if the file has only INT96 columns
+	r      pqarrow.RecordReader // reader of the columns that are not INT96; nil if there are none
 	schema *arrow.Schema
-	times  []*int96Column // INT96 columns, which r does not read
+	times  []*int96Column // INT96 columns, which are read separately
 	mem    memory.Allocator
-	left   int64 // number of rows left to read; used only if r is nil
+	left   int64 // number of rows left to read; used only if the file has only INT96 columns
 }
 
 func (b *batches) Schema() *arrow.Schema { return b.schema }

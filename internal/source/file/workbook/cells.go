@@ -104,7 +104,7 @@ func (c *cells) checkEmpty(cell string, data bool) error {
 func (c *cells) value(column, row int, text string) (string, error) {
 	number, err := strconv.ParseFloat(text, 64)
 	if err != nil {
-		return strings.TrimSpace(text), nil // not a number
+		return strings.TrimSpace(text), nil // the cell is not a number, so keep its text
 	}
 	cell := cellName(column, row)
 	kind, err := c.f.GetCellType(c.sheet, cell)
@@ -121,7 +121,7 @@ func (c *cells) value(column, row int, text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	const year = 366 // in days; a larger number with a time-of-day format is treated as a date
+	const year = 366 // days in a year; a larger number with a time-of-day format is treated as a date
 	switch {
 	case shown == percent:
 		c.notice(cell, "percentages, as in cell %s, are read as fractions: 20%% is 0.2")
@@ -200,8 +200,8 @@ func formatOf(number int, custom *string) format {
 }
 
 // unmerge copies the value of a merged range to each of its cells, but only in rows that have other values too. In the
-// rows up to top it does not copy sideways, because such a range is a title or a heading over several columns. Rows
-// grow to at most width cells.
+// title and header rows (up to index top) it does not copy sideways, because such a range is a title or a heading over
+// several columns. The argument width limits the number of cells to which a row grows.
 func (c *cells) unmerge(rows [][]string, top, width int) error {
 	ranges, err := c.f.GetMergeCells(c.sheet, true)
 	if err != nil {

@@ -22,7 +22,7 @@ type Sheet struct {
 	io.Reader
 	name    string
 	notices []string
-	lines   []int // the line of the csv in which each row of the sheet begins
+	lines   []int // for each row of the sheet, the number of the CSV line in which it begins
 }
 
 // Name returns the name of the sheet.
@@ -31,8 +31,8 @@ func (s *Sheet) Name() string { return s.name }
 // Notices returns remarks on how the sheet was chosen and read.
 func (s *Sheet) Notices() []string { return s.notices }
 
-// Cell maps a field of the CSV record that begins in line to its row in the sheet and its cell name. Lines, fields and
-// rows count from 1.
+// Cell takes the first line of a CSV record and a field number, and returns the field's row in the sheet and its cell
+// name. Lines, fields and rows count from 1.
 func (s *Sheet) Cell(line, field int) (row int, name string) {
 	row, _ = slices.BinarySearch(s.lines, line+1)
 	return row, cellName(field-1, row-1)
