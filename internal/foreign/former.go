@@ -52,7 +52,7 @@ func (m *Model) assignFormerly(infos []string) {
 	case len(certain):
 		possible = certain
 	case len(possible):
-	default: // only some constant columns are categorical; the topic's column types decide later which ones
+	default: // Only some of the constant columns are categorical. The topic's column types later determine which.
 		m.open = possible
 		return
 	}

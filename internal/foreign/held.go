@@ -17,7 +17,7 @@ import (
 var held struct {
 	sync.Mutex
 	models map[string]weak.Pointer[Model]
-	newest []*Model // strong references to the most recently requested models, which keep them cached
+	newest []*Model // The most recently requested models. These strong references keep them in the cache.
 }
 
 // maxNewest is the number of recently used models that stay in memory even if no job uses them.

@@ -66,7 +66,9 @@ func readLightGBM(text string) (*Model, error) {
 	}
 	m.Numbered = numbered(m.Inputs, "Column_")
 	if settled, err := m.assign(func(i int, _ []string) Fit { return Fit{Can: true, Must: m.Inputs[i].Categorical} }); err == nil {
-		m.Inputs = settled.Inputs // provisional assignment for callers without a topic; Settle may correct it
+		// This assignment of category lists to inputs is provisional, for callers without a topic. Settle may correct
+		// it.
+		m.Inputs = settled.Inputs
 	}
 	return m.withComputer(t)
 }

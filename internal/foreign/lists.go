@@ -38,7 +38,7 @@ func (m *Model) assign(fit func(i int, categories []string) Fit) (*Model, error)
 		before *choice
 	}
 	type state struct {
-		score, ways int // ways counts the assignments with this score, up to 2
+		score, ways int // ways is the number of assignments with this score, capped at 2
 		last        *choice
 	}
 	spare := len(m.Inputs) - len(m.lists)

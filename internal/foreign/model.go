@@ -69,12 +69,12 @@ type Model struct {
 	Unsupported error
 
 	former *Model   // legacy interpretation of the file; see Former
-	owner  *Model   // in a copy, the original model, which this reference keeps in the cache of Held
+	owner  *Model   // If this Model is a copy, owner is the original. The reference keeps the original in the cache that Held reads.
 	ranges []string // value range of each input, from LightGBM's feature_infos
 
 	compute computer
-	// lists holds LightGBM's category lists that are not yet assigned to columns. open holds the indexes of the inputs
-	// that may take one.
+	// lists holds LightGBM's category lists that are not yet assigned to columns. The field open holds the indexes of
+	// the inputs to which a list may be assigned.
 	lists [][]string
 	open  []int
 }

@@ -9,7 +9,7 @@ import (
 type driver struct {
 	*gate.Line
 	rows gate.Answered // buffered rows that the next flush passes to the gate
-	// withdrawals and rollbacks count the takeovers by the baseline and by the anchor.
+	// withdrawals counts how often the baseline replaced the champion, and rollbacks counts how often the anchor did.
 	withdrawals, rollbacks int
 	err                    error // first error that the gate returned
 }
@@ -36,7 +36,7 @@ func (d *driver) step(e gate.Event) {
 	}
 }
 
-// offer offers an intact version to the gate. worse is as in gate.Offer.
+// offer submits a version that passes all integrity checks to the gate. The last argument becomes gate.Offer.Worse.
 func (d *driver) offer(version int64, worse []float64) {
 	fine := gate.FindingOf(nil)
 	d.step(gate.Offer{Version: version, Cut: tidemill.Cut{0}, Last: true, Worse: worse, Mechanics: gate.Mechanics{Integrity: fine, Finite: fine, Loads: fine, ParityRows: 1}})

@@ -30,8 +30,9 @@ const Paces = 8
 // paces lists the values of Case.Every and Case.Lag for each case of a stream.
 var paces = [Paces][2]int{{50, 10}, {50, 1000}, {200, 10}, {200, 1000}, {1000, 10}, {1000, 5000}, {5000, 10}, {5000, 5000}}
 
-// Replay trains a linear model on each of ten streams, and replays its versions through the gate at eight paces. ratings is the
-// MovieLens file ml-100k-events.csv, which adds an eleventh stream; it may be empty.
+// Replay trains a linear model on each of ten streams, and replays its versions through the gate with eight
+// combinations of version interval and serving delay. The argument ratings names the MovieLens file ml-100k-events.csv,
+// which adds an eleventh stream; it may be empty.
 func Replay(ctx context.Context, spec tidemill.GateSpec, ratings string) ([]Case, error) {
 	streams, err := replayStreams(ratings)
 	if err != nil {
@@ -98,7 +99,7 @@ type training struct {
 	mean, scale float64     // mean and standard deviation that standardize a regression's labels
 	versions    [][]float32 // weights of each version, taken at intervals of t.every rows; version n is at index n-1
 	baseline    []float64   // the baseline's prediction for each row
-	progressive float64     // sum of the losses on each row, computed before the row was learned
+	progressive float64     // total loss of all rows, each predicted before the model was trained on it
 }
 
 func train(s *stream, opt optimizer, every int) *training {

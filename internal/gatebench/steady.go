@@ -16,7 +16,8 @@ import (
 type SteadyResult struct {
 	Stream string `json:"stream"`
 	Rows   int    `json:"rows"`
-	// Withdrawals and Rollbacks count the takeovers by the baseline and by an older version.
+	// Withdrawals counts how often the baseline replaced the champion, and Rollbacks counts how often an older version
+	// did.
 	Withdrawals int `json:"withdrawals"`
 	Rollbacks   int `json:"rollbacks"`
 	// Newest is the share of rows that the newest version answered, from the first published version on.
@@ -36,22 +37,28 @@ const (
 	maxInvertedRows = 500_000
 )
 
-// steadyStream has rows of a few kinds. Its versions predict the truth plus an error for each kind, which changes from version to version.
+// steadyStream is a stationary stream with a few kinds of rows. Its versions predict the true value plus an error for
+// each kind of row. The errors change from version to version.
 type steadyStream struct {
 	name   string
 	shares []float64 // frequency of each class; nil for a regression on amounts
-	tail   float64   // tail of the amounts: if positive, the standard deviation of their logarithm; if negative, minus their Pareto index
+	// tail selects the distribution of a regression's labels. A positive value is the standard deviation of their
+	// logarithm (log-normal). A negative value is the negated index of a Pareto distribution.
+	tail float64
 	// gain is the share of the baseline's loss that a version saves. noise is the share by which a version is worse
 	// than the true predictor.
 	gain, noise float64
 	frozen      bool // true if the stream has only one version
 
-	signal, spread  float64 // sizes of the true effects and of the versions' errors, tuned to give gain and noise
+	// signal is the size of the true effects, and spread is the size of the versions' errors. Both are tuned to produce
+	// the configured gain and noise.
+	signal, spread  float64
 	truth, baseline table
-	variance        float64 // the relative variance of amounts
+	variance        float64 // variance of a regression's labels, divided by their squared mean
 }
 
-// table has a predictor's loss for each kind of row and class. For amounts, the first column has its prediction.
+// table holds a predictor's loss for each kind of row and each class. For a regression, the first column holds the
+// prediction instead.
 type table [cells][5]float64
 
 func steadyStreams() []steadyStream {
@@ -85,7 +92,8 @@ func Steady(ctx context.Context, spec tidemill.GateSpec, rows int, seed uint64) 
 	return results, g.Wait()
 }
 
-// quantile divides the normal distribution into cells equally likely intervals, and returns the median of interval k.
+// quantile divides the normal distribution into equally likely intervals, one for each kind of row, and returns the
+// median of interval k.
 func quantile(k int) float64 { return math.Sqrt2 * math.Erfinv(2*(float64(k%cells)+0.5)/cells-1) }
 
 // predictor returns the table of a model that predicts the true values plus the given errors.
@@ -182,7 +190,8 @@ func (s *steadyStream) tune() {
 	})
 }
 
-// draw returns the kind and the label of a row. With inverted, classes are reversed, and amounts are those of the opposite kind.
+// draw returns the kind and the label of a random row. If inverted is set, the classes are reversed, and a regression's
+// label is drawn as for the opposite kind of row.
 func (s *steadyStream) draw(rng *rand.Rand, inverted bool) (kind int, label float64) {
 	kind = rng.IntN(cells)
 	t := &s.truth[kind]

@@ -23,7 +23,7 @@ type stream struct {
 	name             string
 	regression, fast bool
 	inputs           []input
-	ends             []int // end index in inputs of each row
+	ends             []int // for each row, the index at which its entries in the inputs slice end
 	labels           []float64
 	ids              map[key]int32
 }
@@ -249,7 +249,7 @@ func (p planted) stream() *stream {
 	}
 	base := math.Log(p.rate / (1 - p.rate))
 	if p.rate < 0.2 {
-		base -= 0.4 * p.signal * p.signal // compensate, because random effects raise the mean of low probabilities
+		base -= 0.4 * p.signal * p.signal // Lower the intercept, because the random effects raise the mean of low probabilities.
 	}
 	for i := range p.rows {
 		score := 0.0

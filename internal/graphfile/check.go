@@ -11,11 +11,11 @@ import (
 
 // Limits on a manifest. Where the built-in architectures have the same limit, the values agree.
 const (
-	maxTensor = 1 << 28 // number of values in a parameter
-	maxDim    = 1 << 12 // embedding dimension of a table
-	maxWidth  = 1 << 12 // number of values in a prediction
-	maxLength = 1 << 12 // number of ids per example in one input
-	maxList   = 4096    // number of inputs, of tables, and of parameters
+	maxTensor = 1 << 28 // maximum number of values in a parameter
+	maxDim    = 1 << 12 // maximum embedding dimension of a table
+	maxWidth  = 1 << 12 // maximum number of values in a prediction
+	maxLength = 1 << 12 // maximum number of ids per example in one input
+	maxList   = 4096    // maximum length of the lists of inputs, tables and parameters
 )
 
 // members validates the fields of the manifest, without reference to the graph.

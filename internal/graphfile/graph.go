@@ -186,7 +186,7 @@ func (g *graph) tensor(name string) (at int, dtype uint64, err error) {
 	return at, g.nodes[at].outputs[k], nil
 }
 
-// needs reports, for each node, whether the node with index at depends on it. That node itself is included.
+// needs reports, for each node of the graph, whether the given node depends on it. The given node itself is included.
 func (g *graph) needs(at int) []bool {
 	seen := make([]bool, len(g.nodes))
 	seen[at] = true

@@ -14,8 +14,8 @@ import (
 // Limits of a graph.
 const (
 	maxNodes     = 100_000
-	maxInputs    = 4096 // number of inputs of a node
-	maxText      = 1024 // length of a name or a text attribute, in bytes
+	maxInputs    = 4096 // maximum number of inputs of a node
+	maxText      = 1024 // maximum length of a name or a text attribute, in bytes
 	maxConstants = 256 << 20
 )
 

@@ -26,9 +26,10 @@ type signature struct {
 	attrs   []attribute
 }
 
-// An arg describes an input or output of an op. Its type is either fixed or given by the attribute attr. If list is
-// set, it stands for one tensor per type in that attribute. If number is set, that attribute gives the number of
-// tensors.
+// An arg describes an input or output of an op. Its type is either fixed or read from an attribute of the op.
+//
+// The three string fields are attribute names, or empty. The attribute named by attr holds the type. The attribute
+// named by list holds several types, one per tensor. The attribute named by number holds the number of tensors.
 type arg struct {
 	fixed  uint64
 	attr   string
@@ -40,7 +41,7 @@ type arg struct {
 type attribute struct {
 	name     string
 	kind     string
-	optional bool     // true if the attribute may be omitted; it then defaults to value
+	optional bool     // true if the attribute may be omitted; the next field then holds its default
 	value    int64    // default of an attribute of kind int or type
 	bounded  bool     // true if an int value, or the length of a list, has a minimum
 	least    int64    // the minimum, if bounded is set

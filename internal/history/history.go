@@ -13,9 +13,11 @@ import (
 
 // Verbs of the commands that return the parts of a Model.
 const (
-	VerbJudged  = "judged"  // takes model, versions_after and changes_after; returns a Judged
+	VerbJudged  = "judged"  // VerbJudged takes the arguments "model", "versions_after" and "changes_after", and returns a Judged.
 	VerbLearned = "learned" // returns a job's progress.Curve
-	VerbMatters = "matters" // takes model and measure; returns a Matters, or an Evaluation for MeasureCurves
+	// VerbMatters takes the arguments "model" and "measure". It returns a Matters, or an Evaluation if the measure is
+	// MeasureCurves.
+	VerbMatters = "matters"
 )
 
 // Limits on the length of a history. The newest entries are kept; the records of older ones are eventually merged or deleted.
@@ -40,7 +42,7 @@ type Now struct {
 	Live     *Losses `json:"live,omitempty"` // losses of the champion on the newest rows
 	Drift    []Drift `json:"drift,omitempty"`
 
-	Served *tidemill.ServedLoss `json:"served,omitempty"` // the model's headline figure
+	Served *tidemill.ServedLoss `json:"served,omitempty"` // mean loss of the served predictions, and that of the constant baseline
 }
 
 // Drift is an alarm about a column whose recent values differ from earlier ones. An empty Column means that the loss has risen.
@@ -85,7 +87,7 @@ type Served struct {
 
 // Losses holds the mean losses of a version and of the constant baseline on the same rows.
 type Losses struct {
-	Version  int64   `json:"version"` // 0 if the baseline served
+	Version  int64   `json:"version"` // version number; 0 if the constant baseline served
 	Rows     int64   `json:"rows"`
 	Loss     float64 `json:"loss"`
 	Constant float64 `json:"constant_loss"`
@@ -147,7 +149,8 @@ func (j *Judged) prepend(known *Judged) {
 	j.Served = join(known.Served, j.Served, MostServed, func(s Served) int64 { return s.At })
 }
 
-// join merges two lists that are sorted by key, and returns the last limit entries. If both lists have a key, the entry of now is kept.
+// join merges an old and a new list, both sorted by key, and returns at most limit entries from the end. If a key is in
+// both lists, the new list's entry is kept.
 func join[T any](was, now []T, limit int, key func(T) int64) []T {
 	var out []T
 	for len(was) > 0 || len(now) > 0 {

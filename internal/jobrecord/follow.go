@@ -16,7 +16,7 @@ import (
 // nodes, and decoding their records would cost nodes × jobs. A parameter server needs all records, because it is asked
 // to adopt a shard before the record names it.
 func Follow(ctx context.Context, entries <-chan lease.Entry, member string, all bool, log *slog.Logger, to ...chan<- tidemill.Assignment) {
-	name := []byte(member) // a member id is part of a lease key, so JSON escapes none of its characters
+	name := []byte(member) // Member ids are valid in lease keys, so they contain no character that JSON would escape.
 	named := map[string]bool{}
 	for {
 		var e lease.Entry

@@ -11,9 +11,9 @@ import (
 
 // Values of tidemill.Assignment.Program. Binaries from commit fa0ba31 and older write 0, and drop unknown fields.
 const (
-	// FirstProgram marks a job that keeps the formats of those older binaries.
+	// FirstProgram marks a job that keeps the formats of the binaries that write Program 0.
 	FirstProgram = 1
-	// Program marks any other job.
+	// Program marks a job that does not keep the formats of older binaries.
 	Program = 2
 )
 

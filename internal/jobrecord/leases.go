@@ -97,7 +97,7 @@ func Judges(ctx context.Context, sessions lease.Store) (map[string]*wire.Judging
 // Oldest identifies the members that run the oldest release.
 type Oldest struct {
 	Rules   int      // the newest edition of the rules that every member supports
-	Members []string // sorted members that support no newer edition; empty if all support tidemill.RulesNow
+	Members []string // members that support no newer edition than Rules, sorted; empty if all members support tidemill.RulesNow
 }
 
 // OldestMembers returns the newest edition of the rules that all processes with a session support, and the members that

@@ -65,7 +65,7 @@ type newest struct{ times []int64 } // distinct times, in ascending order
 
 const (
 	newestKept  = 128
-	newestWrong = 32  // maximum number of the latest times that may be wrong
+	newestWrong = 32  // at most this many of the latest times are ignored as wrong
 	newestJump  = 100 // a time counts as wrong if its distance from the previous time exceeds this multiple of the median distance
 )
 

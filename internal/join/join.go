@@ -48,9 +48,9 @@ type Join struct {
 	advances int   // number of calls to Advance
 	now      int64 // wall clock time at the last call to Advance
 	clock    int64 // current event time; for a bounded join, the time of the newest event or label
-	origin   int64 // time of the first events; farthest if unknown
+	origin   int64 // event time at which the events begin; the constant farthest if it is unknown
 	horizon  int64 // labels from this time on may still be in transit
-	frequent bool  // whether labels are so frequent that an event waits for a label after its window
+	frequent bool  // frequent is true if labels arrive so often that an event waits until a label later than its window has been read.
 	silent   bool  // whether the label topic is currently in an outage
 
 	passed  int64 // latest time of any event that was written
@@ -72,7 +72,7 @@ const patience = 3
 // A feed is a partition of the label topic.
 type feed struct {
 	time    int64           // median time of the last labels that were read
-	earlier [patience]int64 // values of time at the most recent calls to Advance, oldest first
+	earlier [patience]int64 // this partition's median label time at each recent call to Advance, oldest first
 	idle    int             // number of calls to Advance since labels were last read
 }
 
@@ -189,7 +189,8 @@ func (j *Join) advanceClock() {
 				}
 			}
 		}
-		if t, n := Median(s.added[max(0, len(s.added)-ClockRows):]); n > 1 { // require two times, because a single one may be wrong
+		// require at least two event times, because a single time may be wrong
+		if t, n := Median(s.added[max(0, len(s.added)-ClockRows):]); n > 1 {
 			s.tail = t
 		}
 		s.added = nil

@@ -14,7 +14,8 @@ const (
 	resolution = 24
 	// fewLabels is the minimum number of gaps from which a topic's label rate counts as known.
 	fewLabels = 20
-	// A gap is compared with the period around it, which extends surroundings times the gap's length on each side.
+	// surroundings sets the period with which a gap is compared. The period extends this many times the gap's length on
+	// each side of the gap.
 	surroundings = 16
 	// An outage must be outageFactor times as long as the gaps that cover at least a quarter of the surrounding period.
 	outageFactor = 20
@@ -25,8 +26,8 @@ const (
 	// fewLabelsSilence is the shortest silence that holds events back while the label rate is unknown.
 	fewLabelsSilence = day
 
-	// The timeline keeps the duration history before the waiting events, but at least minKept and at most maxKept
-	// ticks.
+	// history is how far back the timeline reaches before the waiting events. Regardless of that duration, the timeline
+	// keeps at least minKept and at most maxKept ticks from before these events.
 	history, minKept, maxKept = 15 * day, 256, 1 << 20
 )
 
@@ -36,17 +37,17 @@ const (
 type timeline struct {
 	tick     int64 // length of a tick, in milliseconds
 	shortest int64 // gaps of up to this many ticks are never outages
-	fixed    bool  // whether every gap longer than shortest is an outage
+	fixed    bool  // true if every gap of more than l.shortest ticks is an outage, regardless of the label rate
 
 	ticks []int64 // ticks that have a label, in ascending order
 	added []int64 // ticks added since the last call to advance
 
 	begin, end int64 // ticks of the first event and of the current event time
-	n          int   // number of ticks that are not in the future
-	long       []gap // gaps from 1 to n that are longer than shortest
+	n          int   // number of entries of the ticks slice that are not in the future
+	long       []gap // the gaps, among those numbered 1 to n, that are long enough to be outages
 
-	// Cached results for gap 0: the longest length that was found plausible, and the shortest that was found to be an
-	// outage.
+	// These fields cache results for gap 0, which precedes the first label. They hold its longest length that was found
+	// plausible, and its shortest length that was found to be an outage.
 	plausibleStart, lateStart int64
 }
 
@@ -154,7 +155,8 @@ func (l *timeline) startsLate(from int64) bool {
 	return true
 }
 
-// isOutage reports whether gap k, which spans the ticks from and to, is far longer than the label rate makes plausible.
+// isOutage reports whether gap k, which lies between the two given ticks, is far longer than the label rate makes
+// plausible.
 func (l *timeline) isOutage(k int, from, to int64) bool {
 	length := to - from
 	if length <= l.shortest {

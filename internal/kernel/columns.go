@@ -12,13 +12,13 @@ type Columns struct {
 
 // eight describes the selection within eight adjacent columns.
 type eight struct {
-	pick   [8]int32 // lanes of the selected columns; the remaining entries are arbitrary
+	pick   [8]int32 // vector lane of each selected column, in order; unused entries are arbitrary
 	spread [8]int32 // each lane's position among the selected columns; negative if it is not selected
-	at     int64    // size in bytes of the selected columns in earlier vectors
+	at     int64    // byte offset of this vector's first selected column within a row of selected columns
 }
 
-// Choose selects the columns listed in of, in matrices of the given width. The list must be ascending, and c retains
-// it.
+// Choose selects the columns with the given indexes, in matrices of the given width. The indexes must be ascending, and
+// c retains the slice.
 func (c *Columns) Choose(of []int32, width int) {
 	c.of, c.width, c.vectors = of, width, c.vectors[:0]
 	if len(of) == 0 || width%8 != 0 {
@@ -43,7 +43,8 @@ func (c *Columns) Choose(of []int32, width int) {
 // Len returns the number of columns.
 func (c *Columns) Len() int { return len(c.of) }
 
-// rows returns the number of rows in chosen and whole. It panics if their lengths do not match c.
+// rows returns the number of rows in two matrices, one with only the selected columns and one with all columns. It
+// panics if their lengths do not match c.
 func (c *Columns) rows(op string, chosen, whole []float32) int {
 	if len(c.of) == 0 {
 		checkLen(op, len(chosen), 0)
@@ -55,8 +56,8 @@ func (c *Columns) rows(op string, chosen, whole []float32) int {
 	return rows
 }
 
-// overrunRows returns the number of rows covered by the seven values that a vector may access past the end of a row of
-// selected columns. Values written there are overwritten by the following rows.
+// overrunRows returns the number of rows that a vector access can reach past the end of a row of selected columns. A
+// vector overruns by at most seven values. The following rows overwrite any values that it writes there.
 func (c *Columns) overrunRows() int { return (6 + max(1, len(c.of))) / max(1, len(c.of)) }
 
 // PickColumns copies the selected columns of src [rows × width] to dst [rows × c.Len()].

@@ -17,7 +17,8 @@ const (
 type tiling struct {
 	level              Level
 	rows, width, lanes int
-	// A tile with at most tallest rows may instead have wide columns.
+	// tallest and wide are the maximum number of rows and the number of columns of an alternative tile shape, which is
+	// short and wide.
 	tallest, wide int
 
 	half  bool // true if A and B hold pairs of bfloat16

@@ -9,8 +9,8 @@ var normalTerms = [...]float64{
 	1. / 51090942171709440000, -1. / 121645100408832000, 1. / 355687428096000, -1. / 1307674368000, 1. / 6227020800, // coefficients of CosPi
 	-1. / 39916800, 1. / 362880, -1. / 5040, 1. / 120, -1. / 6, 1,
 	ln2Hi, ln2Lo, math.Sqrt2 / 2, math.Pi, 0.5, 0x1p-32, 0x1p-31, -2,
-	0x1p52,          // ORing an integer below 2³² into these bits converts it to float64
-	0x1p52 + 0x1p51, // adding a small signed integer to these bits converts it to float64
+	0x1p52,          // ORing an integer below 2³² into this constant's bits converts the integer to float64
+	0x1p52 + 0x1p51, // adding a small signed integer to this constant's bits converts the integer to float64
 	1022,            // exponent bias for a fraction ½ ≤ f < 1
 }
 

@@ -24,12 +24,14 @@ const (
 // Panels is the right operand B [k × n] of matrix products, packed once for use in many. The code that fills it owns
 // it. Products only read it, and may do so concurrently. The zero value is ready for Reset.
 type Panels struct {
-	level      Level
-	precision  Precision
-	n, k       int
-	units      int  // number of rows of v: k, or at BFloat16 k rounded up to even, halved if paired
+	level     Level
+	precision Precision
+	n, k      int
+	// units is the number of stored rows of B. At Float32 it is k. At BFloat16 it is k rounded up to an even number, or
+	// half of that if the values are stored in pairs.
+	units      int
 	paired     bool // true if v holds pairs of bfloat16
-	transposed bool // true if v holds Bᵀ [n × units]; Generic only
+	transposed bool // true if B is stored transposed, as [n × units]; only at level Generic
 	v          []float32
 	row        []float32 // scratch buffer of PackT
 }

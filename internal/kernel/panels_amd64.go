@@ -6,7 +6,8 @@ import "golang.org/x/sys/cpu"
 
 func hasPairs() bool { return cpu.X86.HasAVX512BF16 && cpu.X86.HasAVX512BW }
 
-// maxDepth bounds the rows of B, and thus the columns of A, in one pass, so that a tile of A stays in the L1 cache.
+// maxDepth is the maximum number of rows of B, and thus of columns of A, that one pass processes. It keeps a tile of A
+// in the L1 cache.
 const maxDepth = 512
 
 func (p *Panels) putPanels(at int, rows []float32, count int) {
@@ -69,7 +70,7 @@ func packRowsInto(level Level, panel, src []float32, count, rs, width int) {
 	w := level.width()
 	if level == AVX512 {
 		pack512(&panel[0], &src[0], count, 4*w, 4*rs, 1<<min(width, 16)-1, 1<<max(width-16, 0)-1)
-		if width <= 16 { // pack512 does not write the second vector in this case
+		if width <= 16 { // pack512 does not write the second vector of rows this narrow
 			for r := range count {
 				clear(panel[r*w+16 : (r+1)*w])
 			}
@@ -142,7 +143,7 @@ func (t tiling) passes(c, a []float32, b *Panels, l int, s tile) {
 
 func (g *Gemm) columnsTN(c []float32, ldc int, a, b []float32, m, n, k int) {
 	t := g.level.tiling()
-	run := t.pass // at AVX2, pass decides whether the column kernels pay off
+	run := t.pass // at AVX2, tiling.pass itself decides whether to use the column kernels
 	if t.level == AVX512 {
 		run = t.rowOfColumns
 	}

@@ -143,12 +143,12 @@ func (l Level) ScatterFactors(grads []float32, r Rows, sum []float32, scale floa
 // Groups partitions the rows of a matrix into groups. The zero value has no rows.
 type Groups struct {
 	of   []int32 // group of each row
-	ends []int32 // end of each group's entries in rows
+	ends []int32 // for each group, the index at which its entries in the rows slice end
 	rows []int32 // row indexes ordered by group, with each group's last row r stored as ^r; empty until Finish
 }
 
-// Reset prepares g for n rows, reusing its memory. The caller stores each row's group in of, and then calls Finish.
-// Groups must be numbered from 0 without gaps.
+// Reset prepares g for n rows, reusing its memory. The caller stores each row's group in the returned slice, and then
+// calls Finish. Groups must be numbered from 0 without gaps.
 func (g *Groups) Reset(n int) (of []int32) {
 	g.of, g.ends, g.rows = grow(g.of, n), g.ends[:0], g.rows[:0]
 	return g.of
@@ -166,7 +166,7 @@ func (g *Groups) Finish(groups int) {
 		if n == 0 {
 			panic("kernel: Finish: a group has no rows")
 		}
-		g.ends[k] = at // now the position for the group's next row
+		g.ends[k] = at // the entry now holds the position for the group's next row
 		at += n
 	}
 	g.rows = grow(g.rows, len(g.of))
@@ -231,7 +231,7 @@ func sumValues(dst, src []float32, rows []int32) {
 	}
 	k := 0
 	for _, i := range rows {
-		last := i >> 31 // all ones at the end of a group, otherwise 0; avoids an unpredictable branch
+		last := i >> 31 // The mask is all ones for a group's last row, and otherwise 0. It avoids an unpredictable branch.
 		dst[k] += src[i^last]
 		k -= int(last)
 	}

@@ -31,7 +31,7 @@ func (s *Session) Hold(ctx context.Context, patience time.Duration, work func(ct
 	select {
 	case <-s.acquired:
 	case err := <-done:
-		done <- err // put it back for the deferred function, which also receives from done
+		done <- err // put the error back, because the deferred function also receives from this channel
 		return err
 	case <-late:
 		return fmt.Errorf("lease %s is held by another process: %w", s.key, tidemill.ErrExists)

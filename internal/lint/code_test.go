@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// banned lists the calls that Go code in this repository must not make. The directories in dirs are exempt, and so are
-// test files if tests is set.
+// banned lists the calls that Go code in this repository must not make. Each entry lists the directories that are
+// exempt, and states whether test files are exempt too.
 var banned = []struct {
 	pkg, name string // an empty name bans every function of the package
 	dirs      []string

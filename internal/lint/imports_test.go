@@ -28,8 +28,9 @@ func roleOf(dir string) string {
 	return ""
 }
 
-// A role declares the methods that it calls (those of the protocol are in internal/wire), and a joiner connects them.
-// Each role can therefore be read, tested and replaced on its own.
+// Roles do not import each other. A role declares the methods that it calls (the protocol's methods are in
+// internal/wire), and a package in the list joiners connects the roles. Each role can therefore be read, tested and
+// replaced on its own.
 func TestRolesDoNotKnowEachOther(t *testing.T) {
 	_, all := sources(t)
 	seen := map[string]bool{}
@@ -43,9 +44,10 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 			to := roleOf(dir)
 			switch from := roleOf(s.dir); {
 			case to == "" || to == from:
-			// this file keeps released names whose code has moved to other roles
+			// trainer/deprecated.go is exempt, because it keeps released names whose code has moved to other roles.
 			case from == "trainer" && path.Base(s.name) == "deprecated.go":
-			// one service of the first release combines the workers' links and the users' commands
+			// jobs/api is exempt, because one gRPC service of the first release handles both the workers' links and the
+			// users' commands.
 			case s.dir == "jobs/api" && (dir == "trainer/link" || s.test):
 			case from != "":
 				t.Errorf("%s imports %s: role %s must not know role %s; declare what it calls, or put it in internal/wire", s.name, p, from, to)

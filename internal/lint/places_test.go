@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// places lists the kinds of things that are likely to be added. For one example of each, it lists the files that
-// mention it, apart from model.go. Adding another of that kind touches as many files, and docs/ARCHITECTURE.md lists
-// them.
+// places lists the kinds of extension that contributors are likely to add. For one existing example of each kind, it
+// lists the files that mention the example, apart from model.go. A new extension of that kind has to change as many
+// files. docs/ARCHITECTURE.md lists them too.
 var places = []struct {
 	what, name string // name is a field or a constant of the root package
 	files      []string
@@ -17,8 +17,8 @@ var places = []struct {
 	{"optimizer", "RMSProp", []string{"ps/optim/adaptive.go"}}, // a new optimizer also needs an entry in the list in rule.go
 	{"transform of numbers", "Subtract", []string{
 		"internal/feature/number_steps.go",
-		"internal/feature/number.go", // defines the value that a null becomes
-		"internal/feature/plan.go",   // computes a fingerprint that predates the list of steps
+		"internal/feature/number.go", // this file defines the value that replaces a null
+		"internal/feature/plan.go",   // this file computes a fingerprint that predates the list of steps
 	}},
 	{"key of a job", "Parallelism", []string{"internal/spec/train.go", "trainer/owners.go"}},
 }

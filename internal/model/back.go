@@ -12,9 +12,9 @@ import (
 // clockRows is the number of rows whose median event time estimates the time at a position in the log.
 const clockRows = 255
 
-// WindowBack returns the offset from which partition p must be read so that the rows from offset on have complete
-// windows. The result is at least first. slack is the allowed lateness of rows, in milliseconds. The search uses event
-// times, because rows from files may have been appended at any time.
+// WindowBack returns the position from which partition p must be read so that the rows from the given offset on have
+// complete windows. The result is not below the argument first. slack is the allowed lateness of rows, in milliseconds.
+// The search uses event times, because rows from files may have been appended at any time.
 func WindowBack(ctx context.Context, topic source.Topic, p int, first, offset int64, plan *windowed.Plan, slack int64) (int64, error) {
 	clock := func(from int64) (int64, bool, error) {
 		r, err := topic.Reader(ctx, p, from)

@@ -42,9 +42,9 @@ func (n *Node) serveAppend(w http.ResponseWriter, r *http.Request) {
 	serving.Respond(w, http.StatusOK, res)
 }
 
-// mayAppend checks whether the sender of a request may append to the topic in its path. Callers with one of roles may
-// append to every topic. Settings that open predictions to everyone do not allow appends. A node that cannot identify
-// its callers accepts only programs on its own machine.
+// mayAppend checks whether the sender of a request may append to the topic in its path. Callers with one of the given
+// roles may append to every topic. Settings that open predictions to everyone do not allow appends. A node that cannot
+// identify its callers accepts only programs on its own machine.
 func (n *Node) mayAppend(r *http.Request, roles []string) error {
 	topic := r.PathValue("topic")
 	var reason string

@@ -26,7 +26,7 @@ type entry struct {
 	// roles lists the roles that may make the call on any job, model or topic. A verb inherits the roles of the Command
 	// method.
 	roles []string
-	// need checks a caller that has rights instead of one of the roles. If it is nil, no right allows the call.
+	// need checks the rights of a caller that has none of the allowed roles. If it is nil, no right allows the call.
 	need need
 }
 
@@ -48,19 +48,20 @@ const commandMethod = trainerAPI + "Command"
 // Sets of roles that several calls share.
 var (
 	admins    = []string{rpc.RoleAdmin}
-	operators = []string{rpc.RoleAdmin, RoleTrainer} // trainers forward calls to the leader
+	operators = []string{rpc.RoleAdmin, RoleTrainer} // includes role trainer, because trainers forward calls to the leader
 	workers   = []string{RoleWorker}
 	trainers  = []string{RoleTrainer}
-	// visitors are the roles that may open the web page. --open-predictions opens their routes to all clients.
+	// visitors are the roles that may open the web page. With --open-predictions, all clients may use the routes that
+	// these roles may use.
 	visitors = []string{RoleTrainer, rpc.RoleClient, rpc.RoleAdmin}
 )
 
 // callTable is the table from which authorization and the audit log are derived. A call without an entry is refused, and
 // TestEveryCallHasAnEntry fails on it. The prediction protocols declare their calls together with their handlers (serving.Protocol).
 var callTable = map[string]entry{
-	// mayWrite restricts this further by blob name
+	// mayWrite further restricts Put by the blob's name.
 	storeAPI + "Put": {internode, "", []string{RolePS, RoleTrainer, RoleStream}, nil},
-	// mayRead restricts this further by blob name
+	// mayRead further restricts Get by the blob's name.
 	storeAPI + "Get":    {internode, "", []string{RolePS, RoleTrainer, RoleServing, RoleWorker, RoleStream, rpc.RoleAdmin}, nil},
 	storeAPI + "List":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},
 	storeAPI + "Stat":   {internode, "", []string{RolePS, RoleTrainer, RoleServing, rpc.RoleAdmin}, nil},

@@ -60,7 +60,7 @@ const (
 type Config struct {
 	// ID is the node's name. The default is the name stored in its data directory, or a new one.
 	ID      string
-	DataDir string   // created if missing; only one process at a time may use it
+	DataDir string   // data directory; created if missing, and used by only one process at a time
 	Roles   []string // roles to run; the default is AllRoles
 	// Addresses to listen on, as "host:port". "" selects the default. "-" turns the listener off, which is possible for
 	// all but RPC.

@@ -35,7 +35,7 @@ type deathWatch struct {
 	own      string                                            // member id of this process
 	dial     func(addr, role string) (*grpc.ClientConn, error) // opens a dedicated connection, which deathWatch closes
 	log      *slog.Logger
-	alone    func(bool) // called with whether this process is the only member; may be nil
+	alone    func(bool) // optional callback; its argument is true if this process is the only member
 }
 
 // run watches all members until ctx ends.
@@ -169,8 +169,9 @@ func heldBy(id string) func(value []byte) bool {
 	}
 }
 
-// dropLease deletes a lease if its value satisfies is, by compare-and-set at the revision that it read. It reports
-// whether the lease is gone. false means that the value did not match, or that the lease was renewed in the meantime.
+// dropLease deletes a lease if its value satisfies the given predicate. The deletion is a compare-and-set at the
+// revision that was read. dropLease reports whether the lease is gone. It returns false if the value did not match, or
+// if the lease was renewed in the meantime.
 func dropLease(ctx context.Context, sessions lease.Store, key string, is func(value []byte) bool) (gone bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseTTL)
 	defer cancel()

@@ -21,8 +21,8 @@ const (
 	slowCheckEvery   = 2 * time.Second        // check interval while less than half of the space is used
 	expireEvery      = 10 * time.Second
 	findLargestEvery = 5 * time.Second  // interval between searches for the topic that fills the stream
-	warnEvery        = 10 * time.Minute // interval between warnings about a level that persists
-	repeatEvery      = time.Minute      // minimum interval between warnings about a level that recurs
+	warnEvery        = 10 * time.Minute // interval between warnings while the disk's fill level stays the same
+	repeatEvery      = time.Minute      // minimum interval between warnings when the disk returns to an earlier fill level
 )
 
 // diskMonitor keeps free space on the disk of a node's stream. It belongs to the goroutine of run.
@@ -30,12 +30,12 @@ type diskMonitor struct {
 	n       *Node
 	reserve *diskspace.Reserve
 
-	logged      diskspace.Level               // level that was last logged
-	warned      [diskspace.Full + 1]time.Time // time at which each level was last logged
+	logged      diskspace.Level               // fill level of the disk that was last logged
+	warned      [diskspace.Full + 1]time.Time // time at which each fill level was last logged
 	searchedAt  time.Time                     // time of the last search for the topic that fills the stream
 	reportedJob string                        // job last reported as filling the stream; "" if there was none
 	expired     time.Time
-	settled     time.Time // last time that Settle had nothing more to do
+	settled     time.Time // last time at which Stream.Settle found no unused reservation to release
 	lastError   string    // last error that was logged
 }
 
@@ -118,7 +118,7 @@ func (s *diskMonitor) check(ctx context.Context) time.Duration {
 		s.logOnce(ctx, err)
 		if !more {
 			s.settled = time.Now()
-		} else if err := s.n.broker.Bound(plan.Bound); err != nil { // apply the bound now, or the space is reserved again before the next check
+		} else if err := s.n.broker.Bound(plan.Bound); err != nil { // Apply the stream's size limit now. Otherwise the released space would be reserved again before the next check.
 			s.logOnce(ctx, err)
 		}
 	}
@@ -275,7 +275,7 @@ func (r diskCollector) Collect(c chan<- prometheus.Metric) {
 	case <-r.n.ready:
 	default:
 		disk(diskspace.Disk(r.n.cfg.DataDir))
-		return // the fields used below are still being initialized
+		return // the node is not ready, so the fields that the other metrics need may not be set yet
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()

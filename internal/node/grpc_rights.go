@@ -22,14 +22,15 @@ type need func(s rights.Set, m any) error
 
 const roleAdmin = "the role " + rpc.RoleAdmin
 
-// filtered allows a call for any rights, because limited.Reply filters its reply.
+// filtered allows a call whatever the caller's rights, because limited.Reply removes the entries that the caller may
+// not see.
 func filtered(rights.Set, any) error { return nil }
 
 func managesAnyJob(s rights.Set, _ any) error { return s.CheckAny(rights.Manage) }
 
 func adminOnly(s rights.Set, _ any) error { return s.Lacks(roleAdmin) }
 
-// typed adapts f to a need that refuses messages of any type other than M.
+// typed converts f into a rights check that refuses messages of any type other than M.
 func typed[M any](f func(rights.Set, M) error) need {
 	return func(s rights.Set, m any) error {
 		if m, ok := m.(M); ok {
@@ -39,7 +40,7 @@ func typed[M any](f func(rights.Set, M) error) need {
 	}
 }
 
-// on returns a need that requires the right verb on the name that a message contains.
+// on returns a rights check that requires the given verb, such as view or manage, for the name in a request message.
 func on[M any](verb string, name func(M) string) need {
 	return typed(func(s rights.Set, m M) error { return s.Check(verb, name(m)) })
 }
@@ -55,7 +56,7 @@ func onJob(verb string) need   { return on(verb, namesJob.GetJob) }
 func onModel(verb string) need { return on(verb, namesModel.GetModel) }
 func onTopic(verb string) need { return on(verb, namesTopic.GetTopic) }
 
-// onModelArg returns a need that requires the right verb on a command's "model" argument.
+// onModelArg returns a rights check that requires the given verb for the model in a command's "model" argument.
 func onModelArg(verb string) need {
 	return on(verb, func(m *trainerpb.CommandRequest) string { return m.GetArgs()["model"] })
 }

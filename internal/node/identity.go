@@ -108,7 +108,8 @@ func CheckStream(ctx context.Context, nc *nats.Conn, dir string) error {
 	return nil
 }
 
-// errWrongCluster returns the error for a part of cluster id that is empty, or that belongs to the cluster named of.
+// errWrongCluster returns the error for a stream or store that is empty or does not belong to this node's cluster, id.
+// The last argument names the cluster that it belongs to, and is "" if it is empty.
 func errWrongCluster(id, part, of string) error {
 	is := "is empty"
 	if of != "" {
@@ -160,7 +161,7 @@ func (v volumes) name(anew string, fresh func() string) (string, error) {
 		return anew, nil
 	}
 	switch {
-	case v.dir == "" && v.stream == "" && v.store == "": // the cluster is new, or predates cluster names
+	case v.dir == "" && v.stream == "" && v.store == "": // the cluster is new, or was created by a release without cluster names
 		return fresh(), nil
 	case v.dir == "" && v.stream == "":
 		return "", fmt.Errorf("the object store belongs to cluster %s, and the stream is empty. For a separate cluster, give it a store of its own, such as another prefix of the bucket (--store). For cluster %s, is the right volume mounted, and the right address given? If the stream's data is permanently lost, begin anew with: tidemill start --begin-anew %s: %w",
@@ -223,7 +224,7 @@ func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 		if err != nil || id == "" {
 			return false, err
 		}
-		if n.cfg.holdsStore() && v.store != id { // only possible with --begin-anew
+		if n.cfg.holdsStore() && v.store != id { // the store's cluster name can differ only with --begin-anew
 			if err := n.nameStore(ctx, id, false); err != nil {
 				return false, err
 			}
@@ -272,7 +273,7 @@ func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 func (v volumes) joined(anew string, held bool) (string, error) {
 	switch {
 	case v.stream == "" && v.dir == "":
-		return "", nil // the cluster's first node predates cluster names, or has only just started
+		return "", nil // the cluster's first node runs a release without cluster names, or has only just started
 	case v.dir != "" && v.dir != v.stream && anew != v.stream:
 		return "", errWrongCluster(v.dir, "the stream", v.stream)
 	case held && v.store != v.stream && anew != v.stream:
@@ -337,8 +338,8 @@ func (n *Node) saveIdentity(i identity) error {
 			return err
 		}
 	}
-	// do not announce a provisional name: another node's may still win, and that node would see this one as a member of
-	// another cluster
+	// Do not announce a provisional cluster name. Another node's name may still win, and that node would then see this
+	// node as a member of another cluster.
 	if i.Begins {
 		return nil
 	}
@@ -401,7 +402,7 @@ func (n *Node) watchForLostVolume(ctx context.Context) error {
 			if err == nil {
 				return errLostStream(of, names)
 			}
-			retry.Sleep(ctx, recheckEvery) // the stream is busy; retry, because the check needs its answer
+			retry.Sleep(ctx, recheckEvery) // the stream is busy, and this check needs its response, so retry
 			continue
 		}
 		select {

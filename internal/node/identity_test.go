@@ -182,7 +182,7 @@ func TestOneOfSeveralBegins(t *testing.T) {
 	}
 }
 
-// A first start that was killed while writing the cluster's name completes on the next start.
+// If a node is killed while it writes a new cluster's name, its next start finishes writing the name.
 func TestInterruptedName(t *testing.T) {
 	dir := t.TempDir()
 	if err := writeIdentity(dir, identity{ID: "a", Telling: true}); err != nil {

@@ -37,7 +37,7 @@ type leaseRecord struct {
 // leaseTime decides how long this node's session and leader leases last. It is safe for concurrent use.
 type leaseTime struct {
 	embedded bool         // the lease store runs in this process
-	stored   atomic.Int64 // the cluster's setting as a time.Duration; 0 means leaseTTL
+	stored   atomic.Int64 // the cluster's lease time as a time.Duration; 0 means leaseTTL
 	alone    atomic.Bool  // true while this node's trainer sees no other member
 }
 
@@ -147,7 +147,7 @@ func (n *Node) maySetLease(ctx context.Context) (bool, error) {
 // followLease applies changes of the cluster's lease time until ctx ends.
 func (n *Node) followLease(ctx context.Context) error {
 	if n.cfg.embeds() {
-		return nil // only this node can change the lease time
+		return nil // this node embeds the stream, so no other node can change the lease time
 	}
 	changes, err := n.records.Watch(ctx, leaseKey)
 	if err != nil {

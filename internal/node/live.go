@@ -42,7 +42,7 @@ func (n *Node) runSessions(ctx context.Context) error {
 			return err
 		}
 		if err := n.replacePredecessor(ctx, m.ID); err != nil {
-			// Without that file, the next process has to wait for this one's lease to expire.
+			// If this process's id is not saved, its successor has to wait for this process's lease to expire.
 			n.log.Warn("could not record this process in the data directory", "err", err)
 		}
 		s, err := lease.NewSession(n.sessions, wire.MemberPrefix+m.ID, value, lease.SessionConfig{TTL: n.leaseTime.own, Logger: n.log})
@@ -116,7 +116,7 @@ func (n *Node) session(ctx context.Context, s *lease.Session, m tidemill.Member,
 // parameter servers that they push to.
 func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, started func()) error {
 	alive := s.Valid
-	if !n.cfg.has(RolePS) && !n.cfg.has(RoleWorker) && !n.cfg.has(RoleTrainer) { // the remaining roles do not need job records
+	if !n.cfg.has(RolePS) && !n.cfg.has(RoleWorker) && !n.cfg.has(RoleTrainer) { // Only the roles ps, worker and trainer need job records.
 		n.local.member.Store(&m)
 		started()
 		n.watchReach(ctx, s, m, nil)
@@ -205,7 +205,8 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		in := fan()
 		g.Go(func() error { return w.Run(gctx, in) })
 	}
-	var calling <-chan tidemill.Assignment // stays nil for a pure parameter server, which calls only the store
+	// This channel stays nil on a node that is only a parameter server, because such a node calls only the store.
+	var calling <-chan tidemill.Assignment
 	if n.cfg.has(RoleWorker) || n.cfg.has(RoleTrainer) {
 		calling = fan()
 	}

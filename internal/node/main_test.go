@@ -15,7 +15,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// A probe in progress outlives the library's Shutdown by up to eight probe intervals.
+	// A gossip probe in progress outlives memberlist's Shutdown by up to eight probe intervals.
 	probe := goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode")
 	goleak.VerifyTestMain(proctest.Settled{M: m, Ignore: []goleak.Option{probe}}, probe)
 }

@@ -68,11 +68,11 @@ type Node struct {
 
 	broker        *broker.Broker // embedded NATS server; nil if the stream runs elsewhere
 	topics        *natsource.Stream
-	stream        source.Stream // topics, as a generic source.Stream
+	stream        source.Stream // the field topics, as a generic source.Stream
 	source        source.Stream // the stream plus the Kafka topics that jobs read
 	bucket        *blob.Bucket
 	newStreamConn func(ctx context.Context) (*nats.Conn, error) // opens an additional connection to the stream
-	upstream      upstream                                      // the node that hosts the stream, unless this node does
+	upstream      upstream                                      // the other node that hosts the stream; unused if this node hosts it
 	identity      identity                                      // the cluster's name and this node's highest epoch
 	fresh         bool                                          // whether this process created the cluster
 	records       lease.Store

@@ -15,9 +15,10 @@ import (
 // A read-only request fails within seconds if the stream or the store is down, and the error names the failed part.
 // Internal calls wait until these are back, so without this limit a user who is investigating an outage would wait too.
 const (
-	probeEvery         = time.Second      // interval between probes; most requests finish before the first one
-	streamProbeTimeout = leaseTTL         // if the stream is silent for longer, all leases have expired too
-	storeProbeTimeout  = 10 * time.Second // a cloud service may be slow, or ask for retries
+	probeEvery = time.Second // interval between probes; most requests finish before the first one
+	// streamProbeTimeout equals the lease time: if the stream is silent for longer, all leases have expired too.
+	streamProbeTimeout = leaseTTL
+	storeProbeTimeout  = 10 * time.Second // storeProbeTimeout is longer, because a cloud store may be slow or ask for retries.
 )
 
 // outageError names the component that does not respond, and gives a remedy.
@@ -53,7 +54,7 @@ func failOnOutage[T any](ctx context.Context, n *Node, f func(context.Context) (
 	case errors.As(context.Cause(ctx), &gone):
 		err = gone
 	case errors.Is(err, tidemill.ErrUnavailable) && ctx.Err() == nil:
-		err = cmp.Or(n.probeOutage(ctx), err) // prefer the error that includes a remedy
+		err = cmp.Or(n.probeOutage(ctx), err) // prefer the probe's outage error, which includes a remedy
 	}
 	return v, err
 }

@@ -23,14 +23,15 @@ type reach struct {
 	followed atomic.Pointer[tidemill.Member] // leader from which the serving role last requested deltas; nil if there is none
 
 	mu   sync.Mutex
-	core reachCore // guarded by mu
+	core reachCore // state of the tracked peers; guarded by mu
 }
 
 const (
 	// unreachedAfter is how long a connection must be down before its member counts as unreached. It exceeds the
 	// default lease time, so a dead member's lease expires first.
 	unreachedAfter = leaseTTL + time.Second
-	// storeUnreachedAfter is the same limit for the store's host. It gives gossip time to drop a node that has died.
+	// storeUnreachedAfter is like unreachedAfter, for the node that hosts the store. It gives gossip time to drop a
+	// node that has died.
 	storeUnreachedAfter = forgetsWithin
 	// reachedAfter is how long a connection must stay up before its member counts as reached again.
 	reachedAfter = 5 * time.Second
@@ -63,7 +64,7 @@ func (c *reachCore) step(now time.Time, wanted map[string]string, up func(addr s
 		if c.peers[id] == nil {
 			c.peers[id] = &peerState{since: now, up: true}
 		}
-		c.peers[id].addr = addr // the store's address may change
+		c.peers[id].addr = addr // update the address, because the store can move to another node
 	}
 	for id, p := range c.peers {
 		p.wanted = wanted[id] != ""

@@ -21,11 +21,11 @@ import (
 var requestSchema = arrow.NewSchema([]arrow.Field{
 	{Name: "at", Type: &arrow.TimestampType{Unit: arrow.Millisecond, TimeZone: "UTC"}},
 	{Name: "model", Type: arrow.BinaryTypes.String},
-	{Name: "version", Type: arrow.PrimitiveTypes.Int64}, // 0 means the constant baseline
+	{Name: "version", Type: arrow.PrimitiveTypes.Int64}, // version 0 is the constant baseline
 	{Name: "request", Type: arrow.BinaryTypes.String, Nullable: true},
 	{Name: "row", Type: arrow.PrimitiveTypes.Int64},
-	{Name: "prediction", Type: arrow.BinaryTypes.String}, // a JSON number, or an array of numbers for several classes
-	{Name: "features", Type: arrow.BinaryTypes.String},   // a JSON object
+	{Name: "prediction", Type: arrow.BinaryTypes.String}, // the prediction as a JSON number, or as an array of numbers for several classes
+	{Name: "features", Type: arrow.BinaryTypes.String},   // the row's features as a JSON object
 }, nil)
 
 // Limits on the sampled requests that wait to be written.
@@ -125,7 +125,7 @@ func appendRequest(b *array.RecordBuilder, s serving.Sampled) {
 		} else if s.Outputs == 1 {
 			text, err = json.Marshal(values[0])
 		}
-		if err != nil { // not expected, because predictions are finite
+		if err != nil { // encoding should not fail, because predictions are finite
 			text = []byte("null")
 		}
 		b.Field(5).(*array.StringBuilder).Append(string(text))

@@ -21,10 +21,12 @@ import (
 type storeConn struct {
 	n *Node
 
-	mu      sync.Mutex
-	last    cluster.Member   // most recent host of the store; guarded by mu
-	members []cluster.Member // cached members that host a store, valid until changed is closed; guarded by mu
-	changed <-chan struct{}  // guarded by mu
+	mu   sync.Mutex
+	last cluster.Member // most recent host of the store; guarded by mu
+	// members caches the members that host a store. The cache is valid until the channel below is closed. Guarded by
+	// mu.
+	members []cluster.Member
+	changed <-chan struct{} // closed when the cached members are out of date; guarded by mu
 }
 
 // hostsStore reports whether a member hosts the object store, and returns the role that its certificate must have.
@@ -61,7 +63,7 @@ func (n *Node) remoteStore(ctx context.Context) (*blob.Bucket, error) {
 		}
 	}
 	if at := n.upstream.followed(); at.Stream != "" && !at.NoStore && !m.Has(RoleStore) {
-		m = at // m might be a node that runs on a copy of the stream node's directory
+		m = at // Use the stream host that this node follows. The member found by gossip might run on a copy of that host's directory.
 	}
 	n.storeConn = &storeConn{n: n, last: m}
 	return remoteblob.Open(n.storeConn), nil
@@ -84,9 +86,10 @@ func (n *Node) storeHosts() (store, stream string) {
 	return store, stream
 }
 
-// nextStoreHost returns the member through which the store is reached. That is last, unless it has left and another
-// member hosts the store. stream is the address of the embedded stream that this node follows, or "". A node with a
-// different embedded stream is never chosen: it runs on a copy of the directory, and writes to its store would be lost.
+// nextStoreHost returns the member through which the store is reached. It keeps the previous host, unless that member
+// has left and another member hosts the store. stream is the address of the embedded stream that this node follows, or
+// "". A node with a different embedded stream is never chosen: it runs on a copy of the directory, and writes to its
+// store would be lost.
 func nextStoreHost(members []cluster.Member, last cluster.Member, stream string) cluster.Member {
 	next := last
 	for _, m := range members {
@@ -94,7 +97,7 @@ func nextStoreHost(members []cluster.Member, last cluster.Member, stream string)
 			continue
 		}
 		if m.ID == last.ID {
-			return m // return m rather than last, because its address may have changed
+			return m // return the host's current entry, because its address may have changed
 		}
 		if next.ID == last.ID {
 			next = m

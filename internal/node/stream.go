@@ -132,7 +132,9 @@ func (n *Node) dialStream(ctx context.Context) (*nats.Conn, error) {
 	if n.cfg.Security.TLS() {
 		var roles []string
 		if n.cfg.StreamURL == "" {
-			roles = []string{RoleStream} // only an embedded stream's certificate has a role
+			// Require role stream in the server's certificate. An external NATS server's certificate has no Tidemill
+			// role.
+			roles = []string{RoleStream}
 		}
 		tls, err := n.cfg.Security.ClientTLS(roles...)
 		if err != nil {

@@ -53,11 +53,11 @@ func TestWhoMayWriteToTheStream(t *testing.T) {
 	makers := []string{RoleStream, RoleTrainer, rpc.RoleAdmin}
 	nodes := []string{RoleStream, RoleWorker, RolePS, RoleTrainer, RoleServing}
 	publish := map[string][]string{
-		"$KV.TIDEMILL_RECORDS.jobs.x":                    rulers, // job records
+		"$KV.TIDEMILL_RECORDS.jobs.x":                    rulers, // subject of a job record
 		"$KV.TIDEMILL_SESSIONS.leader":                   rulers,
 		"$KV.TIDEMILL_SESSIONS.members.x":                nodes,
 		"$KV.TIDEMILL_TOPICS.t.x":                        makers,
-		"tm.x.identity.0.-":                              makers, // a topic's rows
+		"tm.x.identity.0.-":                              makers, // subject of a topic's rows
 		"$JS.API.STREAM.CREATE.TIDEMILL_x_0":             makers,
 		"$JS.API.STREAM.DELETE.TIDEMILL_x_0":             makers,
 		"$JS.API.STREAM.PURGE.TIDEMILL_x_0":              makers,

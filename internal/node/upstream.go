@@ -347,8 +347,8 @@ func (n *Node) followStream(ctx context.Context) error {
 	return nil
 }
 
-// switchHost switches to the host m, unless the current host is still in all. later means that the caller should try
-// again, because the current host may only be restarting.
+// switchHost makes this node follow the stream host m, unless the current host is still among the given members. A true
+// result means that the caller should try again later, because the current host may only be restarting.
 func (n *Node) switchHost(m cluster.Member, all []cluster.Member) (later bool, err error) {
 	u := &n.upstream
 	u.mu.Lock()

@@ -65,11 +65,11 @@ type Description struct {
 	Wants []Input // columns that a request must contain
 	Fills []Input // optional columns, which the replica fills in if a request lacks them
 	Makes []Input // computed columns that the replica can return; see Explain
-	// Version and MaxRows are set only for a held version; otherwise they are Unresolved and 0. Version 0 is the
-	// constant baseline.
+	// Version and MaxRows are set only if the request asked the replica to hold the version in memory. Otherwise
+	// Version is Unresolved and MaxRows is 0. Version 0 is the constant baseline.
 	Version int64
 	MaxRows int
-	// Time is the column of Fills that holds the event time, or "".
+	// Time names the optional input column that holds the event time. It is "" if there is no such column.
 	Time string
 }
 
@@ -140,8 +140,9 @@ type Explained struct {
 
 const prediction = "prediction"
 
-// Explain is like Predict, but also requests the columns in made, which must be in Description.Makes, and the
-// contributions that detail selects. A request for contributions may have at most 64 rows.
+// Explain is like Predict, but also requests computed columns and contributions. The argument made names the computed
+// columns, which must be in Description.Makes, and detail selects the contributions. A request for contributions may
+// have at most 64 rows.
 func (c *Client) Explain(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, made []string, detail Detail) (*Explained, error) {
 	req, err := request(model, version, columns, rows)
 	if err != nil {

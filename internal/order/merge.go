@@ -46,10 +46,12 @@ type MergeConfig struct {
 // Up to the last stop the order depends on the log alone: not on how rows arrive in Add, and not on the cut of that order at which
 // the Merge began. A job that restarts from a snapshot therefore finds the same order again.
 type Merge struct {
-	parts    []partition
-	stops    []tidemill.Cut // stops that have not been reached yet
-	bounded  bool
-	even     bool  // true if the partitions' values of to differ by at most one; positions are then plain offsets
+	parts   []partition
+	stops   []tidemill.Cut // stops that have not been reached yet
+	bounded bool
+	// even is true if the ranges over which the partitions measure positions end within one offset of each other. A
+	// row's position is then simply its offset.
+	even     bool
 	heads    []int // a heap of the partitions that have a row to take
 	buffered int
 }
@@ -57,10 +59,13 @@ type Merge struct {
 // partition is the state of one partition in a Merge.
 type partition struct {
 	rows []Row // rows that were added but have no rank yet
-	// Offsets below next have a rank. Offsets below read were added. Offsets below end exist in the topic. Offsets
-	// below released must get a rank soon.
+	// These fields are exclusive upper bounds of offsets:
+	//   - next: the offsets that have a rank
+	//   - read: the offsets that were added to the Merge
+	//   - end: the offsets that exist in the topic
+	//   - released: the offsets that must get a rank soon
 	next, read, end, released int64
-	limit                     int64 // this partition's offset in the next stop
+	limit                     int64 // this partition's offset in the next cut of MergeConfig.Stops
 	from, to                  int64 // range of offsets relative to which a row's position is measured
 	time                      int64 // the time by which rows[0] is compared
 	position                  float64
@@ -158,8 +163,8 @@ func (m *Merge) measure() {
 	m.even = most-least <= 1
 }
 
-// Take assigns ranks to the next offsets and appends their order to picks. It stops at about most offsets, or earlier
-// if it needs more rows of some partition or no released offset is left.
+// Take assigns ranks to the next offsets and appends their order to picks. The argument most is an approximate limit on
+// their number. Take stops earlier if it needs more rows of some partition, or if no released offset is left.
 func (m *Merge) Take(picks Picks, most int64) (_ Picks, taken int64) {
 	w := pickWriter{picks: picks}
 	for again := true; again && w.taken < most; again = m.passStops() {
@@ -193,7 +198,7 @@ func (m *Merge) take(w *pickWriter, most int64) {
 		p := m.heads[0]
 		q := &m.parts[p]
 		owed, next := q.owes(), q.rows[0].Offset+1
-		w.add(p, next-q.next) // this includes any empty offsets before the row
+		w.add(p, next-q.next) // the count includes any offsets without a row that precede this row
 		q.next, q.rows = next, q.rows[1:]
 		m.buffered--
 		if owed && !q.owes() {

@@ -10,9 +10,10 @@ import "github.com/tidemill/tidemill"
 // follow as parts of their own.
 type Parts struct {
 	Lanes int
-	// Topic holds the job's partition for each partition of the job's topic; nil without lanes.
+	// Topic maps each partition of the job's topic to the job's own number for that partition. It is nil if the job has
+	// no lanes.
 	Topic []int
-	// Others holds the job's partition for each part after the lanes.
+	// Others maps each part that follows the lanes to the job's number for the partition that the part reads.
 	Others []int
 }
 

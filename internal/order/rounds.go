@@ -57,8 +57,9 @@ func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	}
 }
 
-// Next returns a job's next rounds, after it has trained on rows rows and when available more have a rank. If these are
-// too few for a full round, Count is 0, unless short is set, which allows one smaller round.
+// Next returns a job's next rounds. The argument rows is the number of rows that the job has trained on, and available
+// is the number of further rows that have a rank. If too few rows are available for a full round, the result's Count is
+// 0, unless short is set, which allows one smaller round.
 //
 // A round gets only as many lanes as it needs, because each push has a fixed cost. The lanes' shares of a round depend
 // only on its size.
@@ -77,8 +78,8 @@ func Next(t *tidemill.TrainSpec, rows, available int64, short bool) Rounds {
 	return r
 }
 
-// A Share describes one lane's ranks in a span. In each round of Every ranks, the lane gets Rows ranks after the first
-// Skip.
+// A Share describes one lane's ranks in a span. Every is the number of ranks in a round. In each round the lane gets
+// Rows consecutive ranks, which start Skip ranks after the round's beginning.
 type Share struct{ Skip, Rows, Every int64 }
 
 // ShareOf returns a lane's share of a run. lanes is the job's number of lanes; parts with a higher index are ignored.

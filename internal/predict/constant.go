@@ -47,8 +47,9 @@ func (c *Constant) value(k int) float64 {
 	return c.sums[k] / c.weight
 }
 
-// Losses returns the progressive loss on each row: it predicts the row and then learns it. The first known rows are
-// scored but not learned, because the baseline already includes them. Empty weights mean that all weights are 1.
+// Losses returns the progressive loss on each row: it predicts the row and then learns it. The argument known is the
+// number of leading rows that the baseline already includes; these are scored but not learned. Empty weights mean that
+// all weights are 1.
 func (c *Constant) Losses(labels, weights []float32, known int) []float32 {
 	out := make([]float32, len(labels))
 	for i, y := range labels {

@@ -31,12 +31,12 @@ type Model struct {
 	tables   []*table
 	dense    [][]float32
 	probes   snapshot.Probes
-	bytes    int64           // memory used by the model, in bytes, excluding the layers in shared
+	bytes    int64           // memory used by the model, in bytes, excluding the table layers from a snapshot.Cache
 	stream   map[string]bool // set of the topic's column names
 	names    colname.Set     // names of the topic's columns and of the job's computed columns
 	shared   []*sparse.Table // the layers that came from a snapshot.Cache
-	updates  []update        // the live updates, oldest first; each is one of the top layers of every table
-	rootCut  tidemill.Cut    // the cut of the layers below the updates
+	updates  []update        // live updates, oldest first; each adds one layer on top of every table
+	rootCut  tidemill.Cut    // cut that the tables reflect without the live updates
 
 	allocator *snapshot.Beside   // allocator that owns this version's table memory
 	borrowed  []*snapshot.Beside // allocators of other versions whose memory the tables refer to; the first holds the lowest layer

@@ -267,7 +267,7 @@ func TestConstant(t *testing.T) {
 // values.
 func TestFallbackOfFullShards(t *testing.T) {
 	spec := predicttest.Spec("m")
-	const shards, most = 4, 5 // rows per shard
+	const shards, most = 4, 5 // each shard holds at most 5 rows
 	spec.Shards, spec.Train.MaxRows = shards, shards*most
 	f := predicttest.Make(t, spec, 1)
 	table := &f.Tables[0]

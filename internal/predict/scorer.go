@@ -19,8 +19,10 @@ type Scorer struct {
 	scratch engine.Scratch
 	params  engine.Params
 	step    engine.Stepper
-	deriver engine.Deriver // step as an engine.Deriver, if the engine derives its ids from learned state; otherwise nil
-	derived *engine.Inputs // inputs that step computes on: the deriver's output, or else in
+	// deriver is the stepper as an engine.Deriver, if the engine derives its ids from learned state. Otherwise it is
+	// nil.
+	deriver engine.Deriver
+	derived *engine.Inputs // inputs passed to the stepper: the deriver's output if there is a deriver, otherwise the transformed rows
 	live    Parameters     // source of parameters in place of the model's tables; nil for a stored version
 }
 

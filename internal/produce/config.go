@@ -37,7 +37,7 @@ type Config struct {
 	// There is the number of leading input rows that the caller knows to be in the topic already, however they got
 	// there. They are skipped. It applies only to a topic with one partition.
 	There int64
-	// As names a file of which Stdin supplies all the rows, in another order. A later run then treats that file as
+	// As names a file whose rows Stdin supplies in full, but in another order. A later run then treats that file as
 	// already produced.
 	As string
 	// Rate limits the rows per second; 0 means as fast as the stream accepts them.

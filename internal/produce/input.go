@@ -25,7 +25,7 @@ type input struct {
 	pipe     bool   // true for a pipe, whose rows may arrive at any time
 	prefix   string // prefix of the input's append keys
 	settings string // part of the prefix that encodes the settings by which rows are numbered and partitioned
-	hashed   bool   // true if prefix is derived from the content and the settings instead of an ID
+	hashed   bool   // true if the key prefix is derived from the content and the settings instead of an ID
 }
 
 // open opens the i-th input of cfg.

@@ -55,7 +55,7 @@ func TestRunsAtTheSameTime(t *testing.T) {
 	})
 }
 
-// between is a stream that calls the function then just before its first append, so that another run can get ahead.
+// between is a stream that runs a callback just before its first append, so that another run can get ahead.
 type between struct {
 	source.Stream
 	then func()

@@ -51,7 +51,7 @@ type runner struct {
 	events bool // true if the input has no identity, so that its rows are appended without keys
 
 	in        *input
-	knownRows int64  // remainder of Config.There: rows of this and later files that the topic already holds
+	knownRows int64  // number of rows of this and later files that the topic already holds, according to Config.There
 	sums      bool   // true if the append keys contain checksums
 	seen      int64  // number of rows read from the current input
 	from      []mark // for each partition, how much of the input it held when the run began

@@ -162,7 +162,7 @@ func TestKeyColumn(t *testing.T) {
 // failure, as happens with a lost connection or a killed process.
 type failing struct {
 	source.Stream
-	mu    sync.Mutex // guards left
+	mu    sync.Mutex // guards the count of remaining appends
 	left  int
 	after bool
 }

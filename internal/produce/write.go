@@ -43,8 +43,8 @@ type writer struct {
 	c       file.Chunk
 	batch   int     // maximum number of rows in one append
 	time    int64   // value for source.Write.Time
-	of      int32   // the value for source.Write.Of; 0 if the topic has one partition and needs no stamp
-	numbers []int32 // for each row of c, its index within the write
+	of      int32   // number of rows in the whole write (source.Write.Of); 0 if the topic has one partition and needs no stamp
+	numbers []int32 // for each row of the chunk, its index within the write
 	waiting func()  // calls Config.Waiting once for all appends; may be nil
 
 	failed atomic.Bool // set once an append has failed, so that no further one starts

@@ -10,7 +10,9 @@ import (
 
 // An Outcome records one example's prediction, label and loss.
 type Outcome struct {
-	Score   float32 // probability of the positive class, predicted value, or probability of the true class
+	// Score is the probability of the positive class for a binary label, the predicted value for regression, and the
+	// probability of the true class for a multiclass label.
+	Score   float32
 	Label   float32 // the label: 0 or 1, the numeric value, or the class index
 	Loss    float32
 	Correct bool // true if the predicted class was right; always false for regression

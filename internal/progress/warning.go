@@ -13,8 +13,8 @@ const RecentExamples = 5000
 const (
 	// minWarningRows is the number of recent rows needed to warn that a model is worse than the constant baseline.
 	minWarningRows = 2000
-	// A model counts as worse than the constant baseline if its loss exceeds worseRatio times the baseline's, and as
-	// diverging from divergedRatio times on.
+	// A model counts as worse than the constant baseline if its loss exceeds worseRatio times the baseline's loss. It
+	// counts as diverging if its loss is at least divergedRatio times the baseline's loss.
 	worseRatio, divergedRatio = 1.02, 3
 )
 

@@ -16,9 +16,9 @@ type Format uint8
 // The supported formats.
 const (
 	Float32  Format = iota
-	BFloat16        // 8 bits of significand, the range of a float32
-	Float16         // 11 bits of significand, up to 65504
-	Int8            // -127 to 127 times a power of two that the weights of a row share
+	BFloat16        // 16-bit float with an 8-bit significand and the range of a float32
+	Float16         // 16-bit float with an 11-bit significand; the largest value is 65504
+	Int8            // an integer from -127 to 127, scaled by a power of two that all weights of a row share
 )
 
 var names = [...]string{tidemill.ValuesFloat32, tidemill.ValuesBFloat16, tidemill.ValuesFloat16, tidemill.ValuesInt8}
@@ -104,7 +104,7 @@ func (f Format) Nearest(w []float32) {
 const (
 	sign             = 1 << 31
 	infinite         = 0x7f800000
-	largestBFloat16  = 0x7f7fffff // float32 bits of the largest value, with all discarded bits set
+	largestBFloat16  = 0x7f7fffff // float32 bits of the largest bfloat16 value, with all bits set that rounding discards
 	largestFloat16   = 0x477fffff
 	smallestNormal16 = 0x38800000
 )
@@ -130,9 +130,9 @@ func float16(x float32, u uint32) float32 {
 	return multiple(x, 0x1p-24, 1<<10, u)
 }
 
-// multiple rounds x to a multiple of step, a power of two, with a magnitude of at most most·step. In an Int8 row, step
-// is 0 if all weights are 0, and NaN if any weight is NaN; the result is then step itself. The result is never -0,
-// which an integer cannot store.
+// multiple rounds x to n·step for an integer n with |n| ≤ most. step is a power of two. In an Int8 row, step is 0 if
+// all weights are 0, and NaN if any weight is NaN; the result is then step itself. The result is never -0, which an
+// integer cannot store.
 func multiple(x, step float32, most float64, u uint32) float32 {
 	if step == 0 || step != step {
 		return step
@@ -158,7 +158,7 @@ func int8Scale(f Format, w []float32) float32 {
 	case most > infinite:
 		return float32(math.NaN())
 	}
-	// 127 is 1.984375 times 2^6.
+	// Divide by 127 = 1.984375·2^6 and round up to a power of two, using the float's exponent and fraction bits.
 	e := int(most>>23) - 6
 	if most&0x7fffff > 0x7e0000 {
 		e++

@@ -26,7 +26,7 @@ func weights(rng *rand.Rand, n int) []float32 {
 		case 0:
 			w[i] = float32(math.Copysign(0, rng.NormFloat64()))
 		case 1:
-			w[i] = math.Float32frombits(rng.Uint32() & 0xbfffffff) // magnitudes below 2
+			w[i] = math.Float32frombits(rng.Uint32() & 0xbfffffff) // clearing the top exponent bit gives a magnitude below 2
 		case 2:
 			w[i] = math.Float32frombits(rng.Uint32())
 			if w[i] != w[i] {

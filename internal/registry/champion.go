@@ -44,8 +44,8 @@ const ChampionFence = "fence"
 // ChampionGate is the kind of a champion record that the gate wrote because the version passed.
 const ChampionGate = "gate"
 
-// FencesAfterChampion returns the value of Since for the next fence record. serves is the record that LastChampion
-// returned, and may be nil.
+// FencesAfterChampion returns the number of the first record after the champion's, which the next fence record stores
+// in its Since field. The argument is the record that LastChampion returned, and may be nil.
 func FencesAfterChampion(serves *tidemill.Champion) int64 {
 	if serves == nil {
 		return 1
@@ -53,7 +53,7 @@ func FencesAfterChampion(serves *tidemill.Champion) int64 {
 	return serves.Seq + 1
 }
 
-// ReadChampion returns record n of a model's champion chain, fences included.
+// ReadChampion returns record n of a model's champion chain. The record may be a fence.
 func ReadChampion(ctx context.Context, c *snapshot.Chain, n int64) (tidemill.Champion, error) {
 	data, err := c.Read(ctx, n)
 	if err != nil {

@@ -112,7 +112,8 @@ func Compact(ctx context.Context, b *blob.Bucket, model, by string, at time.Time
 	if err != nil {
 		return err
 	}
-	if len(versions) <= wholeRecords { // at least this many versions always remain, so there is no interrupted run to finish
+	// Compaction always leaves at least this many versions, so there is no interrupted compaction to finish.
+	if len(versions) <= wholeRecords {
 		return nil
 	}
 	c, err := history(b, model)

@@ -16,14 +16,14 @@ import (
 // FollowedImports is how many of a model's newest imports keep their files and are scored on new rows.
 const FollowedImports = 4
 
-// AddVersion stores v under the next free number of its model, which it fills in.
+// AddVersion stores v under its model's next free version number, and writes that number into v.
 func AddVersion(ctx context.Context, b *blob.Bucket, v *snapshot.VersionFiles) error {
 	model := v.Version.Model
 	numbers, err := ListVersions(ctx, b, model)
 	if err != nil {
 		return err
 	}
-	last, err := Head(ctx, b, model) // covers versions whose records were deleted
+	last, err := Head(ctx, b, model) // Head also accounts for versions whose records were deleted
 	if err != nil {
 		return err
 	}
@@ -70,9 +70,11 @@ func newestWhere(ctx context.Context, b *blob.Bucket, model string, versions []V
 	return out, nil
 }
 
-// stillScored returns the versions that the judge still scores regardless of their age: the newest imports, undecided
-// or held imports among old, the newest version of the model's own job, and the versions kept for scoring delayed
-// labels.
+// stillScored returns the versions that the judge still scores regardless of their age:
+//   - the newest imports;
+//   - undecided or held imports among the given old versions;
+//   - the newest version of the model's own job;
+//   - the versions kept for scoring delayed labels.
 func stillScored(ctx context.Context, b *blob.Bucket, model string, versions []VersionRecord, old []int64) (map[int64]bool, error) {
 	stay, err := newestWhere(ctx, b, model, versions, 1, func(v *tidemill.Version) bool { return !v.Outside() })
 	if err != nil {

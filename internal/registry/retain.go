@@ -15,10 +15,11 @@ type VersionRecord struct {
 
 // RetireVersions returns the versions whose files may be deleted, in ascending order. versions must be in ascending
 // order, and champions in the order in which they served. These versions are retained:
-//   - the newest keep versions;
-//   - the champion, its anchor, and up to older previous champions;
+//   - the newest versions, as many as the argument keep specifies;
+//   - the champion and its anchor;
+//   - previous champions, at most as many as the argument older specifies;
 //   - held versions;
-//   - versions that the gate can still publish, which are those after the champion that are not Over.
+//   - versions after the champion that the gate can still publish, because they are neither rejected nor superseded.
 func RetireVersions(versions []VersionRecord, champions []int64, anchor int64, keep, older int) []int64 {
 	serves := int64(0)
 	if len(champions) > 0 {
@@ -27,7 +28,7 @@ func RetireVersions(versions []VersionRecord, champions []int64, anchor int64, k
 	stay := map[int64]bool{}
 	for _, v := range slices.Backward(champions) {
 		if len(stay) > older {
-			break // the current champion and the requested number of previous ones are marked
+			break // the current champion and enough previous champions are already retained
 		}
 		stay[v] = true
 	}

@@ -167,8 +167,8 @@ func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older in
 	return slices.DeleteFunc(gone, func(n int64) bool { return scored[n] }), nil
 }
 
-// lastChampions returns the current champion and up to older distinct previous champions, in the order in which they
-// served. It also returns the current champion's anchor.
+// lastChampions returns the current champion and distinct previous champions, in the order in which they served. The
+// argument older limits the number of previous champions. It also returns the current champion's anchor.
 func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int) (champions []int64, anchor int64, err error) {
 	chain, err := Champions(b, model)
 	if err != nil {

@@ -124,7 +124,7 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 	from := l.Clamp(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
 	switch trained := from.Rows() - l.Info.First.Rows(); {
 	case e.All && trained > 0 && e.Spec.Stream.Kafka != nil && !slices.Contains([]string{"", tidemill.KafkaArrow}, e.Spec.Stream.Kafka.Format):
-		// no count is given, because a Kafka offset need not hold a row
+		// This note gives no row count, because a Kafka offset need not hold a row.
 		e.note("the rows include those that the version was trained on, so the metrics overstate its quality")
 		from = l.Info.First
 	case e.All && trained > 0:
@@ -272,7 +272,7 @@ func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
 // score records the predictions for labelled rows. If e.lenient is set, it isolates the rows that the model refuses by
 // halving the batch.
 func (e *Evaluator) score(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) error {
-	const maxRefusedFirst = 100 // limit on refused rows before any is accepted; beyond it the problem is not in individual rows
+	const maxRefusedFirst = 100 // If the model refuses this many rows before it accepts any, the problem is not in individual rows.
 	n := len(labels)
 	got, err := e.Predict(ctx, batch)
 	if e.lenient && errors.Is(err, tidemill.ErrInvalid) && (e.sheet.Rows() > 0 || e.out.Refused < maxRefusedFirst) {

@@ -27,8 +27,10 @@ type history struct {
 	r       *Replay
 	log     *Log // the topic with the earlier rows; nil if it cannot be read
 	plan    *windowed.Plan
-	columns []string       // columns whose values, together with the time, identify a row
-	inTable map[uint64]int // number of table rows with each fingerprint, among those not later than the table's first row
+	columns []string // columns whose values, together with the time, identify a row
+	// inTable counts the table's rows by fingerprint. It covers only rows whose time is not later than that of the
+	// table's first row.
+	inTable map[uint64]int
 	// first and newest are the times of the table's first and of its newest row, or feature.NoTime.
 	first, newest int64
 	buffer        []byte

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// Recent draws from at most recentRows rows, and from fewer if they have more than recentValues values.
+	// Recent samples from at most recentRows rows. It uses fewer rows if these would hold more than recentValues values
+	// in total.
 	recentRows, recentValues = 100_000, 8_000_000
 	// warmUpRows is the number of earlier rows that are read to fill the windowed aggregates if no snapshot provides
 	// them.
@@ -94,7 +95,8 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 	return rows.Gather(kept, sample, nil)
 }
 
-// back returns the cut about n rows before from. Each partition moves back by the same fraction of its rows.
+// back returns the cut that lies about n rows before the given cut. Each partition moves back by the same fraction of
+// its rows.
 func (l *Log) back(from tidemill.Cut, n int64) tidemill.Cut {
 	held := from.Rows() - l.Info.First.Rows()
 	if held <= n {

@@ -169,7 +169,7 @@ func included(all []payment) []payment {
 
 func TestTableStartsFromTheTopicsHistory(t *testing.T) {
 	for _, partitions := range []int{1, 16} {
-		for _, perMinute := range []int{1, 90} { // with 90, the table begins in the middle of rows that have the same time
+		for _, perMinute := range []int{1, 90} { // With 90 rows per minute, the table begins in the middle of rows that have the same time.
 			for name, inTopic := range map[string]int{"follows": 4000, "overlaps": 4020, "is inside": 10000} {
 				t.Run(fmt.Sprintf("%s, %d partitions, %d a minute", name, partitions, perMinute), func(t *testing.T) {
 					all, r := payments(10000, perMinute), newReplay(t, job)

@@ -75,7 +75,8 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 		return t.Scan(ctx, keep.then(&r.Skipped, f))
 	}
 	events := own
-	// use the followed topic, because the job's own topic gets a row only once its label is known
+	// Read earlier rows from the topic in stream.follow, because the job's own topic gets a row only once its label is
+	// known.
 	if follow := r.Spec.Stream.Follow; follow != "" && own != nil {
 		if events, err = r.OpenLog(ctx, follow); err != nil {
 			return err
@@ -154,12 +155,13 @@ func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan
 type tableWindows struct {
 	plan    *windowed.Plan
 	history *history
-	// history from the job's own topic; set if history reads a topic without labels and an aggregate needs the label
+	// labelled holds the earlier rows of the job's own topic. It is set only if the main history reads a topic without
+	// labels, and an aggregate needs the label.
 	labelled *history
 	inputs   []arrow.RecordBatch // copies of the columns that the aggregates read
 	events   []event             // the table's rows, in replay order
-	made     []arrow.RecordBatch // the computed aggregates, in the order of events
-	places   []rows.Ref          // position in made of each table row; Batch is -1 for a row that is left out
+	made     []arrow.RecordBatch // the computed aggregates, in replay order
+	places   []rows.Ref          // position of each table row's computed aggregates; Batch is -1 for a row that is left out
 }
 
 // event is one row of a table.

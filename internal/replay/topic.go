@@ -47,9 +47,9 @@ func (l *Log) Clamp(c tidemill.Cut) tidemill.Cut {
 	return out
 }
 
-// Topic replays the rows between the cuts from and to of the job's own topic. Their windowed aggregates start from a
-// snapshot of the job. If there is no snapshot before from, the rows between warm and from fill the aggregates. All
-// three cuts must lie within l.
+// Topic replays the rows of the job's own topic in the range of cuts [from, to). Their windowed aggregates start from a
+// snapshot of the job. If no snapshot precedes that range, the rows in [warm, from) fill the aggregates. All three cuts
+// must lie within l.
 func (r *Replay) Topic(ctx context.Context, l *Log, warm, from, to tidemill.Cut, f Visitor) error {
 	plan, err := r.windows(l.Info.Schema)
 	if err != nil {

@@ -183,7 +183,7 @@ func (c *bodyConn) cut(f func(*reading) bool) {
 // statusWriter is the part of gRPC's transport stream that ends a call. Handlers find that stream in their context.
 type statusWriter interface{ WriteStatus(*status.Status) error }
 
-// reading is a call whose messages are counted.
+// reading is the state of one gRPC call whose incoming messages count against the memory limit.
 type reading struct {
 	call statusWriter
 	conn *bodyConn
@@ -191,8 +191,8 @@ type reading struct {
 
 	// These fields describe the message that is being received.
 	began time.Time
-	from  int64 // value of conn.came when the wait for the message began
-	left  int64 // bytes that remain in memory after a cut, until the handler notices it
+	from  int64 // the connection's count of received bytes when the wait for the message began
+	left  int64 // bytes of an aborted message that stay in memory until the handler notices the abort
 	in    sized
 }
 

@@ -71,9 +71,9 @@ type CertConfig struct {
 // Certificate describes a certificate that MakeCerts created. Its files are in CertConfig.Dir.
 type Certificate struct {
 	Name    string    `json:"name"`
-	Cert    string    `json:"cert"` // file name of the certificate; Key is that of its key
+	Cert    string    `json:"cert"` // name of the certificate file; the field Key names the private key's file
 	Key     string    `json:"key"`
-	Roles   []string  `json:"roles,omitempty"` // empty for the certificate authority
+	Roles   []string  `json:"roles,omitempty"` // roles in the certificate; empty for the certificate authority
 	Rights  []string  `json:"rights,omitempty"`
 	Hosts   []string  `json:"hosts,omitempty"`
 	Expires time.Time `json:"expires"`

@@ -118,8 +118,9 @@ func (r *clientInterceptor) count(method string, start time.Time, err error) {
 	r.metrics.Call(method, code, time.Since(start))
 }
 
-// readingStream calls ended exactly once: on the first error from RecvMsg, or after the response of a call that has
-// only one. As gRPC requires, only one goroutine at a time may call RecvMsg.
+// readingStream is a client stream that runs a callback exactly once when the call ends: on the first error from
+// RecvMsg, or after the response of a call that has only one response. As gRPC requires, only one goroutine at a time
+// may call RecvMsg.
 type readingStream struct {
 	grpc.ClientStream
 	ended  func(error)

@@ -89,7 +89,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 			defer in.Free()
 			data = mem.BufferSlice{in}
 			if d := descriptorOf(v); d != nil && !s.grow(unpacked(d, in.ReadOnlyData(), 0)) {
-				return nil // reading.receive returns the refusal stored in s
+				return nil // skip decoding; s records the refusal, and reading.receive returns it
 			}
 		}
 	}
@@ -120,7 +120,7 @@ const lentBytes = 4 << 10
 // detect when gRPC has released all of them.
 type parts struct {
 	out  mem.BufferSlice
-	buf  []byte // encoded bytes that follow out and are not yet a buffer
+	buf  []byte // encoded bytes that follow the finished buffers and are not yet in a buffer of their own
 	left atomic.Int32
 	done func()
 }

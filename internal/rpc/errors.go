@@ -184,7 +184,9 @@ func clean(err error) string {
 	}
 	// Cut very long messages before redaction, but leave far more than will be kept.
 	msg = msg[:min(len(msg), 16*maxMessage)]
-	if !errors.Is(err, tidemill.ErrCorrupt) { // the trainer recognizes a damaged snapshot by that kind's name in a fault
+	// Keep the name of ErrCorrupt in the message, because the trainer recognizes a damaged snapshot by that text in a
+	// reported fault.
+	if !errors.Is(err, tidemill.ErrCorrupt) {
 		msg = errtext.WithoutKind(msg)
 	}
 	return truncate(redact(strings.ToValidUTF8(msg, "\uFFFD")))
@@ -226,7 +228,7 @@ func redact(s string) string {
 		if _, err := netip.ParseAddr(host); err == nil {
 			return hidden + rest
 		}
-		if _, err := netip.ParseAddr(m); err == nil { // an address that ends in "::"
+		if _, err := netip.ParseAddr(m); err == nil { // the whole match is an IPv6 address that ends in "::"
 			return hidden
 		}
 		return m

@@ -61,8 +61,8 @@ type ServerConfig struct {
 	Admit func(ctx context.Context, fullMethod string) (context.Context, error)
 	// MaxAge is the age at which a connection is closed gracefully, so that clients rebalance. 0 means never.
 	MaxAge time.Duration
-	// Attend, if set, wraps each unary call and must run it by calling answer. It may cancel the context that it passes
-	// to answer.
+	// Attend, if set, wraps each unary call. It must run the call by invoking the function answer, and may cancel the
+	// context that it passes to that function.
 	Attend func(ctx context.Context, fullMethod string, answer func(context.Context) (any, error)) (any, error)
 	// Done, if set, is called after each call, including refused ones. It must not keep the messages.
 	Done func(ctx context.Context, call Finished)

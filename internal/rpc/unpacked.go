@@ -8,10 +8,10 @@ import (
 
 // Approximate memory, in bytes, of the parts of a decoded message.
 const (
-	messageBytes = 48 // an empty message and the pointer to it
-	fieldBytes   = 16 // each field that a message's type declares
-	textBytes    = 24 // each element of a string list, excluding the string's content
-	numberBytes  = 16 // each element of a number list, plus a copy converted to another type
+	messageBytes = 48 // size of an empty message and the pointer to it
+	fieldBytes   = 16 // size of each field that a message's type declares
+	textBytes    = 24 // size of each element of a string list, excluding the string's content
+	numberBytes  = 16 // size of each element of a number list, plus a copy converted to another type
 )
 
 // maxDepth limits the nesting depth that unpacked examines. No message type that untrusted clients send is nested as

@@ -18,8 +18,8 @@ type tree struct {
 	root int32
 	// quick is true if all nodes are of kind quick. Such a tree is traversed for several rows at a time.
 	quick bool
-	// single is the output to which every leaf adds its only weight, which is then stored in the leaf's split. It is -1
-	// if the leaves have several weights or different outputs.
+	// If every leaf has one weight and all leaves add to the same output, single is the index of that output, and each
+	// leaf stores its weight in its split field. Otherwise single is -1.
 	single int32
 }
 
@@ -172,7 +172,8 @@ func (f *Forest) Sum(dst, x []float64, n, width int) {
 	}
 }
 
-// add adds the weights of the leaf at to a row's sums. single is the field of that name in the leaf's tree.
+// add adds the weights of a leaf, given by its node index, to a row's sums. The argument single must be the field
+// tree.single of the leaf's tree.
 func (f *Forest) add(single int32, sums []float64, at int32) {
 	if single >= 0 && !f.narrow {
 		sums[single] += f.nodes[at].split
@@ -212,7 +213,7 @@ func (n *node) after(x []float64, words []uint64) int32 {
 	if v != v {
 		missing = 1
 	}
-	k := uint64(int64(v)) // k is arbitrary if v is NaN, which does not affect the result
+	k := uint64(int64(v)) // A NaN value converts to an arbitrary integer, but the result does not depend on k in that case.
 	word := words[uint64(n.set)+min(k/64, uint64(n.words))]
 	return n.next[(more+missing+n.among&^uint8(word>>(k&63)))&3]
 }

@@ -8,7 +8,7 @@ import (
 // markers is a single row in which each input has a unique value, so that the input can be recognized inside the graph.
 type markers struct{}
 
-const firstMarker = 1 << 23 // float32 holds all markers exactly
+const firstMarker = 1 << 23 // marker values are small enough to be exact in float32
 
 func (markers) Numbers(i int) []float64 { return []float64{float64(firstMarker + i)} }
 func (markers) Texts(i int) []string    { return []string{strconv.Itoa(firstMarker + i)} }

@@ -61,7 +61,7 @@ func (m *machine) growArena() {
 	}
 }
 
-// An op computes a node's outputs. Its maker has already read the node's attributes.
+// An op computes a node's outputs. The function that built the op has already read the node's attributes.
 type op func(m *machine, in []*tensor) ([]*tensor, error)
 
 // one adapts a function with a single output to an op.

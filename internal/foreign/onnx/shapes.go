@@ -295,7 +295,7 @@ func makeSlice(n *node, _ int64) (op, error) {
 	}), nil
 }
 
-// part slices dimension k of x at the indexes from, from+step, … below to.
+// part slices dimension k of x. It takes the indexes from, from+step, and so on, up to the exclusive bound to.
 func part(m *machine, x *tensor, k int, from, to, step int64) (*tensor, error) {
 	d := int64(x.shape[k])
 	if step < 1 || step > math.MaxInt32 {

@@ -61,7 +61,7 @@ func size(shape []int) int {
 	return n
 }
 
-// last returns the length of the last dimension, and the product of the other dimensions as rows.
+// last returns the length of the tensor's last dimension (width), and the product of its other dimensions (rows).
 func (t *tensor) last() (width, rows int) {
 	if len(t.shape) == 0 {
 		return 1, 1

@@ -26,8 +26,8 @@ func (n *node) numbers(name string) []float64 {
 type ensemble struct {
 	forest *forest.Forest
 	labels *tensor // class labels; nil for a regressor
-	// binary is true if there are two classes and all leaves add to the same one. positive is true if no leaf weight is
-	// negative, so that the sum is a probability.
+	// binary is true if there are two classes and all leaves add their weights to the same class. The field positive is
+	// true if no leaf weight is negative, so that the sum is a probability.
 	binary, positive bool
 	average          float64
 	post             func([]float64) // post-transform of the sums; nil if the sums are the outputs
@@ -129,7 +129,7 @@ func treeNodes(n *node, t *forest.Trees) (map[nodeKey]int32, error) {
 	return place, nil
 }
 
-// leaves fills t.Weights. only reports whether all weights belong to the same output.
+// leaves fills t.Weights. Its boolean result reports whether all weights belong to the same output.
 func (e *ensemble) leaves(n *node, prefix string, t *forest.Trees, place map[nodeKey]int32) (only bool, err error) {
 	trees, nodes, outputs, values := n.attrs[prefix+"_treeids"].ints, n.attrs[prefix+"_nodeids"].ints, n.attrs[prefix+"_ids"].ints, n.numbers(prefix+"_weights")
 	if len(nodes) != len(trees) || len(outputs) != len(trees) || len(values) != len(trees) {
@@ -222,8 +222,8 @@ func modelOutputs(m *machine, s []float64, rows, outputs int, post func([]float6
 	return []*tensor{labels.pick([]int{rows}, at), out}
 }
 
-// labelsOf returns a classifier's class labels, from classlabels_strings or else from the integer attribute named by
-// numbers.
+// labelsOf returns a classifier's class labels. They come from the attribute classlabels_strings or, if that is empty,
+// from the integer attribute whose name is the second argument.
 func labelsOf(n *node, numbers string) *tensor {
 	if s := n.attrs["classlabels_strings"].strings; len(s) > 0 {
 		return &tensor{kind: texts, shape: []int{len(s)}, s: s}

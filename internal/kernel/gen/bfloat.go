@@ -197,7 +197,7 @@ func halve512() {
 func rounding() func(x VecVirtual) {
 	ones := YMM()
 	VPCMPEQD(ones, ones, ones)
-	constant := func(right, left uint8) VecVirtual { // builds a bit mask by shifting all ones right and then left
+	constant := func(right, left uint8) VecVirtual { // constant builds a bit mask by shifting an all-ones vector right and then left.
 		v := YMM()
 		VPSRLD(U8(right), ones, v)
 		if left > 0 {

@@ -101,7 +101,7 @@ func gemm512(mr, nv int, half bool) {
 		VBROADCASTSS(ar.row(i), t)
 		return t
 	}
-	if mr <= nv { // keep the operand with fewer vectors in registers
+	if mr <= nv { // of the two operands, keep in registers the one that needs fewer vectors
 		t := make([]VecVirtual, mr)
 		for i := range t {
 			t[i] = broadcast(i)

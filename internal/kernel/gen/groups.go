@@ -30,7 +30,7 @@ func sumGroups(bytes int) {
 	MOVQ(left, stride)
 	SHLQ(Imm(2), stride)
 	w := width{bytes: bytes}
-	nothing, sign := w.reg(), GP32() // the register nothing holds -0 in all lanes
+	nothing, sign := w.reg(), GP32() // this vector register holds -0 in all lanes
 	MOVL(U32(1<<31), sign)
 	if bytes == 64 {
 		VPBROADCASTD(sign, nothing)
@@ -51,14 +51,14 @@ func sumGroups(bytes int) {
 			VMOVAPS(nothing, sums[i])
 		}
 		Label(label)
-		row, last := GP64(), GP64() // last is all ones at the end of a group, and 0 otherwise
+		row, last := GP64(), GP64() // the second register is all ones for a group's last row, and otherwise 0
 		MOVLQSX(Mem{Base: rows}, row)
 		MOVQ(row, last)
 		SARQ(Imm(63), last)
 		XORQ(last, row)
 		IMULQ(stride, row)
 		ends := K()
-		over := w.reg() // AVX2 counterpart of the mask register ends
+		over := w.reg() // at AVX2, this vector marks the end of a group in place of a mask register
 		if bytes == 64 {
 			KMOVW(last.As32(), ends)
 		} else {
@@ -86,9 +86,9 @@ func sumGroups(bytes int) {
 	})
 }
 
-// byColumns emits passes over the rows until no columns remain in left. It processes blocks of columns first, then
-// pairs of vectors, then single vectors, and last the lanes that the parameter mask selects. It also emits the
-// function's return.
+// byColumns emits passes over the rows until the register that counts the remaining columns is used up. The passes
+// process blocks of columns first, then pairs of vectors, then single vectors, and finally the lanes that the
+// function's mask parameter selects. byColumns also emits the function's return.
 func byColumns(bytes, columns int, left Register, pass func(label string, vectors int, w width, lanes VecVirtual), advance func(values int)) {
 	w := width{bytes: bytes}
 	Label("blocks")

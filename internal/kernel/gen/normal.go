@@ -97,7 +97,7 @@ func normals(wide bool) {
 	f = op(or, f, term(half)) // set the exponent so that ½ ≤ f < 1
 	bound := term(rootHalf)[0]
 	for i := range f {
-		const less = 0x11 // quiet less-than comparison
+		const less = 0x11 // predicate for a less-than comparison that raises no exception on NaN
 		if wide {
 			small, all := K(), vector()
 			VCMPPD(U8(less), bound, f[i], small)
@@ -112,7 +112,7 @@ func normals(wide bool) {
 			VPADDQ(small, k[i], k[i])
 		}
 	}
-	k = op(VPADDQ, k, term(signed))                         // the exponent's bias is subtracted below
+	k = op(VPADDQ, k, term(signed))                         // k still includes the exponent's bias, which the next line subtracts
 	k = op(VSUBPD, op(VSUBPD, k, term(signed)), term(bias)) // both subtractions are exact
 	one := term(cosTerms + 10)
 	s := op(VDIVPD, op(VSUBPD, f, one), op(VADDPD, f, one))

@@ -9,14 +9,18 @@ import (
 )
 
 // A rowsOp is a loop over indexed rows of a table. It processes one vector of columns at a time, so that sums over rows
-// stay in registers. Its pointer parameters are of three kinds: rows are addressed through the index, ranks by the loop
-// counter, and sums by the column only.
+// stay in registers.
+//
+// Three fields list its pointer parameters by how they are addressed: the field rows those addressed through the index,
+// the field ranks those addressed by the loop counter, and the field sums those addressed by the column only.
 type rowsOp struct {
 	name, doc         string
 	rows, ranks, sums []string
-	scale             bool // true if the function has a scale parameter; sums are then only read
-	ranksStride       bool // true if the stride of ranks is a parameter; otherwise their rows are contiguous
-	body              func(w width, x, scale VecVirtual, sum map[string]VecVirtual, at func(name string) vec)
+	scale             bool // scale is true if the function has a scale parameter. The function then only reads the parameters listed in sums.
+	// ranksStride is true if the function takes a row stride for the parameters listed in ranks. Otherwise their rows
+	// are contiguous.
+	ranksStride bool
+	body        func(w width, x, scale VecVirtual, sum map[string]VecVirtual, at func(name string) vec)
 }
 
 var rowsOps = []rowsOp{

@@ -78,7 +78,8 @@ func tiles256(mr int, of operands) {
 	for i := range acc {
 		acc[i] = YMM()
 	}
-	// masked emits do twice: with the masks of both vectors for a partial last panel, and with nil for full panels.
+	// masked emits the callback's code twice: with the masks of both vectors for a partial last panel, and with nil for
+	// full panels.
 	masked := func(label string, do func(mask []VecVirtual)) {
 		CMPQ(panels, Imm(1))
 		JNE(LabelRef(label + "whole"))

@@ -217,8 +217,9 @@ func tiles512(mr int, of operands) {
 	RET()
 }
 
-// flushing emits code that treats denormal operands and results as zero, like the bfloat16 instructions, if bit 16 of
-// how is set. The returned function emits the code that restores the previous mode.
+// flushing emits code that makes the processor treat denormal operands and results as zero, as the bfloat16
+// instructions do. The code does so only if bit 16 of the parameter "how" is set. The returned function emits the code
+// that restores the previous mode.
 func flushing(name string) (restore func()) {
 	was, now := AllocLocal(8), AllocLocal(8)
 	bits := GP32()

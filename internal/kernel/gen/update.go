@@ -97,7 +97,8 @@ func (u arithmetic) clip(x VecVirtual) VecVirtual {
 	return u.op(VMAXPS, u.op(VMINPS, x, u.p(largest)), u.p(lowest))
 }
 
-// choose returns yes in the lanes where the predicate holds for a and b, and other in the remaining lanes.
+// choose compares a and b with the predicate in each lane. The result takes a lane from the vector yes where the
+// predicate holds, and from the last argument elsewhere.
 func (u arithmetic) choose(predicate uint8, a, b, yes, other VecVirtual) VecVirtual {
 	r := u.w.reg()
 	if u.w.bytes == 64 {
@@ -280,7 +281,7 @@ func (op update) emitRows(bytes int) {
 	u.params = Load(Param("params"), GP64())
 	u.hold()
 	lanes := bytes / 4
-	last, from := GP64(), GP64() // from is the start of the current vector, and last the start of a row's final vector
+	last, from := GP64(), GP64() // These registers hold the start of a row's final vector, and the start of the current vector.
 	LEAQ(Mem{Base: dim, Disp: -lanes}, last)
 	loop := func(label string, rest bool) {
 		Label(label)

@@ -16,7 +16,7 @@ type vectorOp struct {
 	body                 func(w width, v map[string]vec, s map[string]VecVirtual, c []VecVirtual)
 }
 
-// width abstracts over whole vectors, masked ones and single elements.
+// width describes how much data an instruction processes: a whole vector, a masked vector or a single element.
 type width struct {
 	bytes  int
 	mask   Register // mask register for a partial 512-bit vector

@@ -22,7 +22,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// startServer runs a server on a loopback port (-1: any) until the test ends or stop is called.
+// startServer runs a NATS server on a loopback port until the test ends or stop is called. Port -1 selects any free
+// port.
 func startServer(t testing.TB, dir string, port int) (srv *server.Server, stop func()) {
 	t.Helper()
 	srv, err := server.NewServer(&server.Options{

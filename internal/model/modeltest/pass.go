@@ -25,13 +25,15 @@ type Pass struct {
 	tables []map[uint64][]float32 // rows by table and id; a row holds the weights, then the optimizer's state
 	dense  [][]float32
 	states [][][]float32 // optimizer state, indexed by tensor and block
-	served [][]float32   // dense parameters for predictions: their averages if the job averages weights, otherwise dense itself
+	// served holds the dense parameters that predictions use. They are the averaged weights if the job averages
+	// weights, and otherwise the trained weights.
+	served [][]float32
 	rows   int64
 
 	ws      *feature.Workspace
 	in      engine.Inputs
 	derived *engine.Inputs // inputs passed to the engine
-	deriver engine.Deriver // the stepper, if it derives ids from learned state; otherwise nil
+	deriver engine.Deriver // the engine's stepper, if it derives ids from learned state; otherwise nil
 	public  []byte
 	look    []engine.Lookup
 	scratch engine.Scratch

@@ -13,7 +13,7 @@ import (
 // Trouble is an alert: a problem and its remedy.
 type Trouble struct {
 	Model string `json:"model,omitempty"`
-	Title string `json:"title"` // one or two words, for the overview
+	Title string `json:"title"` // title of one or two words, shown in the overview
 	What  string `json:"what"`
 	Do    string `json:"do"`
 	// Minor is set for warnings, which stop neither training nor serving.

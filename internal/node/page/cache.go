@@ -24,7 +24,7 @@ const (
 	// one core, regardless of the number of jobs, versions and viewers.
 	costFactor = 1000
 	maxCostTTL = 10 * time.Second
-	// errorTTL limits the ttl of a failed fetch.
+	// errorTTL is the longest time for which the error of a failed fetch is cached.
 	errorTTL = 5 * time.Second
 )
 

@@ -35,9 +35,10 @@ func TestTimeRange(t *testing.T) {
 	}
 }
 
-// The state starts no evaluation. The curves start one, whose result is cached.
+// A request for the page's state starts no evaluation. A request for the curves starts an evaluation, whose result is
+// cached.
 func TestCurvesAreComputedOnRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the cache depends on the clock
+	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
 		p := New(Config{Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }})
 		get(t, p, "/page/state", nil)

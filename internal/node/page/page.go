@@ -75,7 +75,7 @@ type Page struct {
 	evaluating sync.Mutex // allows one evaluation at a time, because each loads a version in the judge
 
 	mu     sync.Mutex        // guards meters
-	meters map[string]*meter // indexed by model
+	meters map[string]*meter // each model's meter, by model name
 }
 
 // New returns a Page.

@@ -32,7 +32,7 @@ type cluster struct {
 	contenders []wire.Contender
 	judged     history.Judged
 	err        error
-	evaluation *history.Evaluation // nil if there are too few rows
+	evaluation *history.Evaluation // evaluation to return; nil simulates a topic with too few rows
 	calls      map[string]int
 }
 
@@ -114,7 +114,7 @@ func TestStateListsContenders(t *testing.T) {
 }
 
 func TestStateListsJobsAndMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the cache depends on the clock
+	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
 		p := New(Config{Node: Node{ID: "n1"}, Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
 		var st State
@@ -258,7 +258,7 @@ func TestCatchUpTime(t *testing.T) {
 
 // Charts show the cluster's current state, and repeated requests are answered from the cache.
 func TestCharts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the cache depends on the clock
+	synctest.Test(t, func(t *testing.T) { // use a fake clock, because cache entries expire with time
 		c := newCluster()
 		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
 		p := New(Config{Command: c})

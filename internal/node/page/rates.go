@@ -7,7 +7,8 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// Rates are a model's requests per second and latencies on this node. They cover the last minute, or shrunk if the page was just opened.
+// Rates are a model's requests per second and latencies on this node. They cover the last minute, or a shorter period
+// if the page was just opened.
 type Rates struct {
 	Seconds    float64 `json:"seconds"` // length of the measured period; 0 if there is only one sample so far
 	Answered   float64 `json:"answered"`
@@ -19,7 +20,8 @@ type Rates struct {
 	Altogether int64   `json:"altogether"` // number of requests answered since the node started
 }
 
-// meter holds samples of a model's counters from the last minute. Requests for the state addSample the samples, at most one per second.
+// meter holds samples of a model's counters from the last minute. Requests for the page's state add the samples, at
+// most one per second.
 type meter struct {
 	mu      sync.Mutex // guards the other fields
 	traffic []sample[serving.Traffic]

@@ -45,7 +45,7 @@ type Model struct {
 	JobState string `json:"job_state,omitempty"`
 	State    string `json:"state,omitempty"`
 	Reason   string `json:"reason,omitempty"`
-	// Served is the headline figure.
+	// Served is the mean loss of the served predictions, next to that of the constant baseline.
 	Served *Served `json:"served,omitempty"`
 	// Live is the champion's loss on the newest rows. Learns is the progressive validation loss of the model in training.
 	Live     *Losses `json:"live,omitempty"`
@@ -55,7 +55,8 @@ type Model struct {
 	// CatchesUp is the estimated number of seconds until the backlog is trained. It is 0 if unknown, and -1 if the backlog is growing.
 	CatchesUp float64  `json:"catches_up,omitempty"`
 	Waits     []string `json:"waits,omitempty"`
-	// Made is the creation time of the version that this node serves, and Knows its watermark. Both are Unix milliseconds.
+	// Made is the creation time of the version that this node serves. Knows is the event time up to which that version
+	// was trained on all events. Both are Unix milliseconds.
 	Made    int64  `json:"made,omitempty"`
 	Knows   int64  `json:"knows,omitempty"`
 	Traffic *Rates `json:"traffic,omitempty"`
@@ -77,7 +78,8 @@ type Losses struct {
 	Rows     int64   `json:"rows"`
 }
 
-// Served is a model's headline figure. Basis describes the rows that it was measured on.
+// Served is a model's main quality figure, the mean loss of its served predictions. Basis describes the rows that it
+// was measured on.
 type Served struct {
 	tidemill.ServedLoss
 	Basis string `json:"basis"`
@@ -100,7 +102,7 @@ type Input struct {
 // Member is a process of the cluster.
 type Member struct {
 	ID      string   `json:"id"`
-	Here    bool     `json:"here,omitempty"` // the process serves this page
+	Here    bool     `json:"here,omitempty"` // true for the process that serves this page
 	Roles   []string `json:"roles"`
 	Does    []string `json:"does"`
 	Behind  int64    `json:"behind"` // number of untrained rows in the process's partitions
@@ -220,8 +222,8 @@ func (p *Page) addServing(ctx context.Context, m *Model, rights Rights, withForm
 		m.Try.Classes[1] = "not " + d.Classes[0]
 	}
 	var row map[string]json.RawMessage
-	if rights.Jobs { // the example row is training data
-		row, _ = s.Example(ctx, m.Name) // without an example the fields start empty
+	if rights.Jobs { // The example row is training data, so only viewers who may see jobs get it.
+		row, _ = s.Example(ctx, m.Name) // on an error there is no example row, and the form's fields start empty
 	}
 	for _, f := range d.Inputs {
 		m.Try.Inputs = append(m.Try.Inputs, Input{Name: f.Name, Datatype: f.Datatype, List: len(f.Shape) > 1, Example: row[f.Name]})
