@@ -13,7 +13,7 @@ import (
 type block struct {
 	snapshot.Block
 	shared  bool   // a capture references the slices, so they must be copied before they change
-	checked uint64 // value of job.checked at the last push that included this block
+	checked uint64 // sequence number (job.checked) of the last push that included this block; it reveals duplicates in a push
 }
 
 func newBlock(m *model.Model, tensor, index int) *block {

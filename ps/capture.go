@@ -110,12 +110,12 @@ type loader struct {
 	shards []*shard
 	rows   [][]snapshot.Digest // digests of the loaded rows, indexed by shard and table
 	sums   []snapshot.Digest   // digests of the loaded state other than rows, indexed by shard
-	recent []byte              // the home shard's recent rows; kept because the learned state that needs them may be loaded later
+	recent []byte              // encoded state about the home shard's recent rows, kept until the learned state that needs it is loaded
 	bytes  atomic.Int64        // total size of the loaded rows
 }
 
-// collectEvery is the number of loaded bytes between two forced garbage collections. The files that were read are
-// garbage. At the collector's own pace they would add a tenth to the server's memory.
+// collectEvery is the number of loaded bytes between two forced garbage collections. The contents of a file become
+// garbage once it is loaded. Without forced collections, that garbage would add a tenth to the server's memory.
 const collectEvery = 48 << 20
 
 func newLoader(m *model.Model, shards []*shard) *loader {

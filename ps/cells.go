@@ -36,7 +36,8 @@ type cells struct {
 	stride int       // number of floats in a cell
 	plain  []float32 // scratch buffer for unpacking one row
 	n      int       // number of cells ever used; all row numbers are below it
-	// Every chunk holds 1<<Shift cells, except that the single chunk of a small table holds only small cells.
+	// Every chunk holds 1<<Shift cells. The exception is the single chunk of a small table, whose number of cells is in
+	// the field small.
 	kernel.Cells
 	small int
 }

@@ -31,8 +31,8 @@ func NewClient(conn grpc.ClientConnInterface) wire.PS {
 	return NewClientWithin(conn, rpc.DefaultMaxMessage)
 }
 
-// NewClientWithin is like NewClient for a connection whose messages are limited to most bytes. A larger pull or push is
-// sent in parts, and the server treats it as a single request.
+// NewClientWithin is like NewClient for a connection with a message size limit, which the argument most gives in bytes.
+// A larger pull or push is sent in parts, and the server treats it as a single request.
 func NewClientWithin(conn grpc.ClientConnInterface, most int) wire.PS {
 	return &client{conn: conn, ps: pspb.NewPSClient(conn), maxMessage: most}
 }

@@ -47,7 +47,7 @@ func TestAMovedTableWritesWhatChanged(t *testing.T) {
 	h.snapshot("committed")
 	whole := h.part.Blobs[0]
 	h.move()
-	h.snapshot("written") // not committed, so the next snapshot writes its rows again
+	h.snapshot("written") // this snapshot is not committed, so the next one writes its rows again
 	h.move()
 	h.snapshot("committed")
 	if len(h.part.Blobs) != 2 || h.part.Blobs[0].Name != whole.Name || h.part.Blobs[1].Rows > whole.Rows/2 {

@@ -24,11 +24,11 @@ func page(until, partition int) []float32 {
 func TestForget(t *testing.T) {
 	tab := newPages(0)
 	put := func(id uint64, p []float32) { tab.update(id, tab.find(id), p, 1, 0, 1) }
-	put(1, page(100, 0))  // expired
-	put(2, page(111, 0))  // still in use
-	put(3, page(9000, 0)) // written with a wrong clock
-	put(4, page(100, 1))  // expired, but in another partition
-	put(5, page(100, 0))  // expired, but written again later
+	put(1, page(100, 0))  // an expired page
+	put(2, page(111, 0))  // a page that is still in use
+	put(3, page(9000, 0)) // a page that was written with a wrong clock
+	put(4, page(100, 1))  // an expired page of another partition
+	put(5, page(100, 0))  // an expired page that is written again below
 	left := func() (ids []uint64) {
 		for id := range uint64(6) {
 			if tab.find(id) >= 0 {

@@ -20,7 +20,7 @@ import (
 const (
 	maxPartitions = 1 << 16
 	maxTables     = 1 << 10
-	maxIDs        = 1 << 25 // total over all tables of a request
+	maxIDs        = 1 << 25 // limit on the total number of ids in all tables of a request
 	maxBlocks     = 1 << 16
 	maxBad        = 1 << 16
 	maxOffset     = 1 << 62 // leaves headroom so that additions do not overflow

@@ -30,7 +30,7 @@ const (
 	maxWhole = math.MaxInt32
 )
 
-// cut sends b in parts, each of which fits into a message of most bytes.
+// cut sends b in parts. Each part fits into a message of the given maximum size, in bytes.
 func cut(b []byte, most int, send func(*pspb.Part) error) error {
 	if len(b) > maxWhole {
 		return tidemill.Invalid("a message of %d bytes", "use smaller batches, or more parameter servers", len(b))
@@ -103,7 +103,7 @@ func (s *service) PullParts(stream grpc.BidiStreamingServer[pspb.Part, pspb.Part
 	if err != nil {
 		return err
 	}
-	reply := new(wire.PullReply) // too large to keep in the pool
+	reply := new(wire.PullReply) // this reply is too large to keep in the pool
 	if err := s.ps.Pull(stream.Context(), req, reply); err != nil {
 		return err
 	}

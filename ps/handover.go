@@ -97,7 +97,7 @@ func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 	return c.frozen.send(left, piece)
 }
 
-// give freezes the part of a shard that the effect e sends. The caller holds mu.
+// give freezes the shard's rows that must be sent for the effect e. The caller holds mu.
 func (j *job) give(e *core.Effect) (*frozenShard, error) {
 	sh := j.shards[e.Shard]
 	h := j.handouts[e.Shard]

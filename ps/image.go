@@ -19,10 +19,10 @@ type image struct {
 	cells
 	dead dirty // cells that had no row at the time of the capture
 	t    *table
-	mu   *sync.RWMutex // guards the table, and touched, at and kept
+	mu   *sync.RWMutex // guards the table and the fields touched, at and kept
 
 	touched dirty            // rows that have changed since the capture
-	at      map[uint32]int32 // position of a changed row in kept, by row number
+	at      map[uint32]int32 // maps the number of a changed row to the position of its old values in the field kept
 	// kept holds the old values of changed rows, in chunks of keptRows rows. Adding a chunk copies nothing, so the cost
 	// of an update does not depend on earlier updates.
 	kept  [][]float32
@@ -122,9 +122,9 @@ func (m *image) Copy(dst []float32, rows []uint32) {
 // second is accumulated here as rows change, and the snapshot writer computes the third.
 type since struct {
 	rows dirty           // rows changed since the last capture
-	was  snapshot.Digest // sum of the old digests of the changed rows that are not in tried
-	// again is the sum of the digests, as of the last capture, of the changed rows that are also in tried. It is added
-	// to was if that capture is committed, and dropped if it fails.
+	was  snapshot.Digest // sum of the old digests of the changed rows, except the rows that the unconfirmed capture (field tried) lists
+	// again is the sum of the digests, as of the last capture, of the changed rows that this capture (field tried) also
+	// lists. The sum is added to the field was if the capture is committed, and dropped if it fails.
 	again snapshot.Digest
 	gone  []uint64 // ids removed since the last capture, which the base may still contain
 
@@ -138,7 +138,7 @@ type base struct {
 	digest snapshot.Digest // digest of all rows
 }
 
-// tried is a capture that is not known to be committed yet.
+// tried describes a captured snapshot that is not yet known to be committed.
 type tried struct {
 	rows  *dirty // rows that differ from the base
 	was   snapshot.Digest

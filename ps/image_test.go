@@ -32,7 +32,7 @@ type history struct {
 	number int64
 	base   int64 // number of the last committed snapshot
 	tries  int   // number of attempts, which makes blob names unique
-	// held and part are the rows and the files of the last committed snapshot.
+	// held holds the rows of the last committed snapshot, and part lists its files.
 	held map[uint64][]float32
 	part snapshot.Part
 	// layers is the largest number of blobs that a part had.

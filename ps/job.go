@@ -33,8 +33,9 @@ type job struct {
 	log    *slog.Logger
 	record func(job string, ev *core.Event, effects []core.Effect) // Config.Record; nil if events are not recorded
 
-	shardCount     atomic.Int32              // len(shards), for requests that split their ids before they take mu
-	sharing        atomic.Pointer[taskGroup] // parallel work of the holder of mu, which waiters may help with; nil if none
+	shardCount atomic.Int32 // copy of len(shards), for requests that split their ids before they lock mu
+	// parallel tasks of the goroutine that holds mu, with which waiting goroutines may help; nil if there are none
+	sharing        atomic.Pointer[taskGroup]
 	mu             sync.RWMutex
 	core           *core.Core
 	assigned       tidemill.Assignment
@@ -71,9 +72,9 @@ type shard struct {
 // home is the state other than parameters that the home shard holds.
 type home struct {
 	learned  engine.Learned
-	public   []byte // cached public encoding of learned; nil if not yet computed
-	moving   []byte // cached public encoding without the frozen part; nil if not yet computed
-	stale    bool   // learned has changed, so the cached encodings are outdated
+	public   []byte // cached encoding of the part of the learned state that workers need; nil if not yet computed
+	moving   []byte // cached encoding for workers that already have the frozen part of the learned state; nil if not yet computed
+	stale    bool   // the learned state has changed, so its cached encodings are outdated
 	progress *progress.State
 	notes    notes
 }
@@ -183,7 +184,7 @@ func (j *job) step(ev *core.Event) {
 	if j.record != nil {
 		j.record(j.name, ev, effects)
 	}
-	first := 0 // index of the first Apply of a round
+	first := 0 // index of the current round's first Apply effect
 	for i, e := range effects {
 		if i == 0 || !effects[i-1].More {
 			first = i
@@ -467,7 +468,7 @@ func (j *job) applyRound(round []core.Effect) {
 func (j *job) apply(req *Pushed, before int64, summed bool) {
 	k := req.Examples
 	dense, decay := optim.Scale(j.model.Dense.Schedule, before), j.model.DecayAt(before)
-	// The tasks other than table updates: one for each dense block, and one for the tag.
+	// Besides the table updates, there is one task for each dense block and one for the push's tag.
 	others := len(req.Blocks) + 1
 	var failed error
 	other := func(i int) {
@@ -509,7 +510,7 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 		}
 	}
 	if req.Clock != 0 && slicesScanned(forgetEvery, req.Range.First) < slicesScanned(forgetEvery, req.Range.Next) {
-		parallel(&j.sharing, len(j.owned), clean) // a page scan is due, which is worth running in parallel
+		parallel(&j.sharing, len(j.owned), clean) // a scan for expired pages is due, and is expensive enough to run in parallel
 	} else {
 		for i := range j.owned {
 			clean(i)
@@ -520,8 +521,9 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 	}
 }
 
-// since returns the public encoding of the learned state. It omits the frozen part if known shows that the worker
-// already has it. Replies share the result, so it is replaced and never modified.
+// since encodes the part of the learned state that workers need. It omits the frozen part if the argument known shows
+// that the worker already has it. Replies share the cached result, so the cache is replaced and never modified in
+// place.
 func (h *home) since(known uint64) (_ []byte, err error) {
 	if h.stale {
 		h.public, h.moving, h.stale = nil, nil, false

@@ -13,7 +13,7 @@ const blockRows = 64
 // found is the result of looking up at most blockRows ids of one table, in any shards.
 type found struct {
 	runs   [blockRows]run
-	n      int // number of elements of runs in use
+	n      int // number of elements in use in the array runs
 	hashes [blockRows]uint64
 	// rows holds a candidate row number for each id. The user must verify it by comparing the id. -1 means that the id
 	// has no row, or that no hint was available.

@@ -37,8 +37,8 @@ func (c *methodCount) Call(method string, code codes.Code, _ time.Duration) {
 	}
 }
 
-// connect starts a server whose messages are limited to most bytes, and returns a connection that lasts until the test
-// ends.
+// connect starts a server with the given message size limit in bytes, and returns a connection that lasts until the
+// test ends.
 func connect(t testing.TB, most int, calls *methodCount, register func(*grpc.Server)) *grpc.ClientConn {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)

@@ -16,7 +16,7 @@ import (
 // session registers a proxy for the current one. r must be a server from internal/rpc.
 func Register(r grpc.ServiceRegistrar, p wire.PS) { RegisterWithin(r, p, rpc.DefaultMaxMessage) }
 
-// RegisterWithin is like Register for a server whose messages are limited to most bytes.
+// RegisterWithin is like Register for a server with a message size limit, which the argument most gives in bytes.
 func RegisterWithin(r grpc.ServiceRegistrar, p wire.PS, most int) {
 	desc := pspb.PS_ServiceDesc
 	desc.Methods = slices.Clone(desc.Methods)

@@ -405,7 +405,8 @@ func (s *Server) Jobs() []string {
 	return names
 }
 
-// largeTables is the size in bytes from which a job's dropped tables are worth a garbage collection.
+// largeTables is a size threshold in bytes. Dropping a job's tables of at least this size is worth a garbage
+// collection.
 const largeTables = 32 << 20
 
 // TableBytes returns the memory in bytes of each job's table rows on this server, not counting the indexes.

@@ -164,7 +164,7 @@ func TestKinds(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// others sends the first server an empty four-row push for every partition except but.
+// others sends the first server an empty four-row push for every partition except the given one.
 func (w *work) others(c *cluster, round int64, but int) error {
 	for p := range w.rows {
 		if p != but {

@@ -32,8 +32,9 @@ type shares struct {
 	cuts [maxShares + 1]int
 }
 
-// share appends the shares of each table's ids to to. v is the job's number of shards, and written is true if the rows
-// will be updated. share may scan all ids, so call it before taking the job's lock.
+// share divides each table's ids into shares, and appends the divisions to its first argument. v is the job's number of
+// shards, and written is true if the rows will be updated. share may scan all ids, so call it before taking the job's
+// lock.
 func share(to []shares, tables [][]uint64, v int, written bool) []shares {
 	for _, ids := range tables {
 		to = append(to, shares{})
@@ -152,15 +153,15 @@ func (g *taskGroup) work() {
 func (g *taskGroup) call(i int) {
 	defer func() {
 		if p := recover(); p != nil {
-			kept := p // the copy escapes instead of p, so only a panic allocates
+			kept := p // only this copy escapes to the heap, so a call without a panic allocates nothing
 			g.panicked.CompareAndSwap(nil, &kept)
 		}
 	}()
 	g.f(i)
 }
 
-// readTable runs readRows on the shares in parallel. It also calls other(0) to other(others-1) as further tasks. The
-// caller holds mu.
+// readTable runs readRows on each share of the ids, in parallel. It also runs the additional tasks other(0), …,
+// other(others-1). The caller holds mu.
 func (j *job) readTable(t int, dst []float32, ids []uint64, parts *shares, rows []int32, others int, other func(i int)) bool {
 	dim := j.model.Layout.Tables[t].Dim
 	var missing atomic.Bool
@@ -172,8 +173,8 @@ func (j *job) readTable(t int, dst []float32, ids []uint64, parts *shares, rows 
 	return !missing.Load()
 }
 
-// updateTable runs updateRows on the shares in parallel. It also calls other(0) to other(others-1) as further tasks.
-// The caller holds mu.
+// updateTable runs updateRows on each share of the ids, in parallel. It also runs the additional tasks other(0), …,
+// other(others-1). The caller holds mu.
 func (j *job) updateTable(t int, ids []uint64, parts *shares, grads []float32, rows []int32, scale float32, before, k int64, others int, other func(i int)) {
 	dim := j.model.Layout.Tables[t].Dim
 	j.byShares(parts, others, other, func(lo, hi int) {
@@ -185,8 +186,8 @@ func (j *job) updateTable(t int, ids []uint64, parts *shares, grads []float32, r
 	})
 }
 
-// byShares calls f for each of parts, and other(0) to other(others-1). The calls run in parallel if there are several
-// parts. The caller holds mu.
+// byShares calls f with the bounds of each share, and runs the additional tasks other(0), …, other(others-1). The calls
+// run in parallel if there are several shares. The caller holds mu.
 func (j *job) byShares(parts *shares, others int, other func(i int), f func(lo, hi int)) {
 	n := parts.n
 	if n == 1 {

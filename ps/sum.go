@@ -24,11 +24,14 @@ import (
 // servers and processors, and at any instruction level.
 
 const (
-	// groupIDs is the number of pushed ids that a group of shards should have at least, so that its fixed costs are small.
+	// groupIDs is the desired minimum number of pushed ids in a group of shards. It keeps the group's fixed costs small
+	// by comparison.
 	groupIDs = 512
-	// spanIDs is the number of ids that a span should have at least on average. It limits the groups in rounds of many small pushes.
+	// spanIDs is the desired minimum for the average number of ids in a span. It limits the number of groups in rounds
+	// of many small pushes.
 	spanIDs = 12
-	// parallelValues is the number of pushed dense values from which the blocks alone justify running in parallel.
+	// parallelValues is a threshold on the number of pushed dense values. At or above it, the dense blocks alone
+	// justify running in parallel.
 	parallelValues = 1 << 17
 )
 
@@ -53,7 +56,7 @@ type roundSum struct {
 	tables  []int        // indexes of the summable tables
 	rules   []optim.Rule // optimizers, indexed by tensor
 	blocks  [][]blockSum // indexed by tensor and block; nil for a tensor that is not summable
-	task    func(i int)  // runTask, bound once because binding allocates
+	task    func(i int)  // the method value runTask, created once because creating it allocates
 
 	// The other fields describe the current round.
 	before, examples int64
@@ -281,13 +284,13 @@ func (s *roundSum) updateTable(a *accumulator, t int, spans []span) int {
 
 // accumulator is the working memory of a task: a set of ids, and the sums of their gradients.
 type accumulator struct {
-	slots     []int32 // hash table with linear probing: the position of an id in ids plus 1, or 0 for a free slot
+	slots     []int32 // hash table with linear probing; a slot holds 1 plus an index into the field ids, or 0 if it is free
 	distinct  int     // number of ids in the set
 	ids       []uint64
-	hints     []int32 // for each of ids, the row number that a pull found (see rowHints)
-	positions []int32 // for each inserted id, repeated ones too, its position in ids
+	hints     []int32 // row number that a pull found for each distinct id; see rowHints
+	positions []int32 // index into the field ids for each inserted id, including duplicates
 	sums      []float32
-	products  []float32 // buffer for the result of the method scaled
+	products  []float32 // buffer for the result of accumulator.scaled
 	ones      []float32
 }
 

@@ -51,7 +51,7 @@ func benchRound(b *testing.B, keys string, pushes, rows int) {
 			sortByShard(ids, tidemill.DefaultShards)
 			req := randomPush(rng, jobs[0].model, p, int64(rows), ids)
 			if pushes > 8 {
-				req.Blocks = blocks // shared, to save memory
+				req.Blocks = blocks // the pushes share their blocks, to save memory
 			}
 			round = append(round, req)
 		}
@@ -60,7 +60,7 @@ func benchRound(b *testing.B, keys string, pushes, rows int) {
 	var reply wire.PullReply
 	var spent [2]time.Duration
 	run := func(round []core.Effect) {
-		for _, i := range rng.Perm(len(jobs)) { // the second job finds the pushes in the cache
+		for _, i := range rng.Perm(len(jobs)) { // random order, because the job that runs second finds the pushes in the processor's cache
 			j := jobs[i]
 			for _, e := range round {
 				pullFor(b, j, e.Payload.(*Pushed).PushRequest, &reply)
@@ -71,7 +71,7 @@ func benchRound(b *testing.B, keys string, pushes, rows int) {
 		}
 	}
 	for _, round := range rounds {
-		run(round) // inserts the rows
+		run(round) // an untimed first pass inserts the rows
 	}
 	spent = [2]time.Duration{}
 	n := 0

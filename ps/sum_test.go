@@ -80,8 +80,8 @@ func randomPush(rng *rand.Rand, m *model.Model, partition int, examples int64, i
 	return req
 }
 
-// randomRound returns a push for each number of examples. Each has a random half of 2·n ids, in the order of v shards
-// in even partitions and in any order in odd ones.
+// randomRound returns one push for each of the given numbers of examples. Each push has a random half of 2·n ids. Even
+// partitions sort the ids by shard, for v shards, and odd partitions leave them unsorted.
 func randomRound(seed uint64, m *model.Model, v, n int, examples ...int64) (round []*wire.PushRequest) {
 	rng := rand.New(rand.NewPCG(seed, 9))
 	for p, k := range examples {
@@ -220,7 +220,7 @@ func TestSumHasTheBitsOfTheReference(t *testing.T) {
 						draw := func() []*wire.PushRequest { return randomRound(uint64(r), m, c.v, c.ids, 0, 300, 700, 0, 110) }
 						round, original, done := draw(), draw(), 0
 						for p, req := range round {
-							if r%2 == 1 { // the other rounds have no hints, or outdated ones
+							if r%2 == 1 { // only odd rounds pull first, so even rounds have no row hints or outdated ones
 								pullFor(t, got, req, new(wire.PullReply))
 							}
 							req.Done = func() {
@@ -381,8 +381,8 @@ type withTensorRule struct {
 
 func (e withTensorRule) TensorRule(int) optim.Rule { return e.rule }
 
-// Architecture auto counts in its tables, push by push, and its network takes one step with the plain sum. Moving statistics
-// take the weighted mean although gradients are summed.
+// With architecture auto, the counts in the tables are updated push by push, and the network takes one step with the
+// unweighted sum of the gradients. Moving statistics use the weighted mean although gradients are summed.
 func TestSumByRule(t *testing.T) {
 	for _, rule := range []optim.Rule{nil, optim.Moving{Rule: optim.SGD{}, Momentum: 0.9}, optim.Latest{}} {
 		t.Run(fmt.Sprintf("%T", rule), func(t *testing.T) {
@@ -400,7 +400,7 @@ func TestSumByRule(t *testing.T) {
 				for _, p := range round {
 					for _, grads := range p.Grads {
 						for i := range grads {
-							grads[i] = 2000 * (grads[i] + 0.5) // exceeds the tally's Memory, so the order of the pushes matters
+							grads[i] = 2000 * (grads[i] + 0.5) // the counts exceed Tally.Memory, so the order of the pushes matters
 						}
 					}
 				}

@@ -69,8 +69,8 @@ func (t *table) rows() int { return t.n - t.dead.len() }
 // find returns the row number of id, or -1.
 func (t *table) find(id uint64) int { return t.index.find(&t.cells, id, tidemill.Mix(id)) }
 
-// read copies the weights of id, whose row number is row, to dst [dim]. It inserts nothing. An unknown id (row -1)
-// reads as its initial weights, or as the fallback row if the table is full.
+// read copies the weights of id to dst [dim], given the id's row number. It inserts nothing. An unknown id (row number
+// -1) reads as its initial weights, or as the fallback row if the table is full.
 func (t *table) read(dst []float32, id uint64, row int) {
 	if row < 0 && t.layout.Lasts > 0 {
 		t.missingPage(dst)
@@ -110,8 +110,9 @@ func (t *table) admit(id uint64, row int, before int64) (uint64, int, bool) {
 	return id, row, true
 }
 
-// update applies the gradient grad [dim] to the row of id, whose number is row. The batch has k examples, and the job
-// trained before examples earlier. If row is -1, the id must not be in the table, and it is inserted if it is admitted.
+// update applies the gradient grad [dim] to the row of id, given its row number. k is the number of examples in the
+// batch, and before is the number that the job trained earlier. If the row number is -1, the id must not be in the
+// table, and it is inserted if it is admitted.
 func (t *table) update(id uint64, row int, grad []float32, scale float32, before, k int64) {
 	id, row, ok := t.admit(id, row, before)
 	if !ok {
@@ -145,9 +146,9 @@ func (t *table) update(id uint64, row int, grad []float32, scale float32, before
 	}
 }
 
-// advanceAverage advances the weight average of the just-updated row r to the end of a batch of k examples, which
-// follows before earlier examples. One batch may update the fallback row several times, but its examples are counted
-// only once.
+// advanceAverage advances the weight average of the just-updated row r to the end of a batch of k examples. before is
+// the number of examples that the job trained earlier. One batch may update the fallback row several times, but its
+// examples are counted only once.
 func (t *table) advanceAverage(r []float32, before, k int64) {
 	now := before + k
 	catchUp(t.layout.AverageOf(r), t.layout.Weight(r), t.decay, now-max(before, int64(t.layout.At(r))))

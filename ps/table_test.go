@@ -260,7 +260,7 @@ func TestTableGrows(t *testing.T) {
 // towards the limit, and existing ids keep their own rows.
 func TestFullTable(t *testing.T) {
 	r := optim.SGD{LR: 1}
-	tab := newTable(layout(r, 2, false, 30), r, 0, 3, 0, 10) // three rows in this shard
+	tab := newTable(layout(r, 2, false, 30), r, 0, 3, 0, 10) // the row limit allows three rows in this shard
 	for id := range uint64(3) {
 		tab.apply(id, []float32{1, 1}, 1, 0, 1)
 	}

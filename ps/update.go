@@ -30,7 +30,7 @@ type updates struct {
 	rows    [blockRows]int
 	weights [blockRows]*float32 // start of each row: its weights, followed by its state
 	grads   [blockRows]*float32
-	taken   [takenWords]uint64 // bit set of the slots of the buffered rows
+	taken   [takenWords]uint64 // bit set with one bit for each buffered row, at the position that table.slot returns
 
 	// wide holds narrow rows packed as one wide row: first the weights of all rows, then each group of their state.
 	wide [blockRows * narrowDim * (1 + narrowGroups)]float32
@@ -42,7 +42,8 @@ const takenWords = 64
 
 // slot returns the position of a row in updates.taken, as a word index and a bit mask.
 func (t *table) slot(row int) (word int, bit uint64) {
-	at := uint(row) + 67*uint(^t.fallback) // ^t.fallback differs by shard, which spreads equal row numbers
+	// the fallback id differs by shard, so equal row numbers of different shards are spread over the slots
+	at := uint(row) + 67*uint(^t.fallback)
 	return int(at >> 6 % takenWords), 1 << (at & 63)
 }
 
@@ -72,7 +73,7 @@ func (u *updates) release() {
 	updatesPool.Put(u)
 }
 
-// add buffers a gradient [dim] for the row of id, whose number is row. The final result is the same as that of
+// add buffers a gradient [dim] for the row of id, given its row number. The final result is the same as that of
 // table.update.
 func (u *updates) add(t *table, id uint64, row int, grad []float32) {
 	id, row, ok := t.admit(id, row, u.before)

@@ -121,8 +121,8 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 	return values, err
 }
 
-// arrange matches the inputs to the version's columns. For each column, place holds the index of its input plus 1, or 0
-// if it has none. n is the number of rows; each input must have n rows or one.
+// arrange matches the inputs to the version's columns. For each column, the result place holds 1 plus the index of its
+// input, or 0 if it has no input. n is the number of rows; each input must have either n rows or a single row.
 func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 	if len(inputs) > maxInputs {
 		return nil, 0, tidemill.Invalid("%d inputs", "at most 4096", len(inputs))
@@ -137,7 +137,7 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 		}
 		if c < 0 {
 			if v.model.InStream(name) {
-				continue // ignore it: another version may use it, and clients outlive versions
+				continue // ignore this topic column: another version may use it, and clients outlive versions
 			}
 			return nil, 0, v.unknownInput(inputs[i].Name)
 		}

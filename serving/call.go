@@ -17,7 +17,7 @@ import (
 type Call struct {
 	Protocol string // name of the protocol in metrics
 	Model    string
-	Version  string // "", "champion", "previous", a label or a number, optionally after "hold:"
+	Version  string // requested version: "", "champion", "previous", a label or a number, optionally prefixed with "hold:"
 	Client   string // identifies the client's connection; not needed for gRPC
 	ID       string // request ID given by the client; may be empty
 	Inputs   []Input
@@ -225,15 +225,15 @@ type admitted struct {
 	client any
 }
 
-// clientOf returns a comparable value that identifies the client. It is named if that is set, and otherwise the gRPC
-// connection of ctx, which has a single address value.
+// clientOf returns a comparable value that identifies the client. The value is the given name if that is not empty.
+// Otherwise it identifies the gRPC connection of ctx, which has a single address value.
 func clientOf(ctx context.Context, named string) any {
 	p, ok := peer.FromContext(ctx)
 	if named != "" || !ok {
 		return named
 	}
 	switch a := p.Addr.(type) {
-	case interface{ Connection() any }: // an address from rpc.Bodies
+	case interface{ Connection() any }: // rpc.Bodies has wrapped the peer's address
 		return a.Connection()
 	case *net.TCPAddr, *net.UnixAddr:
 		return p.Addr

@@ -106,7 +106,7 @@ func TestStoreIsAway(t *testing.T) {
 		defer store.in.Close()
 		b := blob.NewBucket(store)
 		defer b.Close()
-		began, made := time.Now(), time.Unix(1700000001, 0) // made is the creation time of version 1
+		began, made := time.Now(), time.Unix(1700000001, 0) // the test's start time, and the creation time of version 1
 		cfg := Config{Models: []string{"m"}, Store: store.in, MaxStaleness: 30 * time.Minute}
 		cfg.Now = func() time.Time { return made.Add(time.Since(began)) }
 		writer := start(t, cfg)

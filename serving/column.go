@@ -22,8 +22,8 @@ import (
 type column struct {
 	name     string
 	stream   arrow.DataType // type of the column in the stream
-	batch    arrow.DataType // type of the decoded column: a plain type of the same class
-	elem     arrow.DataType // element type of a list column; otherwise the same as batch
+	batch    arrow.DataType // type of the column after decoding: a plain Arrow type of the same class as the stream's type
+	elem     arrow.DataType // element type of a list column; for other columns, the type after decoding
 	list     bool
 	datatype string // datatype that the metadata advertises
 	role     role

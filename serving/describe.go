@@ -96,7 +96,8 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.unit(), Listed: c.role == roleNow}
 		if c.role.optional() {
-			d.Optional = append(d.Optional, f) // not an input, because clients send every listed input and few have these columns
+			// not listed as an input, because clients send every listed input and few clients have these columns
+			d.Optional = append(d.Optional, f)
 			continue
 		}
 		d.Inputs = append(d.Inputs, f)

@@ -22,7 +22,7 @@ import (
 func timeColumn(m *predict.Model) string {
 	spec, columns := m.Spec(), m.Columns()
 	if len(columns) < 2 {
-		return "" // a request without the only column would be empty
+		return "" // the model's only column cannot be optional, or a request could be empty
 	}
 	parts := func(name string) bool {
 		return slices.ContainsFunc(spec.Features, func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part != "" })

@@ -406,7 +406,7 @@ func TestColumnsOfTheTopic(t *testing.T) {
 			c[more] = 1
 		}
 		in := exampleOf(c)
-		// examples have no booleans, so send a missing value
+		// TensorFlow examples have no boolean type, so send a missing value
 		in.GetExampleList().GetExamples()[0].GetFeatures().GetFeature()["flag"] = &tfspb.Feature{}
 		_, classified := prediction.Classify(t.Context(), &tfspb.ClassificationRequest{ModelSpec: specOf(""), Input: in})
 		_, regressed := prediction.Regress(t.Context(), &tfspb.RegressionRequest{ModelSpec: specOf(""), Input: in})

@@ -41,8 +41,8 @@ type form struct {
 	cells  []cells
 	arrays []arrow.Array
 	schema *arrow.Schema
-	batch  arrow.RecordBatch // batch built from arrays; nil after one of them was replaced
-	anew   bool              // create a batch per request, because computed columns are cached with their batch
+	batch  arrow.RecordBatch // cached batch of the arrays; nil after an array was replaced
+	anew   bool              // each request needs a new batch, because computed columns are cached with their batch
 }
 
 // cells holds the buffers of one column of a form.

@@ -29,7 +29,7 @@ func (s *Server) loadFormer(ctx context.Context, m *served, chain *snapshot.Chai
 	if n := m.lacksAnchor(); n != 0 && f.missed != n {
 		v, err := s.loadInTurn(ctx, m, n)
 		if err != nil {
-			f.missed = n // do not retry; it is loaded when it becomes the champion
+			f.missed = n // do not retry; the version is loaded if it becomes the champion
 			s.log.Info("cannot preload the rollback version", "model", m.name, "version", n, "error", err)
 			return true, nil
 		}
@@ -61,7 +61,7 @@ func (s *Server) loadFormer(ctx context.Context, m *served, chain *snapshot.Chai
 		if rec.Version == 0 || m.isChampion(rec.Version) {
 			continue
 		}
-		v := m.pinLoaded(rec.Version) // it may already be loaded for a label
+		v := m.pinLoaded(rec.Version) // the version may already be loaded because a label refers to it
 		if v == nil {
 			v, err = s.loadInTurn(ctx, m, rec.Version)
 		}
@@ -109,7 +109,7 @@ func (m *served) isChampion(n int64) bool {
 	return m.find(n) != nil
 }
 
-// lacks reports whether fewer former champions are loaded than the spec of the champion now requires.
+// lacks reports whether fewer former champions are loaded than the spec of the given champion requires.
 func (m *served) lacks(now *version) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -23,7 +23,7 @@ func (s *Server) sameHistory(ctx context.Context, m *served, rec *tidemill.Champ
 	if was == nil || rec != nil && rec.Seq == was.Seq && rec.Version == was.Version && rec.At.Equal(was.At) {
 		return nil
 	}
-	chain, err := registry.Champions(s.cfg.Store, m.name) // a new chain, without cached state
+	chain, err := registry.Champions(s.cfg.Store, m.name) // reopen the chain, so that no cached state is used
 	if err != nil {
 		return err
 	}

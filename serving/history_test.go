@@ -56,7 +56,7 @@ func TestRestoredStore(t *testing.T) {
 	}
 	lives(5)
 	// Remove everything, including the cluster's marker file, as if the store were not mounted.
-	drop(clusterBlob, "") // remove this first, or a poll between the two steps would see a restored store
+	drop(clusterBlob, "") // remove the marker first, or a poll between the two steps would take the store for a restored backup
 	drop("models/m/champion/", "")
 	for range 10 { // give the replica time to poll the empty store
 		w.server.Hint("m")

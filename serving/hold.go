@@ -20,8 +20,8 @@ import (
 const holdPrefix = "hold:"
 
 const (
-	holdLasts = time.Minute     // time after the last request at which a held version is released
-	holdIdle  = 5 * time.Second // time after the last request from which a held version may be evicted for another
+	holdLasts = time.Minute     // idle time after which a held version is released
+	holdIdle  = 5 * time.Second // idle time after which a held version may be evicted to hold another
 	maxHeld   = 8               // maximum number of held versions per model
 )
 

@@ -24,7 +24,7 @@ import (
 
 // counted is a store that counts reads and can simulate an outage.
 type counted struct {
-	driver.Bucket // always nil; the tests call only the methods that counted implements
+	driver.Bucket // always nil; the tests call only the methods that this type overrides
 	in            *blob.Bucket
 	asked         atomic.Int64
 	away          atomic.Bool

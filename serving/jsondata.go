@@ -13,7 +13,8 @@ import (
 var errOtherKind = errors.New("a value does not match its datatype")
 
 // decodeText reads the elements of a JSON data array, which is either flat or nested according to the shape. Elements
-// may be null. If words is set, d must be BYTES, and numbers and booleans are read as their text.
+// may be null. If the argument words is true, the datatype d must be BYTES, and numbers and booleans are read as their
+// text.
 func decodeText(t *Input, d datatype, words bool) (*Values, error) {
 	text, shape, n := t.JSON, t.Shape, t.elements()
 	if t.ragged != nil {

@@ -17,7 +17,7 @@ import (
 // label is a user-defined name for a version.
 type label struct {
 	version int64    // number of the version that the label refers to
-	v       *version // answering version, which is the label's previous one until the new one is loaded; nil if none
+	v       *version // version that answers for the label: the previous one until the new one is loaded; nil if there is none
 }
 
 // labelsEvery is the polling interval for a model's labels if changes are also announced by hints.

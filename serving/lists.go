@@ -80,7 +80,8 @@ func (t *Input) hasRows() bool {
 	}
 	rest := bytes.TrimSpace(t.JSON)[1:]
 	if t.Shape[1] == 0 {
-		return len(bytes.TrimSpace(rest)) > len("]") // a flat array would be empty
+		// with zero-length rows a flat array would be empty, so any content means one entry per row
+		return len(bytes.TrimSpace(rest)) > len("]")
 	}
 	rest = bytes.TrimLeft(rest, " \t\r\n,nulNa") // skip leading null and NaN values
 	return len(rest) > 0 && rest[0] == '['

@@ -143,7 +143,8 @@ type footprint struct {
 	users map[*sparse.Table]int
 }
 
-// change adds a version if by is 1, and removes it if by is -1. It returns the change in bytes.
+// change adds a version to the footprint if its second argument is 1, and removes it if that is -1. It returns the
+// change in bytes.
 func (f *footprint) change(m *predict.Model, by int) float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

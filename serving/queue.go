@@ -29,8 +29,8 @@ type queue struct {
 	inProgress float64 // estimated remaining work of the computing requests, in seconds
 	costs      map[string]*costs
 	meanCost   float64 // moving average of the cost of a request, in seconds
-	lastEmpty  float64 // last time at which no request was waiting, in seconds since born
-	lastShed   float64 // time of the last scan by shed, in seconds since born
+	lastEmpty  float64 // last time at which no request was waiting, in seconds since the queue was created
+	lastShed   float64 // time of the last scan for requests that will miss their deadline, in seconds since the queue was created
 	pace       pace
 	reads      pendingReads
 	clients    map[any]int // number of waiting or computing requests, by client
@@ -43,12 +43,12 @@ type turn struct {
 	model      string
 	rows, left int     // total number of rows, and number of rows not yet computed
 	at         int     // index in the heap of waiting requests; -1 once started or refused
-	key        float64 // priority, lowest first; in seconds since born, like deadline and began
+	key        float64 // priority, lowest first; like the times below, it is in seconds since the queue was created
 	cost       float64 // estimated time for the remaining rows, in seconds
 	deadline   float64
 	began      float64 // time at which the computation of the remaining rows began
 	long       bool    // the request is unusually expensive, and is excluded from the mean cost
-	waitOnly   bool    // the deadline limits only the wait for the first turn, not the whole request
+	waitOnly   bool    // the deadline limits only the wait until computation starts, not the whole request
 	ready      chan error
 }
 
@@ -62,8 +62,9 @@ func newQueue(slots int, now func() time.Time) *queue {
 
 func (q *queue) seconds() float64 { return q.now().Sub(q.born).Seconds() }
 
-// deadline returns the deadline of ctx, in seconds since q.born. A context without a deadline may instead limit the
-// wait in the queue. In that case waitOnly is true, and the deadline applies only to the start of the computation.
+// deadline returns the deadline of ctx, in seconds since the queue was created. A context without a deadline may
+// instead limit the wait in the queue. In that case waitOnly is true, and the deadline applies only to the start of the
+// computation.
 func (q *queue) deadline(ctx context.Context) (at float64, waitOnly bool) {
 	if d, ok := ctx.Deadline(); ok {
 		return d.Sub(q.born).Seconds(), false
@@ -77,15 +78,16 @@ func (q *queue) deadline(ctx context.Context) (at float64, waitOnly bool) {
 // maxWaitKey is the context key for the longest time that a request without a deadline waits in the queue.
 type maxWaitKey struct{}
 
-// A request is admitted only if it would meet its deadline even after waiting waitMargin times as long as expected. If
-// the queue has not been empty for the last standing seconds, the factor is queuedWaitMargin. A client that is refused
-// at once can still try another replica, and a permanent queue adds latency without adding throughput.
+// A request is admitted only if it would meet its deadline even after waiting waitMargin times as long as expected. The
+// factor rises to queuedWaitMargin once the queue has been non-empty for some time, which the constant standing gives
+// in seconds. A client that is refused at once can still try another replica, and a permanent queue adds latency
+// without adding throughput.
 const (
 	waitMargin       = 1.5
 	standing         = 0.2
 	queuedWaitMargin = 4
-	// readMargin is the factor for the observed time to read a request. If reading is slow, so are the steps that the
-	// server cannot measure, before the headers and after the response.
+	// readMargin is the safety factor that is applied to the observed time to read a request. If reading is slow, so
+	// are the steps that the server cannot measure, before the headers and after the response.
 	readMargin = 2
 )
 
@@ -320,7 +322,7 @@ func (q *queue) waits() bool {
 	return len(q.waiting) > 0
 }
 
-// arrives records that a request has been read. took is the time since it was admitted.
+// arrives records that a request has been read, given the time since it was admitted.
 func (q *queue) arrives(took time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -379,11 +381,11 @@ func (p *pace) count(now, work float64, crowd bool) {
 // pendingReads tracks the requests that were admitted on their headers but are not yet read. It estimates their number
 // and the time that reading takes.
 type pendingReads struct {
-	n, noted float64 // count as of the time noted; it decays because a client may send only headers
+	n, noted float64 // number of unread requests, and the time of that count; the number decays because a client may send only headers
 
 	window int // index of the current window of lagEvery seconds
 	took   [32]float64
-	seen   int     // number of requests read in this window; took holds the most recent times
+	seen   int     // number of requests read in this window; the array took holds their most recent read times
 	median float64 // median read time in the previous window
 }
 

@@ -92,7 +92,7 @@ func TestQueueOverload(t *testing.T) {
 		}
 		<-time.After(13 * time.Second)
 		synctest.Wait()
-		if n := len(answered); n < 180 { // two slots for 10 s, at 100 ms per request
+		if n := len(answered); n < 180 { // two slots answer about 200 requests in 10 s, at 100 ms each
 			t.Errorf("%d requests answered, want about 200", n)
 		}
 		for len(answered) > 0 {

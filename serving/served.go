@@ -35,9 +35,9 @@ type served struct {
 	expiry   <-chan time.Time // fires when the applied deltas expire; nil while their source is connected
 
 	loads   chan loadRequest
-	stopped chan struct{} // closed when the following goroutine has ended
+	stopped chan struct{} // closed when the goroutine that follows the model has ended
 
-	mu      sync.Mutex             // guards base, kept, labels, held and windows
+	mu      sync.Mutex             // guards the fields base, kept, labels, held and windows
 	held    map[int64]*heldVersion // versions that clients hold, by number
 	base    *version               // stored version underneath the champion's live updates; nil if there are none
 	kept    []*version             // former champions, newest first
@@ -50,7 +50,7 @@ type served struct {
 
 	memory    snapshot.Memory // buffers of unloaded versions, for reuse by later ones
 	footprint footprint
-	loaded    time.Time // time of the last load of a version; owned by the following goroutine
+	loaded    time.Time // time of the last load of a version; owned by the goroutine that follows the model
 
 	traffic     traffic
 	backgrounds backgrounds
@@ -235,7 +235,7 @@ func (m *served) acquire(name string) (*version, error) {
 		return nil, m.unknownVersion(name)
 	}
 	for _, v := range m.all() {
-		if v.number == n && v.pin() { // the constant baseline has number 0, so it never matches
+		if v.number == n && v.pin() { // the constant baseline has number 0, so it matches no requested version number
 			return v, nil
 		}
 	}
@@ -335,7 +335,7 @@ func (m *served) setChampion(v *version) (before int64) {
 	m.mu.Lock()
 	old := m.champion.Swap(v)
 	var gone []*version
-	if m.base != nil { // old is only the live-updated state; m.base is the version to keep
+	if m.base != nil { // the old champion is only the state with live updates; keep the stored version (m.base) instead
 		gone = append(gone, old)
 		old, m.base = m.base, nil
 	}

@@ -57,7 +57,8 @@ type Config struct {
 	QueueTimeout time.Duration
 	// Isolator runs engines that could crash the process. If it is nil, all engines run in this process.
 	Isolator engine.Isolator
-	// Tables shares the tables of thin versions with the other roles of the process; nil shares them only within the server.
+	// Tables is a cache that shares the tables of thin versions with the other roles of the process. If it is nil, the
+	// tables are shared only within the server.
 	Tables *snapshot.Cache
 	// Version is the version of the build, for server metadata.
 	Version string

@@ -69,7 +69,8 @@ func (w *world) write(f *snapshot.VersionFiles) {
 	}
 }
 
-// crown appends a champion record; version 0 is a fence.
+// crown appends a champion record for the given version. For version 0 it appends a fence record, which names no
+// champion.
 func (w *world) crown(model string, version int64, changes ...func(*tidemill.Champion)) {
 	w.t.Helper()
 	c, err := registry.Champions(w.store, model)

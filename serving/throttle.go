@@ -28,7 +28,8 @@ func newThrottle(ctx context.Context) func() {
 		if worked < workSlice {
 			return
 		}
-		retry.Sleep(ctx, time.Duration(restFor*float64(min(worked, 4*workSlice)))) // capped, because worked may include time spent waiting
+		// the pause is capped, because the measured work may include time spent waiting
+		retry.Sleep(ctx, time.Duration(restFor*float64(min(worked, 4*workSlice))))
 		began = time.Now()
 	}
 }

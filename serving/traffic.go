@@ -36,7 +36,7 @@ const FirstLatency = 50 * time.Microsecond
 // traffic counts a model's requests.
 type traffic struct {
 	answered, refused, wrong, failed, cancelled atomic.Int64
-	rows, last                                  atomic.Int64 // last is the time of the last answer, in Unix milliseconds
+	rows, last                                  atomic.Int64 // number of predicted rows, and time of the last answer in Unix milliseconds
 	took, queued, computed, lost                atomic.Int64
 	latency                                     [18]atomic.Int64
 }

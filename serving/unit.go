@@ -42,7 +42,7 @@ func (c *column) second() float64 {
 // years 1800 to 2200, or if it would be a time between 1980 and 2100 in a coarser unit. It also rejects numbers that
 // look like a date (20260303) or a spreadsheet's day number (46214).
 func (c *column) otherUnit(x int64) bool {
-	const since1800, until2200, since1980, until2100 = -5.4e9, 7.3e9, 3.15e8, 4.1e9 // in Unix seconds
+	const since1800, until2200, since1980, until2100 = -5.4e9, 7.3e9, 3.15e8, 4.1e9 // the starts of these years, in approximate Unix seconds
 	per := c.second()
 	if c.unit() == "" || x == 0 {
 		return false

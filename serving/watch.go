@@ -207,7 +207,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 	} else if now := m.champion.Load(); now == nil || now.number != next || now.generation != 0 {
 		v := m.find(next)
 		if v == nil {
-			v = m.pinLoaded(next) // it may already be loaded for a label
+			v = m.pinLoaded(next) // the version may already be loaded because a label refers to it
 		}
 		if v == nil {
 			var err error

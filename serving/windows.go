@@ -34,14 +34,14 @@ type windowState struct {
 	log      *slog.Logger
 	store    *blob.Bucket
 	src      source.Stream
-	// labels holds the aggregates over the label if this state follows a topic without labels (stream.follow). It
-	// follows the job's own topic.
+	// labels is a second window state, for the aggregates over the label. It is set if this state follows a topic
+	// without labels (stream.follow), and it follows the job's own topic.
 	labels *windowState
 
 	mu    sync.RWMutex // guards pages; requests take the read lock
 	pages []*windowed.Pages
 
-	next         tidemill.Cut // next offsets to read; owned by the following goroutine
+	next         tidemill.Cut // next offsets to read; owned by the goroutine that follows the topic
 	through      atomic.Int64 // append time of the newest included row, in Unix milliseconds; 0 if none
 	disconnected atomic.Bool  // the topic cannot be read at present
 	ready        chan struct{}
@@ -183,7 +183,7 @@ func (f *windowState) follow(ctx context.Context) {
 	}
 }
 
-// caughtUp unblocks the versions that wait for the window state. Only the following goroutine calls it.
+// caughtUp unblocks the versions that wait for the window state. Only the goroutine that follows the topic calls it.
 func (f *windowState) caughtUp() {
 	select {
 	case <-f.ready:
@@ -282,7 +282,7 @@ func (f *windowState) read(ctx context.Context) error {
 			})
 		})
 	}
-	recheck := time.NewTicker(time.Minute) // checks for new partitions
+	recheck := time.NewTicker(time.Minute) // ticker for the periodic check for new partitions
 	defer recheck.Stop()
 	f.disconnected.Store(false)
 	for {

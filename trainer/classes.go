@@ -76,7 +76,7 @@ func (r *run) matchClasses(ctx context.Context, m *snapshot.Manifest, name snaps
 		s := m.Spec
 		return r.use(ctx, &s)
 	}
-	name.Member = "classes-" + rand.Text()[:8] // an earlier attempt may have left files
+	name.Member = "classes-" + rand.Text()[:8] // use a fresh name, because an earlier attempt may have left files
 	wide, err := warmstart.AddClasses(ctx, r.t.cfg.Bucket, m, to, name)
 	if err == nil {
 		wide.Format = r.format()

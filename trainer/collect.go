@@ -31,9 +31,9 @@ type cleaner struct {
 	offering map[int64]bool
 
 	large  atomic.Bool  // the job has had a version of at least snapshot.LargeTables bytes
-	shared atomic.Int64 // the version whose layers the next one will share, or 0
+	shared atomic.Int64 // number of the version whose layers the next version will share; 0 if there is none
 
-	// The following fields belong to the goroutine of run.
+	// The following fields belong to the goroutine that executes cleaner.run.
 	files      *registry.Files
 	collector  *snapshot.Collector
 	trouble    string          // the warning of the collector's last run, so that it is logged only once

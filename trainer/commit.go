@@ -50,7 +50,7 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 	}
 	if w.Home != nil && r.spec.Time.Column != "" && r.spec.Train.Lanes == 0 && r.spec.Train.End == nil {
 		brief, cancel := context.WithTimeout(ctx, time.Second)
-		_, _ = r.cachedInfo(brief) // refresh the partitions' ends for watermark, which can also use older ones
+		_, _ = r.cachedInfo(brief) // refresh the partitions' end offsets for the watermark; after a failure, the cached ones are used
 		cancel()
 	}
 	r.post(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})
@@ -93,7 +93,7 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 		return m, nil
 	}
 	m.BadRows, m.BadCounts = home.Bad, home.BadCounts
-	if len(m.BadRows) > maxDead { // the home shard keeps the full list
+	if len(m.BadRows) > maxDead { // truncate the manifest's list; the home shard keeps the full list
 		m.BadRows = m.BadRows[:maxDead]
 	}
 	m.WatermarkMS = r.watermark(&a, home.EventMax, e.Offsets)
@@ -112,7 +112,8 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 // watermark returns the event time up to which all events lie before cut, or 0 if that is unknown. newest holds the
 // newest event time of each lane or partition.
 func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut) (at int64) {
-	if lanes := min(len(a.Lanes), len(newest)); lanes > 0 { // rows are trained in time order, so the newest one counts
+	// lanes train rows in time order, so the newest event time of any lane determines the watermark
+	if lanes := min(len(a.Lanes), len(newest)); lanes > 0 {
 		return max(0, slices.Max(newest[:lanes])-r.spec.Time.MaxOutOfOrder.Milliseconds())
 	}
 	var end tidemill.Cut
@@ -157,7 +158,7 @@ func (r *run) setParent(m *snapshot.Manifest) {
 func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span, took, stall time.Duration) {
 	m.Format, m.Parent = r.format(), r.parent.Load()
 	err := retry.Do(ctx, r.log, "commit a snapshot", func() error {
-		// only versions trained at staleness 0 can be rebuilt from the order
+		// The order of the rows is stored only at staleness 0, because other versions cannot be rebuilt from it.
 		if span.Rows > 0 && m.Order == nil && r.spec.Train.Staleness == 0 {
 			if err := snapshot.WriteOrder(ctx, r.t.cfg.Bucket, m, span); err != nil {
 				return err

@@ -25,7 +25,7 @@ import (
 type deadLetters struct {
 	r    *run
 	log  *slog.Logger
-	kick chan struct{} // wakes run; capacity 1
+	kick chan struct{} // wakes the goroutine that appends the dead letters; capacity 1
 
 	mu      sync.Mutex
 	todo    *snapshot.Manifest // the newest manifest whose rows are not all appended yet; guarded by mu
@@ -135,7 +135,8 @@ func (d *deadLetters) run(ctx context.Context) {
 	}
 }
 
-// reached returns the value of d.settled after m's rows have been appended. The caller holds mu.
+// reached returns the cut before which all bad rows are in the dead-letter topic once m's rows have been appended. The
+// caller holds mu.
 func (d *deadLetters) reached(m *snapshot.Manifest) tidemill.Cut {
 	cut := m.Cut.Clone()
 	if len(m.BadRows) < maxDead {

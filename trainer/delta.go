@@ -27,13 +27,13 @@ type Deltas interface {
 const (
 	// deltaLimit is the timeout for fetching a delta from the parameter servers.
 	deltaLimit = 5 * time.Second
-	// The pause between deltas is at least deltaShare times the cost of one, spread over all processors. Making and
-	// checking a delta, and loading it in a replica at the same cost, then use a twentieth of the CPU time. deltaLeast
-	// is the minimum pause, for tiny deltas.
+	// The pause between deltas is at least deltaShare times the cost of one delta, divided by the number of processors.
+	// Making and checking a delta, and loading it in a replica at the same cost, then use a twentieth of the CPU time.
+	// deltaLeast is the minimum pause, for tiny deltas.
 	deltaShare = 2 * 20
 	deltaLeast = 20 * time.Millisecond
-	// deltaSeen is the number of recent deltas from which the cost of one is estimated. The fastest counts, since the
-	// others waited for a processor.
+	// deltaSeen is the number of recent deltas from which the cost of a delta is estimated. The estimate is the
+	// shortest of their times, since the longer ones include waits for a processor.
 	deltaSeen = 4
 	// deltaRest is the pause after a failed delta.
 	deltaRest = time.Second
@@ -49,8 +49,11 @@ func (r *run) followDeltas(ctx context.Context) {
 		return
 	}
 	retry.Sleep(ctx, r.spec.Serve.Every)
-	works := make([]time.Duration, deltaSeen) // the cost of the last deltas; the first one may load a whole version, and delays nothing
-	made, failing := time.Now(), false        // when a delta last succeeded or first failed, and whether the last one failed
+	// time spent on each recent delta; it starts as zeros, so that the first delta, which may load a whole version,
+	// causes no long pause
+	works := make([]time.Duration, deltaSeen)
+	// time of the last successful delta or of the first failure since, and whether the last delta failed
+	made, failing := time.Now(), false
 	for ctx.Err() == nil && receiver.Followed(ctx, r.spec.Model) == nil {
 		began := time.Now()
 		r.post(ctx.Done(), core.Event{Kind: core.DeltaDue})

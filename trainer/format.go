@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// mark sets the Program of a record that is about to be written. That field determines whether workers round windowed
-// sums.
+// mark sets the field Program of a job record that is about to be written. That field determines whether workers round
+// windowed sums.
 func (r *run) mark(a *tidemill.Assignment) {
 	if r.program < jobrecord.Program && r.t.members.ignoreWholeSums(a.Partitions) {
 		r.program = jobrecord.Program

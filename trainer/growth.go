@@ -23,7 +23,7 @@ const (
 type growth struct {
 	most   int64     // the highest number of table rows seen so far
 	grown  time.Time // when the tables first had that many rows
-	warned bool      // the last step returned a notice
+	warned bool      // the last call of growth.step returned a notice
 }
 
 // step records a measurement. It returns a notice if the tables have no limit, are large and have grown recently, and
@@ -45,7 +45,7 @@ func (g *growth) step(tables []snapshot.TableLayout, shards []measured, availabl
 		}
 		rowBytes += 4*int64(tables[i].Width()) + rowOverhead
 	}
-	bytes := fullest * rowBytes / int64(max(1, len(tables))) // servers report one count for all tables
+	bytes := fullest * rowBytes / int64(max(1, len(tables))) // use the average row size, because servers report one row count for all tables
 	if bytes == 0 || bytes < min(largeTables, available/largeShare) || now.Sub(g.grown) > stillAfter {
 		return ""
 	}

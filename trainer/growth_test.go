@@ -17,7 +17,7 @@ func TestGrowthNotice(t *testing.T) {
 	now := time.Unix(0, 0)
 	for _, c := range []struct {
 		name                     string
-		a, b, maxRows, available int64 // a and b are the rows on two servers, of 64 bytes each
+		a, b, maxRows, available int64 // a and b are the numbers of rows on two servers; a row takes 64 bytes
 		later                    time.Duration
 		notice                   bool
 	}{

@@ -109,7 +109,7 @@ func (r *run) lag(ctx context.Context) {
 		}
 		lags := lagOf(marks, st.Cut)
 		if !slices.ContainsFunc(lags, func(l wire.Lag) bool { return l.Rows > 0 }) {
-			idle = idleEvery // poll less often: a worker reports new rows, if the job has one
+			idle = idleEvery // poll less often: if the job has a worker, that worker reports new rows
 		}
 		publish(lags)
 	}

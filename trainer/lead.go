@@ -80,7 +80,7 @@ func (t *Trainer) lead(ctx context.Context, s *lease.Session) {
 		return
 	}
 	caughtUp := false
-	var notified time.Time // when runs were last notified of the member list
+	var notified time.Time // time at which the runs were last notified of the member list
 	var backlog []lease.Entry
 	for {
 		select {

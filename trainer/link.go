@@ -114,7 +114,7 @@ func (t *Trainer) grant(member string, g wire.Grant) {
 	})
 }
 
-// unlink forgets the links of a member for which gone returns true. mu is held.
+// unlink removes those links of a member that match the given predicate. The caller holds mu.
 func (t *Trainer) unlink(member string, gone func(*localLink) bool) {
 	if t.links[member] = slices.DeleteFunc(t.links[member], gone); len(t.links[member]) == 0 {
 		delete(t.links, member)

@@ -22,11 +22,12 @@ type members struct {
 	// value accepts all members.
 	speaks tidemill.Protocols
 
-	mu     sync.Mutex
-	all    map[string]wire.Session // each member's session, by ID; guarded by mu
-	rules  map[string]int          // the newest edition that each member supports, by ID; guarded by mu
-	leases map[string]wire.Lease   // each member's newest lease, by ID; its memory figures change without a notification; guarded by mu
-	pools  map[need]*pool          // cache of the pools computed from all, cleared when that changes; guarded by mu
+	mu    sync.Mutex
+	all   map[string]wire.Session // each member's session, by ID; guarded by mu
+	rules map[string]int          // the newest edition that each member supports, by ID; guarded by mu
+	// each member's newest lease, by ID; changes of its memory figures do not count as member changes; guarded by mu
+	leases map[string]wire.Lease
+	pools  map[need]*pool // cache of the computed pools, cleared when the member list changes; guarded by mu
 }
 
 // clear removes all members.
@@ -114,7 +115,7 @@ type pool struct {
 	ps       []string       // IDs of the parameter servers, sorted
 	profiles map[string][]string
 	leaving  map[string]bool
-	links    []core.Link // pairs of members that cannot reach each other, because of which some members are excluded
+	links    []core.Link // pairs of members that cannot reach each other, and so caused members to be excluded from the pool
 }
 
 // pool returns the members that can work for leader on a job with need n. The result is the same pointer until the members change.

@@ -26,8 +26,8 @@ func sizeOf(m *snapshot.Manifest) (s stateSize) {
 }
 
 // memoryShortage returns the reason to wait if a job has lost a server and the others lack the memory for its shards,
-// and otherwise "". servers lists the possible owners of shards. room returns the bytes that a server has for the job,
-// if it reports them.
+// and otherwise "". servers lists the possible owners of shards. The callback room returns the bytes that a server has
+// available for the job, and whether the server reports its memory.
 func memoryShortage(size stateSize, owners []tidemill.Owner, servers []string, room func(id string) (int64, bool)) string {
 	lost := len(owners) == 0 || slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return !slices.Contains(servers, o.Member) })
 	if !lost || len(servers) == 0 || len(servers) >= size.servers {

@@ -104,7 +104,7 @@ func (t *Trainer) Between(ctx context.Context, job string, f func(context.Contex
 	case <-r.done:
 	case <-ctx.Done():
 	}
-	select { // f may have been the run's last task
+	select { // check for a result once more, because the run may have ended right after calling f
 	case err := <-done:
 		return err
 	default:
@@ -158,7 +158,8 @@ func (t *Trainer) find(ctx context.Context, job string) (*run, error) {
 	return t.run(job)
 }
 
-// await waits until dealt returns true, this trainer does not lead, or ctx ends. dealt is called with mu held.
+// await waits until the given condition is true, this trainer does not lead, or ctx ends. The condition is evaluated
+// with mu held.
 func (t *Trainer) await(ctx context.Context, dealt func() bool) {
 	for {
 		t.mu.Lock()

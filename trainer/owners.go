@@ -14,8 +14,8 @@ import (
 // memberView is the input from which the core's last Members event was built.
 type memberView struct {
 	pool     *pool
-	events   int64  // the job's activity count at that time
-	shortage string // the result of memoryShortage
+	events   int64  // the job's activity count when the event was built
+	shortage string // description of the parameter servers' lack of memory, from memoryShortage; empty if they have enough
 }
 
 // updateMembers sends the core the members that may own parts of the job, unless neither the members nor the job have
@@ -33,7 +33,8 @@ func (r *run) updateMembers(ctx context.Context) {
 	if now.shortage = memoryShortage(size, r.core.Assignment().Shards, ev.PS, room); now.shortage != "" {
 		if r.lastView.shortage == "" {
 			r.log.Warn("the job waits", "for", now.shortage)
-			// the cause must name only the servers that are really gone
+			// Determine the cause of the rewind before the servers are removed from the event, so that it names only
+			// those that are really gone.
 			defer func(cause string) { r.cause = cause }(causeOf(ev, r.core.Assignment().Shards))
 		}
 		ev.PS = nil
@@ -60,8 +61,8 @@ func (r *run) members(p *pool) *core.Event {
 	return ev
 }
 
-// onOneNode reports whether a job gets one server and one worker. The rounds of auto are too small to gain from more, unless the job
-// asks for them.
+// onOneNode reports whether a job gets one server and one worker. That is the default for architecture auto, whose
+// rounds are too small to gain from more nodes. The spec can ask for more.
 func onOneNode(s *tidemill.Spec) bool {
 	return s.Architecture.Kind == tidemill.Auto && s.Train.PS <= 1 && s.Train.Parallelism <= 1 && s.Train.Lanes <= 1
 }

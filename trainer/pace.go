@@ -34,7 +34,8 @@ func (c versionCost) wait(changed int64) time.Duration {
 	switch {
 	case c.size <= unpacedBytes:
 		return 0
-	case c.thin && c.size > delta.MaxThinBytes && changed > delta.MaxThinBytes/2: // live updates could not carry the changes much longer
+	// the changes will soon exceed the size limit of live updates
+	case c.thin && c.size > delta.MaxThinBytes && changed > delta.MaxThinBytes/2:
 		return 0
 	case c.thin:
 		return max(min(toWrite(c.size), thinWait), toWrite(min(c.written, changed)))
@@ -55,7 +56,9 @@ func (o *offerer) due(m *snapshot.Manifest) time.Time {
 
 // Bounds on the snapshots that wait to become versions.
 const (
-	mostQueuedInLine = 3 // queue limit with gate.prove: line, whose judge needs the newest version soon more than it needs every version
+	// queue limit with "gate.prove: line", where the judge needs the newest version quickly and can do without some
+	// earlier ones
+	mostQueuedInLine = 3
 	mostQueued       = 32
 	longestQueued    = 5 * time.Second // maximum age difference between the oldest and the newest queued snapshot
 )

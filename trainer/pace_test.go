@@ -91,7 +91,7 @@ func TestAJobWaitsForServersWithRoom(t *testing.T) {
 	}{
 		{"a b", owners, "would need 1500 MiB, but b has room for 1400 MiB"},
 		{"a b", nil, "b has room"},
-		{"a old", owners, ""}, // a server that does not report its memory
+		{"a old", owners, ""}, // the server "old" does not report its memory
 		{"a b d", owners, ""}, // a replacement server has joined
 		{"a b", owners[:2], ""},
 		{"a b c", owners, ""},

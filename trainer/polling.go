@@ -15,7 +15,7 @@ import (
 type activity struct {
 	mu   sync.Mutex
 	n    int64         // number of events so far; guarded by mu
-	next chan struct{} // closed when n grows; nil if no goroutine waits; guarded by mu
+	next chan struct{} // closed at the next event; nil if no goroutine waits; guarded by mu
 }
 
 // note counts one event.
@@ -36,8 +36,8 @@ func (s *activity) count() int64 {
 	return s.n
 }
 
-// pause sleeps for at least busy. If the event count still equals seen, it sleeps on until the next event, but at most
-// for idle in total. It returns early if ctx ends.
+// pause sleeps for at least the busy interval. If the job's event count still equals the argument seen, it sleeps on
+// until the next event, but no longer than the idle interval in total. It returns early if ctx ends.
 func (s *activity) pause(ctx context.Context, seen int64, busy, idle time.Duration) {
 	timer := time.NewTimer(busy)
 	defer timer.Stop()
@@ -74,9 +74,9 @@ const idleEvery = time.Minute
 type infoCache struct {
 	turn chan struct{} // holds one token, which a goroutine takes as a lock on the cache
 	at   time.Time
-	seen int64 // the job's activity count when info was fetched
+	seen int64 // the job's activity count when the description was fetched
 	info source.Info
-	end  atomic.Pointer[tidemill.Cut] // info.Next, for readers that must not wait for the token
+	end  atomic.Pointer[tidemill.Cut] // copy of the topic's end offsets (info.Next), for readers that must not wait for the lock
 }
 
 func newInfoCache() *infoCache {

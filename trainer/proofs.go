@@ -31,8 +31,8 @@ func cutsBacklogs(a *tidemill.Assignment) bool {
 	return a.Spec.Gate.Lined() && a.Spec.Gate.Every == 0 && a.Spec.Train.Snapshot.Rows == 0
 }
 
-// The additional snapshots of proofs are at least leastProven rows apart. They stop at mostProven rows, when a version
-// is good enough to represent the job on later rows (youngRows in the judge).
+// The additional snapshots that the function proofs schedules are at least leastProven rows apart. They stop at
+// mostProven rows, when a version is good enough to represent the job on later rows (youngRows in the judge).
 const (
 	leastProven = 20
 	mostProven  = 10_000

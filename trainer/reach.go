@@ -3,7 +3,7 @@ package trainer
 import "slices"
 
 // reportMissing records, in the job's status and the log, which role the job's pool lacks and which nodes cannot reach
-// each other. waits is the reason for waiting to report if no role is lacking.
+// each other. If no role is lacking, it reports the argument waits as the reason why the job is waiting.
 func (r *run) reportMissing(p *pool, waits string) {
 	switch {
 	case len(p.workers) == 0:

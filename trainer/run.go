@@ -25,12 +25,12 @@ import (
 // run drives one job's Core and carries out its effects. Only the goroutine of main steps the core; other goroutines
 // post events to it. All accesses to the store and the job's record go through one queue, in order.
 type run struct {
-	// These fields are set before main starts, or by main before any other goroutine reads them.
+	// These fields are set before run.main starts, or by run.main before any other goroutine reads them.
 
 	t         *Trainer
 	log       *slog.Logger
 	job       string
-	spec      tidemill.Spec               // the spec at the start of the run; model also has the classes that were added since
+	spec      tidemill.Spec               // the spec at the start of the run; classes that were added since are only in the field model
 	line      string                      // the job's lineage
 	schema    *arrow.Schema               // the topic's schema when the job was submitted
 	model     atomic.Pointer[model.Model] // the compiled spec; the queue's goroutine replaces it before a rewind that adds classes
@@ -42,7 +42,7 @@ type run struct {
 	activity  activity
 	infoCache *infoCache
 
-	// Channels through which other goroutines reach main.
+	// Channels through which other goroutines reach the run's main goroutine.
 
 	// inbox and replies hold pointers, because an event takes over a kilobyte and every job has a buffer for a
 	// thousand.
@@ -57,9 +57,10 @@ type run struct {
 	deltas  chan deltaResult // carries the outcome of the last delta
 	rewound chan struct{}    // wakes replayClasses; capacity 1
 	rested  chan struct{}    // closed once Core.Rested is true, or the job has ended
-	done    chan struct{}    // closed at the end of main
+	done    chan struct{}    // closed when run.main returns
 
-	// These fields belong to the goroutine of main. Others may read deposed and unsupported once done is closed.
+	// These fields belong to the run's main goroutine. Other goroutines may read the fields deposed and unsupported
+	// once the channel done is closed.
 
 	core        *core.Core
 	lastView    memberView
@@ -69,38 +70,41 @@ type run struct {
 	written     map[int64]map[string]wire.Written
 	notLearning bool         // the last snapshot showed that the model is not learning
 	damaged     []core.Event // reports of damage that wait for recovery advice
-	resting     bool         // the channel rested has been closed
-	deposed     bool         // main has ended because another trainer leads the job
+	resting     bool         // the channel run.rested has been closed
+	deposed     bool         // the run has ended because another trainer leads the job
 	unsupported bool         // this release does not support the job, and does not change it
 
 	stopSequencer context.CancelFunc
 	sequenced     *merged.Cache // the rows that the sequencer has read; may be nil
 	sequencers    sync.WaitGroup
 
-	// These fields belong to the queue's goroutine. main reads the ones about the lineage only after the event that
-	// announces them.
+	// These fields belong to the queue's goroutine. The main goroutine reads the fields about the lineage only after
+	// the event that announces them.
 
 	stores    chan func(ctx context.Context) // the queue of operations on the store and the job's record
 	wrote     atomic.Uint64                  // revision of the job's record that this run last wrote, or started from
 	wholeKept bool                           // jobrecord.KeepWhole has stored a full copy of the job's record
-	program   int                            // Assignment.Program of the next record, which decides the format of snapshots
-	parent    atomic.Int64                   // number of the newest snapshot
-	from      int64                          // the snapshot that the job's record named when the run began; 0: none
-	origin    *snapshot.Ancestor             // the snapshot from which the lineage was warm-started, if any
+	// value of Assignment.Program for the next write of the job's record; it decides the format of snapshots
+	program int
+	parent  atomic.Int64       // number of the newest snapshot
+	from    int64              // number of the snapshot that the job's record named when the run began; 0 if there was none
+	origin  *snapshot.Ancestor // the snapshot from which the lineage was warm-started, if any
 
 	parentCut     tidemill.Cut     // the cut of the newest snapshot
 	waitingLabels map[string]int64 // the newest snapshot's label values that are not yet classes
 
 	// These fields answer status queries, and are guarded by the trainer's mu.
 
-	asg          tidemill.Assignment // the job's record as last written
-	asgRevision  uint64              // the revision under which asg was written; 0 if this run has written no record
-	load         *sample             // the last sample of the shards' load; nil before the first
-	behind       []wire.Lag
-	offsets      func(tidemill.Cut) tidemill.Cut // core.Core.Offsets after the last grant of generation offsetsOf; nil if the job has no lanes
+	asg         tidemill.Assignment // the job's record as last written
+	asgRevision uint64              // revision of the job's record as last written; 0 if this run has written no record
+	load        *sample             // the last sample of the shards' load; nil before the first
+	behind      []wire.Lag
+	// converts a parameter server's cut to partition offsets, as of the last grant of generation offsetsOf (see
+	// core.Core.Offsets); nil if the job has no lanes
+	offsets      func(tidemill.Cut) tidemill.Cut
 	offsetsOf    uint64
 	summary      *wire.SnapshotSummary // summary of the last snapshot that this run committed or rewound to; nil if there is none
-	size         stateSize             // the size of the snapshot in summary
+	size         stateSize             // size of the tables in the snapshot that the field summary describes
 	deltaTrouble string                // the reason why deltas are failing; empty if they succeed
 	notices      []wire.Notice         // anomalies in the newest rows
 	links        []core.Link           // pairs of the job's nodes that cannot reach each other
@@ -134,8 +138,8 @@ func (r *run) reply(ev core.Event) {
 	}
 }
 
-// post sends the run an event. It blocks while the inbox is full, unless until is closed. After the run has ended it
-// does nothing.
+// post sends the run an event. If the inbox is full, it blocks until there is space or the given channel is closed.
+// After the run has ended it does nothing.
 func (r *run) post(until <-chan struct{}, ev core.Event) {
 	select {
 	case r.inbox <- &ev:
@@ -210,7 +214,7 @@ func (r *run) prepare(ctx context.Context) bool {
 	}
 	switch {
 	case err != nil && ctx.Err() != nil: // this trainer is stopping, and the next leader takes the job over
-	case errors.Is(err, tidemill.ErrInvalid): // submit compiled the same spec, so it must have run a newer release
+	case errors.Is(err, tidemill.ErrInvalid): // the spec compiled when it was submitted, so a newer release must have accepted it
 		r.unsupported = true
 		r.t.leaveAlone(r.job, err)
 		r.forget()
@@ -325,7 +329,7 @@ func (r *run) rest() {
 }
 
 // finish waits until an ended job's last versions have their decisions, its last dead letters are written, and its
-// garbage is collected. was is true if the job had already ended when the run began.
+// garbage is collected. The boolean argument is true if the job had already ended when the run began.
 func (r *run) finish(ctx context.Context, was bool, offered, lettered, collected <-chan struct{}) {
 	if r.left.dead != nil {
 		r.dead.committed(r.left.dead)

@@ -28,12 +28,13 @@ type sequencer struct {
 	number int64
 	cache  *merged.Cache
 	rank   int64
-	at     tidemill.Cut // the offsets in the topic at rank
-	// waiting lists the results that may still wait for a full round, oldest first.
+	at     tidemill.Cut // the topic's offsets that correspond to the current rank
+	// waiting lists the ordered ranks that may still be waiting for enough rows to fill a round, oldest first.
 	waiting []waitingRanks
 }
 
-// waitingRanks records that the ranks below next stop waiting for a full round at the time until.
+// waitingRanks records a deadline. After it, the ranks below waitingRanks.next no longer wait for enough rows to fill a
+// round.
 type waitingRanks struct {
 	next  int64
 	until time.Time
@@ -77,7 +78,7 @@ func (s *sequencer) run(ctx context.Context) {
 	}
 }
 
-// read is one attempt of run.
+// read makes one attempt to read and order the topic's rows; sequencer.run retries it.
 func (s *sequencer) read(ctx context.Context) error {
 	spec := &s.a.Spec
 	topic, err := source.OpenSpec(ctx, s.r.t.cfg.Source, &spec.Stream)
@@ -108,7 +109,8 @@ func (s *sequencer) read(ctx context.Context) error {
 			return err
 		}
 		if next.Rows > 0 {
-			// Partitions are often added while no rows come, and then the first rows go to the new ones too.
+			// Check for new partitions after a pause in the stream. Partitions are often added while no rows arrive,
+			// and the first rows after the pause then go to the new partitions too.
 			if spec.Train.End == nil && next.Arrived.Sub(lastRows) > growthEvery(len(s.at)) {
 				if info, err := topic.Info(ctx); err == nil {
 					s.awaitGrowth(ctx, info)

@@ -96,7 +96,7 @@ const scrubRate = 1_000_000
 // scrubber verifies long-lived files in turn. A damaged one would otherwise be found only when it is needed.
 type scrubber struct {
 	after string    // the name of the last file that was verified
-	paid  time.Time // the time by which scrubRate allows all bytes read so far
+	paid  time.Time // time at which reading all bytes so far would have ended, at scrubRate
 }
 
 // verify checks as many of the next files as scrubRate allows, and each at most once.

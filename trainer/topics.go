@@ -46,7 +46,7 @@ func (o *offerer) retain(ctx context.Context) {
 	} else {
 		o.r.t.offered(o.model) // the model has no judge, so request one
 	}
-	o.unchanged = len(o.unseen) == 0 // otherwise the judge will soon need fewer rows, so check again soon
+	o.unchanged = len(o.unseen) == 0 // while versions await the judge, the rows that it needs will soon change, so the next check comes soon
 	own := o.r.spec.Stream.Topic
 	all := o.all.Clone()
 	o.r.dead.needs(all)
@@ -90,7 +90,7 @@ const (
 	resendEvery = 10 * time.Minute
 )
 
-// lower reduces each offset of cut to at most the corresponding offset of least.
+// lower reduces each offset of the first cut to at most the corresponding offset of the second.
 func lower(cut, least tidemill.Cut) {
 	for p := range min(len(cut), len(least)) {
 		cut[p] = min(cut[p], least[p])
@@ -102,7 +102,7 @@ func lower(cut, least tidemill.Cut) {
 func (r *run) release(ctx context.Context) {
 	_, last, err := snapshot.Latest(ctx, r.chain)
 	if err != nil || last != nil && last.Lineage != r.line {
-		last = nil // without a last cut, the stream keeps more rows
+		last = nil // without the last snapshot's cut, the stream just keeps more rows
 	}
 	for topic := range r.topics() {
 		if err := r.releaseTopic(ctx, topic, last); err != nil && ctx.Err() == nil {
@@ -111,7 +111,7 @@ func (r *run) release(ctx context.Context) {
 	}
 }
 
-// releaseTopic is release for one topic. last is the job's last snapshot, or nil.
+// releaseTopic does the work of run.release for one topic. last is the job's last snapshot, or nil.
 func (r *run) releaseTopic(ctx context.Context, topic string, last *snapshot.Manifest) error {
 	t, err := source.OpenLog(ctx, r.t.cfg.Source, &r.spec.Stream, topic)
 	if err != nil {
@@ -205,7 +205,7 @@ func (r *run) joining(ctx context.Context) ([]tidemill.Origin, error) {
 	return r.newPartitions(info, r.topicParts()), nil
 }
 
-// newPartitions returns the partitions of the job's topic after the first known ones.
+// newPartitions returns the partitions of the job's topic that are not known yet, given the number of known ones.
 func (r *run) newPartitions(info source.Info, known int) (out []tidemill.Origin) {
 	for p := known; p < info.Partitions; p++ {
 		out = append(out, tidemill.Origin{Topic: r.spec.Stream.Topic, Partition: p, First: info.First[p]})

@@ -24,7 +24,7 @@ type offerer struct {
 	r     *run
 	log   *slog.Logger
 	model string
-	kick  chan struct{} // wakes run; capacity 1
+	kick  chan struct{} // wakes the goroutine that makes the versions; capacity 1
 
 	mu    sync.Mutex
 	queue []*snapshot.Manifest // committed snapshots that have not been processed yet; guarded by mu
@@ -39,7 +39,7 @@ type offerer struct {
 	cost    versionCost // the size of the newest version
 
 	last                      *snapshot.VersionFiles // the newest version if it is thin, and otherwise nil
-	layerFiles                []snapshot.Blob        // the files of the layers of last
+	layerFiles                []snapshot.Blob        // the layer files of the newest version, if it is thin
 	layerScrub, snapshotScrub scrubber
 
 	champion int64 // number of the last champion record that was read
@@ -48,10 +48,10 @@ type offerer struct {
 	all       tidemill.Cut            // cut of the newest processed snapshot, indexed by the job's partitions
 	unseen    []unseen                // versions that no judge has acknowledged yet
 	needed    tidemill.Cut            // the cut from which the judge last reported needing rows, indexed by the topic's partitions
-	retained  time.Time               // when retain last ran
+	retained  time.Time               // time of the last retention update
 	sentCuts  map[string]tidemill.Cut // the retention cut that was last sent for each topic
 	resentAt  time.Time               // when all retention cuts were last sent regardless of changes
-	unchanged bool                    // the last call of retain found no change
+	unchanged bool                    // the last retention update found no change
 }
 
 // unseen is a version that still has to be evaluated on the rows after its cut.
@@ -246,7 +246,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 		o.retain(ctx)
 	}()
 	if m.Number <= o.offered || !trained(m) || o.behind(m) {
-		return nil // the snapshot has a version already, has no rows trained by this job, or gives way to a later one
+		return nil // the snapshot already has a version, has no rows trained by this job, or is skipped in favour of a later one
 	}
 	if err := o.chooseProbes(ctx, cut); err != nil {
 		return err
@@ -271,7 +271,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	}
 	files.Over = files.Version.Parent // the replicas already have the parent version
 	info, err := source.InfoOf(ctx, o.r.t.cfg.Source, &o.r.asg, o.r.spec.Stream.Topic)
-	if err != nil { // without Ready, the judge uses the version's cut
+	if err != nil { // if Version.Ready is not set, the judge uses the version's cut instead
 		o.log.Warn("cannot read the topic's end offsets", "err", err)
 	}
 	files.Version.Ready = info.Next
@@ -300,7 +300,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	o.stored(ctx, files)
 	o.next++
 	o.offered = m.Number
-	o.made = at // slightly before the version's creation; otherwise every second snapshot would arrive just too early
+	o.made = at // use a time slightly before the version's creation, or every second snapshot would arrive just before the next version is due
 	o.unseen = append(o.unseen, unseen{files.Version.Number, cut})
 	if f := o.r.t.cfg.Events.Offered; f != nil {
 		f(files.Version)

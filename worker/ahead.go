@@ -17,13 +17,13 @@ type readAhead struct {
 	limit  int64       // maximum number of offsets to buffer
 	have   []*block    // buffered blocks: contiguous, oldest first
 	free   chan *block // used blocks whose buffers can be reused
-	at     int64       // offset of the first row that the method next has not returned
+	at     int64       // offset of the first row that readAhead.next has not returned yet
 	end    int64       // last known end offset of the log
 	err    error
 }
 
 type piece struct {
-	*block // nil if err is set
+	*block // the rows that were read; nil after an error
 	end    int64
 	err    error
 }

@@ -38,13 +38,13 @@ type batcher struct {
 	state     *feature.State
 	hasState  bool          // a learned state has been pulled
 	guessed   [][]uint64    // scratch buffers for checkGuess, indexed by table
-	slots     chan struct{} // semaphore of which compute holds one slot
+	slots     chan struct{} // semaphore that limits concurrent computations; a batch holds one slot while it is computed
 	ws        *feature.Workspace
 	others    []*feature.Workspace // workspaces of the helper goroutines that compute numeric features
 	params    engine.Params
 	step      engine.Stepper
-	onGPU     bool           // step computes on a GPU
-	deriver   engine.Deriver // step as a Deriver if the ids depend on learned state; otherwise nil
+	onGPU     bool           // the engine's stepper computes on a GPU
+	deriver   engine.Deriver // the stepper as an engine.Deriver if the ids depend on learned state; otherwise nil
 	result    *engine.Result
 	outs      []progress.Outcome
 	tag       wire.Tag
@@ -62,21 +62,23 @@ type prepared struct {
 	rng   tidemill.Range
 	from  *readAhead
 	parts []part // the batch's rows, as ranges of blocks that were read ahead
-	// made is true if in comes from the precomputed inputs of the blocks, and is complete. Otherwise in is computed
-	// from rec: first the ids (in identify), then the numbers and labels (in compute).
-	made      bool
-	rec       arrow.RecordBatch // the batch's rows without the bad ones; if made is set, built on demand unless the job has windowed aggregates
-	newest    int64             // event time that the batch has reached; set only if made is true
-	arrived   time.Time         // time at which the newest row was appended to the stream
-	rowOf     []int64           // offset of each row; nil while the offsets are consecutive from rng.First
+	// made is true if the batch's inputs were precomputed with its blocks, and are complete. Otherwise the inputs are
+	// computed from the rows: first the ids (in batcher.identify), then the numbers and labels (in batcher.compute).
+	made bool
+	// the batch's rows without the bad ones; with precomputed inputs, they are assembled only on demand or for windowed
+	// aggregates
+	rec       arrow.RecordBatch
+	newest    int64     // event time that the batch has reached; set only if the inputs were precomputed
+	arrived   time.Time // time at which the newest row was appended to the stream
+	rowOf     []int64   // offset of each row; nil while the offsets are consecutive from rng.First
 	bad       []snapshot.BadRow
-	in        *engine.Inputs // points to either own or shared
-	derived   *engine.Inputs // the engine's inputs: equal to in unless there is a deriver
+	in        *engine.Inputs // the batch's inputs; points to the field own or the field shared
+	derived   *engine.Inputs // inputs that the engine receives; the same as the batch's inputs unless there is a deriver
 	own       engine.Inputs  // inputs whose buffers all belong to the batcher
 	shared    engine.Inputs  // inputs that alias a block's buffers, except for keys and offsets
 	offsets   []int32        // buffer for shared.Offsets
 	lookups   []engine.Lookup
-	sparse    bool        // the ids, lookups and requested are filled in
+	sparse    bool        // the batch's ids, their lookups and the lists of ids to pull have been computed
 	guess     bool        // the ids were computed from the learned state of an earlier round
 	requested []serverIDs // ids to pull, indexed by parameter server
 	paged
@@ -170,7 +172,9 @@ func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	b.arrived = b.parts[len(b.parts)-1].Appended
 	b.made = !slices.ContainsFunc(b.parts, func(p part) bool { return p.plan != b.m.Plan })
 	if b.m.Memory != nil && (b.hot != nil || rng.First < b.o.first) {
-		b.made = false // pages and weights need separate pulls, or some rows only update the windowed aggregates
+		// precomputed inputs are unusable if pages and weights need separate pulls, or if some rows only update the
+		// windowed aggregates
+		b.made = false
 	}
 	if b.made {
 		err = b.share()
@@ -248,7 +252,7 @@ func (b *batcher) compute(ctx context.Context) error {
 		if err := b.computeWindows(); err != nil {
 			return err
 		}
-		known = b.sparse // false if duplicate rows were dropped
+		known = b.sparse // the ids must be recomputed if duplicate rows were dropped
 	}
 	for {
 		if !known {

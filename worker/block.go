@@ -21,14 +21,14 @@ import (
 // The reading goroutine fills a block. It then belongs to the loop until it is returned through readAhead.free.
 type block struct {
 	tidemill.Batch
-	// plan is the plan that computed in and times for all rows. It is nil if the inputs must be computed batch by
-	// batch, because some rows are bad, the offsets have gaps, or the transforms depend on learned state. The values of
-	// windowed aggregates are always filled in per batch.
+	// plan is the feature plan that computed the inputs and event times of all rows. It is nil if the inputs must be
+	// computed batch by batch, because some rows are bad, the offsets have gaps, or the transforms depend on learned
+	// state. The values of windowed aggregates are always filled in per batch.
 	plan  *feature.Plan
 	in    engine.Inputs
 	times []int64 // event times in Unix milliseconds, feature.NoTime where there is none
 	plain bool    // every field of every row has exactly one id, so a range of rows maps directly to a range of ids
-	refs  int     // number of references from readAhead.have and from parts
+	refs  int     // number of references to the block, from the read-ahead buffer and from the parts of batches
 }
 
 // early describes the inputs that can be precomputed for a block, before its batches are formed.
@@ -73,7 +73,7 @@ func (k *block) fill(e early, ws *feature.Workspace) {
 // clockSlack is the amount by which an event time may be ahead of the stream's clock.
 const clockSlack = time.Minute
 
-// clearFutureTimes replaces event times that are later than the arrival time at with feature.NoTime. A single wrong
+// clearFutureTimes replaces event times that are later than the given arrival time with feature.NoTime. A single wrong
 // clock must not advance the job's event time.
 func clearFutureTimes(times []int64, at time.Time) []int64 {
 	if at.IsZero() {
@@ -113,8 +113,8 @@ func newest(s *tidemill.Spec, times []int64) int64 {
 	return most
 }
 
-// view sets in to the inputs of the part. Its slices alias the block's, except for Keys and, if rows have varying
-// numbers of ids, Offsets, which uses the buffer offsets.
+// view fills its first argument with the inputs of the part. The slices alias those of the block, with two exceptions:
+// Keys, and Offsets if the rows have varying numbers of ids. Offsets then uses the given buffer.
 func (p *part) view(in *engine.Inputs, offsets *[]int32) {
 	b, n := &p.in, p.hi-p.lo
 	in.N, in.Fields, in.Width, in.Values = n, b.Fields, b.Width, nil
@@ -139,14 +139,15 @@ func (p *part) view(in *engine.Inputs, offsets *[]int32) {
 	}
 }
 
-// add appends the part's inputs to in.
+// add appends the part's inputs to the given inputs.
 func (p *part) add(in *engine.Inputs) {
 	b := &p.in
 	first, last := p.lo*b.Fields, p.hi*b.Fields
 	from, at := b.Offsets[first], int32(len(in.IDs))
 	in.IDs = append(in.IDs, b.IDs[from:b.Offsets[last]]...)
 	if n := len(in.Offsets); p.plain && n+last-first <= len(b.Offsets) {
-		in.Offsets = append(in.Offsets, b.Offsets[n:n+last-first]...) // both offset lists are 0, 1, 2, …
+		// with one id per field, the offsets of both the block and the batch are 0, 1, 2, …
+		in.Offsets = append(in.Offsets, b.Offsets[n:n+last-first]...)
 	} else {
 		for _, off := range b.Offsets[first+1 : last+1] {
 			in.Offsets = append(in.Offsets, off-from+at)

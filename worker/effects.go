@@ -21,7 +21,7 @@ import (
 type calls struct {
 	todo    []core.Effect   // effects that are not yet processed
 	unsent  []core.Effect   // requests that are not yet sent, oldest first
-	running int             // number of sent requests whose replies have not been received from answers
+	running int             // number of sent requests whose replies have not been received yet
 	answers chan core.Event // replies; buffered for one push and one pull per parameter server
 }
 
@@ -91,7 +91,7 @@ func (o *loop) do(ctx context.Context, e core.Effect) error {
 			return o.finalReport(ctx, &wire.Report{}) // the trainer gives the partition to a worker whose device works
 		}
 		o.computed, o.trained = time.Since(t), o.batch.kept()
-		o.takeGrants() // so that the next pull can go out with this push
+		o.takeGrants() // take new grants now, so that the next pull can be sent together with this push
 		o.feed(&core.Event{Kind: core.Computed, Err: err})
 	case core.Acked:
 		o.acked(e)
@@ -123,7 +123,7 @@ func (o *loop) dispatch(ctx context.Context) error {
 				return o.fault(ctx, fmt.Errorf("partition %d, offsets %v: %w", o.partition, e.Batch.Range, err))
 			}
 		}
-		if !o.remote && c.running > 0 { // there is no round trip to hide, and the pull then needs no goroutine
+		if !o.remote && c.running > 0 { // in process there is no round trip to hide, so wait first; the pull then needs no goroutine
 			o.await()
 			return nil
 		}
@@ -211,9 +211,9 @@ func (o *loop) acked(e core.Effect) {
 	}
 	o.started = now
 	o.unreported++
-	staleness := o.core.Config().Staleness // above 0, at most staleness+1 batches are granted
+	staleness := o.core.Config().Staleness // at a positive staleness, at most staleness+1 batches are granted
 	if e.Next-o.reported >= wire.Window(int(o.step))/4 || staleness > 0 && o.unreported >= staleness/2 {
-		_, _ = o.offer() // the method run detects a failing reader
+		_, _ = o.offer() // the error can be ignored, because loop.run detects a failing reader
 		o.report(false)
 	}
 }

@@ -35,7 +35,8 @@ func (b *batcher) header() wire.Header {
 	return wire.Header{Job: b.o.job, Generation: b.o.generation, Partition: b.o.partition, Epoch: b.o.epoch, Round: b.cur.Round, Routes: b.o.routes}
 }
 
-// splitByServer distributes the ids of table t among asks, according to the server that owns each id.
+// splitByServer distributes the ids of table t among the per-server lists in its first argument, according to the
+// server that owns each id.
 func (b *batcher) splitByServer(asks []serverIDs, t int, ids []uint64) {
 	if len(asks) == 1 {
 		asks[0].ids[t] = ids
@@ -146,8 +147,8 @@ func (b *batcher) gather() error {
 	return nil
 }
 
-// collect assembles the n pulled rows of table t in dst, at the positions given by asks. If dst is nil and there is
-// only one server, it returns the reply's buffer without copying.
+// collect assembles the n pulled rows of table t in dst, at the positions that the per-server id lists give. If dst is
+// nil and there is only one server, it returns the reply's buffer without copying.
 func (b *batcher) collect(dst []float32, asks []serverIDs, t, n int) ([]float32, error) {
 	dim := b.m.Layout.Tables[t].Dim
 	wrong := func(got []float32, rows int) error {

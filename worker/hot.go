@@ -44,8 +44,8 @@ type hotPull struct {
 	at   [][]int32   // for each table and needed row, the index of its cached copy, or -1
 }
 
-// newHotRows returns an empty cache for at most most rows, which must be at least 1. peers is the number of parameter
-// servers.
+// newHotRows returns an empty cache with the given capacity in rows, which must be at least 1. peers is the number of
+// parameter servers.
 func newHotRows(most, peers int, tables []snapshot.TableLayout) *hotRows {
 	dims := make([]int, len(tables))
 	for t := range tables {

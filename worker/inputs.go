@@ -8,8 +8,8 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// share builds b.in from the precomputed inputs of the batch's blocks. If the job has windowed aggregates, it also
-// builds b.rec, from which they are computed.
+// share builds the batch's inputs from the precomputed inputs of its blocks. If the job has windowed aggregates, it
+// also assembles the batch's rows (b.rec), from which the aggregates are computed.
 func (b *batcher) share() (err error) {
 	if b.m.Memory != nil {
 		if b.rec, err = record(b.parts); err != nil {
@@ -69,7 +69,7 @@ func (b *batcher) separate() (err error) {
 	if !b.made {
 		return nil
 	}
-	if b.rec == nil { // otherwise rec exists already and contains the windowed aggregates
+	if b.rec == nil { // if the rows are already assembled, keep them, because they contain the windowed aggregates
 		if b.rec, err = record(b.parts); err != nil {
 			return err
 		}

@@ -81,7 +81,7 @@ type lane struct {
 
 	// Only the reading goroutine uses these fields.
 	position int64
-	view     *merged.View // the rows of the run that holds position; nil between two runs
+	view     *merged.View // rows of the run that contains the reader's position; nil between two runs
 }
 
 // laneRun is a lane's share of a granted run.
@@ -89,7 +89,7 @@ type laneRun struct {
 	tidemill.Range
 	span  order.Span
 	share order.Share
-	floor int64 // copy of wire.Grant.Floor
+	floor int64 // all ranks below this one have been trained; copied from wire.Grant.Floor
 }
 
 func newLane(log *mergedLog, fetcher *merged.Fetcher, number int, from int64) *lane {
@@ -149,7 +149,9 @@ func (l *lane) locate(bad []snapshot.BadRow) {
 	}
 	run, _ := l.runAt(bad[0].Offset)
 	for i := range bad {
-		if b := &bad[i]; !tidemill.PassedOver(b.Cause) { // rows that are passed over are only counted, so they need no position
+		// rows that are skipped without being bad (tidemill.PassedOver) are only counted, so their partition and offset
+		// are not needed
+		if b := &bad[i]; !tidemill.PassedOver(b.Cause) {
 			ranks, kept = append(ranks, run.span.Rank+run.share.Rank(b.Offset-run.First)), append(kept, b)
 		}
 	}

@@ -25,11 +25,11 @@ type loop struct {
 	generation uint64
 	epoch      uint64
 	routes     uint64
-	log        *mergedLog // source of a lane's rows; nil for a plain partition, which reads origin
-	source     int        // the job's partition number for origin; negative for a lane
+	log        *mergedLog // source of a lane's rows; nil if the loop reads a partition directly
+	source     int        // number of the job's partition that the loop reads; negative for a lane
 	origin     tidemill.Origin
 	final      int64        // offset (for a lane, rank) after the job's last row; -1 if the job has no end
-	identity   string       // identity of the origin's topic; empty if unknown
+	identity   string       // identity of the topic that the loop reads; empty if unknown
 	end        atomic.Int64 // offset at which reading ends, or -1 if there is no end; any goroutine may set it
 	linger     time.Duration
 	first      int64 // offset at which the job begins
@@ -41,7 +41,7 @@ type loop struct {
 	peers  []tidemill.Member
 	ps     []wire.PS
 	remote bool           // at least one parameter server is in another process
-	pulls  []*sharedPulls // indexed by parameter server; nil if pulls from that server are not shared
+	pulls  []*sharedPulls // combined pulls, indexed by parameter server; an element is nil if pulls from that server are not shared
 	m      *model.Model
 	batch  *batcher
 
@@ -60,7 +60,7 @@ type loop struct {
 	reported   int64     // acknowledged offset in the last report
 	fresh      bool      // there are changes to report to the trainer
 	unreported int       // number of batches acknowledged since the last report
-	started    time.Time // start of the oldest unacknowledged batch, or acknowledgement of the batch before it
+	started    time.Time // time at which the oldest unacknowledged batch started, or at which the batch before it was acknowledged
 	computed   time.Duration
 	trained    int // number of rows in the last computed batch
 }
@@ -333,7 +333,7 @@ func (o *loop) granted(g wire.Grant) (core.Event, bool) {
 	}
 	if o.log != nil {
 		if err := o.in.lane.add(&g, o.core.Next()); err != nil {
-			o.in.rows.err = err // the method offer returns this error
+			o.in.rows.err = err // the next call of loop.offer returns this error
 			return core.Event{}, false
 		}
 	}
@@ -342,7 +342,7 @@ func (o *loop) granted(g wire.Grant) (core.Event, bool) {
 
 // offer extends the offers with the batches that can be read now. It returns the time to wait before the next call.
 func (o *loop) offer() (time.Duration, error) {
-	const idle = 15 * time.Second // can be long, because any new work wakes the loop
+	const idle = 15 * time.Second // the interval can be long, because any new work wakes the loop
 	if !o.gotGrant {
 		return idle, nil
 	}

@@ -60,10 +60,10 @@ func (b *batcher) notFinite() ([]feature.BadRow, error) {
 	return bad, nil
 }
 
-// poisoned returns the rows, out of n, to omit so that ok accepts the rest. ok must reject the set of all rows and
-// accept the empty set. Going through the rows in order, poisoned omits each row that makes ok reject the rows kept so
-// far. That is either a row that is bad by itself, or the row that makes a sum overflow. Each omitted row costs about
-// log n calls of ok.
+// poisoned selects rows to omit from n rows, so that the predicate ok accepts the rest. The predicate must reject the
+// set of all rows and accept the empty set. Going through the rows in order, poisoned omits each row that makes the
+// predicate reject the rows kept so far. That is either a row that is bad by itself, or the row that makes a sum
+// overflow. Each omitted row costs about log n calls of the predicate.
 func poisoned(n int, ok func(idx []int) bool) []int {
 	kept := make([]int, n)
 	for i := range kept {

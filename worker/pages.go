@@ -89,7 +89,7 @@ func (b *batcher) computeWindows() error {
 	for k, written := range b.asked.Written {
 		t := b.tables + k
 		dim, n := b.m.Layout.Tables[t].Dim, len(written)
-		if len(b.peers) == 1 && (n == 0 || int(written[n-1]) == n-1) { // the usual case: the written pages are the first n
+		if len(b.peers) == 1 && (n == 0 || int(written[n-1]) == n-1) { // usually the written pages are the first n of the pulled pages
 			b.splitByServer(b.writes, t, b.asked.IDs[k][:n])
 			b.peers[0].grads[t] = b.pages[k][:n*dim]
 			continue

@@ -29,11 +29,11 @@ type pullGroup struct {
 	awaited []int         // lanes that have yet to join
 	users   int           // number of members that have not yet copied their rows
 	full    chan struct{} // closed when no more lanes can join
-	done    chan struct{} // closed once served, lookups and reply are set
+	done    chan struct{} // closed once the combined pull has ended and its result fields are set
 	served  bool          // the combined pull succeeded; if false, each member pulls separately
 
 	ids     [][]uint64      // concatenated ids of all members, indexed by table
-	lookups []engine.Lookup // for each table, the distinct ids and the position of each element of ids among them
+	lookups []engine.Lookup // for each table, the distinct ids and the position of each requested id among them
 	request wire.PullRequest
 	reply   wire.PullReply
 }
@@ -65,7 +65,7 @@ func (s *sharedPulls) pull(ctx context.Context, ps wire.PS, lanes []int, req *wi
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if !g.served { // the error may concern only the leading lane
+	if !g.served { // pull separately, because the combined pull's error may concern only the leading lane
 		return ps.Pull(ctx, req, into)
 	}
 	g.copyTo(into, req, starts)
@@ -172,7 +172,8 @@ func (s *sharedPulls) send(ctx context.Context, ps wire.PS, g *pullGroup) {
 
 // copyTo fills in the reply to a member's request.
 func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts []int) {
-	if into.Home = g.reply.Home; req.Bare { // Home can be shared: each pull returns a new slice, which is only read
+	// the members can share the learned state (Home): each pull returns a new slice, which is only read
+	if into.Home = g.reply.Home; req.Bare {
 		return
 	}
 	into.Rows = resized(into.Rows, len(req.IDs))

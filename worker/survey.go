@@ -19,8 +19,8 @@ func newSurvey() *survey {
 	return s
 }
 
-// info returns the metadata of a topic. It uses the cached metadata if suffices accepts it, and otherwise queries the
-// topic.
+// info returns the metadata of a topic. It uses the cached metadata if the given predicate accepts it, and otherwise
+// queries the topic.
 func (s *survey) info(ctx context.Context, name string, topic source.Topic, suffices func(*source.Info) bool) (source.Info, error) {
 	select {
 	case <-s.turn:

@@ -64,7 +64,7 @@ type Events struct {
 type Worker struct {
 	cfg   Config
 	slots chan struct{}
-	gpus  chan struct{} // semaphore for batches on GPUs, as slots is for the CPU
+	gpus  chan struct{} // semaphore that limits the number of batches computed on GPUs at a time
 	cores *engine.Cores // processor cores shared by all slots
 }
 
@@ -131,13 +131,15 @@ func (w *Worker) Run(ctx context.Context, assignments <-chan tidemill.Assignment
 
 // job is this worker's state for one job.
 type job struct {
-	w        *Worker
-	seq      uint64
-	model    *model.Model
-	spec     string // hash of the spec that model was compiled from
-	link     *link
-	log      *mergedLog     // merged log that the lanes read; nil if the job has no lanes
-	pulls    []*sharedPulls // indexed by parameter server; shared by the loops, which all have the same generation and shard map
+	w     *Worker
+	seq   uint64
+	model *model.Model
+	spec  string // hash of the spec from which the model was compiled
+	link  *link
+	log   *mergedLog // merged log that the lanes read; nil if the job has no lanes
+	// combined pulls, indexed by parameter server; the loops share them, since all have the same generation and shard
+	// map
+	pulls    []*sharedPulls
 	loops    map[int]*running
 	warnedAt time.Time // time of the last warning that the job waits for a graph file
 }

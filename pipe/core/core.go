@@ -33,9 +33,9 @@ type EventKind uint8
 // Kinds of events.
 const (
 	Begun    EventKind = iota // initial event, which requests the first effect
-	Read                      // Range was read, and Parts holds its rows to append
-	Appended                  // the last Append effect is durable
-	Refused                   // the append conflicted; Last is the number of the target's actual last key
+	Read                      // the offsets in Event.Range were read, and Event.Parts holds the rows to append
+	Appended                  // the rows of the last Append effect are stored durably
+	Refused                   // the append conflicted with another; Event.Last is the number of the target partition's last key
 )
 
 // Event is the result of the last effect.
@@ -52,7 +52,7 @@ type EffectKind uint8
 // Kinds of effects.
 const (
 	Fetch  EffectKind = iota // read rows starting at From, covering at most Most offsets (0 means no limit)
-	Append                   // append Part without its first Skip rows, under the key AFTER..NEXT
+	Append                   // append the rows of Effect.Part except the first Effect.Skip, under the key AFTER..NEXT
 	End                      // stop, because all rows have been read
 )
 

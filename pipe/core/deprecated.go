@@ -16,10 +16,10 @@ type Labels struct {
 	Odd                    Odd
 
 	byKey  map[uint64][]label
-	clock  int64 // event time when the labels were last read to their end; 0 before the first read
+	clock  int64 // event time at which the label topic was last read to its end; 0 before the first read
 	newest int64 // time of the newest label; 0 if there is none
 	all    bool  // true once no more rows will arrive, so that all rows are settled
-	swept  int64 // argument of the last Forget call that swept the labels
+	swept  int64 // time that was passed to Forget when it last scanned the labels
 }
 
 // Odd counts the labels that had no effect on any written row.

@@ -41,7 +41,8 @@ func (b *basis) settle(number, committed int64) (base Base, attempt int64) {
 // same reports whether this server and the sender of l track their changes against the same snapshots.
 func (b *basis) same(l *wire.Ledger) bool { return b.committed == l.Committed && b.tried == l.Tried }
 
-// resetTo records that the state equals the committed snapshot at. 0 means that it equals no snapshot.
+// resetTo records that the state equals the committed snapshot with the given number. 0 means that it equals no
+// snapshot.
 func (b *basis) resetTo(at int64) { b.committed, b.tried = at, 0 }
 
 // last returns the number of the last captured snapshot or, if there is none, of the snapshot that the state was

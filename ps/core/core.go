@@ -18,7 +18,7 @@ type Core struct {
 	staleness       int
 	generation      uint64 // current generation; 0 before the first assignment
 	seq             uint64 // sequence number of the newest assignment
-	routes          uint64 // version of the shard map from which shards was taken
+	routes          uint64 // version of the shard map that the field shards reflects
 	ready           bool   // the state was restored to the generation's cut, or arrived with the first adopted shard
 	broken          bool   // a shard that is assigned to this server is missing
 	shards          []bool // whether this server owns a shard, indexed by shard
@@ -38,8 +38,8 @@ type Core struct {
 	out             []Effect
 }
 
-// mark is the ledger of one partition. All offsets below next are applied on this server, and all offsets below floor
-// are applied on every shard. last lists the ranges between floor and next as they were pushed.
+// mark is the ledger of one partition. This server has applied all offsets below mark.next, and every shard has applied
+// all offsets below mark.floor. mark.last lists the ranges between these two offsets as they were pushed.
 type mark struct {
 	floor, next int64
 	last        []tidemill.Range
@@ -53,7 +53,7 @@ type entry struct {
 }
 
 // waiter is a pull that cannot be served yet. At staleness 0 it waits until the previous round is applied. Otherwise it
-// waits until the partition's offsets below after are applied.
+// waits until the partition's offsets below waiter.after are applied.
 type waiter struct {
 	id        uint64
 	round     int64

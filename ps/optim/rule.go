@@ -186,7 +186,7 @@ func (p *params) value(name string) float64 {
 	return math.NaN()
 }
 
-// only records an error if a hyper-parameter that is not in names is set.
+// only records an error if the spec sets a hyper-parameter other than the named ones.
 func (p *params) only(names []string) {
 	for _, f := range Parameters(&p.c) {
 		if f.Value != 0 && !slices.Contains(names, f.Key) {

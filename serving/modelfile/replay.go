@@ -35,7 +35,7 @@ func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	r := replay.Replay{Spec: m.spec}
 	err = r.AllRows(ctx, table, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
-			// skips the given columns, which are already complete
+			// The loop skips the columns that the caller supplied, which already have a value for every row.
 			for i := 0; i < int(with.NumRows()) && len(columns[f.Name]) < len(rows); i++ {
 				columns[f.Name] = append(columns[f.Name], json.RawMessage(source.AppendJSONValue(nil, with.Column(c), i)))
 			}

@@ -23,7 +23,7 @@ type httpRequest struct {
 	request
 	id              string
 	binaryOutput    bool  // value of the parameter binary_data_output: outputs are binary by default
-	binaryPerOutput []int // parameter binary_data of each requested output: 1, 0, or -1 if it is not given
+	binaryPerOutput []int // value of the parameter binary_data for each requested output: 1 for true, 0 for false, -1 if it is not given
 }
 
 // binary reports whether output i of the response must be binary.

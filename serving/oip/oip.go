@@ -163,7 +163,7 @@ const (
 
 // parameter is the value of a request parameter, from either gRPC or HTTP.
 type parameter struct {
-	kind byte // 'b' bool, 'i' whole number, 's' string, 'f' number
+	kind byte // type of the value: 'b' for a boolean, 'i' for an integer, 's' for a string, 'f' for another number
 	i    int64
 	b    bool
 	s    string

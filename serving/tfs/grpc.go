@@ -61,10 +61,10 @@ func versionSpec(model string, version int64) *pb.ModelSpec {
 	return &pb.ModelSpec{Name: model, VersionChoice: &pb.ModelSpec_Version{Version: wrapperspb.Int64(version)}, SignatureName: signature}
 }
 
-// answer looks up the requested version, builds the inputs with make, and predicts. make passes to its second argument
-// the memory that the inputs need beyond the message.
+// answer looks up the requested version, builds the inputs with the callback make, and predicts. The callback receives
+// a function, to which it reports the memory that the inputs need in addition to the message.
 func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
-	made, start := false, time.Now() // made is set once Server.Call runs, which counts the request itself
+	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
 			p.s.Refused(m.GetName(), protocolGRPC, start, err)
@@ -107,7 +107,8 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 		inputs, takes := make([]serving.Input, 0, len(in.GetInputs())), d.Takes()
 		for name, t := range in.GetInputs() {
 			if name = d.Column(name); !slices.ContainsFunc(takes, func(f serving.Field) bool { return f.Name == name }) {
-				inputs = append(inputs, serving.Input{Name: name}) // package serving ignores the unknown name, or suggests the right one
+				// pass on the unknown name: package serving ignores it, or suggests the intended column
+				inputs = append(inputs, serving.Input{Name: name})
 				continue
 			}
 			if dims := t.GetTensorShape().GetDim(); len(dims) > 0 && dims[0].GetSize() > int64(d.MaxRows) {

@@ -64,7 +64,7 @@ func tooMany(rows int) error {
 	return tidemill.Invalid("more than %d rows", "send smaller batches, or raise serve.max_batch of the job", rows)
 }
 
-// elements returns the JSON text of each element of an array. It fails if there are more than most.
+// elements returns the JSON text of each element of an array. It fails if their number exceeds the given maximum.
 func elements(r *jsonread.Reader, most int) ([]json.RawMessage, error) {
 	all := []json.RawMessage{}
 	err := r.Array(func(i int) error {
@@ -175,7 +175,8 @@ func (g *grid) inputs() ([]serving.Input, error) {
 	some := slices.ContainsFunc(g.values, func(v []json.RawMessage) bool { return v != nil })
 	for at, name := range g.names {
 		if at >= len(g.values) {
-			inputs = append(inputs, serving.Input{Name: name}) // package serving ignores the unknown name, or suggests the right one
+			// pass on the unknown name: package serving ignores it, or suggests the intended column
+			inputs = append(inputs, serving.Input{Name: name})
 			continue
 		}
 		if g.values[at] == nil {
@@ -318,7 +319,8 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 		}
 		at, ok := g.place(name)
 		if !ok {
-			inputs = append(inputs, serving.Input{Name: name}) // package serving ignores the unknown name, or suggests the right one
+			// pass on the unknown name: package serving ignores it, or suggests the intended column
+			inputs = append(inputs, serving.Input{Name: name})
 			continue
 		}
 		in, err := column(name, values, g.lists[at])
@@ -436,7 +438,7 @@ func first(v []byte) byte {
 
 func object(v []byte) bool { return first(v) == '{' }
 func list(v []byte) bool   { return first(v) == '[' }
-func null(v []byte) bool   { c := first(v); return c == 'n' || c == 'N' } // N starts NaN
+func null(v []byte) bool   { c := first(v); return c == 'n' || c == 'N' } // NaN is treated like null
 
 // isBase64 reports whether an object encodes bytes, that is, whether "b64" is its only key.
 func isBase64(v []byte) bool {

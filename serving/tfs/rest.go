@@ -66,7 +66,7 @@ type caller struct {
 
 // answer predicts, classifies or regresses.
 func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (answer any, err error) {
-	made, start := false, time.Now() // made is set once Server.Call runs, which counts the request itself
+	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
 			c.s.Refused(c.model, protocolREST, start, err)

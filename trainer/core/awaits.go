@@ -9,7 +9,7 @@ import (
 // Wait describes the event that a job needs from another process in order to continue. If two calls of Awaits return
 // equal values, the job has made no progress in between.
 type Wait struct {
-	What     string // completes the phrase "waits for"; empty if the job waits only for new rows
+	What     string // description of the awaited event, to follow the words "waits for"; empty if the job waits only for new rows
 	progress int64
 }
 

@@ -6,16 +6,16 @@ package core
 const (
 	// minBacklog is the minimum number of waiting rows that count as a backlog.
 	minBacklog = 2500
-	// Cuts are a quarter of the backlog's trained rows apart, and at least firstStep. Near its end they halve the remaining rows, down
-	// to lastStep.
+	// The distance between cuts is a quarter of the rows trained since the backlog began, but at least firstStep rows.
+	// Near the backlog's end, each cut halves the remaining rows, down to a distance of lastStep rows.
 	firstStep = 4000
 	lastStep  = 250
 )
 
 // backlog tracks how far the job is behind. Positions are sums of the parts' offsets.
 type backlog struct {
-	active bool  // cuts are being planned
-	began  int64 // the last position at which the job was caught up, before active was set
+	active bool  // the job is in a backlog, and cuts are planned for it
+	began  int64 // the last position at which the job was caught up, before the current backlog began
 	end    int64 // the position of the last planned cut; 0 while that is unknown
 	tick   int64 // the position at the last timed snapshot
 	usual  int64 // number of rows granted in the last complete snapshot interval
@@ -68,7 +68,8 @@ func (c *Core) watchBacklog() {
 	if !b.active && all {
 		b.began = at
 	}
-	// The last term stops a stream that has just become fast from counting as one backlog after another.
+	// The limit includes a quarter of the rows granted since the last timed snapshot. Otherwise a stream that has just
+	// become fast would count as one backlog after another.
 	limit := max(minBacklog, b.usual, (at-b.tick)/4)
 	if waiting > limit || !b.active && at-b.began+waiting > limit {
 		b.active, b.end = true, 0

@@ -4,8 +4,8 @@ import "github.com/tidemill/tidemill"
 
 // This file is the part of Core that pauses a job with too many bad rows.
 
-// badCounts holds the number of bad rows and of all rows read, according to the last committed snapshot. While that
-// snapshot is not known yet, accept remembers that an operator has accepted the bad rows.
+// badCounts holds the number of bad rows and of all rows read, according to the last committed snapshot. If an operator
+// accepts the bad rows before that snapshot is known, the field accept records this.
 type badCounts struct {
 	bad, read int64
 	known     bool

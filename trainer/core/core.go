@@ -21,16 +21,16 @@ type Core struct {
 	dirty   bool                // the assignment has changed since the current write began, so another write is needed
 
 	all     roster          // members that are alive and not leaving
-	workers map[string]int  // slots of the workers in all that offer the job's numeric profile, by ID
-	ps      []string        // parameter servers in all that suit the job's numeric profile, sorted
+	workers map[string]int  // number of slots of each live worker that offers the job's numeric profile, by ID
+	ps      []string        // live parameter servers that suit the job's numeric profile, sorted
 	leaving map[string]bool // members that are alive but about to leave, whose work moves to others
 	psIDs   []string        // parameter servers that own shards
-	routes  uint64          // the version of the shard map (Assignment.Routes) under which parts have joined
+	routes  uint64          // version of the shard map (Assignment.Routes) under which the parts' owners have joined
 	plan    plan            // changes to make without a rewind
 
 	parts     []part // the lanes, if any, and then the partitions that are read directly (order.Parts)
 	log       merged
-	partsOf   uint64 // the generation to which parts belongs
+	partsOf   uint64 // the generation that the field parts describes
 	round     int64  // next round to grant
 	rows      int64  // number of rows granted since the last cut
 	tail      tidemill.Rounds
@@ -47,7 +47,7 @@ type Core struct {
 	deposed   bool
 	deltas    deltas
 	backlog   backlog
-	ending    string // terminal state to enter after a snapshot that covers the cut until; empty if no end was requested
+	ending    string // terminal state to enter once a snapshot covers the cut in the field until; empty if no end was requested
 	until     tidemill.Cut
 
 	out []Effect
@@ -74,7 +74,7 @@ type Config struct {
 	Every      int64   // rows between cuts; with 0, cuts are taken only on request
 	Proofs     []int64 // sums of the offsets at which a cut is always taken, ascending
 	Proof      int64   // Deprecated: Use Proofs, to which New adds this sum.
-	Partitions int     // the number of partitions, also in a job with lanes
+	Partitions int     // number of partitions that the job reads, whether or not it has lanes
 	Shards     int
 	End        tidemill.Cut       // the cut at which a bounded job ends; nil for an unbounded job
 	MaxBadRows tidemill.BadBudget // the job pauses when its bad rows exceed this budget
@@ -98,7 +98,7 @@ type part struct {
 	acked  int64 // rows before this offset have reached every parameter server
 	offers []wire.Offer
 	atEnd  bool  // the last report said that the log has no further rows
-	issued int64 // issued and done count the batches granted and acknowledged in this generation, for the staleness bound
+	issued int64 // numbers of batches granted (issued) and acknowledged (done) in this generation, for the staleness bound
 	done   int64
 }
 
@@ -322,7 +322,8 @@ func (c *Core) Step(ev *Event) []Effect {
 	case NotAssigned:
 		c.depose()
 	case Beaten:
-		// After a rewind there is no barrier, and the number was taken by this trainer's own fence record.
+		// If no snapshot with this number is in progress, the job has rewound, and this trainer's own fence record took
+		// the number.
 		if c.bar != nil && c.bar.number == ev.Number {
 			c.depose()
 		}
@@ -377,7 +378,7 @@ func (c *Core) Step(ev *Event) []Effect {
 	case Grow:
 		c.plan.grow = append(c.plan.grow, ev.Origins...)
 	}
-	if c.phase == phaseRunning && c.partsOf == c.asg.Generation { // otherwise the generation is still waiting for members
+	if c.phase == phaseRunning && c.partsOf == c.asg.Generation { // schedule nothing while the generation is still waiting for members
 		c.schedule()
 		c.takeDelta()
 	}

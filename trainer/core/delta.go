@@ -16,13 +16,15 @@ type deltas struct {
 	due    bool         // a delta has been requested
 	number int64        // number of the last delta
 	base   int64        // number of the last delta if all servers delivered it under the current shard map; otherwise 0
-	cut    tidemill.Cut // the cut of delta base
+	cut    tidemill.Cut // cut of the last requested delta
 	open   bool         // the last delta is still being fetched
 	holds  bool         // no work is granted until the servers have captured the open delta
-	// since is the last requested snapshot, or 0 if there is none. from is its cut.
+	// since is the number of the last requested snapshot, or 0 if there is none. The field from holds that snapshot's
+	// cut.
 	since int64
 	from  tidemill.Cut
-	// offsets and fromOffsets are the fields cut and from, indexed by the job's partitions.
+	// offsets is the cut of the last requested delta, and fromOffsets is the cut of the last requested snapshot. Both
+	// are indexed by the job's partitions instead of its parts.
 	offsets, fromOffsets tidemill.Cut
 }
 

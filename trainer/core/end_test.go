@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// If a job is ordered to finish and rewinds before its last snapshot is committed, it trains the rows granted up to the
-// order again, unless it is paused.
+// A job that is ordered to finish may rewind before its last snapshot is committed. Unless it is paused, it then trains
+// again all rows that had been granted when it received the order.
 func TestFinishOutlastsARewind(t *testing.T) {
 	for _, paused := range []bool{false, true} {
 		c, step := bounded(t, 1000, tidemill.BadBudget{})

@@ -16,17 +16,18 @@ import (
 type merged struct {
 	sequencer  int64        // number of the sequencer whose results count
 	queue      *order.Queue // ranks that are not granted yet; nil if the job has no lanes
-	due        int64        // ranks below due no longer wait for a full round
+	due        int64        // ranks below this one no longer wait for enough rows to fill a round
 	caughtUp   bool         // the sequencer last reported that the topic has no further rows
 	first, end int64        // the ranks at which the job begins and, if it is bounded, ends
 	since      order.Span   // the ranks that were granted since the last cut
-	tail       []order.Span // the ranks of those runs in Core.tail that have lanes
+	tail       []order.Span // the ranks of each run in Core.tail in which lanes take part
 }
 
 const (
 	// orderedAhead is the number of ranks that the sequencer may be ahead of the grants.
 	orderedAhead = 1 << 15
-	// mostOrderBytes is the size of the order since the last cut at which the next cut is taken.
+	// mostOrderBytes limits the size in bytes of the row order that is recorded since the last cut. Reaching the limit
+	// triggers the next cut.
 	mostOrderBytes = 32 << 20
 )
 

@@ -99,7 +99,8 @@ func (c *Core) profileUnavailable() bool {
 	return c.cfg.Staleness == 0 && c.asg.Profile != "" && c.offering(c.asg.Profile) == 0 && c.choice() != c.asg.Profile
 }
 
-// ProfileOf returns the profile to record with a snapshot: the job's pinned profile, or own if it has none.
+// ProfileOf returns the profile to record with a snapshot: the job's pinned profile or, if it has none, the profile
+// that the caller passes.
 func ProfileOf(a *tidemill.Assignment, own string) string {
 	if a.Profile == "" {
 		return own

@@ -14,7 +14,7 @@ func TestCutForProof(t *testing.T) {
 	one := []int64{85}
 	for _, test := range []struct {
 		proofs      []int64
-		every, lost int64 // rows between cuts, and the number of a snapshot that fails
+		every, lost int64 // number of rows between cuts, and the number of the snapshot that fails
 		want        []int64
 	}{
 		{proofs: one, every: 0, want: []int64{90, 200}},

@@ -11,7 +11,7 @@ import (
 // committed.
 func TestRest(t *testing.T) {
 	c, step := bounded(t, 1000, tidemill.BadBudget{})
-	step(Event{Kind: Loaded}) // any event will do
+	step(Event{Kind: Loaded}) // the kind of this event is irrelevant
 	if c.Rested() {
 		t.Fatal("rests unasked")
 	}

@@ -58,7 +58,7 @@ func (c *Core) schedule() {
 	if c.bar != nil && len(c.bar.marked) < len(c.psIDs) || c.deltas.holds {
 		return // wait until all servers have reached the cut
 	}
-	turn := c.plan.inARow >= mostInARow // training gets a turn before further shards move
+	turn := c.plan.inARow >= mostInARow // let training continue for a while before further shards move
 	if !turn && c.changing() {
 		return
 	}
@@ -78,7 +78,7 @@ func (c *Core) schedule() {
 		for c.grantLanesFree() {
 		}
 	}
-	if turn && c.plan.inARow > 0 && (still || c.allReported()) { // training had its turn, but there are no rows to train
+	if turn && c.plan.inARow > 0 && (still || c.allReported()) { // the pause between shard moves is over, because there are no rows to train
 		c.plan.inARow = 0
 		if c.changing() {
 			return
@@ -386,7 +386,7 @@ func (c *Core) grant(run tidemill.Run) {
 func (c *Core) trim() {
 	keep, spans := c.tail[:0], 0
 	for _, run := range c.tail {
-		open := spans > 0 && c.hasLanes(&run) // the lanes' runs are dropped only in order
+		open := spans > 0 && c.hasLanes(&run) // a run with lanes is dropped only after all earlier runs with lanes
 		for _, p := range run.Parts {
 			if c.parts[p.Partition].acked < p.First+run.Count*p.Step {
 				open = true

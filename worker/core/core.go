@@ -19,7 +19,7 @@ type Core struct {
 	cfg    Config
 	phase  phase
 	held   []wire.Held
-	asked  requests // the fences, and later the pulls of cur
+	asked  requests // the fence requests, and later the pulls of the current batch
 	pushes requests // the pushes of the last computed batch
 	queue  []tidemill.Run
 	keep   keeping
@@ -67,8 +67,8 @@ type phase uint8
 const (
 	phaseNew phase = iota
 	phaseFencing
-	phaseIdle    // cur is computed; its push may still be in progress
-	phasePulling // cur waits for its pulls, or for the pushes of the previous batch
+	phaseIdle    // the current batch is computed; its push may still be in progress
+	phasePulling // the current batch waits for its pulls, or for the pushes of the previous batch
 	phaseComputing
 	phaseOver
 )

@@ -195,7 +195,7 @@ func TestOverlap(t *testing.T) {
 		{Event{Kind: Pulled, PS: 1}, ""},
 		{Event{Kind: Pushed, PS: 0}, "acked 10; compute [10,20) of [0]"},
 		{Event{Kind: Computed}, "push ps0 r2[10,20); push ps1 r2[10,20)"},
-		{Event{Kind: Granted, Run: run(2, 3, part(10))}, "pull ps0 r3[20,30); pull ps1 r3[20,30)"}, // repeats round 2
+		{Event{Kind: Granted, Run: run(2, 3, part(10))}, "pull ps0 r3[20,30); pull ps1 r3[20,30)"}, // this grant includes round 2 again
 		{Event{Kind: Pushed, PS: 0}, ""},
 		{Event{Kind: Pushed, PS: 1}, "acked 20"},
 		{Event{Kind: Pulled, PS: 0}, ""},
