@@ -58,7 +58,7 @@ func unseenCut(ctx context.Context, from string, s tidemill.Spec, topic source.T
 	}
 	cut, err := source.Begin(ctx, topic, info, &tidemill.StreamSpec{From: from}, func(string) tidemill.Place { return tidemill.Place{} })
 	at, notTime := timetext.Parse(from)
-	if err != nil || notTime != nil { // from may also be "earliest" or "latest"
+	if err != nil || notTime != nil { // the start may also be "earliest" or "latest" instead of a time
 		return cut, "", err
 	}
 	if s.Time.Column == "" {

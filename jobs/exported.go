@@ -91,7 +91,7 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 			return nil, withFilePlace(err, o.File)
 		}
 	}
-	if windowed.Needed(s) && info.Partitions > 1 { // this topic may be partitioned by another key
+	if windowed.Needed(s) && info.Partitions > 1 { // use one lane, because this topic may be partitioned by a key other than the aggregates'
 		s.Train.Lanes = 1
 	}
 	cut, note, err := unseenCut(ctx, o.UnseenFrom, *s, topic, info)
@@ -144,7 +144,7 @@ func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) 
 	return nil
 }
 
-// taskText describes the label and the rows of a spec.
+// taskText describes the label that a spec predicts and the rows that it selects.
 func taskText(s *tidemill.Spec) string {
 	l := &s.Label
 	text := fmt.Sprintf("column %s (%s)", l.Column, cmp.Or(l.Type, tidemill.Binary))

@@ -49,7 +49,8 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				if s.Label.Delay = delay; needsTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
-				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees { // editions from RulesTrees on infer the same features
+				// all editions from tidemill.RulesTrees on infer the same features
+				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees {
 					s.Rules = was.Rules
 				}
 				inheritColumns(s, was)
@@ -77,7 +78,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			sample[len(sample)-1] = append(sample[len(sample)-1], rec)
 		}
 	}
-	err := j.sample(ctx, doc.Spec, sampleRows, add) // the time column may not be inferred yet, so it cannot order this sample
+	err := j.sample(ctx, doc.Spec, sampleRows, add) // this sample cannot be ordered by time, because the time column may not be inferred yet
 	if err = errors.Join(err, broken); err != nil {
 		return err
 	}
@@ -121,7 +122,8 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 	})
 }
 
-// inheritColumns copies to s the windowed aggregates and computed columns of was, the job whose features s reuses.
+// inheritColumns copies to s the windowed aggregates and computed columns of the job whose features s reuses. was is
+// that job's spec.
 func inheritColumns(s, was *tidemill.Spec) {
 	windows := !s.Remembers() && was.Remembers()
 	if windows {

@@ -30,8 +30,8 @@ import (
 // This file tests an imported file before it becomes a version: on a sample of the topic, and against its library's own predictions.
 
 const (
-	importRows, importCells = 10_000, 1_000_000 // limits on the size of the topic sample
-	checkRows, checkBytes   = 400, 1 << 20      // limits on the evenly spaced rows that a client receives to predict
+	importRows, importCells = 10_000, 1_000_000 // maximum rows, and maximum rows times columns, of the topic sample
+	checkRows, checkBytes   = 400, 1 << 20      // maximum number and bytes of the evenly spaced rows that a client gets to predict
 	// checkTolerance is the allowed difference between two probabilities, and the allowed relative difference between two values.
 	checkTolerance = 1e-3
 )

@@ -79,8 +79,10 @@ type Service struct {
 	log     *slog.Logger
 	uploads *upload.Desk
 
-	submits     sync.Mutex // held while a job is created or deleted
-	lateSubmits namedLocks // One lock per pipe, held while a job with late labels is submitted. It is taken before submits.
+	submits sync.Mutex // held while a job is created or deleted
+	// lateSubmits has one lock per pipe, held while a job with delayed labels is submitted. Take it before the submits
+	// mutex.
+	lateSubmits namedLocks
 	replays     namedLocks // one lock per job, held while the job's dead letters are replayed
 }
 

@@ -18,7 +18,8 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 		return nil
 	}
 	if j.origin != nil && !j.doc.Says("rules") {
-		job.Rules = min(job.Rules, j.origin.Spec.Rules) // the origin's features expect the columns of the origin's edition
+		// a warm start's features expect the columns that the source job's rules edition inferred
+		job.Rules = min(job.Rules, j.origin.Spec.Rules)
 	}
 	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
 		host, own := j.host.Stream.Kafka, *k

@@ -23,8 +23,8 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 	switch {
 	case t.Lanes > 0:
 	case s.Architecture.Kind == tidemill.Auto, windowed.Needed(s), s.Optimizer.ClipNorm > 0:
-		// These jobs need a single lane: auto learns row by row within a batch, a row's windowed aggregates need the
-		// rows just before it, and the clipped norm is that of a single push.
+		// These jobs need a single lane. Architecture auto learns row by row within a batch. A row's windowed
+		// aggregates need the rows just before it. Gradient clipping uses the norm of a single push.
 		t.Lanes = 1
 	default:
 		t.Lanes = min(j.info.Partitions, defaultLanes)
@@ -41,7 +41,7 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 	}
 	t.FirstBatch = min(t.FirstBatch, int(order.RoundRows(t)))
 	if !order.Merges(t, j.info.Partitions) {
-		t.OrderBy = s.Time.Column // needed if partitions are added later
+		t.OrderBy = s.Time.Column // the order column is needed if partitions are added later
 		return nil
 	}
 	if t.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err == nil && t.OrderBy == "" && s.Time.Column != "" {

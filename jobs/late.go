@@ -198,7 +198,7 @@ func (svc *Service) submitLateRival(ctx context.Context, s *Submission, doc *spe
 	return st, err
 }
 
-// hostRows returns the name that the joined topic rows would have if the statement defined the model host.
+// hostRows returns the name that the topic of joined rows would have if the statement's model were named host.
 func hostRows(doc *spec.Document, rows *sql.Rows, host string) string {
 	return host + strings.TrimPrefix(rows.Name, doc.Spec.Model)
 }

@@ -57,7 +57,7 @@ func (o *Offline) Complete(ctx context.Context, s *Submission) (*tidemill.Spec, 
 	if err := j.validate(ctx); err != nil {
 		return nil, nil, located(err)
 	}
-	j.a.Spec.Label.MaxClasses = 0 // only a trainer adds classes
+	j.a.Spec.Label.MaxClasses = 0 // an offline job has no trainer, so it cannot add classes
 	return &j.a.Spec, j.out.Notes, nil
 }
 

@@ -17,8 +17,8 @@ func minTestRows(s *tidemill.Spec) int64 {
 	return s.Gate.MinExamples + s.Gate.MinExamples/20 + int64(s.Train.Batch)
 }
 
-// tenthOf returns a snapshot interval of a tenth of rows if the job is too short to prove any single version on the
-// rows after it. The gate then judges the line of all versions. For any other job it returns 0.
+// tenthOf returns a tenth of the given row count as the snapshot interval, if the job is too short to prove any single
+// version on later rows. The gate then judges all of the job's versions together. For any other job it returns 0.
 func tenthOf(s *tidemill.Spec, rows int64) int64 {
 	if s.Gate.Lined() || rows >= 2*minTestRows(s) || rows < 10 || s.Gate.Mode == tidemill.GateOff || s.Gate.Every > 0 {
 		return 0

@@ -63,7 +63,7 @@ func TestTenths(t *testing.T) {
 		{next: 1000, first: 100, last: 1000, n: 10},
 		{begin: 500, next: 1000, first: 550, last: 1000, n: 10},
 		{next: 1000, end: 400, first: 40, last: 400, n: 10},
-		{next: 100, end: 1 << 40, first: 10, last: 100, n: 10}, // most rows have not arrived yet
+		{next: 100, end: 1 << 40, first: 10, last: 100, n: 10}, // the job's end lies far beyond the rows that have arrived
 		{end: 1 << 40, n: 1},
 		{next: 19, first: 19, last: 19, n: 1},
 		{next: 1000, every: true, first: 1000, last: 1000, n: 1},

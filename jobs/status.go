@@ -231,8 +231,8 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			if ps, err := svc.cfg.PS(ctx, home); err == nil {
 				if s, err := ps.Status(ctx, job); err == nil && s.Ready && s.Generation == a.Generation {
 					st.Examples, asked = s.Examples, true
-					// read after the server's response, so that the leader has already sequenced the ranks in that
-					// response
+					// Read the leader's state after the server has responded, so that the leader has already sequenced
+					// every rank in that response.
 					now, _ := svc.cfg.Leader.Live(a.Job)
 					if cut := now.Trained(a, &s); cut != nil {
 						st.Behind = source.Behind(ctx, a, cut, func(ctx context.Context, topic string) (source.Info, error) {
@@ -317,7 +317,7 @@ func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, 
 		if record, err := chain.Read(ctx, known.Number); err == nil && snapshot.CheckSeal(record) == nil {
 			return known, nil, nil
 		}
-		chain.Saw(known.Number) // makes Latest report a missing manifest
+		chain.Saw(known.Number) // so that snapshot.Latest reports the manifest if it is missing
 	}
 	// a different lineage belongs to an earlier job of this name
 	if _, m, err = snapshot.Latest(ctx, chain); m == nil || m.Lineage != lineage {

@@ -51,7 +51,7 @@ func withDrift(notices, drift []wire.Notice) []wire.Notice {
 func (svc *Service) whyNotServing(ctx context.Context, model string, serves *tidemill.Champion) []string {
 	if serves != nil && serves.Kind == registry.ChampionGate {
 		if newer, err := registry.VersionsAfter(ctx, svc.cfg.Bucket, model, serves.Version); err != nil || len(newer) == 0 {
-			return nil // this shortcut costs one lookup, while listing versions costs one per file of each version
+			return nil // return early: this check costs one lookup, while listing versions costs one per file
 		}
 	}
 	numbers, err := registry.ListVersions(ctx, svc.cfg.Bucket, model)

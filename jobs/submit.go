@@ -112,7 +112,7 @@ func (j *newJob) validate(ctx context.Context) error {
 // start creates a job that passed validate. If that fails, it releases the rows that it retained for the job.
 func (j *newJob) start(ctx context.Context) error {
 	err := runSteps(ctx, j.holdRows, j.seedSnapshot)
-	if err == nil && j.plan == nil { // a committed first snapshot needs its job, even if the command was cancelled since
+	if err == nil && j.plan == nil { // once a warm start has committed its first snapshot, create the job even after a cancellation
 		err = ctx.Err()
 	}
 	ctx, stop := completing(ctx)
@@ -145,8 +145,8 @@ type newJob struct {
 	writtenLabel tidemill.LabelSpec // label settings as written in the job file
 
 	rivalOf   string         // model that the job competes with; "" if the job is not a rival
-	host      *tidemill.Spec // spec of the model rivalOf
-	hostLabel bool           // whether the job copies its label settings from host
+	host      *tidemill.Spec // spec of the model that the job competes with
+	hostLabel bool           // whether the job copies its label settings from the model that it competes with
 
 	oldest jobrecord.Oldest // the members that support the oldest edition of the rules
 	join   labelDelay       // label delay of the job's own pipe, which has not been created yet
@@ -158,7 +158,7 @@ type newJob struct {
 	files [][]byte     // contents of the model files that the job's columns use
 
 	origin  *snapshot.Manifest // snapshot for the warm start; nil if the job starts from scratch
-	label   string             // label of the savepoint that keeps origin; "" if there is none
+	label   string             // label of the savepoint that keeps the warm start's snapshot; "" if there is none
 	plan    *warmstart.Plan    // warm start plan; nil if the job starts from scratch
 	offsets bool               // whether the job file gives explicit start offsets
 
@@ -290,7 +290,7 @@ func (j *newJob) setPace(context.Context) error {
 	case j.continuesStream() && j.origin.Spec.Train.FirstBatch > 0:
 		s.Train.Begun = startOffsets(j.origin)
 	case !j.doc.Says("train.first_batch"):
-		s.Train.FirstBatch = 0 // the carried-over model has already had its small first batches
+		s.Train.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
 	}
 	if s.Architecture.Kind == tidemill.Auto && !j.doc.Says("train.batch") && !merged.InTimeOrder(s) {
 		spec.ShareBatch(&s.Train, len(j.info.Next))

@@ -23,8 +23,8 @@ const (
 	// A trial trains on at most trialRows rows and trialBytes bytes. trialWork limits the product of rows, features and
 	// classes.
 	trialRows, trialBytes, trialWork = 50_000, 64 << 20, 4_000_000
-	// Windowed aggregates over the label are tried on earlierRows rows, or on earlierNoteRows rows if the trial can
-	// only produce a note.
+	// A trial of windowed aggregates over the label trains on earlierRows rows. If its only possible result is a note
+	// to the user, it trains on earlierNoteRows rows.
 	earlierRows, earlierNoteRows = 15_000, 4000
 )
 

@@ -52,7 +52,7 @@ func UsesOf(s *Submission) (Uses, error) {
 	if rows != nil {
 		own := u
 		err = rows.Located(u.pipe([]byte(rows.SQL), s.File))
-		if s.RivalOf != "" { // a rival starts no pipe
+		if s.RivalOf != "" { // a rival does not start a pipe of its own
 			u.Jobs, u.Fills = own.Jobs, own.Fills
 		}
 	}

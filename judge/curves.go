@@ -19,8 +19,8 @@ import (
 
 // Limits of the evaluation behind the web page's curves.
 const (
-	minCurveRows    = 100    // fewer unseen rows are not evaluated
-	wantedCurveRows = 10_000 // enough rows for a rare class; small topics use a twentieth of their rows
+	minCurveRows    = 100    // minimum number of unseen rows for an evaluation
+	wantedCurveRows = 10_000 // preferred number of rows, enough for a rare class; small topics use a twentieth of their rows
 	maxCurveRows    = 20_000
 	maxVersionsBack = 128
 	curvesTimeout   = 10 * time.Second
@@ -69,7 +69,7 @@ func (j *Judge) versionWithUnseenRows(ctx context.Context, log *replay.Log, newe
 	for back := 1; log.Unseen(&v.Version) < wanted && !newest.Version.Outside() && back <= min(maxVersionsBack, 2*last-1); back *= 2 {
 		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, newest.Version.Model, numbers[max(0, last-back)])
 		switch {
-		case errors.Is(err, tidemill.ErrNotFound): // removed since it was listed
+		case errors.Is(err, tidemill.ErrNotFound): // the version was removed after it was listed
 		case err != nil:
 			return nil, err
 		case m.Version.Lineage == newest.Version.Lineage && !m.Version.Outside():
@@ -96,7 +96,7 @@ func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot
 	evaluator := replay.Evaluator{
 		Replay:  replay.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
 		Version: v.Version,
-		Inputs:  func(*arrow.Schema) []string { return nil }, // only importance needs the inputs
+		Inputs:  func(*arrow.Schema) []string { return nil }, // the inputs are needed only for column importance
 		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) { return scorer.Predict(nil, rows) },
 	}
 	e, err := evaluator.OnUnseen(ctx, log, maxCurveRows)

@@ -156,7 +156,7 @@ func TestLiveRowsAtTheLabelDelay(t *testing.T) {
 				if f := s.figure(j); !f.AtDelay || f.Version != n || math.Abs(f.Loss-want) > 0.03 || math.Abs(f.Baseline-math.Ln2) > 1e-3 || f.Rows < stepRows {
 					t.Errorf("on steady rows with a loss of %.3f: %+v", want, f)
 				}
-				run(13, turning) // a full rotation
+				run(13, turning) // the labelling model turns through a full rotation
 				if f := s.figure(j); !f.AtDelay || f.Of != tidemill.OfConstant || f.Loss != f.Baseline || f.VersionsLoss < 1.5*f.Baseline {
 					t.Errorf("on rows that change within the delay: %+v", f)
 				}

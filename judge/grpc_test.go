@@ -117,9 +117,10 @@ func TestRemote(t *testing.T) {
 	k.versions = make([]VersionStatus, 1)
 	filled(t, &k.versions[0])
 	filled(t, &k.story)
-	for i := range k.story.Decisions { // the client fills these in from the version
+	for i := range k.story.Decisions { // the client fills in each decision's model and version number
 		k.story.Decisions[i].Model, k.story.Decisions[i].Version = k.story.Model, k.story.Number
-		k.story.Decisions[i].Line, k.story.Decisions[i].Served = nil, nil // only the judge uses these fields, like Ready and Baseline
+		// these fields are not sent, because only the judge uses them; nor are Ready and Baseline
+		k.story.Decisions[i].Line, k.story.Decisions[i].Served = nil, nil
 	}
 	k.story.Ready, k.versions[0].Ready, k.story.Baseline, k.versions[0].Baseline = nil, nil, nil, nil
 	filled(t, &k.champion)

@@ -37,7 +37,7 @@ func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) 
 		return tidemill.Champion{}, err
 	}
 	switch {
-	case o.Version == 0 && o.Kind == gate.KindPromote: // the order becomes a gate.Release
+	case o.Version == 0 && o.Kind == gate.KindPromote: // promoting version 0 returns control to the gate (gate.Release)
 	case o.Version == 0:
 		var err error
 		if o.Version, err = j.predecessor(ctx, o.Model); err != nil {

@@ -33,7 +33,7 @@ func (j *Judge) history(ctx context.Context, model string, args map[string]strin
 	numbers = numbers[max(0, len(numbers)-history.MostVersions):]
 	decided := map[int64]int64{} // for each version, the time from which its decisions are read, in Unix microseconds
 	for i, n := range numbers {
-		if n <= after && i < len(numbers)-1 { // the newest version is always read, for the label's description
+		if n <= after && i < len(numbers)-1 { // the newest version is always read, because it supplies the label's description
 			continue
 		}
 		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, n)
@@ -50,7 +50,7 @@ func (j *Judge) history(ctx context.Context, model string, args map[string]strin
 	}
 	if len(h.Versions) > 0 {
 		began := h.Versions[0].Made * 1000
-		for _, c := range records { // an older version may have taken over since the first listed one was made
+		for _, c := range records { // include older versions that became champion after the first listed version was made
 			if _, listed := decided[c.Version]; !listed && c.At.UnixMicro() >= began {
 				decided[c.Version] = began
 			}
@@ -91,8 +91,8 @@ func served(d *tidemill.Decision) []history.Served {
 	return nil
 }
 
-// versionsAfter returns the numbers of a model's versions from after on, and at least the newest. If possible it probes
-// consecutive numbers, because a listing visits every file of every version.
+// versionsAfter returns a model's version numbers, starting at the number after, and always includes the newest. If
+// possible it probes consecutive numbers, because a listing visits every file of every version.
 func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([]int64, error) {
 	if after > 0 {
 		newer, err := registry.VersionsAfter(ctx, j.cfg.Bucket, model, after-1)

@@ -65,12 +65,12 @@ type Judge struct {
 	runs       map[string]*run
 	jobs       map[string]job       // the job that trains each model, by model name
 	leader     wire.Leader          // the leading trainer; zero if there is none
-	last       map[string]int64     // by model, the number of the last champion record that this process wrote
+	last       map[string]int64     // the number of the last champion record that this process wrote, by model name
 	idle       map[string]idleModel // models that this process has judged and that now have no run
 	waiting    map[string]bool      // models that needed a judge and had none at the last scan
 	allDecided map[string]int64     // the newest version of each model whose versions are all decided
 	members    jobrecord.Roster
-	relays     map[string]*relay.Relay // by model
+	relays     map[string]*relay.Relay // relays of live updates, by model name
 
 	// nextVersions and nextRows are scan's round-robin positions among the idle models, when it checks them for new
 	// versions and for new rows.
@@ -163,7 +163,7 @@ func (j *Judge) Run(ctx context.Context) error {
 	}
 	timer := time.NewTimer(scanEvery)
 	defer timer.Stop()
-	var judging context.Context // the context of all runs, which release their leases when it ends
+	var judging context.Context // the context of all runs; when it ends, they release their leases
 	var yield context.CancelFunc
 	resume := func() { judging, yield = context.WithCancel(ctx) } //nolint:fatcontext // each is a child of ctx, not of the one before
 	resume()
@@ -269,7 +269,7 @@ func (j *Judge) setJob(e lease.Entry) {
 	}
 	var a tidemill.Assignment
 	if err := json.Unmarshal(e.Value, &a); err != nil {
-		return // the trainer logs invalid records
+		return // ignore an invalid record; the trainer logs it
 	}
 	over := tidemill.JobOver(a.State)
 	now := job{name: a.Job, lineage: a.Lineage, over: over, backlog: backlog(&a)}
@@ -420,7 +420,7 @@ func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a request, moreR
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.runs[a.model] != nil { // a scan has started one meanwhile
+	if j.runs[a.model] != nil { // a scan has started a run for this model in the meantime
 		go j.deliver(a)
 		return
 	}

@@ -156,7 +156,7 @@ func TestFencesOnce(t *testing.T) {
 func TestWithdrawn(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		like bool  // the labels equal version 1's predictions; otherwise they are random
+		like bool  // if true, the labels equal version 1's predictions; otherwise they are random
 		want int64 // the version that serves at the end; 0 for the baseline
 	}{{"the one before it is right", true, 1}, {"nothing is", false, 0}} {
 		t.Run(c.name, func(t *testing.T) {

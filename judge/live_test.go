@@ -83,10 +83,10 @@ func TestLiveUpdatesAreScored(t *testing.T) {
 		s.expect(gate.KindGate, 1)
 
 		stop := s.follow()
-		at = s.update(at, -1) // the stored version is wrong from here on
+		at = s.update(at, -1) // from here on, only the live update predicts well, not the stored version
 		s.rows(200, -1)
 		s.expect(gate.KindGate, 1)
-		at = s.update(at, 1) // the stored version is right, and the update is wrong
+		at = s.update(at, 1) // now the stored version predicts well, and the live update does not
 		s.rows(20, 1)
 		at = s.update(at, -1)
 		s.rows(30, 1)
@@ -159,7 +159,7 @@ func TestLoadIntoAnOldJob(t *testing.T) {
 					}
 					versions, loaded = append(versions, s.scaled(factor)), loaded+step
 				}
-				for i, f := range versions { // the judge is faster than the trainer
+				for i, f := range versions { // write the versions slowly, so that the judge keeps ahead of the trainer
 					retry.Sleep(t.Context(), time.Second)
 					f.Version.Number, f.Version.Ready = int64(i+2), s.cut.Clone()
 					must(t, snapshot.WriteVersion(t.Context(), s.b, f))

@@ -49,7 +49,7 @@ func TestMemoryForFewVersions(t *testing.T) {
 				w.append(0, labelled(t, predicttest.Rows(1500, seed+2), truth))
 				retry.Sleep(t.Context(), time.Minute)
 			}
-			for n := int64(1); n < 5; n++ { // the last version is as good as the champion
+			for n := int64(1); n < 5; n++ { // skip the last version, which is as good as the champion
 				if _, err := registry.ReadDecision(t.Context(), w.b, "m", n); free == 0 && err != nil {
 					t.Errorf("version %d: %v", n, err)
 				}

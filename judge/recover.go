@@ -136,7 +136,8 @@ func (r *run) offerAgain(ctx context.Context, n int64) error {
 		return err
 	}
 	if !errors.Is(err, tidemill.ErrNotFound) && d.Decision != tidemill.Held {
-		if served, err := registry.Crowned(ctx, b, r.model, n); err != nil || served != nil { // the version has served, and was rolled back
+		// a version that has already served was rolled back, so it is not offered again
+		if served, err := registry.Crowned(ctx, b, r.model, n); err != nil || served != nil {
 			return err
 		}
 	}
@@ -170,7 +171,8 @@ func (r *run) newest(ctx context.Context) ([]int64, *snapshot.VersionManifest, e
 		case err != nil:
 		case !m.Version.Outside():
 			return numbers, m, nil
-		// the rows computed for this import's spec suit both versions
+		// Prefer an import with windowed aggregates, because the rows computed for its spec also suit a version without
+		// them.
 		case outside == nil, m.Version.Imported() && m.Spec.Remembers() && !outside.Spec.Remembers():
 			outside = m
 		}

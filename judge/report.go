@@ -27,9 +27,9 @@ type report struct {
 	sentAt  time.Time
 	unsent  bool            // the run's status has changed since it was last written to the lease
 	logged  map[int64]int64 // each candidate's number of rows when it was last logged
-	warning string          // the last result of Rule.Watch
+	warning string          // the gate's last warning about the champion (Rule.Watch)
 
-	// Other goroutines read contenders and served.
+	// The fields contenders and served are also read by other goroutines.
 	contenders atomic.Pointer[[]wire.Contender]
 	served     atomic.Pointer[tidemill.ServedLoss]
 }

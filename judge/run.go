@@ -388,7 +388,7 @@ func (r *run) poll(ctx context.Context) error {
 	if err := r.offerAll(ctx, numbers); err != nil {
 		return err
 	}
-	// while a job runs, its versions' cuts reveal new partitions
+	// Check for new partitions only after the job has ended. While it runs, the cuts of its versions reveal them.
 	if thorough = thorough || news || r.seen != seen; thorough && r.ended && r.rows.Grown(ctx) {
 		return errGrown
 	}
@@ -417,7 +417,8 @@ func (r *run) offerAll(ctx context.Context, numbers []int64) error {
 		if err := r.offer(ctx, n); err != nil {
 			return err
 		}
-		// no job runs that would delete old versions as imports and copies arrive
+		// Imports and rivals' copies keep adding versions, and no job is running to delete the old ones, so delete them
+		// here.
 		if r.seen = n; r.rows.End != nil && r.policy.Demand(false).Watched != 0 {
 			r.records.Retire(ctx, r.rows.Spec.Serve.Keep)
 		}
@@ -443,7 +444,7 @@ func (r *run) offer(ctx context.Context, n int64) error {
 	if !r.job.accepts(&files.Version) {
 		return nil
 	}
-	if files.Version.CopyOf != 0 { // a copy has the rival's spec, so the specs are not compared
+	if files.Version.CopyOf != 0 { // a copy of a rival's version has the rival's spec, so skip the comparison of specs
 		return r.policy.Offer(ctx, files, false)
 	}
 	r.ended = false

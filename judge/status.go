@@ -23,8 +23,8 @@ import (
 // VersionStatus is a version with the last decision on it.
 type VersionStatus struct {
 	tidemill.Version
-	Decision string `json:"decision"` // the last decision; held while the version is under test
-	// Provisional and Withdrawn are as in the last decision.
+	Decision string `json:"decision"` // the last decision; "held" while the version is under test
+	// Provisional and Withdrawn are copied from the last decision.
 	Provisional bool `json:"provisional,omitempty"`
 	Withdrawn   bool `json:"withdrawn,omitempty"`
 	// Waits describes the missing evidence while the version is under test.

@@ -184,7 +184,7 @@ func TestTranscripts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newScript(t, 1, c.gate) // several partitions would be read in any order after a restart
+				s := newScript(t, 1, c.gate) // use one partition, because several would be read in any order after a restart
 				s.rows(200, 1)
 				c.play(s)
 				s.mu.Lock()

@@ -163,7 +163,7 @@ func TestRepeatsAndWrongTimesInWindows(t *testing.T) {
 		switch r.IntN(30) {
 		case 0:
 			rows = append(rows, stamped{max(0, i-r.Int64N(30)), march + i*minute, 0})
-		case 1: // a row without an id is never a repeat; its wrong time leaves it alone in its window
+		case 1: // add a row without an id, which is never a repeat; its wrong time puts it alone in its window
 			rows = append(rows, stamped{-1, march + (1-2*r.Int64N(2))*(365+i)*day, 0})
 			ids, counts = append(ids, "(null)"), append(counts, "1")
 		}

@@ -33,15 +33,15 @@ type labelJoiner struct {
 
 	// These fields belong to the goroutine that calls run.
 	next   tidemill.Cut // the offsets of the next labels to read
-	begun  map[int]bool // source partitions whose first rows' times were passed to the join
+	begun  map[int]bool // source partitions for which the join has received the times of the first rows
 	reader *join.Reader
-	schema *arrow.Schema // label schema for which reader was built
+	schema *arrow.Schema // the label topic's schema when the join reader was built
 
 	mu      sync.Mutex
 	join    *join.Join
 	seen    tidemill.Cut  // end of the source topic just before the labels were last read; later rows wait for the next poll
 	blocked map[int]bool  // partitions whose lane is waiting for labels
-	changed chan struct{} // closed and replaced after each poll
+	changed chan struct{} // closed and replaced after each poll, to wake the waiting lanes
 }
 
 const (
@@ -116,8 +116,8 @@ func (s *labelJoiner) times(ctx context.Context, p int, from, end int64) (all []
 	return all, err
 }
 
-// labelStart returns the label offsets from which to read so that the rows from cut on find all their labels. It then
-// moves each offset back by the number of labels that earlier returns.
+// labelStart returns the offsets in the label topic at which reading must start, so that all source rows from the given
+// cut on find their labels. Each offset is then moved back by a number of labels, which the callback earlier returns.
 func (s *labelJoiner) labelStart(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
 	oldest := time.Now().UnixMilli() - s.l.Within.Milliseconds() // rows that have not arrived yet may have times in the past
 	info, err := s.from.Info(ctx)

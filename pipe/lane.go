@@ -20,7 +20,7 @@ import (
 // Limits on the rows that a lane reads, and the bytes that it appends, at a time.
 const (
 	chunkRows   = 4096
-	appendBytes = 512 << 10 // small enough for every stream driver
+	appendBytes = 512 << 10 // this size is small enough for every stream driver
 )
 
 // lane transforms the rows of one source partition and appends them to the target. It belongs to one goroutine, which
@@ -35,15 +35,17 @@ type lane struct {
 	todo        core.Effect
 	reader      source.Reader
 	held        *tidemill.Batch     // batch that was read but not yet transformed
-	labels      settled             // labels of the rows in held, once the join has decided them
-	rest        *tidemill.Batch     // rows that were read after held and whose labels are not final yet
+	labels      settled             // labels of the held batch, once the join has decided them
+	rest        *tidemill.Batch     // rows that follow the held batch and whose labels are not final yet
 	joiner      *labelJoiner        // label join; nil if the pipe has no delayed labels
 	parts       []arrow.RecordBatch // parts of the chunk that is being appended
 	versions    map[string]int64    // version that scored the current chunk, by model
 	notNumbers  map[string]int64    // non-numeric results in the current chunk, by column; nil once reported
 	leftOut     map[string]int64    // unwritten rows of the current chunk, by reason; nil once reported
-	remainder   *remainder          // The rows before which a pipe with an end and a label join stops. It is nil until a row cannot be written.
-	appended    time.Time           // time at which the newest row read was appended to the source
+	// remainder describes the last rows of the partition, which a pipe with an end and a label join leaves unread. It
+	// is nil until a row cannot be written.
+	remainder *remainder
+	appended  time.Time // time at which the newest row read was appended to the source
 
 	// moved is called with the numbers of source rows processed and target rows written. It may be nil.
 	moved func(l *lane, read, written int64)

@@ -226,7 +226,8 @@ func (t *Pipes) reconcile(ctx context.Context, runs *sync.WaitGroup, name string
 func (t *Pipes) removeOrphanedLease(ctx context.Context, name string, k *pipeState) {
 	// Check the store, because the holder may have joined since the last membership update.
 	if _, err := t.cfg.Sessions.Get(ctx, wire.MemberPrefix+k.holder); errors.Is(err, tidemill.ErrNotFound) {
-		_ = t.cfg.Sessions.Delete(ctx, key(name), k.at) // the watch reports success; after a failure the next periodic check retries
+		// the watch reports a successful deletion; after a failure the next periodic check retries
+		_ = t.cfg.Sessions.Delete(ctx, key(name), k.at)
 	}
 }
 

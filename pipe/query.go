@@ -84,10 +84,10 @@ type transformer struct {
 
 // modelState is a lane's state for one scoring model.
 type modelState struct {
-	v          *version // version that scorer belongs to; no reference is held between batches
+	v          *version // the version that the scorer was made for; no reference is held between batches
 	scorer     *predict.Scorer
 	windows    *windowState
-	windowsKey string // windowsKey of the version for which windows was built
+	windowsKey string // identifies the aggregate definitions for which the window state was built
 	columns    []arrow.Array
 }
 

@@ -49,11 +49,11 @@ type champions struct {
 
 // championSlot holds the loaded serving version of one model.
 type championSlot struct {
-	mu        sync.Mutex // held while a version is loaded, so all lanes wait for the load
+	mu        sync.Mutex // held during the loading of a version, so that all lanes wait for it
 	current   *version
 	seq       int64 // sequence number of the loaded champion record
 	checkedAt time.Time
-	users     int // guarded by champions.mu
+	users     int // number of registered users of the model; guarded by champions.mu
 }
 
 // join registers a user of a model. Each call must be matched by a call to leave.

@@ -181,8 +181,8 @@ func (s *submission) undo(ctx context.Context) {
 	}
 }
 
-// store writes the new record, replacing the record was of an earlier pipe, if any. It retries if that pipe has written
-// a final checkpoint in the meantime.
+// store writes the new record. was is the record of an earlier pipe that it replaces, or nil. store retries if that
+// pipe has written a final checkpoint in the meantime.
 func (s *submission) store(ctx context.Context, was *Record, revision uint64) error {
 	for {
 		value, err := json.Marshal(s.rec)

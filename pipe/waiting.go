@@ -44,7 +44,8 @@ func (s *labelJoiner) estimateWaiting(ctx context.Context, parts []diskspace.Par
 		if err != nil {
 			return waitingSize{}, err
 		}
-		from, behind := first, end // binary search: rows from offset behind on wait, and rows before offset from do not
+		// Binary search for the first waiting row. The variable from is its lower bound, and behind is its upper bound.
+		from, behind := first, end
 		for behind-from > join.ClockRows {
 			mid := from + (behind-from)/2
 			then, err := s.clockAt(ctx, p, mid, min(end, mid+join.ClockRows))

@@ -50,7 +50,7 @@ func TestWaitingTakesDisk(t *testing.T) {
 		return []diskspace.Part{{Topic: "payments", Partition: 0, Bytes: 1024 * rows}, {Topic: "payments", Partition: 1, Bytes: 1024 * rows}, {Topic: "chargebacks", Bytes: 1 << 40}}, nil
 	}
 	for _, c := range []struct{ topic, within, want string }{
-		{"payments", "'1' DAY", "keeps 1d of topic payments: 2.8 MiB, 29"}, // about 2 × 1440 rows
+		{"payments", "'1' DAY", "keeps 1d of topic payments: 2.8 MiB, 29"}, // one day is about 1440 rows in each of the two partitions
 		{"payments", "'5' DAY", "keeps 5d of topic payments: 14.1 MiB, 144"},
 		{"payments", "'12' WEEK", "keeps 84d of topic payments: "}, // the interval is longer than the topic's history
 		{"few", "'7' DAY", "keeps 7d of topic few"},

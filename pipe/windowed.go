@@ -32,7 +32,7 @@ type windowState struct {
 
 	ids     *windowState // detects repeats, which are excluded from the aggregates; nil if the pipe keeps repeats
 	repeats []int        // indices of the repeats in the last batch
-	recent  []int64      // times of the rows since pages last expired; used only if this state detects repeats
+	recent  []int64      // event times of the rows since pages were last expired; used only to detect repeats
 }
 
 // maxPages is the default limit on the pages kept per partition and window length.

@@ -22,7 +22,8 @@ func (t *Table) Compact() (*Table, error) {
 	}
 }
 
-// layersToMerge returns how many of the newest layers to merge, given the entries of each, oldest first, and the number of current rows.
+// layersToMerge returns how many of the newest layers to merge. entries holds the number of entries in each layer,
+// oldest first, and current is the number of rows that the table has now.
 func layersToMerge(entries []int64, current int64) int {
 	var total int64
 	for _, n := range entries {
@@ -30,7 +31,8 @@ func layersToMerge(entries []int64, current int64) int {
 	}
 	all := len(entries)
 	if total-current > current/4 {
-		if upper := total - entries[0]; all > 2 && upper <= entries[0]/2 { // the upper layers may mostly replace each other's rows
+		// merging only the upper layers may suffice, since they may mostly replace each other's rows
+		if upper := total - entries[0]; all > 2 && upper <= entries[0]/2 {
 			return all - 1
 		}
 		return all

@@ -12,8 +12,8 @@ import (
 // within a prefix takes longer.
 type index struct {
 	ids   []uint64
-	begin []uint32 // the position of each prefix in ids, and then len(ids)
-	shift uint     // an id's prefix is id >> shift, or the last prefix if that is larger
+	begin []uint32 // start position in ids of each prefix; one extra entry holds len(ids)
+	shift uint     // an id's prefix is id >> shift, capped at the last prefix
 }
 
 // newIndex returns the index of ids, and whether they are strictly ascending.
@@ -22,7 +22,7 @@ func newIndex(ids []uint64, mem Memory) (x index, ascending bool) {
 	if n == 0 {
 		return x, true
 	}
-	for 4*prefixes < n { // two to four ids per prefix, which fit in one or two cache lines
+	for 4*prefixes < n { // aim at two to four ids per prefix, which fit in one or two cache lines
 		prefixes, log = 2*prefixes, log+1
 	}
 	// The bit length of ids is estimated from the median id, so a few outliers do not affect it.
@@ -31,7 +31,7 @@ func newIndex(ids []uint64, mem Memory) (x index, ascending bool) {
 	clear(x.begin)
 	ends, last, before := x.begin[1:], uint64(prefixes-1), uint64(0)
 	ascending = true
-	for i, id := range ids { // no branch depends on the ids
+	for i, id := range ids { // this loop has no branch that depends on the values of the ids
 		ascending = ascending && (id > before || i == 0)
 		before = id
 		ends[min(id>>x.shift, last)] = uint32(i + 1)
@@ -80,7 +80,8 @@ func (x *index) find(id uint64) int {
 // cachedIDs is the number of ids up to which an index fits in the CPU caches and needs no prefetching.
 const cachedIDs = 1 << 12
 
-// prefetch loads the memory that find will read for those ids whose bit is set in open. Their cache misses then overlap.
+// prefetch loads into the CPU cache the memory that find will read, so that the cache misses overlap. The bit mask open
+// selects the ids.
 func (x *index) prefetch(ids []uint64, open uint64) {
 	if len(x.ids) <= cachedIDs {
 		return

@@ -171,7 +171,7 @@ func Merge(dim int, runs []Rows, mem Memory) Rows {
 		}
 		c := heap[0]
 		end := c.at + 1
-		if !started || c.id != last { // otherwise a later run has already supplied this id
+		if !started || c.id != last { // skip an id that a later run has already supplied
 			next := heap.second()
 			if len(waiting) > 0 {
 				next = min(next, waiting[0].id)
@@ -211,7 +211,7 @@ func (r *Rows) take(c *cursor, end int) {
 
 // cursor is a position in the rows of a run or, if rows is nil, in its deleted ids.
 type cursor struct {
-	id      uint64 // ids[at]
+	id      uint64 // the id at the cursor's position, ids[at]
 	run, at int
 	ids     []uint64
 	rows    *Rows

@@ -86,7 +86,7 @@ func (c *checker) architecture() {
 		c.add("architecture.kind", suggest(a.Kind, kinds), "unknown architecture %q", a.Kind)
 	case a.Kind == tidemill.Graph:
 		c.graph()
-	case a.Kind == tidemill.Auto: // checker.auto checks this kind
+	case a.Kind == tidemill.Auto: // architecture auto is checked by checker.auto
 	default:
 		if a.File != "" {
 			c.add("architecture.file", "leave it out, or set kind: graph", "file has no meaning for kind %s", a.Kind)
@@ -100,7 +100,7 @@ func (c *checker) architecture() {
 	}
 	ok, known := fits[label]
 	if !known {
-		return // feature.Problems reports the label type
+		return // feature.Problems reports an unknown label type
 	}
 	switch {
 	case !slices.Contains(losses, a.Loss):

@@ -20,7 +20,7 @@ func ShareBatch(t *tidemill.TrainSpec, partitions int) {
 
 // Defaults of architecture auto.
 const (
-	autoRest  = 32  // batch size while it matters how soon a row is learned
+	autoRest  = 32  // batch size at which growth by single rows stops (default of TrainSpec.Rest)
 	autoBatch = 128 // batch size in later training
 	// autoGrowth is the number of learned rows after which a batch grows by one row. The first rows are thus learned
 	// one at a time.

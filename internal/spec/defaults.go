@@ -28,7 +28,7 @@ func complete(s *tidemill.Spec) {
 	for i := range s.Features {
 		f := &s.Features[i]
 		for _, c := range s.Columns {
-			if c.Name == f.Column && c.Recent != "" && f.Length == 0 { // the feature reads the whole history
+			if c.Name == f.Column && c.Recent != "" && f.Length == 0 { // by default, a feature on a history column reads all of its values
 				f.MultiHot = cmp.Or(f.MultiHot, &tidemill.MultiHot{})
 				or(&f.MultiHot.Max, c.N)
 			}

@@ -17,26 +17,28 @@ const MaxBytes = 1 << 20
 // time or memory.
 const (
 	maxDepth     = 64
-	maxPerLine   = 1000    // nesting marks and tags on one line
-	maxKeys      = 1000    // keys in a mapping without braces; for each key the parser copies all later keys
-	maxPath      = 512     // total bytes of the keys that enclose a value; the parser copies them for each value
-	maxDocuments = 100     // number of document markers (--- or ...)
-	maxMoves     = 1 << 28 // empty values times tokens: the parser moves the later tokens for each empty value
+	maxPerLine   = 1000 // maximum number of nesting marks and tags on one line
+	maxKeys      = 1000 // maximum number of keys in a mapping without braces; for each key the parser copies all later keys
+	maxPath      = 512  // maximum total bytes of the keys that enclose a value; the parser copies them for each value
+	maxDocuments = 100  // maximum number of document markers (--- or ...)
+	// maxMoves limits the number of empty values times the number of tokens, because the parser moves all later tokens
+	// for each empty value.
+	maxMoves = 1 << 28
 )
 
 // Limits on the size of a file after its aliases and buckets are expanded.
 const (
-	maxNodes  = 500_000   // number of values, with aliases expanded
-	maxText   = 16 << 20  // total bytes of all values, with aliases expanded
+	maxNodes  = 500_000   // maximum number of values, with aliases expanded
+	maxText   = 16 << 20  // maximum total bytes of all values, with aliases expanded
 	maxGrowth = 64        // number of values, or bytes of expressions, allowed per byte of the file
-	maxEdges  = 5_000_000 // total number of edges in all uniform and geometric buckets
+	maxEdges  = 5_000_000 // maximum total number of edges in all uniform and geometric buckets
 )
 
 // level is a mapping or a list that encloses the current token.
 type level struct {
 	flow   token.Type // the bracket that opened the level; token.UnknownType for an indented block
 	column int        // column at which an indented block starts
-	list   bool       // the level's current entry begins with a dash
+	list   bool       // whether the level's current entry begins with a dash
 	keys   int        // number of keys so far; inside braces, the number since the last comma
 	path   int        // total bytes of the keys that enclose the level's current value
 }
@@ -48,7 +50,7 @@ type shape struct {
 	empty, documents int
 	column           int  // column of the first token of the current key
 	key              int  // length in bytes of the last token that could be a key
-	awaited          bool // the last colon or dash is still waiting for its value
+	awaited          bool // whether the last colon or dash is still waiting for its value
 }
 
 // checkShape returns the first token at which the file exceeds a limit, and a message. The token is nil if the file is

@@ -29,7 +29,7 @@ func (c *checker) stream() {
 		}
 	}
 	switch s.From {
-	case "": // from is empty only if offsets is set, which takes precedence
+	case "": // stream.from is empty only if stream.offsets is set, which takes precedence
 	case "earliest", "latest":
 	default:
 		if _, err := time.Parse(time.RFC3339, s.From); err != nil {

@@ -14,7 +14,7 @@ const DefaultBatch = 512
 func trainDefaults(s *tidemill.Spec) {
 	t := &s.Train
 	or(&t.Batch, DefaultBatch)
-	// auto and graph set their own learning rates, which assume their usual batches
+	// The architectures auto and graph are excluded, because their own learning rates assume their usual batch sizes.
 	if k := s.Architecture.Kind; s.Rules >= tidemill.RulesStart && k != tidemill.Auto && k != tidemill.Graph {
 		or(&t.FirstBatch, 1)
 		orText(&t.Reduction, reduction(s))

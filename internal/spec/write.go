@@ -192,7 +192,7 @@ func Quote(s string) string {
 type Pair struct {
 	Path  []string // components of the key, such as gate and margin
 	Value string   // the value in one-line YAML; a string has no quotes
-	Text  bool     // the value is a string
+	Text  bool     // whether the value is a string
 }
 
 // Pairs returns one Pair for each key that s sets, except the model, the topic, columns, where and features.

@@ -16,7 +16,7 @@ type Later struct {
 	Key, Time       string // key and time columns of the label topic
 	RowKey, RowTime string // key and time columns of the row's topic
 	Within          time.Duration
-	Query           join.Query // the condition on a label, and the value that is taken from it
+	Query           join.Query // the condition that a label row must meet, and the value to take from that row
 	at              int        // byte offset of the topic's name in the statement
 }
 
@@ -26,7 +26,7 @@ const laterForm = "EXISTS (SELECT 1 FROM chargebacks c WHERE c.payment = payment
 // side is a qualified column in a comparison between the label and the row.
 type side struct {
 	at     int
-	label  bool // the column belongs to the label topic, not to the row's
+	label  bool // whether the column belongs to the label topic rather than the row's topic
 	column string
 }
 
@@ -112,7 +112,8 @@ func (r *reader) selected() (q join.Query) {
 	return q
 }
 
-// otherTopic searches the next condition or value for a column that is qualified by a topic not listed in own.
+// otherTopic searches the next condition or value for a column of another topic. own lists the names that do not count
+// as another topic.
 func (r *reader) otherTopic(own []string) (t expr.Token, found bool) {
 	for i, open, between := 0, 0, false; ; i++ {
 		switch t = r.PeekAt(i); {

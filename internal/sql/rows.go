@@ -31,7 +31,8 @@ type Rows struct {
 	parts []copied
 }
 
-// copied is a range of Rows.SQL that was copied from the original statement at offset at.
+// copied records that the bytes [from, to) of Rows.SQL were copied from the original statement, where they begin at
+// offset at.
 type copied struct{ from, to, at int }
 
 // Rows describes the pipe that fills the job's training topic. It returns nil if the job has no delayed label.

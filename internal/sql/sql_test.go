@@ -91,7 +91,7 @@ func TestExampleTwins(t *testing.T) {
 		if err := want.Check(topic); err != nil {
 			t.Fatal(err)
 		}
-		if file == "chargebacks.sql" { // this job differs only in reading another topic, which has the label
+		if file == "chargebacks.sql" { // this job differs from the YAML job only by reading another topic, which includes the label
 			if got.Spec.Stream.Topic != "chargeback.rows" || got.Spec.Label.Column != "label" {
 				t.Errorf("%+v", got.Spec)
 			}

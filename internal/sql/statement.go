@@ -10,7 +10,7 @@ import (
 
 // statement is a parsed statement. All positions are byte offsets in its text.
 type statement struct {
-	into    bool // the statement is an INSERT INTO; model then names the output topic
+	into    bool // whether the statement is an INSERT INTO; the field model then names the output topic
 	model   name
 	options []option
 	items   []item
@@ -51,23 +51,23 @@ type item struct {
 	of          name    // the aggregate's column, or *
 	arg         part    // the aggregate's argument, if it is an expression instead of a column
 	over        *window // the aggregate's window; nil if fn is empty
-	ignoreNulls bool    // the aggregate has IGNORE NULLS
+	ignoreNulls bool    // whether the aggregate has IGNORE NULLS
 	n           name    // number of values in a history
 	newest      name    // the column that orders a history's values
-	all         bool    // the item is *
+	all         bool    // whether the item is *
 	model       name    // name of the model, for a PREDICT item
-	late        *Later  // a label from another topic
+	late        *Later  // the subquery, if the item is a label from another topic
 }
 
 // window is the window definition of an aggregate.
 type window struct {
-	open    int // 1 plus the window's byte offset if it has no bound; otherwise 0
+	open    int // for a window without a bound, its byte offset plus 1; otherwise 0
 	at      int
 	by      []name
 	order   name
 	within  time.Duration
 	exclude int    // byte offset of EXCLUDE CURRENT ROW; 0 if the window includes the row
-	key     string // the by columns as a YAML list, cached on first use
+	key     string // the PARTITION BY columns as a YAML list, cached on first use
 }
 
 // example is a complete window definition, for error messages.

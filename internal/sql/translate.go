@@ -49,8 +49,10 @@ type line struct {
 
 // origin records which part of the statement a line of YAML comes from.
 type origin struct {
-	at     int // byte offset in the statement
-	column int // YAML column at which text copied from statement offset copied begins; 0 if nothing was copied
+	at int // byte offset in the statement
+	// column is the YAML column at which text copied from the statement begins, or 0 if nothing was copied. The field
+	// copied is that text's byte offset in the statement.
+	column int
 	copied int
 }
 
@@ -86,7 +88,8 @@ type node struct {
 	value  string // scalar value, formatted as YAML; "" if the node has parts
 	parts  []*node
 	origin origin
-	// index maps each key, or in a list each name, to the first part that has it. It covers parts[:indexed].
+	// index finds the first child with a given key or, in a list, with a given name. Only the children in
+	// parts[:indexed] have been added to it.
 	index   map[string]*node
 	indexed int
 }
@@ -406,7 +409,7 @@ func (r *reader) unused(root, features *node, listed bool) {
 // write formats the tree as YAML, one value per line, and records the origin of each line.
 func (t *Translation) write(r *reader, root *node) {
 	var b strings.Builder
-	most := min(spec.MaxBytes, 1<<16+24*len(t.text)) // a limit is needed because each item repeats its window's key
+	most := min(spec.MaxBytes, 1<<16+24*len(t.text)) // limit the YAML's size, because every item repeats the key columns of its window
 	line := func(o origin, format string, args ...any) {
 		t.lines = append(t.lines, line{o, b.Len()})
 		if fmt.Fprintf(&b, format+"\n", args...); b.Len() > most {
@@ -442,7 +445,8 @@ func (t *Translation) write(r *reader, root *node) {
 	t.YAML = []byte(b.String())
 }
 
-// from sets the column at which the copied text begins: after the key in head, a space and a quote.
+// from returns o with the YAML column at which the copied text begins. That text follows head, which holds the key, and
+// then a space and a quote.
 func (o origin) from(head string) origin {
 	if o.column > 0 {
 		o.column = len([]rune(head)) + 3

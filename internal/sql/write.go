@@ -86,8 +86,8 @@ func normal(s *tidemill.Spec) string {
 	return c.Hash()
 }
 
-// standard reports whether a feature's standardize is just the default for numbers. On the time column it is not,
-// because there it marks the time as a number.
+// standard reports whether a feature's standardize setting only repeats the default for numbers. It returns false for
+// the time column, where the setting marks the time as a number.
 func standard(s *tidemill.Spec, f *tidemill.FeatureSpec) bool {
 	return s.Rules >= tidemill.RulesStart && f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column
 }
@@ -125,7 +125,7 @@ type writer struct {
 	windows []string
 	numbers map[string]int // index in windows of each window definition
 	order   string         // name of the time column; "" if there are no windows
-	label   bool           // the SELECT list has an item AS label
+	label   bool           // whether the SELECT list has an item named label
 	options []setting
 }
 

@@ -285,7 +285,8 @@ func widerThan(schema, rec *arrow.Schema) error {
 // task returns the label's type, as configured or as inferred from its values.
 func (t *Table) task() string {
 	label := tidemill.LabelSpec{Column: t.cfg.Label, Type: t.cfg.Task}
-	_, _, _ = autospec.Task(&label, t.schema.Field(t.schema.FieldIndices(t.cfg.Label)[0]), t.labels) // Check reports any error later
+	// an error here is reported later by Table.Check
+	_, _, _ = autospec.Task(&label, t.schema.Field(t.schema.FieldIndices(t.cfg.Label)[0]), t.labels)
 	return label.Type
 }
 

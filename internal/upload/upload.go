@@ -28,7 +28,7 @@ import (
 const (
 	PartBytes  = 1 << 20 // size of every part but the last, and maximum size of a streamed chunk
 	maxParts   = graphfile.MaxBytes / PartBytes
-	maxUploads = 2 // files held in memory at a time; a further upload in parts evicts the oldest
+	maxUploads = 2 // maximum number of files in memory; a further multi-part upload evicts the oldest
 	maxRecent  = 64
 )
 

@@ -186,7 +186,8 @@ func TestUploadMovesOn(t *testing.T) {
 		}
 		return sending(second, fine)(ctx, verb, args, answer)
 	}, data, "long.graph")
-	if !errors.Is(err, tidemill.ErrInvalid) || calls != 3+1+3 { // the status query and two parts, then one rejected part, then all three parts
+	// 3 calls to the first trainer (status, two parts), 1 rejected part, then all 3 parts again
+	if !errors.Is(err, tidemill.ErrInvalid) || calls != 3+1+3 {
 		t.Errorf("%d calls, then %v", calls, err)
 	}
 }

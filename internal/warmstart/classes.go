@@ -55,7 +55,7 @@ func (p *Plan) addClasses() {
 	}
 }
 
-// scales reports whether a size has changed from was to now only because there are more classes.
+// scales reports whether the change from the old size, was, to the new size, now, is due only to the added classes.
 func (p *Plan) scales(was, now int) bool {
 	return p.oldClasses > 0 && was*len(p.to.Spec.Label.Classes) == now*p.oldClasses
 }

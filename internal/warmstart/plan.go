@@ -79,9 +79,9 @@ type Plan struct {
 	keepDense    bool
 	same         map[string]bool // features whose learned transform state is kept
 	keepLearned  bool            // whether the engine's learned state is kept unchanged; only for engines that have such state
-	delayChanged bool            // whether only one of the jobs has a label delay, so that the engine must convert table rows
+	delayChanged bool            // whether exactly one of the two jobs has a label delay; the engine must then convert table rows
 	oldClasses   int             // old number of classes if classes are added, and otherwise 0
-	places       map[int][]int   // result of placesOf for each old table whose rows grow with the classes
+	places       map[int][]int   // new position of each weight in a row, for each old table whose rows grow with the classes
 	retired      []snapshot.RetiredFeature
 	windowPlan
 }

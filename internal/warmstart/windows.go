@@ -21,10 +21,10 @@ type windowPlan struct {
 // planWindows decides which windowed aggregates are carried over and which are backfilled.
 func (p *Plan) planWindows(from Source, to Target) {
 	if p.dropPages = !p.sameStream || p.to.Memory == nil; p.dropPages {
-		return // for a different stream, the job instead starts reading one window earlier
+		return // on a different stream, the job fills its aggregates by starting one window earlier
 	}
 	names, all := p.to.Memory.Lacks(p.from.Memory)
-	// A job with lanes has one set of pages for all partitions, and any other job a set for each.
+	// A job with lanes has one set of pages for all partitions. Any other job has one set per partition.
 	if len(from.Cut) > 1 && (p.from.Spec.Train.Lanes > 0) != (p.to.Spec.Train.Lanes > 0) {
 		names, all = p.to.Memory.Made(), true
 	}

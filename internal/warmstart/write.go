@@ -80,7 +80,7 @@ type converter struct {
 	pass                 int
 	shards               []shardRows // rows of the new shards, indexed by shard number minus lo
 	row                  []float32
-	wide                 []float32                  // buffer for the result of widen
+	wide                 []float32                  // reusable buffer for a row that was extended for new classes
 	seen                 map[blockAt]snapshot.Block // dense blocks of the old snapshot; complete after the first pass
 	aux                  map[string][]byte          // aux entries of the old home shard
 	backfilled           map[uint64]bool            // ids of the backfilled pages in the current shards

@@ -11,8 +11,8 @@ const tolerance = 10 * time.Minute
 // A Trial holds the state needed to retract an unconfirmed newest time. The zero value means that the newest time is
 // confirmed.
 type Trial struct {
-	// Left is the number of further timestamps that may still confirm the newest time. If none does, Fallback replaces
-	// it.
+	// Left is the number of further timestamps that may still confirm the newest time. If none of them confirms it, the
+	// newest time is reset to Fallback.
 	Left     int   `json:"left,omitempty"`
 	Fallback int64 `json:"fallback,omitempty"`
 }

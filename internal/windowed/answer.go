@@ -13,7 +13,9 @@ import (
 // answerScratch is one goroutine's scratch space in Answer. It covers consecutive rows of one tile.
 type answerScratch struct {
 	Counts
-	at    []int32 // for each row, the offsets of its earlier pages and then of its own page; absent if missing
+	// at holds, for each row, the offsets of its earlier pages and then of its own page. A missing page has the offset
+	// absent (a constant).
+	at    []int32
 	found []total // totals of the current measure, indexed by row and then by window
 	cover []cover // tile ranges that the current measure's windows cover
 }
@@ -94,8 +96,8 @@ func (p *Plan) group(a *Asked, w *answerScratch, k int, pages []float32) {
 	}
 }
 
-// find computes the offsets in pages for the page indexes in own and before. It initializes each page that gets its
-// first row.
+// find converts the page indexes in the slices own and before to offsets in the pages buffer. It initializes each page
+// that gets its first row.
 func (w *answerScratch) find(g *group, x *span, own, before []int32, pages []float32, wide, partition int) {
 	dim, each := int32(wide), int(x.last-x.first)
 	w.at = resize(w.at, len(own)*(each+1))
@@ -163,7 +165,7 @@ func (w *answerScratch) measure(g *group, k int, x *span, r *groupInput, from, t
 	}
 }
 
-// keep replaces the steps measure and fill for a measure that keeps values instead of sums.
+// keep does the work of the methods measure and fill for a measure that stores values instead of sums.
 func (w *answerScratch) keep(p *Plan, a *Asked, group, k int, x *span, from, to int, all []float32) {
 	g, own := &p.groups[group], int(x.last-x.first)
 	m, tile := &g.measures[k], int(x.tile-x.last*pageTiles)

@@ -25,15 +25,17 @@ type Asked struct {
 	Clock     int64
 	partition int
 	sets      []set
-	last      []int32 // index in IDs of the page that each row is added to, by group and row
-	before    []int32 // indexes in IDs of the earlier pages that each row reads, by group, row and page
-	begin     []int   // offset in before at which each group's entries start
+	last      []int32 // index in Asked.IDs of the page that each row is added to, by group and row
+	before    []int32 // indexes in Asked.IDs of the earlier pages that each row reads, by group, row and page
+	begin     []int   // start of each group's entries in Asked.before
 	moved     [][]int32
 	ordered   []uint64
 	own       []int // for each table, the number of leading entries in IDs that rows are added to
 	sample    []int64
-	known     []int32         // for each own page, 1 plus the offset in before of its earlier pages; 0 if not listed yet
-	scratch   []answerScratch // scratch space, one entry per goroutine
+	// known holds, for each page that rows are added to, 1 plus the position in Asked.before at which its earlier pages
+	// are listed. It is 0 if they are not listed yet.
+	known   []int32
+	scratch []answerScratch // scratch space, one entry per goroutine
 }
 
 // Ask reads rows from a partition's log, and lists in a.IDs the pages that they need. Every row must have a time. The
@@ -87,7 +89,7 @@ func (p *Plan) listEarlierPages(a *Asked, k int, mix uint64) {
 	g, keys, own := &p.groups[k], a.groups[k].keys, a.last[k*len(a.times):]
 	a.known = resize(a.known, a.own[g.table])
 	clear(a.known)
-	tile, since := int64(0), 0 // entries of a.known are valid for this tile if they are at least since
+	tile, since := int64(0), 0 // an entry of a.known is valid for the current tile only if it is >= since
 	for i, ms := range a.times {
 		x := a.span(k, g, ms)
 		if x.tile != tile || i == 0 {
@@ -125,7 +127,7 @@ func (p *Plan) order(a *Asked, shards int) {
 	}
 }
 
-// sort sorts ids[from:to] by shard, and records each id's new index in moved.
+// sort sorts ids[from:to] by shard, and records each id's new index in the slice moved.
 func (a *Asked) sort(moved []int32, ids []uint64, from, to, shards int) {
 	var few [tidemill.DefaultShards + 1]int32
 	next := few[:]

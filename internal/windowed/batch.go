@@ -43,7 +43,7 @@ type batchState struct {
 	outputs []output
 	totals  []total // current row's total for each window of the current group
 	kepts   []kept
-	spans   []span // span of the most recent row, indexed by group
+	spans   []span // cached page range of the most recent row, indexed by group
 	// readOnly is set if the rows are not added to any page, as for requests.
 	readOnly bool
 }
@@ -78,12 +78,12 @@ type groupInput struct {
 	reader reader
 	keys   []uint64
 	values [][]float64 // row values, indexed by measure; nil for a measure that counts every row
-	raws   []raws      // row values of the measures that keep values, indexed by measure
+	raws   []raws      // input values of each row for the measures that store values instead of sums, indexed by measure
 	labels []float64   // row labels, for a group over the label
-	copies *output     // count of each row's id; nil in the dedup group itself, and in jobs without dedup
+	copies *output     // how often each row's id has occurred; nil in the dedup group itself, and in jobs without dedup
 
 	history values
-	text    []byte // backing memory for the texts in history
+	text    []byte // backing memory for the texts in groupInput.history
 
 	wholeSums bool // copy of batchState.WholeSums
 }
@@ -371,8 +371,8 @@ func (m *measure) add(page []float32, tile int, x float64, wholeSums bool) bool 
 	return true
 }
 
-// total is the number of values in a window and their sum. high and low add up the first and second words of the tiles'
-// sums.
+// total holds the number of values in a window and their sum. A tile stores its sum in two words; the fields high and
+// low add up the first and the second words.
 type total struct {
 	count     int64
 	high, low float64
@@ -465,7 +465,7 @@ func (p *Plan) join(m *batchState, rows arrow.RecordBatch) (arrow.RecordBatch, e
 	}
 	n, schema := rows.NumRows(), p.schema
 	all := make([]arrow.Array, 0, p.schema.NumFields())
-	as := func(i int, t arrow.DataType) { // changes a field's type, after a column of the topic was widened to floats
+	as := func(i int, t arrow.DataType) { // as changes a field's type; it is needed after a topic column was widened to floats
 		fields := schema.Fields()
 		fields[i].Type = t
 		schema = arrow.NewSchema(fields, nil)

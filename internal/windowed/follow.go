@@ -8,7 +8,7 @@ import (
 )
 
 // Follow is like Batch for unchecked rows from the log. It drops the rows that have no time or do not satisfy the job's
-// condition. of is the job's feature plan. Follow releases the rows of b, even if it fails.
+// condition. The argument of is the job's feature plan. Follow releases the rows of b, even if it fails.
 func (p *Plan) Follow(of *feature.Plan, m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	rows := b.Rows
 	defer func() { rows.Release() }()

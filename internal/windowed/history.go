@@ -41,7 +41,7 @@ const (
 
 // history describes the page layout of a history group. Times are in milliseconds.
 type history struct {
-	of     measure // source of the values; its keep is keepRecent, keepLag, keepFirst or keepLast
+	of     measure // the measure that supplies the values; its kind is keepRecent, keepLag, keepFirst or keepLast
 	n      int     // maximum number of values per row
 	bytes  int     // maximum length of a text, in bytes; 0 for numbers
 	slots  int
@@ -95,7 +95,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	default:
 		h.n, h.slots = m.N, m.N+lateSlots
 	}
-	tiles := (h.within/h.tile + pageTiles - 1) / pageTiles // number of the column's tiles per tile of the group
+	tiles := (h.within/h.tile + pageTiles - 1) / pageTiles // number of this column's tiles that make up one tile of the group
 	if h.of.keep == keepFirst {
 		h.slots = int(pageTiles * tiles)
 	}

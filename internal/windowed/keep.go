@@ -53,7 +53,7 @@ func (m *measure) words() int {
 
 const (
 	wordBits = 22
-	nullWord = 1 << wordBits // added to the first word to mark a null
+	nullWord = 1 << wordBits // flag that is added to a stored value's first word to mark it as null
 )
 
 func putKept(w []float32, bits uint64, null bool) {
@@ -161,7 +161,7 @@ func (m *measure) readWindow(w *window, pages [][]float32, first, tile, ms int64
 		return m.readLatest(w, pages, first, tile, ms)
 	}
 	var sets [][]float32
-	newest := m.keep == keepLast || m.keep == keepLag // scan from the newest tile backwards
+	newest := m.keep == keepLast || m.keep == keepLag // whether to scan backwards from the newest tile
 	for at := range pages {
 		if newest {
 			at = len(pages) - 1 - at

@@ -49,7 +49,7 @@ func readsLabel(s *tidemill.Spec, of string) bool {
 type labels struct {
 	truth   *feature.Truth
 	sources []string // the topic's columns from which the label is derived
-	meaning string   // describes how values become labels; hashed into the page ids
+	meaning string   // text that describes how values become labels; it is hashed into the page ids
 	delay   tidemill.Delay
 	age     int64 // minimum age of the labels in an event-time window, in milliseconds
 }
@@ -66,7 +66,7 @@ func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labels, error) {
 	for _, m := range own.Columns {
 		l.sources, l.meaning = expr.Names(m.Expr), l.meaning+" "+m.Expr
 	}
-	if l.delay.Time > 0 { // a label join also waits for late rows
+	if l.delay.Time > 0 { // add max_out_of_order, because a label join also waits that long for late rows
 		l.age = (l.delay.Time + s.Time.MaxOutOfOrder).Milliseconds()
 	}
 	var err error
@@ -100,7 +100,9 @@ func (r *groupInput) setLabels(g *group, values []float64) {
 // labelSpan holds the pages that a row reads and writes in a group over the label, or in a history. It is zero for a
 // ring.
 type labelSpan struct {
-	own, slot   int64 // page that the row is added to, and its tile in that page; in a history, slot is the time since the page's start
+	// own is the number of the page that the row is added to. slot is the row's tile in that page or, in a history, the
+	// time since the page's start.
+	own, slot   int64
 	first, last int64 // numbers of the first and last page that the row reads
 	tile        int64 // number of the newest tile that the row reads
 }
@@ -193,7 +195,9 @@ func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 	}
 	g := &p.groups[k]
 	x, skip := p.labelSpan(g, l.times[i]), p.delayRows()
-	if l.Request { // the request's last row lies a full delay after the newest label, and each earlier row one row less
+	// In a request, the last row lies a full label delay after the newest label. Each earlier row lies one row closer
+	// to that label.
+	if l.Request {
 		skip = max(0, min(len(l.times), skip+1)-1-i)
 	}
 	var pages [maxPages][]float32
@@ -286,7 +290,8 @@ func (p *Plan) Split() (overLabel, others *Plan, err error) {
 // labelTable is the name prefix of the tables for windows over the label.
 const labelTable = "labels."
 
-// TakeLabels replaces m's pages for windows over the label with those of from, which must not be used afterwards.
+// TakeLabels replaces m's pages for windows over the label with the pages of the argument from, which must not be used
+// afterwards.
 func (p *Plan) TakeLabels(m, from *Pages) {
 	for i, t := range p.tables {
 		if strings.HasPrefix(t.Name, labelTable) {

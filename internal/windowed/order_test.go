@@ -17,7 +17,7 @@ func TestLagByEventTime(t *testing.T) {
 	seed := testrun.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	log := make([]payment, 900)
-	for i := range log { // times around 1970, some of them equal
+	for i := range log { // use event times around 1970, some of them equal
 		log[i] = payment{card: fmt.Sprint(r.IntN(3)), cents: int64(i), ms: (int64(i-450) - r.Int64N(20)*r.Int64N(2)) * 20_000}
 	}
 	s := job(tidemill.MemorySpec{Name: "lag", Lag: "cents", By: []string{"card"}, Within: within}, tidemill.MemorySpec{Name: "gap", Since: "*", By: []string{"card"}, Within: within})

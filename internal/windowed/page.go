@@ -29,8 +29,8 @@ type Pages struct {
 	clock  clock
 }
 
-// Pages returns the empty state before a log's first row. Each table holds up to most pages. When a table is full, its
-// expired pages are evicted.
+// Pages returns the empty state before a log's first row. The argument most limits the number of pages in each table.
+// When a table is full, its expired pages are evicted.
 func (p *Plan) Pages(most int) *Pages {
 	m := &Pages{}
 	for i := range p.tables {
@@ -73,7 +73,7 @@ type table struct {
 	chunks [][]float32       // page memory, in chunks of chunkPages pages
 	free   []uint32
 
-	next    int64 // row count before which another sweep is not worthwhile
+	next    int64 // the next sweep waits until the log has had this many rows
 	swept   int64 // time of the last sweep; pages that expired before it have been evicted
 	horizon int64 // maximum lifetime of a page, in milliseconds
 }
@@ -127,7 +127,7 @@ func (t *table) sweep(c *clock) bool {
 	now := c.now()
 	t.drop(func(until int64) bool { return until < now })
 	t.swept = max(t.swept, now)
-	if len(t.index) > t.limit/2 { // still crowded, so also evict pages created by timestamps far in the future
+	if len(t.index) > t.limit/2 { // the table is still over half full, so also evict pages created by timestamps far in the future
 		t.drop(func(until int64) bool { return until > now+pageTiles*t.horizon })
 	}
 	t.next = c.rows + int64(t.limit/8)
@@ -143,7 +143,7 @@ func (t *table) drop(old func(until int64) bool) {
 	}
 }
 
-// high is the factor for the first of a sum's two words.
+// high is the factor by which the first of a sum's two words is multiplied.
 const high = 1 << 24
 
 // sumOf reads a sum from its two words.

@@ -34,7 +34,7 @@ const (
 	kindCount kind = iota
 	kindSum
 	kindMean
-	kindKept // a kept value, such as a minimum; the measure's keep selects which
+	kindKept // a stored value, such as a minimum; measure.keep selects the value
 )
 
 // column is one aggregate column of a plan.
@@ -44,10 +44,10 @@ type column struct {
 	group   int
 	measure int   // index into the group's measures
 	tiles   int64 // number of tiles that the window covers before the row's own
-	whole   bool  // the column's sum is an integer
+	whole   bool  // whether the column's sum is an integer
 	window  int   // index into the group's windows
-	rows    int   // length of a window in rows; such a column uses neither measure nor window
-	keep    keep  // value to keep, for a window in rows
+	rows    int   // window length, if it is measured in rows; the fields measure and window are then unused
+	keep    keep  // which value to keep, if the window is measured in rows
 }
 
 // window is a measure over a given number of tiles. Columns share it if they differ only in kind, such as the sum and
@@ -55,7 +55,7 @@ type column struct {
 type window struct {
 	measure int
 	tiles   int64
-	summed  bool // some column needs the sum
+	summed  bool // whether any column needs the window's sum
 }
 
 // group is the set of aggregates with the same key columns and tile length. They share pages.
@@ -70,8 +70,8 @@ type group struct {
 	table    int // index into the plan's tables
 	columns  []int
 	windows  []window
-	ids      bool     // the group counts row ids for dedup
-	label    bool     // the group's windows are over the label
+	ids      bool     // whether the group counts row ids for dedup
+	label    bool     // whether the group's windows aggregate the label
 	ring     int      // number of ring slots if the windows are in rows, in which case there are no tiles
 	history  *history // layout of a history group; nil for other groups
 }
@@ -88,9 +88,9 @@ type measure struct {
 	whole  bool
 	at     int // offset of the measure's first word in a page
 	keep   keep
-	nulls  bool // null values are kept, not skipped
+	nulls  bool // whether null values are kept instead of skipped
 
-	ordered bool // rows are ordered by event time within a tile (order.go)
+	ordered bool // whether the rows within a tile are ordered by event time (order.go)
 }
 
 // Compile checks the windowed aggregates of s against a topic's schema and returns their plan. place maps a path in the
@@ -236,7 +236,7 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 		if computed, err = expr.Compile(n, schema); err != nil {
 			return err
 		}
-		of = "(" + n.String() + ")" // a canonical name, which is the same for all spellings and is not a column's name
+		of = "(" + n.String() + ")" // name the expression canonically: the same for all spellings, and unlike any column name
 		c.whole = feature.Whole(computed.Type.Arrow())
 	} else {
 		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)

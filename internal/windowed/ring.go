@@ -14,7 +14,7 @@ const (
 	// with each batch.
 	MaxRing  = 1024
 	ringHead = 2
-	// ringLasts is Table.Lasts for rings, which never expire.
+	// ringLasts is the page lifetime (Table.Lasts) of rings, which never expire.
 	ringLasts = maxCount
 	// maxRings is the page limit for a table of rings. A plan has one ring, and a snapshot may hold others from before
 	// a warm start.
@@ -30,7 +30,7 @@ func addToRing(page []float32, size int, label float64) {
 // readRing computes a column's value for row i, ignoring the newest skip labels. page may be nil.
 func readRing(to *output, i int, c *column, page []float32, size, skip int) {
 	count, value := 0, 0.0
-	for back := skip; page != nil && back < min(skip+c.rows, int(page[1])); back++ { // newest first
+	for back := skip; page != nil && back < min(skip+c.rows, int(page[1])); back++ { // visit the newest label first
 		bits, null := keptOf(page[ringHead+3*((int(page[0])+size-1-back)%size):])
 		if null {
 			continue

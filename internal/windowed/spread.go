@@ -29,7 +29,7 @@ type Spread struct {
 type spreadSet struct {
 	by       []string
 	column   string // name of an aggregate that uses this key, for error messages
-	mask     uint64 // keys that have any of these bits set are not tracked
+	mask     uint64 // sampling mask: a key is not tracked if its hash has any of these bits set
 	home     map[uint64]int
 	repeated int64 // number of rows whose key was seen before
 	strays   int64 // number of rows in a different partition than their key's first row

@@ -65,7 +65,7 @@ type Ledger struct {
 	Round    int64    `json:"round"`
 	Examples int64    `json:"examples"`
 	Marks    []Mark   `json:"marks"`  // applied offsets, indexed by partition
-	Epochs   []uint64 `json:"epochs"` // newest epoch that has fenced its predecessor, indexed by partition
+	Epochs   []uint64 `json:"epochs"` // for each partition, the newest epoch whose owner has fenced the previous owner
 	// Committed and Tried are the numbers of the snapshots that the server's Since values refer to. Tried is the
 	// server's last capture, and Committed is the snapshot on which that capture was based. 0 means none.
 	Committed int64 `json:"committed,omitempty"`
@@ -75,17 +75,21 @@ type Ledger struct {
 // Since describes how a table's rows in one shard differ from the last snapshots. Base and Tried.Wrote are nil if they
 // are unknown.
 type Since struct {
-	Rows  []uint64        `json:"-"`     // ids of the rows changed since the last capture, in row order
-	Gone  []uint64        `json:"-"`     // ids of the rows deleted since the last capture
-	Was   snapshot.Digest `json:"was"`   // digest of the base's values of the changed rows that are not in Tried
-	Again snapshot.Digest `json:"again"` // digest of the last capture's values of the changed rows that are also in Tried
+	Rows []uint64 `json:"-"` // ids of the rows changed since the last capture, in row order
+	Gone []uint64 `json:"-"` // ids of the rows deleted since the last capture
+	// Was is the digest of the values that the changed rows had in the base snapshot. It leaves out the rows that are
+	// listed in Tried.
+	Was snapshot.Digest `json:"was"`
+	// Again covers the changed rows that are also listed in Tried. It is the digest of the values that they had at the
+	// last capture.
+	Again snapshot.Digest `json:"again"`
 	Base  *Stored         `json:"base,omitempty"`
-	Tried *Tried          `json:"tried,omitempty"` // last capture; nil once it is known to be committed
+	Tried *Tried          `json:"tried,omitempty"` // the last captured snapshot; nil once it is known to be committed
 }
 
 // Tried describes a captured snapshot that is not yet known to be committed.
 type Tried struct {
-	Rows  []uint64        `json:"-"` // ids of the rows that differ from the base
+	Rows  []uint64        `json:"-"` // ids of the rows that differ from the base snapshot
 	Gone  []uint64        `json:"-"`
 	Was   snapshot.Digest `json:"was"`
 	Sum   snapshot.Digest `json:"sum"` // digest of all rows at the capture

@@ -69,7 +69,7 @@ type JobOrder struct {
 	Pause  string // if not empty, pauses training with this reason; the job keeps its state
 	Resume *ResumeJob
 	End    *EndJob
-	Cut    bool              // take a snapshot now
+	Cut    bool              // if set, the job takes a snapshot now
 	Read   []tidemill.Origin // additional logs for the job to read from now on
 }
 

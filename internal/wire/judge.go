@@ -7,10 +7,10 @@ import (
 
 // Keys in the lease stores that more than one role reads.
 const (
-	JobPrefix    = "jobs."    // in the records store: one assignment per job
-	MemberPrefix = "members." // in the sessions store: one lease per process
-	LeaderKey    = "leader"   // in the sessions store: the leading trainer's lease, with a Leader as its value
-	JudgePrefix  = "judges."  // in the sessions store: the lease of each model's judge, with a Judging as its value
+	JobPrefix    = "jobs."    // key prefix of each job's assignment, in the records store
+	MemberPrefix = "members." // key prefix of each process's lease, in the sessions store
+	LeaderKey    = "leader"   // key of the leading trainer's lease, in the sessions store; its value is a Leader
+	JudgePrefix  = "judges."  // key prefix of each model's judge lease, in the sessions store; its value is a Judging
 )
 
 // Leader is the value of the leading trainer's lease.

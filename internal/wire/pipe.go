@@ -97,5 +97,5 @@ type PipeStatus struct {
 	Submitted     time.Time
 
 	Within     time.Duration // maximum delay between a row and its label; 0 if Labels is empty
-	TimeColumn string        // column of Into with the time that Within counts from; "" if the pipe does not write it
+	TimeColumn string        // time column of the target topic from which the label delay counts; "" if the pipe does not write it
 }

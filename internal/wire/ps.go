@@ -30,8 +30,8 @@ type PullRequest struct {
 	// Known identifies the frozen part of the transform state that the caller already has (feature.State.Frozen), so
 	// that it is not sent again. 0 means that the caller has none.
 	Known uint64
-	// After delays the response until the partition's offsets below it are applied. It is used only if the staleness is
-	// not 0.
+	// After is an offset. The server delays its response until it has applied the partition's rows below that offset.
+	// It is used only if the staleness is not 0.
 	After int64
 }
 
@@ -60,7 +60,7 @@ type PushRequest struct {
 	Members  []int // partitions that take part in the round, in ascending order
 	Examples int64
 	Clock    int64       // median event time of the batch in Unix milliseconds; 0 if the job has no windowed aggregates
-	IDs      [][]uint64  // row ids for each table, as in the pull
+	IDs      [][]uint64  // row ids for each table, the same as in the batch's PullRequest
 	Grads    [][]float32 // gradients for each table, with shape [len(ids) × dim]
 	Blocks   []Block
 	// Tag holds the batch's updates to state other than parameters. It is sent only to the owner of the home shard.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	_ "time/tzdata" // for images without a system
+	_ "time/tzdata" // embeds the time zone database, for container images without an operating system
 
 	"github.com/tidemill/tidemill"
 )

@@ -78,8 +78,8 @@ func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Servic
 	return metadata.AppendToOutgoingContext(ctx, relayed, "1"), nil, trainerpb.NewJobsClient(conn), nil
 }
 
-// query runs a read-only call on the leader: locally through here, or remotely through there. If the leader is
-// unreachable, it returns tidemill.ErrNotReady so that the caller can retry.
+// query runs a read-only call on the leader. It uses the callback here if this process leads, and otherwise the
+// callback there. If the leader is unreachable, it returns tidemill.ErrNotReady so that the caller can retry.
 func query[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (*A, error) {
 	out, t, to, err := s.leader(ctx)
 	if err != nil {
@@ -165,7 +165,7 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 }
 
 // fillWithStatus fills a response that embeds a job's status. st goes into the job field, and the other fields come
-// from all.
+// from the argument all.
 func fillWithStatus[M interface {
 	proto.Message
 	GetJob() *trainerpb.Job

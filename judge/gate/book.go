@@ -53,7 +53,7 @@ type Book struct {
 	cfg        Config
 	win        *window
 	champion   Serving
-	anchor     Serving // equal to champion if the champion is its own anchor
+	anchor     Serving // the anchor; it may be the champion itself
 	monitor    monitor // comparison of the champion with the baseline
 	floor      int64   // versions up to this number are not candidates
 	majority   majorityLabel
@@ -77,7 +77,7 @@ type candidate struct {
 // walk is a cursor into the window: it points to the next row to process.
 type walk struct {
 	seq int64   // sequence number of the next row
-	idx []int64 // absolute index of each partition's next row at seq
+	idx []int64 // for each partition, the absolute index of its next row to process
 }
 
 // NewBook returns a Book, or an error that wraps ErrInvalid if cfg is invalid.
@@ -485,7 +485,8 @@ func (b *Book) evictForWaiting() {
 	b.fill()
 }
 
-// countOf returns one if n is 1, and otherwise n followed by many.
+// countOf formats a count. It returns the singular text, one, if n is 1, and otherwise n followed by the plural text,
+// many.
 func countOf(n int, one, many string) string {
 	if n == 1 {
 		return one
@@ -545,7 +546,7 @@ func (b *Book) setChampion(champion, anchor Serving) {
 		}
 	}
 	b.champion, b.anchor = champion, anchor
-	b.cfg.From = nil // From applied to the previous champion
+	b.cfg.From = nil // Config.From was valid only for the previous champion
 	b.restartAll()
 }
 
@@ -582,8 +583,8 @@ func (b *Book) fill() {
 	}
 }
 
-// choose makes a version the champion without a test. instead is the evidence text that explains why the test was
-// skipped.
+// choose makes a version the champion without a test. The argument instead is the evidence text that explains why the
+// test was skipped.
 func (b *Book) choose(e ByHand, instead string) error {
 	o, err := untestedOutcome(&b.cfg, e, instead)
 	if err != nil {

@@ -158,7 +158,7 @@ func TestRoomForNewer(t *testing.T) {
 	b := newBook(t, Config{Champion: Serving{1, tidemill.Cut{0}}})
 	var all []int64
 	for v := int64(2); v < 2+MaxUnderTest; v++ {
-		w.quality[v] = 0.404 // worse by exactly the margin, so the test never decides
+		w.quality[v] = 0.404 // the version is worse by exactly the margin, so its test never ends
 		step(t, b, offer(v, 0))
 		all = append(all, v)
 	}

@@ -164,7 +164,7 @@ func (l *Line) takeOver(c *Challenger, why string, checks []tidemill.Check) {
 	s := &l.s
 	l.cuts[c.Version] = c.Cut
 	l.setAnchor(c.Version)
-	s.Outside, s.Record[byNewest] = true, c.Lead.Sum // the line has to make up this lead to serve again
+	s.Outside, s.Record[byNewest] = true, c.Lead.Sum // the job's own versions must make up the challenger's lead before they serve again
 	l.serve(byKept)
 	l.decide(c.Version, tidemill.Published, why, append(checks, c.check(Passed)))
 	l.addChampionRecord(KindTakeover, c.Version, c.Version, why)

@@ -57,10 +57,10 @@ type Mechanics struct {
 // Rival is a predictor that a candidate is compared with on unseen rows: another version or the constant baseline.
 type Rival struct {
 	There   bool
-	Version int64   // 0 for the constant baseline
+	Version int64   // number of the version compared with; 0 for the constant baseline
 	Loss    float64 // the rival's weighted mean loss
 	Lead    float64 // the candidate's lead over the rival beyond the margin, in standard errors
-	Swings  int     // number of swings behind the lead; see Lead.Errors
+	Swings  int     // number of times that the block sums rose above their mean; see Lead.Errors
 }
 
 // lead returns r.Lead, or 0 if it rests on too few swings to be trusted.
@@ -96,10 +96,10 @@ type Facts struct {
 
 // Thresholds of the test. An event is a row with a minority label.
 const (
-	leastEvents     = 20    // events needed before any decision
-	enoughEvents    = 500   // events needed before an undecided candidate is rejected, unless the job sets max_examples
+	leastEvents     = 20    // number of minority-label rows needed before any decision
+	enoughEvents    = 500   // number of minority-label rows needed to reject an undecided candidate, unless the job sets max_examples
 	provisionalRows = 256   // rows needed before a version may serve provisionally
-	provisionalLead = 2.0   // lead over the baseline needed to serve provisionally; one in five useless models reaches it
+	provisionalLead = 2.0   // minimum lead over the baseline for serving provisionally; one in five useless models reaches it
 	defaultRows     = 1000  // default of min_examples
 	defaultMost     = 20000 // default of max_examples
 )
@@ -108,7 +108,7 @@ const (
 type Verdict struct {
 	Decision    string // tidemill.Published, tidemill.Rejected or tidemill.Held
 	Provisional bool   // the candidate is published before it is proven, because no proven version serves
-	at          string // name of the check that caused the decision, or the constant undecided
+	at          string // name of the check that caused the decision, or the value undecided (see below)
 }
 
 // undecided is the Verdict.at of a candidate that is rejected because max_examples rows gave no proof.

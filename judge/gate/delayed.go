@@ -22,8 +22,8 @@ type Delayed struct {
 	// Early rows do not affect the accounts.
 	Early bool
 	Live  bool // the rows arrived after the first version was ready to serve
-	// Loss holds the loss of By on each row. Prior holds the loss of the constant baseline as of By's cut, which lacks
-	// the same labels as By.
+	// Loss holds the scoring version's loss on each row. Prior holds the loss of the constant baseline as of that
+	// version's cut, so both lack the same labels.
 	Loss, Prior []float32
 	Weights     []float32 // row weights; nil means 1 for all rows
 	Stride      float64   // number of stream rows that each sampled row represents; 0 means 1
@@ -38,8 +38,8 @@ type delayed struct {
 	By       int64  `json:"by,omitempty"`       // the marked version that has scored the last rows
 	// Veto is true while the evidence is against the marked versions. No version of the line serves then.
 	Veto bool `json:"veto,omitempty"`
-	// Lost is the marked versions' excess loss over the baseline or, during a veto, the baseline's excess loss over
-	// them. The other fields are as in LineState.
+	// Lost is the marked versions' excess loss over the baseline. During a veto it is the baseline's excess loss over
+	// the marked versions. Stretch, High, Record and Debt have the same meaning as in LineState.
 	Lost    Account `json:"lost,omitzero"`
 	Stretch stretch `json:"stretch,omitzero"`
 	High    float64 `json:"high,omitempty"`
@@ -75,8 +75,8 @@ func (s *LineState) vetoed(who int) bool {
 	return s.Delayed.Veto && (who == byNewest || who == byKept && !s.Outside)
 }
 
-// delayedLimit is the lead that starts or ends a veto. One version scores many neighbouring rows, whose losses are correlated, so a
-// veto needs as much as the replacement of a line with live updates.
+// delayedLimit returns the lead that starts or ends a veto. One version scores many neighbouring rows, so their losses
+// are correlated. Starting a veto therefore needs as large a lead as replacing a line that has live updates.
 func (l *Line) delayedLimit() float64 {
 	d := &l.s.Delayed
 	if d.Veto {
@@ -133,10 +133,10 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	}
 	was, evidence := l.version(), l.vetoCheck()
 	if d.setVeto(!d.Veto); !d.Veto || s.ByHand {
-		return // after a veto, the other accounts bring the line back
+		return // when a veto ends, the line's ordinary accounts decide when it serves again
 	}
 	withdraw := s.vetoed(s.Serves)
-	if s.vetoed(byKept) { // the anchor would be out of date when the veto ends
+	if s.vetoed(byKept) { // drop the anchor, because it would be out of date when the veto ends
 		l.setAnchor(0)
 	}
 	if !withdraw {
@@ -149,8 +149,8 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	}
 }
 
-// reviewVeto ends a veto at the end of the initial backlog if the marked versions beat the baseline in the served loss.
-// As in judgeWhole, a few bad rows at the end of a table must not decide.
+// reviewVeto ends a veto at the end of the initial backlog if the served loss shows that the marked versions beat the
+// baseline. As in judgeWhole, a few bad rows at the end of a table must not decide the outcome.
 func (l *Line) reviewVeto() {
 	if m := l.s.Figures.Delayed.means(); l.s.Delayed.Veto && m.Newest < m.Constant {
 		l.s.Delayed.setVeto(false)

@@ -47,7 +47,8 @@ func (b *Book) lineSample() sample {
 // replace a sound champion that was proven on many rows. If it does not publish, missing describes the evidence that
 // the line lacks; it may be empty.
 func (b *Book) publishByLine(last *candidate) (ok bool, missing string) {
-	// A champion that was proven on this short stream was trained on only a small part of it.
+	// A champion that was proven within this short stream may be replaced, because it was trained on only a small part
+	// of the stream.
 	young := b.monitor.publishedHere && b.win.end() < 2*b.cfg.Gate.MinExamples
 	if b.cfg.Gate.Mode == tidemill.GateOff || b.champion.Version != 0 && !b.monitor.provisional && !young && b.monitor.lead >= lagging {
 		return false, ""

@@ -51,7 +51,8 @@ type Offer struct {
 	// duration.
 	Examples int64
 	Time     int64
-	// Present is stored with the state of a Line, so that history is also recognized after a restart.
+	// Present is the event time that the live topic has reached. A Line stores it with its state, so that old events
+	// are also recognized after a restart.
 	Present Present
 }
 
@@ -60,7 +61,7 @@ type Rows struct {
 	Partition int
 	// Range is the range of offsets covered. The event includes all rows in it except bad rows.
 	Range tidemill.Range
-	// Offsets are the rows' offsets, increasing; nil: Range.First, Range.First+1, ….
+	// Offsets holds the rows' offsets in increasing order. If it is nil, the offsets are consecutive from Range.First.
 	Offsets []int64
 	// Prior holds the constant baseline's loss on each row. It is required for rows that are new to the Book. A known
 	// row keeps its first value.
@@ -103,10 +104,11 @@ type Answered struct {
 	Range     tidemill.Range
 	By        int64 // the version of the line that scored the rows, whether or not it was serving
 	Live      bool  // the rows arrived after the first version was ready to serve
-	// Updated is true if live updates flow, so that Newest has the losses of By with the last update before each row.
+	// Updated is true if the rows were scored with live updates. Newest then holds the losses of the version By with
+	// the last update before each row applied.
 	Updated bool
-	// Prior, Newest and Kept hold each row's loss for the baseline, for By and for the anchor. Kept is nil if there is
-	// no anchor, or if it was trained on the rows.
+	// Prior holds each row's loss for the baseline, Newest for the version By, and Kept for the anchor. Kept is nil if
+	// there is no anchor, or if the anchor was trained on the rows.
 	Prior, Newest, Kept []float32
 	// Incomparable is true if the anchor has no losses because it predicts another label or cannot read these rows.
 	Incomparable bool
@@ -136,7 +138,7 @@ func (Answered) event() {}
 func (Release) event()  {}
 func (Rivals) event()   {}
 
-// byGate is the By of automatic decisions.
+// byGate is the author (the field By) recorded for automatic decisions.
 const byGate = "gate"
 
 // Kinds of champion record.

@@ -3,12 +3,12 @@ package gate
 import "math"
 
 const (
-	blockRows   = 8  // rows in each block at first; doubles whenever there are mostBlocks blocks
+	blockRows   = 8  // initial number of rows per block; it doubles whenever there are mostBlocks blocks
 	mostBlocks  = 64 // number of blocks at which neighbouring blocks are merged in pairs
 	leastBlocks = 32 // minimum number of blocks for an estimate
 	lags        = 8  // number of preceding blocks with which a block may be correlated
 	leastSwings = 5  // minimum number of times that the block sums must rise above their mean
-	heavyRows   = 6  // number of further rare, large adverse rows that a lead must withstand
+	heavyRows   = 6  // a lead must remain after this many more rare, large differences against it
 	maxLead     = 99 // the lead that is reported if all block sums are equal
 )
 
@@ -89,7 +89,7 @@ func (l *Lead) variance() (sum, variance float64) {
 		sum += v
 	}
 	mean := sum / k
-	var own, all float64 // the blocks' variance without, and with, their autocovariances
+	var own, all float64 // the blocks' variance: own ignores their autocovariances, and all includes them
 	for j := range lags + 1 {
 		c := 0.0
 		for i := j; i < len(b); i++ {

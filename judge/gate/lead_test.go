@@ -19,7 +19,7 @@ func TestMarginCovers(t *testing.T) {
 			}
 		}
 	}
-	bursts := func(r *rand.Rand) func() float64 { // 1 in 500 rows starts a burst of 10
+	bursts := func(r *rand.Rand) func() float64 { // one row in 500 starts a burst of 10 rows
 		var ends []int
 		row := 0
 		return func() float64 {
@@ -53,7 +53,7 @@ func TestMarginCovers(t *testing.T) {
 		}
 		share, width := float64(covered)/streams, margins/(1.96*math.Sqrt(squares))
 		least := 0.93
-		if name == "runs of 500 rows" { // the stream is worth only 20 independent rows
+		if name == "runs of 500 rows" { // this stream carries only as much information as 20 independent rows
 			least = 0.9
 		}
 		if t.Logf("%s: %.3f covered, %.2f times the least width", name, share, width); share < least || width > 1.35 {

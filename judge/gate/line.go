@@ -17,14 +17,14 @@ const (
 
 // Constants of the rule. docs/design/gate.md has the reasons for them.
 const (
-	lostLimit    = 8     // nats by which an account must exceed its own record, at the default gate.alpha
-	mostLimit    = 150   // upper bound on any limit, in nats, apart from the addition for Debt
+	lostLimit    = 8     // nats by which an account must exceed the highest sum that it has recovered from, at the default gate.alpha
+	mostLimit    = 150   // upper bound on an account's limit, in nats, before the share of LineState.Debt is added
 	updatedLimit = 50    // minimum loss, in nats, before a line with live updates is replaced
 	lostShare    = 0.002 // minimum lead for a takeover by a version, as a share of the baseline's loss between two versions
 	youngRows    = 300   // number of rows after a takeover during which an account's record does not delay a withdrawal
-	slackShare   = 0.02  // share by which the newest versions may trail an anchor of their own line and still count as equal
-	debtShare    = 0.25  // share of Debt that the line must also regain before it replaces the baseline
-	deepDebt     = 25    // once Debt is this many times the base limit, the evidence for a takeover must hold for one more row
+	slackShare   = 0.02  // relative loss by which the newest versions may trail an anchor from their own line and still count as equal
+	debtShare    = 0.25  // share of its past excess loss (LineState.Debt) that the line must also regain to replace the baseline
+	deepDebt     = 25    // if LineState.Debt is this many times the base limit, a takeover is delayed by one confirming row
 	trailLimit   = 30    // nats by which a version may trail its predecessor on the newest rows
 	mostTrailing = 2     // maximum number of consecutive versions that are rejected for trailing; after that the accounts decide
 	leastJudged  = 100   // minimum number of scored rows before a version serves
@@ -38,19 +38,19 @@ const (
 // rows of its own.
 type Line struct {
 	cfg     Config
-	logs    bool // the losses are log losses, not regression errors
+	logs    bool // whether the losses are log losses rather than regression errors
 	s       LineState
 	cuts    map[int64]tidemill.Cut // the cuts of the versions that can serve
 	open    *Offer                 // the newest version while it waits for its decision
 	last    int64                  // the version in the newest champion record; 0 if there is no record or it is a withdrawal
 	pending *tidemill.Check        // the evidence for a takeover that has no champion record yet
-	now     means                  // the champion's loss (as Newest) on the newest rows
-	past    means                  // the value of now when it last reached watchRows rows
+	now     means                  // mean losses of the champion (in the field Newest) and of the baseline on the newest rows
+	past    means                  // the same means for the previous full sample of watchRows rows
 	out     []Outcome
 	tally   tally // losses of the served predictions since the last call of Tell
 
 	leastLimit   float64 // the lowest limit of any account, in nats
-	incomparable bool    // the anchor could not be scored on the last rows
+	incomparable bool    // whether the anchor could not be scored on the last rows
 }
 
 // NewLine returns a Line that resumes from s, the state stored with the newest decision, and from the champion record
@@ -79,7 +79,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 		l.s.Kept, l.s.ByHand = c, true
 		l.serve(byKept)
 	case c == l.version(), l.s.Serves == byNewest && l.s.Newest > c:
-		// The state stands. If the newest version has no champion record yet, it will be offered again.
+		// Keep the stored state. If the newest version has no champion record yet, it will be offered again.
 	case c == 0:
 		l.serve(byConstant)
 	case c == l.s.Newest:
@@ -306,9 +306,9 @@ func (l *Line) judgeWhole() {
 	}
 }
 
-// judgeFrozen lets the newest version of a job with the delay forever serve, if the versions beat the baseline in the
-// served loss. The accounts compare a version with a baseline that learns from each row. A client of such a job would
-// get a baseline that has stopped learning too.
+// judgeFrozen handles a job with label.delay: forever. It lets the newest version serve if the served loss shows that
+// the versions beat the baseline. The accounts are too strict for such a job: their baseline learns from each row, but
+// the baseline that its clients would get has stopped learning too.
 func (l *Line) judgeFrozen() {
 	m := l.s.Figures.Fresh.means()
 	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.baseLimit() {
@@ -429,7 +429,8 @@ func (l *Line) release(e Release) error {
 	if s.Newest == 0 {
 		why := e.Why + " (the gate decides again; this version serves until the job makes a better one)"
 		l.decide(s.Kept, tidemill.Published, why, []tidemill.Check{l.lineCheck(Missing)})
-		l.addChampionRecord(KindTakeover, s.Kept, s.Kept, why) // the record is by the gate, so that a restart does not treat it as a manual choice
+		// record the gate as the author, so that a restart does not treat this as a manual choice
+		l.addChampionRecord(KindTakeover, s.Kept, s.Kept, why)
 		l.out[len(l.out)-1].Decision.By = e.By
 		return nil
 	}

@@ -123,7 +123,7 @@ func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answe
 			s.Whole[byKept] += loss[byKept] - loss[byNewest]
 		}
 	}
-	if s.Serves == byKept && !compared { // the champion was trained on the row
+	if s.Serves == byKept && !compared { // skip the row, because the serving anchor was trained on it
 		return
 	}
 	if e.Live {
@@ -177,7 +177,7 @@ func (l *Line) account(a int, loss *[numPredictors]float64, weight, unit float64
 	case s.Outside:
 	case s.Serves == byNewest && a == byKept:
 		excess -= slack
-	case s.Serves == byKept && a == byNewest && s.Ahead > 0: // slack must not bring back versions that trail the baseline
+	case s.Serves == byKept && a == byNewest && s.Ahead > 0: // the slack must not favour versions that trail the baseline
 		excess += slack
 	}
 	lost := &s.Lost[a]
@@ -231,7 +231,7 @@ func (l *Line) detectStuck(label float32, live bool) bool {
 	s, b := &l.s, &l.s.Label
 	if label != b.Last || b.Changes == 0 {
 		if b.Stands {
-			b.Run /= 2 // halved so that another run of this length counts as stuck too
+			b.Run /= 2 // halve the stuck run, so that another run of the same length also counts as stuck
 		}
 		b.Longest = max(b.Longest, b.Run)
 		b.Last, b.Run, b.Before, b.Stands = label, 0, s.Newest, false

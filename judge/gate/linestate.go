@@ -26,8 +26,8 @@ type LineState struct {
 	Lost    [numPredictors]Account `json:"lost"`
 	Stretch [numPredictors]stretch `json:"stretch,omitzero"`
 	Saved   Account                `json:"saved,omitzero"`
-	// High is the highest sum that each account in Lost has had while a version served. Record is the highest from which it has
-	// returned to 0.
+	// High is the highest sum that each account in Lost has had while a version served. Record is the highest sum from
+	// which the account has later returned to 0.
 	High   [numPredictors]float64 `json:"high,omitzero"`
 	Record [numPredictors]float64 `json:"record,omitzero"`
 	// Updated is true if Lost, Stretch, Saved and High currently count rows that were scored with live updates. Parked
@@ -102,7 +102,7 @@ type parts struct {
 	Open  float64    `json:"open,omitempty"` // the lead of the newest version so far
 	Won   int        `json:"won,omitempty"`  // number of earlier versions with a positive lead
 	Lost  int        `json:"lost,omitempty"` // number of earlier versions with a negative lead
-	Worst [2]float64 `json:"worst,omitzero"` // the two lowest leads, ascending; at most 0
+	Worst [2]float64 `json:"worst,omitzero"` // the two lowest leads in ascending order; neither is above 0
 }
 
 // close adds the newest version's lead to the summary, and resets it for the next version.

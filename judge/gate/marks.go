@@ -56,7 +56,8 @@ func (l *Line) mark(e *Offer) {
 	}
 	copy(d.Leads[1:], d.Leads[:])
 	d.Leads[0] = 0
-	d.Marks = slices.Concat(d.Marks[max(0, len(d.Marks)+1-MaxMarks):], []Mark{m}) // a new slice: earlier states share the old one
+	// allocate a new slice, because earlier states share the old one
+	d.Marks = slices.Concat(d.Marks[max(0, len(d.Marks)+1-MaxMarks):], []Mark{m})
 }
 
 // distance returns to − from. Wrong times may be too far apart for an int64.
@@ -90,8 +91,9 @@ func (l *Line) Marked(partition int, offset, at int64) int64 {
 	return best.Version
 }
 
-// Scored returns how many rows after a version's cut Marked accepts. rows and positions give the distance to the next
-// version. A caller that samples a backlog need not read the other rows.
+// Scored returns how many of the rows after a version's cut are close enough for Line.Marked to choose that version.
+// The arguments rows and positions give the distance to the next version, in rows and in the delay's unit. A caller
+// that samples a backlog need not read the other rows.
 func Scored(d tidemill.Delay, rows int64, positions float64) int64 {
 	if reach := maxAge * float64(Lag(d)); reach > 0 && positions > reach {
 		return min(rows, max(nearRows, int64(float64(rows)*reach/positions)))

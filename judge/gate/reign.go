@@ -9,13 +9,13 @@ import (
 // monitor is the state of the continuous comparison of the champion with the constant baseline.
 type monitor struct {
 	walk
-	provisional   bool // the champion is not proven yet
+	provisional   bool // whether the champion is still unproven
 	byHand        bool // an operator chose the champion, so it is monitored but never withdrawn
-	publishedHere bool // this Book published the champion
+	publishedHere bool // whether this Book published the champion
 	proof         sample
-	watch         sample       // losses on the recent rows only
-	past          Reign        // result of the previous value of watch, before it was restarted
-	since         tidemill.Cut // cut at which the rows in watch begin
+	watch         sample       // the champion's losses on the recent rows only
+	past          Reign        // mean losses of the previous sample of recent rows
+	since         tidemill.Cut // cut at which the current sample of recent rows begins
 	lead          float64      // the champion's lead over the baseline at the last test, in standard errors
 }
 

@@ -59,7 +59,7 @@ func (l *Line) copied(e *Offer, checks []tidemill.Check) {
 		l.takeOver(c, "rival "+e.Rival+" takes over: "+l.comparisonSummary(c), checks)
 		return
 	}
-	// The rival already serves, so the line's accounts against it continue.
+	// The rival already serves, so the accounts that compare the line with it are not restarted.
 	why := "rival " + e.Rival + " serves, and its own gate has published this version"
 	l.s.Kept, l.cuts[e.Version] = e.Version, e.Cut
 	l.decide(e.Version, tidemill.Published, why, checks)

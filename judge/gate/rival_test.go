@@ -63,7 +63,7 @@ func (c *contest) run(n int, line, rival float64) int {
 			return []float32{float32(math.Log1p(math.Exp((1 - 2*y) * (z + off*c.rng.NormFloat64()))))}
 		}
 		at := c.l.Counted()[0]
-		if at%500 == 0 { // reset the limit to its minimum, as a new version would
+		if at%500 == 0 { // reset the takeover limit to its minimum, as a new version would
 			c.l.s.Since = 0
 		}
 		e := Answered{
@@ -124,7 +124,7 @@ func TestRivalComesAndGoes(t *testing.T) {
 	if c.copy(); c.out[len(c.out)-1].Decision.Decision != tidemill.Superseded {
 		t.Errorf("a copy that is not due: %+v", c.out)
 	}
-	c.run(5000, 1, 0.1) // far fewer rows than the rival would need to make up for its bad start
+	c.run(5000, 1, 0.1) // these are far fewer rows than the rival would need to make up for its bad start
 	serves("a better rival", 3)
 	serves("its next version", c.copy())
 

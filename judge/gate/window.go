@@ -21,8 +21,8 @@ type window struct {
 	size  int // maximum number of rows to keep
 	parts []partition
 	order []int32 // partition of each kept row, in arrival order
-	head  int     // number of dropped entries at the front of order
-	first int64   // sequence number of order[head]
+	head  int     // number of dropped entries at the front of window.order
+	first int64   // sequence number of the oldest kept row
 }
 
 // partition holds the window's rows of one partition, in offset order.
@@ -33,7 +33,7 @@ type partition struct {
 	event   []bool // whether each row has a minority label
 	losses  map[int64]*column
 	head    int   // number of dropped entries at the front of the per-row slices
-	base    int64 // absolute index of the row at head
+	base    int64 // absolute index of the oldest kept row
 	next    int64 // offset after the last row seen; -1 before the first
 }
 
@@ -41,7 +41,7 @@ type partition struct {
 type column struct {
 	loss   []float32
 	cut    int64 // rows below this offset never count for this model
-	scored int64 // absolute index before which every row in the window is scored or below cut
+	scored int64 // absolute index before which no row in the window still needs this model's loss
 }
 
 func newWindow(partitions, size int) *window {

@@ -36,7 +36,7 @@ func rowsUntilWithdrawn(t *testing.T, l *Line) (n int, last Outcome) {
 func TestLimitFollowsTheRecord(t *testing.T) {
 	for _, c := range []struct{ record, want int }{{0, 9}, {5, 14}, {40, 49}, {145, 151}} {
 		l := serving(t)
-		for high := 1; high <= c.record; high++ { // each stretch is a little worse than the last
+		for high := 1; high <= c.record; high++ { // each run of bad rows is a little worse than the previous one
 			rows(t, l, high, 0.75, 1.75, 1.75)
 			rows(t, l, 1, 1000, 0.5, 0.5)
 		}

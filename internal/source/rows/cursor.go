@@ -35,10 +35,10 @@ type Cursor struct {
 	partition int
 	pos       int64
 	mem       memory.Allocator
-	cur       Piece // current piece; it may end before pos
+	cur       Piece // the piece being read; it may end before the cursor's position
 	fitter    *Fitter
 	parts     []arrow.RecordBatch
-	stamps    stamps // the stamps of the last batch
+	stamps    stamps // records which pieces the rows of the last batch came from
 }
 
 // NewCursor returns a Cursor at offset pos. If mem is nil, arrays are allocated on the Go heap.

@@ -17,8 +17,10 @@ type Fitter struct {
 	mem    memory.Allocator
 
 	mu   sync.Mutex
-	last *arrow.Schema // guarded by mu
-	idx  []int         // guarded by mu; index in last of each target column; nil if last equals target
+	last *arrow.Schema // the most recent input schema; guarded by mu
+	// idx holds, for each target column, its index in the most recent input schema. It is nil if that schema equals the
+	// target. It is guarded by mu.
+	idx []int
 }
 
 // NewFitter returns a Fitter for target, which must have passed Check. mem allocates new columns; nil means the Go

@@ -68,7 +68,7 @@ type gatherer struct {
 	bitmaps []bitSource
 }
 
-// bitSource is a bitmap in which row i has bit (first + i) & mask.
+// bitSource is a bitmap to gather from. The bit of row i is at position (first + i) & mask.
 type bitSource struct {
 	bytes       []byte
 	first, mask uint32

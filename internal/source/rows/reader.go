@@ -19,8 +19,8 @@ import (
 type StreamReader struct {
 	r        *bufio.Reader
 	maxBytes int64
-	file     bool // the input began with the file magic, so it must also end with it
-	foreign  bool // allow dictionaries and column types that topics do not support
+	file     bool // whether the input began with an Arrow file's magic number, and so must end with it
+	foreign  bool // whether to allow dictionaries and column types that topics do not support
 	mem      memory.Allocator
 	cur      *ipc.Message
 	reader   *ipc.Reader

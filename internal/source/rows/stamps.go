@@ -11,13 +11,13 @@ import (
 type stamps struct {
 	spans []span
 
-	// decoded is the Write of the piece that ends at offset decodedNext, which is 0 before the first one is decoded.
-	// It is kept because many small batches may come from one piece.
+	// decoded caches the most recently decoded Write, because many small batches may come from one piece. decodedNext
+	// is the offset at which that piece ends, or 0 if nothing has been decoded yet.
 	decoded     source.Write
 	decodedNext int64
 }
 
-// span identifies the rows [from, to) within the piece that holds the offsets [first, next).
+// span identifies a range of rows, [from, to), within one piece. The piece holds the offsets [first, next).
 type span struct {
 	first, next int64
 	from, to    int64

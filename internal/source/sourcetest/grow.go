@@ -77,7 +77,7 @@ func testGrow(e *env) {
 	if off, err := t.OffsetAt(e.ctx, 4, time.Time{}); err != nil || off != 0 {
 		e.Fatalf("offset %d %v", off, err)
 	}
-	// A holder may pass a cut for the old number of partitions or for the new one.
+	// Retain accepts a cut with either the old or the new number of partitions.
 	e.must(t.Retain(e.ctx, "job", tidemill.Cut{4, 4}))
 	e.must(t.Retain(e.ctx, "job", tidemill.Cut{4, 4, 1, 1, 1}))
 	e.is(t.Retain(e.ctx, "job", tidemill.Cut{0, 0, 0, 0, 0, 0}), tidemill.ErrInvalid)

@@ -140,7 +140,7 @@ func testEvolve(e *env) {
 	e.checkExtra(t, 8, 5)
 }
 
-// checkExtra reads n rows and checks that the extra column is null in exactly the rows whose index is below known.
+// checkExtra reads n rows and checks that the extra column is null in the first known rows, and in no others.
 func (e *env) checkExtra(t source.Topic, n, known int) {
 	e.Helper()
 	r, err := t.Reader(e.ctx, 0, 0)
@@ -313,5 +313,5 @@ func testDeleted(e *env) {
 	e.is(err, tidemill.ErrNotFound)
 	e.topic("t", 1)
 	_, err = t.Append(e.ctx, 0, rec, "")
-	e.is(err, tidemill.ErrNotFound) // a handle of the old topic does not reach the new one
+	e.is(err, tidemill.ErrNotFound) // a handle of the deleted topic cannot append to the new topic of the same name
 }

@@ -100,7 +100,7 @@ func (p *Policy) slots(newest *predict.Scorer) int {
 	if newest == nil {
 		return 0
 	}
-	tested, need := 0, 2*newest.Model().Bytes() // a version is held once as files and once as lookup tables
+	tested, need := 0, 2*newest.Model().Bytes() // a version is in memory twice: as files and as lookup tables
 	for _, s := range p.book.Standings() {
 		if !s.Waiting {
 			tested++
@@ -110,7 +110,7 @@ func (p *Policy) slots(newest *predict.Scorer) int {
 	if enough {
 		return gate.MaxUnderTest
 	}
-	n := max(1, tested+int(free/need)) // the newest version takes one slot, and memory is left to read the next
+	n := max(1, tested+int(free/need)) // this gives the newest version a slot, and leaves enough memory to read the next version
 	p.cfg.Logger.Warn("free memory is low for versions of this size: fewer are tested at a time, and newer versions replace waiting ones",
 		"needs_mib", need>>20, "free_mib", free>>20, "at_a_time", n)
 	return n
@@ -180,7 +180,7 @@ func (p *Policy) wanted() []gate.Want {
 
 // oldest returns the cut below which no row is needed any more.
 func (p *Policy) oldest() tidemill.Cut {
-	out := p.rows.Floor.Clone() // future versions need the rows after Floor
+	out := p.rows.Floor.Clone() // future versions will need the rows after this cut
 	if p.rows.End != nil {
 		out = p.rows.End.Clone()
 	}

@@ -46,7 +46,7 @@ func (p *Policy) replace(ctx context.Context, rec tidemill.Champion, over []tide
 		} else if err != nil {
 			return err
 		}
-		cache.Retain(p.book) // frees the previously tried version
+		cache.Retain(p.book) // free the version that was tried before
 		checks := cache.Admit(files)
 		s := cache.Scorer(was.Version)
 		if s == nil {

@@ -38,13 +38,13 @@ type delayed struct {
 	// tenth is the version that scores backlog rows for which no marked version is old enough. It is replaced after
 	// each tenth of the backlog.
 	tenth gate.Serving
-	// newest is the last version whose time was read, and time is that time.
+	// The field newest is the last version whose event time was read, and time caches that event time.
 	newest, time int64
 }
 
 type loadedMark struct {
 	version int64
-	usedAt  int64 // the value of delayed.rows when the version was last used
+	usedAt  int64 // number of rows that had been scored when the version was last used
 }
 
 // versions returns the versions that have to stay loaded.
@@ -201,7 +201,8 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 		end = min(end, stop.Rows())
 	}
 	all := float64(end - first)
-	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all { // cuts lie at the ends of batches, so a tenth may be short
+	// accept a little less than a tenth, because cuts lie at the ends of batches
+	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all {
 		d.tenth = by
 	}
 	ranges, span := make([]tidemill.Range, p.rows.Parts), int64(0)
@@ -228,7 +229,7 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 	for i, r := range whole {
 		ranges[i].Next = r.First + int64(math.Ceil(near*float64(r.Next-r.First)))
 	}
-	var failed error // an error from scoring, as opposed to one from reading
+	var failed error // holds a scoring error, to tell it apart from a read error
 	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
 		defer b.Rows.Release()
 		sample := p.rows.Usable(rows.Select(b, func(i int) bool { return sampled(b.Offset(i), rate) }))

@@ -131,7 +131,7 @@ func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, e
 		h.backlogEnd = max(h.backlogEnd, next.Ready.Rows())
 	}
 	behind := untrained(next.Cut, p.line.Counted())
-	// In a live topic even a few rows are scored first, because they may be old events.
+	// In a live topic, score even a few rows before the version is offered, because they may be old events.
 	if behind == 0 || h.batch == nil && h.backlogEnd == 0 && behind <= minBacklog && (p.rows.Present.Time == 0 || behind < p.leastHistory()) {
 		return false, nil
 	}

@@ -38,10 +38,10 @@ type Policy struct {
 	models *models.Cache
 	line   *gate.Line
 
-	heads       []head    // the versions that answer the uncounted rows, oldest first
+	heads       []head    // the versions that score the rows which the gate has not counted yet, oldest first
 	joining     int64     // the version that is being offered; 0 outside Offer
-	resumed     bool      // the gate continues from a stored state
-	shadowed    bool      // Policy.shadow returned a version when the relay was last updated
+	resumed     bool      // whether the gate continued from a stored state
+	shadowed    bool      // whether a version that does not serve had its live updates scored when the relay was last updated
 	wantedUntil time.Time // the judge requests deltas until this time
 	recent      recent
 	hold        hold
@@ -52,7 +52,8 @@ type Policy struct {
 	quality quality
 }
 
-// head is a version that was once the newest of the line. It answers the rows from its from cut up to the next head's.
+// head is a version that was once the newest of the line. It scores the rows from the cut head.from up to the same cut
+// of the next head.
 type head struct {
 	version int64
 	from    tidemill.Cut
@@ -116,7 +117,7 @@ func (p *Policy) updateRelay() {
 	p.cfg.Relay.SetJudging(j)
 }
 
-// apply is Step without the outcomes.
+// apply is like Step, but does not return the outcomes.
 func (p *Policy) apply(ctx context.Context, e gate.Event) error {
 	_, err := p.Step(ctx, e)
 	return err
@@ -168,7 +169,7 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	switch existing := !p.line.Caught() && !e.Elsewhere; {
 	case existing && !e.Last:
 		err = p.rows.RewindBaseline(ctx, files)
-	case existing || !p.rows.Following() && v.CopyOf == 0 || skipped: // the baseline has not seen all rows so far
+	case existing || !p.rows.Following() && v.CopyOf == 0 || skipped: // in these cases the baseline has not seen all rows so far
 		err = p.rows.ResetBaseline(ctx, files)
 	}
 	if err != nil {
@@ -220,7 +221,7 @@ func (p *Policy) offerOf(ctx context.Context, files *snapshot.VersionFiles) (e g
 	case v.Imported():
 		p.quality.addImport(v.Number)
 		newest := p.line.Newest().Version
-		e.Elsewhere = newest != 0 && newest != v.Number // an import that is the model's first version starts the line instead
+		e.Elsewhere = newest != 0 && newest != v.Number // an import that is the model's first version starts the line, and is not a challenger
 	case p.cfg.Running != "":
 		e.Elsewhere = v.Job != p.cfg.Running
 	}

@@ -80,7 +80,7 @@ func (p *Policy) storedState(ctx context.Context) (*gate.LineState, error) {
 		if err != nil || len(d.Line) == 0 || json.Unmarshal(d.Line, &s) != nil || newest != nil && !s.Newer(newest) {
 			continue
 		}
-		if v.Lineage != lineage { // a challenger may have been compared with an earlier job
+		if v.Lineage != lineage { // a challenger's decision may hold the state of an earlier job's line
 			if v, err = registry.ReadVersionRecord(ctx, b, model, s.Newest); retry.Lost(err) || errors.Is(err, tidemill.ErrInvalid) {
 				continue
 			} else if err != nil {

@@ -19,10 +19,10 @@ import (
 type rival struct {
 	name   string
 	scorer *predict.Scorer // the version that answers the next rows; nil if there is none yet
-	copied bool            // the version in scorer has been copied into this model, or cannot be
+	copied bool            // whether the loaded version has been copied into this model, or cannot be copied
 
 	next int64        // the rival's newest known champion
-	from tidemill.Cut // the cut from which version next answers rows; nil once that version is loaded or skipped
+	from tidemill.Cut // cut from which the rival's next version scores rows; nil once that version is loaded or skipped
 }
 
 // refreshRivals updates the list of rivals, and finds the champion of each.
@@ -43,7 +43,9 @@ func (p *Policy) refreshRivals(ctx context.Context) error {
 	p.quality.stale = p.quality.stale || len(left) > 0
 	closeRivals(left)
 	for _, rv := range p.rivals {
-		if rv.from != nil { // keep the pending version, because a judge that is behind would never reach the rows of the very newest one
+		// Keep the pending version. Otherwise a judge that is behind would never reach the rows of the rival's newest
+		// version.
+		if rv.from != nil {
 			continue
 		}
 		err := retry.Read(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.findChampion(ctx, rv, lineages[rv.name]) })

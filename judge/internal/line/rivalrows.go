@@ -25,7 +25,7 @@ type inputs struct {
 // inputsOf returns the inputs for a batch, and takes ownership of its rows. The caller releases the result, also after
 // an error.
 func (p *Policy) inputsOf(ctx context.Context, b tidemill.Batch, live bool) (*inputs, error) {
-	b.Rows.Retain() // keep all rows, because windows include unusable ones
+	b.Rows.Retain() // keep all rows, because windowed aggregates also count the unusable ones
 	defer b.Rows.Release()
 	in := &inputs{Batch: p.rows.Usable(b), rivals: map[string]arrow.RecordBatch{}, reader: p.rows}
 	for _, m := range p.windowedRivals() {
@@ -91,8 +91,8 @@ func (p *Policy) windowedImports() []*predict.Scorer {
 	return out
 }
 
-// sameRows returns the rows of b that are also in want, or nil if b lacks some rows of want. It takes ownership of the
-// rows of b.
+// sameRows returns the rows of b that are also in the batch want, or nil if b lacks some rows of that batch. It takes
+// ownership of the rows of b.
 func sameRows(b, want tidemill.Batch) arrow.RecordBatch {
 	var extra []feature.BadRow
 	found := 0

@@ -18,7 +18,7 @@ func (p *Policy) Rows(ctx context.Context, b tidemill.Batch) error {
 	}
 	p.cfg.Relay.SetReadOffset(b.Partition, b.Range.Next)
 	p.hold.batch = &b
-	if err := p.findHistory(ctx, b); err != nil { // checked before the batch waits, so that live updates stop at once
+	if err := p.findHistory(ctx, b); err != nil { // detect old events before the batch is held, so that live updates stop at once
 		return err
 	}
 	return p.resume(ctx)
@@ -95,7 +95,7 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live}
 	stored := p.models.Scorer(by.version)
 	if stored == nil || b.Rows.NumRows() == 0 {
-		return e, nil // the gate skips the range
+		return e, nil // without losses, the gate skips this range of rows
 	}
 	if e.Labels, e.Weights, err = p.rows.Truth(stored, b.Rows); err != nil {
 		return e, err
@@ -110,7 +110,7 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 		}
 	}
 	e.Updated = live && p.cfg.Relay.WithState(p.cfg.Lineage, b.Partition, b.Range.First, func(state *predict.Scorer, cut tidemill.Cut) {
-		if rows.Covers(cut, by.cut) { // otherwise the stored version is newer than the last live update, and has replaced it
+		if rows.Covers(cut, by.cut) { // use the live state only if the stored version is not newer and so has not replaced it
 			scoreNewest(state)
 		}
 	})
@@ -160,7 +160,7 @@ func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool
 	if err := p.apply(ctx, e); err != nil {
 		return err
 	}
-	if err := p.applyDelayed(ctx, delayed); err != nil { // applied after e, so that a restart cannot count the rows twice
+	if err := p.applyDelayed(ctx, delayed); err != nil { // apply these after the main event, so that a restart cannot count the rows twice
 		return err
 	}
 	if p.line.Stuck() { // rows with stuck labels are useless for checking the next version
@@ -196,7 +196,9 @@ func (p *Policy) scoreChallengers(in *inputs, e *gate.Answered, answers map[cont
 			}
 		}
 	}
-	for _, s := range p.windowedImports() { // the recent rows lack these imports' windows, so predictRecent cannot score them later
+	// Predict with these imports now. predictRecent cannot do it later, because the recent rows lack the imports'
+	// windowed columns.
+	for _, s := range p.windowedImports() {
 		if v := s.Model().Version(); in.Range.First >= rows.At(v.Cut, in.Partition) {
 			answers[contender{version: v.Number}] = in.predict(s)
 		}

@@ -83,7 +83,8 @@ func (c *Cache) Scorer(version int64) *predict.Scorer { return c.scorers[version
 // Len returns the number of cached versions.
 func (c *Cache) Len() int { return len(c.scorers) }
 
-// Retain frees all versions except the rule's champion, anchor and candidates, and those in also.
+// Retain frees all versions except the rule's champion, anchor and candidates, and the versions listed in the argument
+// also.
 func (c *Cache) Retain(rule gate.Rule, also ...int64) {
 	also = append(also, rule.Champion().Version, rule.Anchor().Version)
 	for _, s := range rule.Standings() {

@@ -19,7 +19,7 @@ func (r *Relay) signal() {
 	r.wakeup = make(chan struct{})
 }
 
-// wanted reports whether deltas have a receiver. mu is held.
+// wanted reports whether deltas have a receiver. The caller holds r.mu.
 func (r *Relay) wanted() bool { return r.followers > 0 || r.judging.Wanted }
 
 // Wanted waits until deltas have a receiver, or ctx ends.
@@ -96,10 +96,11 @@ func (r *Relay) leave() {
 	r.freeIfUnwanted()
 }
 
-// since merges the deltas after number sent that may serve. It returns nil if there are none. mu is held.
+// since merges the deltas that may serve and whose number is above sent. It returns nil if there are none. The caller
+// holds r.mu.
 func (r *Relay) since(sent int64) (*delta.Delta, error) {
 	var all *delta.Delta
-	for _, p := range slices.Backward(r.pieces) { // older pieces are larger, and merging newest first copies them less often
+	for _, p := range slices.Backward(r.pieces) { // merge newest first, so that the older and larger pieces are copied less often
 		if p.last <= sent || p.last > r.passed {
 			continue
 		}

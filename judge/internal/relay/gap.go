@@ -19,7 +19,8 @@ func limit(m *snapshot.VersionManifest) int64 {
 	switch size := m.Weights(); {
 	case m.Format != snapshot.ThinFormat || m.Spec.Gate.Every > 0:
 		return delta.MaxBytes
-	// changes do not trigger an early version of a small model, and the pieces may hold each row more than once
+	// A small model gets a higher limit, because its changes do not trigger an early version and the buffered deltas
+	// may hold each row more than once.
 	case size <= delta.MaxThinBytes:
 		return max(delta.MaxThinBytes, 3*size)
 	}
@@ -37,7 +38,7 @@ func (r *Relay) Gap() string {
 	return r.gap
 }
 
-// setGap records err as the reason for a gap, or clears the gap if err is nil. The caller holds work.
+// setGap records err as the reason for a gap, or clears the gap if err is nil. The caller holds r.work.
 func (r *Relay) setGap(err error) error {
 	r.mu.Lock()
 	began := err != nil && r.gap == ""
@@ -53,7 +54,7 @@ func (r *Relay) setGap(err error) error {
 }
 
 // closeGap makes the buffered deltas begin at the base version, if they may serve on top of it. d is the newest delta.
-// The caller holds work.
+// The caller holds r.work.
 func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	r.mu.Lock()
 	pieces := r.pieces
@@ -62,7 +63,7 @@ func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	switch {
 	case !d.Fits(b.lineage, b.classes) || !b.serves && !b.shadow:
 		return r.setGap(nil)
-	case len(pieces) == 0: // d itself was too large
+	case len(pieces) == 0: // the newest delta alone exceeded the size limit
 		return r.setGap(b.tooLarge())
 	case delta.Between(pieces[0].From, b.cut, b.cut):
 		return r.setGap(nil)

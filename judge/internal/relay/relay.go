@@ -33,28 +33,28 @@ type Config struct {
 type Relay struct {
 	cfg Config
 
-	changed atomic.Bool // the champion record or the shadow version has changed since base was read
+	changed atomic.Bool // whether the champion record or the shadow version has changed since Relay.base was read
 
-	work       sync.Mutex // guards the fields up to mu, and is locked before mu
+	work       sync.Mutex // guards the following fields up to the mutex mu; lock it before mu
 	base       base
-	stored     *predict.Model // the version that loadBase loaded last: the base version or an earlier one; may be nil
+	stored     *predict.Model // the loaded stored version, either the base version or an earlier one; may be nil
 	state      *predict.Model // the base version with all deltas applied; nil if it has to be loaded
-	generation uint64         // the job's generation in state
-	answers    []float32      // the predictions of state for its probe rows
-	states     []liveState    // recent values of state, oldest first
+	generation uint64         // the job generation that Relay.state belongs to
+	answers    []float32      // the predictions of Relay.state for its probe rows
+	states     []liveState    // the model's recent live states, oldest first
 	unreadable int64          // the last version that newerBase could not load
 	lastErr    string         // the last error that was logged
 
 	mu        sync.Mutex // guards the remaining fields
 	judging   Judging
-	trained   tidemill.Cut  // the cut of state, indexed by the topic's partitions
+	trained   tidemill.Cut  // the cut of Relay.state, indexed by the topic's partitions
 	read      tidemill.Cut  // the judge has read the rows before this cut
 	followers int           // the number of running calls of Follow
 	pieces    []piece       // the buffered deltas; each continues the previous one
 	seq       int64         // the number of the newest delta
 	passed    int64         // the number of the newest delta that may serve
-	expected  []float32     // the predictions for the probe rows after delta number passed
-	gap       string        // the result of Gap
+	expected  []float32     // the predictions for the probe rows after the newest delta that may serve
+	gap       string        // the reason why replicas get no live updates; "" if there is no gap
 	wakeup    chan struct{} // closed and replaced to wake Wanted and Follow
 }
 
@@ -73,10 +73,10 @@ type base struct {
 	limit    int64  // the bound on the buffered deltas, in bytes
 	lineage  string // the version's lineage; empty for an import or a rival's copy
 	classes  int    // the length of the version's label.classes
-	shadow   bool   // the version is Judging.Shadow
+	shadow   bool   // whether the version does not serve but has its live updates scored (Judging.Shadow)
 	cut      tidemill.Cut
-	before   tidemill.Cut // the cut of the previous base
-	serves   bool         // deltas on top of the version may serve
+	before   tidemill.Cut // the cut of the previous base version
+	serves   bool         // whether deltas on top of the version may serve
 	read     time.Time
 }
 
@@ -114,7 +114,7 @@ func (r *Relay) Add(ctx context.Context, d *delta.Delta) {
 	r.lastErr = trouble
 }
 
-// refreshBase reads the champion record if it may have changed. work is held.
+// refreshBase reads the champion record if it may have changed. The caller holds r.work.
 func (r *Relay) refreshBase(ctx context.Context) error {
 	b := &r.base
 	if !r.changed.Swap(false) && time.Since(b.read) < baseLasts {
@@ -130,7 +130,7 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 			return err
 		}
 		if b.serves = serves; rec != nil {
-			if rec.Frozen && rec.Seq != b.record { // the replicas drop their updates, so no state may answer further rows
+			if rec.Frozen && rec.Seq != b.record { // the replicas drop their live updates, so no live state may score further rows
 				r.mu.Lock()
 				r.dropStates()
 				r.mu.Unlock()
@@ -154,7 +154,8 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 	return nil
 }
 
-// buffer appends a delta to the pieces. It drops the earlier ones after a gap, or if they are too large. work is held.
+// buffer appends a delta to the buffered pieces. It drops the earlier pieces after a gap, or if they are too large. The
+// caller holds r.work.
 func (r *Relay) buffer(d *delta.Delta) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -168,7 +169,7 @@ func (r *Relay) buffer(d *delta.Delta) {
 	}
 	r.pieces = append(r.pieces, piece{d, r.seq, r.base.version})
 	for len(r.pieces) > 0 && bytesOf(r.pieces) > r.base.limit {
-		if delta.Between(nil, r.pieces[0].Cut, r.base.cut) { // only replicas with the previous base need this piece
+		if delta.Between(nil, r.pieces[0].Cut, r.base.cut) { // only replicas that still have the previous base version need this piece
 			r.pieces = r.pieces[1:]
 			continue
 		}
@@ -204,7 +205,8 @@ func (r *Relay) merge() {
 	}
 }
 
-// forward applies the newest delta to state and checks the result. Followers get the delta if it may serve. work is held.
+// forward applies the newest delta to r.state and checks the result. Followers get the delta if it may serve. The
+// caller holds r.work.
 func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
 	var next *predict.Model
 	continues := r.state != nil && d.Lineage == r.state.Version().Lineage && d.Follows(r.generation, r.state.Version().Cut)
@@ -234,7 +236,7 @@ func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
 }
 
 // pass lets the newest state answer rows, and releases its delta to the followers if it may serve. The caller holds
-// work and mu.
+// r.work and r.mu.
 func (r *Relay) pass() {
 	if r.state == nil {
 		return
@@ -266,7 +268,7 @@ func (r *Relay) passWithheld(ctx context.Context) {
 // errIsolated means that a version cannot take deltas, because it runs in a child process.
 var errIsolated = fmt.Errorf("its engine runs in a child process, which takes no live updates: %w", tidemill.ErrInvalid)
 
-// loadBase returns the base version. The relay keeps it loaded, and closes it. work is held.
+// loadBase returns the base version. The relay keeps it loaded, and closes it. The caller holds r.work.
 func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
 	if r.stored != nil && r.stored.Version().Number == r.base.version {
 		return r.stored, nil
@@ -288,7 +290,7 @@ func (r *Relay) loadBase(ctx context.Context) (*predict.Model, error) {
 	return m, nil
 }
 
-// closeBase frees the loaded base version. work is held.
+// closeBase frees the loaded base version. The caller holds r.work.
 func (r *Relay) closeBase() {
 	if r.stored != nil {
 		r.stored.Close()
@@ -300,7 +302,7 @@ func (r *Relay) closeBase() {
 // each later version.
 const smallTables = 1 << 20
 
-// newerBase returns the base version onto which r.state should be rebased, or nil. The caller holds work.
+// newerBase returns the base version onto which r.state should be rebased, or nil. The caller holds r.work.
 func (r *Relay) newerBase(ctx context.Context) *predict.Model {
 	var bytes int64
 	for _, t := range r.state.Tables() {
@@ -310,13 +312,14 @@ func (r *Relay) newerBase(ctx context.Context) *predict.Model {
 		return nil
 	}
 	m, err := r.loadBase(ctx)
-	if err != nil { // r.state is complete without the newer base
+	if err != nil { // the current state works without the newer base version, so only record the failure
 		r.unreadable = r.base.version
 	}
 	return m
 }
 
-// load returns the base version with the buffered deltas applied. It returns nil if there is a gap between the two. work is held.
+// load returns the base version with the buffered deltas applied. It returns nil if there is a gap between the version
+// and the deltas. The caller holds r.work.
 func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
 	r.mu.Lock()
 	pieces := r.pieces

@@ -14,8 +14,8 @@ import (
 type liveState struct {
 	scorer *predict.Scorer
 	cut    tidemill.Cut // the state was trained on the rows before this cut of the topic
-	// from is the cut from which the state answers rows. These rows lie after cut, and the judge had not read them when
-	// the state was forwarded. from is nil while the state is withheld from the replicas.
+	// from is the cut at which the state begins to answer rows. The state was not trained on those rows, and the judge
+	// had not read them when the state was forwarded. It is nil while the state is withheld from the replicas.
 	from tidemill.Cut
 }
 
@@ -75,7 +75,8 @@ func (r *Relay) SetReadOffset(partition int, next int64) {
 	r.read[partition] = max(r.read[partition], next)
 }
 
-// pushState appends r.state to the states, and frees the states that will answer no more rows. work and mu are held.
+// pushState appends r.state to the states, and frees the states that will answer no more rows. The caller holds r.work
+// and r.mu.
 func (r *Relay) pushState() {
 	v, topic := r.state.Version(), r.state.Spec().Stream.Topic
 	r.trained = v.Cut.OfTopic(topic, topic, v.Origins)
@@ -103,9 +104,9 @@ func (r *Relay) dropState(i int) {
 	r.states = slices.Delete(r.states, i, i+1)
 }
 
-// dropStates frees all states. work and mu are held.
+// dropStates frees all states. The caller holds r.work and r.mu.
 func (r *Relay) dropStates() {
-	for len(r.states) > 0 { // the last state is r.state
+	for len(r.states) > 0 { // this also frees r.state, which is the last entry
 		r.dropState(0)
 	}
 	r.state, r.generation, r.trained = nil, 0, nil

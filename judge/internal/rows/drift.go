@@ -70,7 +70,7 @@ func (r *Reader) inputColumns() (columns []string) {
 	return columns
 }
 
-// advance moves seen past b, and reports whether b is new. Rows are read again when judging restarts.
+// advance moves the cut seen past b, and reports whether b is new. Rows are read again when judging restarts.
 func (r *Reader) advance(seen *tidemill.Cut, b tidemill.Batch) bool {
 	if *seen = r.Pad(*seen); b.Range.First < (*seen)[b.Partition] {
 		return false

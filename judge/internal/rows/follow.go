@@ -23,7 +23,8 @@ type Demand struct {
 	Retain  tidemill.Cut // the stream must retain the rows from this cut on
 	Full    bool         // the gate accepts no further batch for now
 	Soon    bool         // some work depends on the time, so the caller must poll soon even without new rows or versions
-	// Watched is 0 if the gate needs no rows once all versions are decided. Otherwise it is the newest version of the model's job.
+	// Watched is the newest version of the model's job if the gate still needs rows after all versions are decided.
+	// Otherwise it is 0.
 	Watched int64
 }
 

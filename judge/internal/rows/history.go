@@ -30,7 +30,7 @@ type history struct {
 	measured time.Time    // creation time of the last version that showed the topic to be live
 	previous tidemill.Cut // the cut of the last version
 	seen     tidemill.Cut // FindHistory has processed the rows before this cut
-	excess   int64        // number of rows of history minus number of current rows; never below 0
+	excess   int64        // number of old events minus number of current rows; never below 0
 }
 
 // holdsHistory reports whether a job's gate excludes old events from its evidence.
@@ -85,8 +85,8 @@ func (r *Reader) historical(b tidemill.Batch) (old []bool) {
 	return old
 }
 
-// FindHistory counts each row of b after a cut once. It returns an event whenever the rows of history outnumber the
-// current rows by least.
+// FindHistory counts each row of b after a cut once. It returns an event whenever old events outnumber current rows by
+// the threshold least.
 func (r *Reader) FindHistory(b tidemill.Batch, after tidemill.Cut, least int64) (e gate.History, found bool) {
 	if r.Present.Time == 0 {
 		return e, false

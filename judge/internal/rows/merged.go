@@ -26,7 +26,7 @@ type mergedReader struct {
 	windows *windowed.Plan
 	pages   *windowed.Pages
 	from    tidemill.Cut // rows before this cut only fill the windows, and are not returned
-	// waiting holds, by partition, the rows that take has read and not yet returned.
+	// waiting holds, by partition, the rows that the method take has read but not yet returned.
 	waiting [][]tidemill.Batch
 }
 

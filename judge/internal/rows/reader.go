@@ -34,7 +34,7 @@ type Config struct {
 // Reader reads one model's topic. It belongs to one goroutine, except for Notices.
 type Reader struct {
 	Spec  tidemill.Spec // the spec of the newest version made by the model's own job
-	Job   string        // the name of the job that trained the version with Spec
+	Job   string        // the name of the job that trained the version from which Spec was taken
 	Parts int           // number of partitions of the topic
 
 	// Floor is a lower bound on the cuts of future versions.
@@ -260,7 +260,7 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 					return err
 				}
 			}
-			if b.Range.Next <= rng.First { // these rows only fill the windows
+			if b.Range.Next <= rng.First { // rows before the range are read only to fill the windowed aggregates
 				b.Rows.Release()
 				return nil
 			}

@@ -27,9 +27,9 @@ func (r *Reader) ownWindows(ctx context.Context, from, first tidemill.Cut) (tide
 	return r.windowsOf(ctx, r.Job, r.windows, false, from, first)
 }
 
-// windowsOf returns the cut at which reading must start so that the rows after from get a job's windowed aggregates,
-// and the window state at that cut. first is the beginning of the topic. If merged is true, the first Pages covers all
-// partitions.
+// windowsOf returns the cut at which reading must start, and the window state at that cut, so that the rows after the
+// cut from get a job's windowed aggregates. first is the beginning of the topic. If merged is true, the first Pages
+// covers all partitions.
 func (r *Reader) windowsOf(ctx context.Context, job string, plan *windowed.Plan, merged bool, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	start := from.Clone()
 	past, err := model.ReadPast(ctx, r.cfg.Bucket, job, plan, merged, from)
@@ -57,8 +57,8 @@ func (r *Reader) windowsOf(ctx context.Context, job string, plan *windowed.Plan,
 // Windows computes the windowed columns of another job on the same topic. The zero value is ready to use.
 type Windows struct {
 	pages  []*windowed.Pages // window state, indexed by partition
-	next   tidemill.Cut      // pages has processed the rows before this cut
-	merged *mergedReader     // used instead of pages and next if the job reads the topic as one log
+	next   tidemill.Cut      // the window state includes the rows before this cut
+	merged *mergedReader     // replaces the two fields above if the job reads the topic as one log
 }
 
 // Close stops reading the topic and resets w.
@@ -125,8 +125,8 @@ func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, 
 	return b, err
 }
 
-// catchUp adds the rows of partition p before offset to to the windows. If necessary, it first restores the windows
-// from a snapshot of the job.
+// catchUp adds the rows of partition p to the windows, up to the offset given by to. If necessary, it first restores
+// the windows from a snapshot of the job.
 func (w *Windows) catchUp(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, p int, to int64) error {
 	topic, info, err := r.open(ctx)
 	if err != nil {
