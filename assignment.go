@@ -22,14 +22,16 @@ type Assignment struct {
 	Cut      Cut   `json:"cut"`
 	Round    int64 `json:"round"`
 	Examples int64 `json:"examples"`
-	// Lanes holds, for a job that merges its topic in this generation, the offset of each lane at Cut. A lane's offsets count its
-	// own rows. Partitions then lists the owners of the lanes, followed by those of partitions of other topics.
+	// Lanes holds the offset of each lane at Cut. It is set only if the job reads its topic as a merged log in this
+	// generation. A lane's offsets count the lane's own rows. If Lanes is set, Partitions lists the owners of the
+	// lanes, followed by the owners of partitions of other topics.
 	Lanes Cut `json:"lanes,omitempty"`
-	// Proof, if not 0, is the sum of the offsets at which a snapshot is taken regardless of the spec's interval. It
-	// leaves the last rows of the initial backlog untrained, so that a version can be evaluated on them.
+	// Proof, if not 0, requests a snapshot when the job's offsets add up to this number, regardless of the spec's
+	// interval. That snapshot omits the last rows of the initial backlog, so that its version can be evaluated on them.
 	Proof int64 `json:"proof,omitempty"`
-	// Proofs lists further sums of offsets at which a snapshot is taken, in ascending order. The last is the end of the
-	// backlog that existed at submit. The gate evaluates the job's line on the versions made at these points.
+	// Proofs lists further positions at which a snapshot is taken, each as a sum of offsets, in ascending order. The
+	// last position is the end of the backlog that existed at submit. The gate evaluates the job's line on the versions
+	// made at these positions.
 	Proofs []int64 `json:"proofs,omitempty"`
 	// RivalOf names a model that this job competes with: its versions also serve under that name while they are proven better.
 	RivalOf string `json:"rival_of,omitempty"`
@@ -46,8 +48,10 @@ type Assignment struct {
 	// Pardon holds the operator's decisions about the job's bad rows.
 	Pardon  Pardon            `json:"pardon,omitzero"`
 	Members map[string]Member `json:"members"` // the owners in Partitions and Shards, by member ID
-	// Program is 0 if the record was last written by a program that drops unknown fields (commit fa0ba31 or older). It is 1 if a later
-	// program wrote the record and the job keeps the formats of those programs, and 2 otherwise.
+	// Program identifies the kind of program that last wrote the record:
+	//   - 0: an old program that drops unknown fields (commit fa0ba31 or older)
+	//   - 1: a later program, for a job that keeps the formats of the old programs
+	//   - 2: a later program, for any other job
 	Program int `json:"program,omitempty"`
 }
 
@@ -85,8 +89,8 @@ type Pardon struct {
 }
 
 // OfTopic converts c, which is indexed by a job's partitions, to a cut indexed by the partitions of one topic. The
-// result ends with the highest partition that the job read, and has 0 for partitions that the job did not read. own is
-// the job's topic; partitions without an entry in origins belong to it.
+// result ends with the highest partition that the job read, and has 0 for partitions that the job did not read. The
+// argument own names the job's own topic, to which partitions without an entry in origins belong.
 func (c Cut) OfTopic(topic, own string, origins []Origin) Cut {
 	var out Cut
 	for p, next := range c {
@@ -160,9 +164,9 @@ func (a *Assignment) PSes() []string {
 	return ids
 }
 
-// Run is Count consecutive batches of each of its parts. At staleness 0 they make up the
-// rounds Round … Round+Count-1: round Round+k takes the k-th batch of every part, computed on
-// the parameters after the round before and applied in partition order.
+// Run is a sequence of Count consecutive batches from each partition in Parts. At staleness 0 the batches make up the
+// rounds Round … Round+Count-1. Round number Round+k takes the k-th batch of every part. Its batches are computed on
+// the parameters that the previous round left, and are applied in partition order.
 type Run struct {
 	Round int64     `json:"round"`
 	Count int64     `json:"count"`
@@ -212,7 +216,7 @@ func (s Rounds) Append(r Run) Rounds {
 	return append(s, r)
 }
 
-// The names of GPU numeric profiles begin with OnGPUs. A process that offers the profile Holding can hold the
+// OnGPUs is the prefix of the names of GPU numeric profiles. Holding is the profile of a process that can store the
 // parameters of a job whose gradients other processes compute on GPUs.
 const (
 	OnGPUs  = "cuda/"

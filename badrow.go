@@ -15,7 +15,7 @@ const (
 	BadLabel    = "label"    // the label is null, not finite, or not among the values that the spec lists
 	BadWeight   = "weight"   // the row's weight is negative or not finite
 	BadTime     = "time"     // the event time is written as text and cannot be read
-	BadGradient = "gradient" // loss or gradient is not finite on the parameters of its round
+	BadGradient = "gradient" // the row's loss or gradient is not finite with the parameters of its round
 )
 
 // Unlabelled is the cause for rows that a job skips because they have no label (LabelSpec.Missing). They are not bad
@@ -33,7 +33,8 @@ const (
 	Updated = "updated"
 )
 
-// Repeated and Earlier are the causes for rows that a job skips because of Spec.Dedup and StreamSpec.FromEventTime.
+// Repeated is the cause for duplicate rows that a job skips (Spec.Dedup). Earlier is the cause for rows that it skips
+// because their event time is before StreamSpec.FromEventTime.
 const (
 	Repeated = "repeat"
 	Earlier  = "earlier"

@@ -12,7 +12,7 @@ const (
 	AsDate     = "date"               // a time other than the event time, such as a birth date; used like AsTime, plus a number of years
 	AsLabel    = "label"
 	AsWeight   = "weight"
-	AsEarlier  = "earlier labels" // a window over the label, which the job adds
+	AsEarlier  = "earlier labels" // a windowed aggregate of earlier rows' labels, added by the job
 	AsCount    = "count"          // a windowed aggregate, not a column of the topic
 	AsLeftOut  = "left out"
 )
@@ -33,7 +33,7 @@ type ColumnUse struct {
 	Name string `json:"name"`
 	As   string `json:"as"`
 	Why  string `json:"why"`
-	// Tells is the share of the label that this column alone explains. It is set only if the share is high enough to
-	// suggest label leakage: the column may not be known until the label is.
+	// Tells is the share of the label's variation that this column alone explains. It is set only if the share is high
+	// enough to suggest label leakage, which means that the column may not be known until the label is.
 	Tells float64 `json:"tells,omitempty"`
 }

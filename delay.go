@@ -9,7 +9,7 @@ import (
 // is known before the next prediction.
 type Delay struct {
 	Time time.Duration `json:"time,omitempty"` // delay in event time
-	Rows int64         `json:"rows,omitempty"` // the number of later rows that are predicted first
+	Rows int64         `json:"rows,omitempty"` // delay in rows: this many later rows are predicted before the label arrives
 	// Forever means that the model answers without learning further labels, as the last version of a finished job does.
 	Forever bool `json:"forever,omitempty"`
 }

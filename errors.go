@@ -40,7 +40,7 @@ type Place struct {
 	File   string
 	Line   int   // line number, starting at 1
 	Column int   // column in characters, starting at 1
-	Offset int64 // row offset within a partition, or byte offset in a binary file; -1 unknown
+	Offset int64 // row offset within a partition, or byte offset in a binary file; -1 if unknown
 }
 
 func (p Place) String() string {

@@ -8,15 +8,15 @@ import (
 // Formats of the records of a Kafka topic.
 const (
 	KafkaArrow    = "arrow"    // Tidemill's own format, written by `tidemill produce --kafka`
-	KafkaJSON     = "json"     // one object per record
-	KafkaCSV      = "csv"      // one line per record, without a header
-	KafkaAvro     = "avro"     // one value of a record schema per record
-	KafkaProtobuf = "protobuf" // one message per record
+	KafkaJSON     = "json"     // each record is one JSON object
+	KafkaCSV      = "csv"      // each record is one CSV line, without a header
+	KafkaAvro     = "avro"     // each record is one Avro value of type record
+	KafkaProtobuf = "protobuf" // each record is one Protobuf message
 )
 
 // Values of KafkaSpec.Updates and KafkaSpec.Deletes.
 const (
-	ChangeKeep = "keep" // the record is a row
+	ChangeKeep = "keep" // the change record is trained on as an ordinary row
 	ChangeSkip = "skip" // the record is skipped and counted
 )
 
@@ -31,18 +31,21 @@ const (
 // every node that runs the job.
 type KafkaSpec struct {
 	Brokers []string `json:"brokers" yaml:"brokers"`         // bootstrap brokers, as HOST:PORT; the others are discovered
-	Format  string   `json:"format,omitempty" yaml:"format"` // arrow (default), json, csv, avro, protobuf
-	// Schema lists the columns; for csv, all fields in order. If it is empty, submit fills it in from the records' own schema.
+	Format  string   `json:"format,omitempty" yaml:"format"` // format of the records: arrow (default), json, csv, avro or protobuf
+	// Schema lists the columns. For the csv format it must list all fields, in order. If it is empty, submit fills it
+	// in from the records' own schema.
 	Schema []ColumnSpec `json:"schema,omitempty" yaml:"schema"`
 	// Avro is the schema of the records as JSON, and Proto the text of their .proto file. Neither is needed with a registry.
 	Avro  string `json:"avro,omitempty" yaml:"avro"`
 	Proto string `json:"proto,omitempty" yaml:"proto"`
 	// Message names the records' message type in Proto. The default is the first one.
 	Message string `json:"message,omitempty" yaml:"message"`
-	// Updates says whether a change record of an update is a row: ChangeKeep (default) or ChangeSkip.
+	// Updates selects whether change records that describe an update are read as rows: ChangeKeep (default) or
+	// ChangeSkip.
 	Updates string `json:"updates,omitempty" yaml:"updates"`
-	// Deletes says whether a change record of a delete is a row. From RulesLanes on, submit sets it to ChangeSkip. If
-	// it is empty, a delete is skipped only if the job reads a column of the changed row.
+	// Deletes selects whether change records that describe a delete are read as rows. In edition RulesLanes and later,
+	// submit sets it to ChangeSkip. If it is empty, a delete is skipped only if the job reads a column of the changed
+	// row.
 	Deletes string `json:"deletes,omitempty" yaml:"deletes"`
 	// Confluent is true if records begin with a schema registry's prefix. If no registry is configured, the prefix is
 	// skipped.
@@ -75,7 +78,9 @@ func (k *KafkaSpec) sameRows(o *KafkaSpec) bool {
 // ColumnSpec describes one column of the records of a Kafka topic.
 type ColumnSpec struct {
 	Name string `json:"name" yaml:"name"`
-	Type string `json:"type" yaml:"type"` // int64, int32, float64, float32, bool, text, timestamp, bytes, int64_list, float64_list, text_list
+	// Type is one of int64, int32, float64, float32, bool, text, timestamp, bytes, int64_list, float64_list and
+	// text_list.
+	Type string `json:"type" yaml:"type"`
 	// Unit is the unit of numbers in a timestamp column: days, s, ms, us or ns since 1970. If it is empty, the unit is
 	// inferred from the number's magnitude.
 	Unit string `json:"unit,omitempty" yaml:"unit"`
@@ -93,7 +98,7 @@ type KafkaTLS struct {
 
 // KafkaSASL holds the credentials with which the client authenticates to the brokers.
 type KafkaSASL struct {
-	Mechanism    string `json:"mechanism" yaml:"mechanism"` // plain, scram-sha-256, scram-sha-512
+	Mechanism    string `json:"mechanism" yaml:"mechanism"` // SASL mechanism: plain, scram-sha-256 or scram-sha-512
 	User         string `json:"user" yaml:"user"`
 	PasswordFile string `json:"password_file" yaml:"password_file"`
 }

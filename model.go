@@ -15,7 +15,7 @@ import (
 // a label column are enough: the features, the architecture and the label's type are then inferred from the data.
 type Spec struct {
 	Model  string `json:"model" yaml:"model"`
-	Engine string `json:"engine,omitempty" yaml:"engine"` // native (default) or tensorflow
+	Engine string `json:"engine,omitempty" yaml:"engine"` // compute engine: native (default) or tensorflow
 	// Device selects where gradients are computed: cpu (default), cuda, cuda:N for one GPU of each worker's machine, or
 	// auto. With auto, workers use GPUs if they have any, unless CPUReason is set.
 	Device string     `json:"device,omitempty" yaml:"device"`
@@ -54,8 +54,9 @@ type Spec struct {
 	Choice *Choice `json:"choice,omitempty" yaml:"-"`
 	// CPUReason is set if device: auto keeps the job on CPUs because its model is small. Set at submit, since RulesLanes.
 	CPUReason string `json:"cpu_reason,omitempty" yaml:"-"`
-	// Rules is the edition of the learning rules that no other key controls. A job file that omits it gets RulesNow.
-	// The job's record stores the number, so later editions do not change an existing job.
+	// Rules is the edition of the learning rules, which fixes the training behaviour that has no job key of its own. A
+	// job file that omits it gets RulesNow. The job's record stores the number, so later editions do not change an
+	// existing job.
 	Rules int `json:"rules,omitempty" yaml:"rules"`
 }
 
@@ -166,7 +167,7 @@ const (
 // LabelSpec describes how a column is converted to the label that the model predicts.
 type LabelSpec struct {
 	Column string `json:"column" yaml:"column"`
-	Type   string `json:"type,omitempty" yaml:"type"` // binary (default), regression, multiclass
+	Type   string `json:"type,omitempty" yaml:"type"` // prediction task: binary (default), regression or multiclass
 	// Positive and Negative list the column values of the two classes of a binary label, as text. Numbers are compared
 	// by value. If both lists are given, any other value makes a bad row. If one is given, all other values belong to
 	// the other class. AtLeast makes all numbers ≥ AtLeast positive.
@@ -213,8 +214,8 @@ type MemorySpec struct {
 	Score  string   `json:"-" yaml:"score"`
 	Class  string   `json:"-" yaml:"class"`               // for a multiclass model, the class whose log-odds are the score
 	Inputs []string `json:"-" yaml:"inputs"`              // the model's input columns, in order, if its file does not name them
-	Count  string   `json:"count,omitempty" yaml:"count"` // "*" counts rows; a column or an expression counts its values
-	Sum    string   `json:"sum,omitempty" yaml:"sum"`     // a column, or an expression such as amount * rate
+	Count  string   `json:"count,omitempty" yaml:"count"` // column or expression whose values are counted, or "*" to count rows
+	Sum    string   `json:"sum,omitempty" yaml:"sum"`     // column or expression to sum, such as amount * rate
 	Mean   string   `json:"mean,omitempty" yaml:"mean"`
 	Min    string   `json:"min,omitempty" yaml:"min"`
 	Max    string   `json:"max,omitempty" yaml:"max"`
@@ -277,23 +278,27 @@ func (m *MemorySpec) Measures() []Measure {
 // FeatureSpec is one model input. Without any transform a number column is standardized and a
 // text column is hashed.
 type FeatureSpec struct {
-	Name   string `json:"name,omitempty" yaml:"name"` // default: the column, or the crossed names joined by _x_
+	// Name is the feature's name. The default is the column's name or, for a cross, the names of the crossed features
+	// joined by _x_.
+	Name   string `json:"name,omitempty" yaml:"name"`
 	Column string `json:"column,omitempty" yaml:"column"`
 
 	// Length is the number of elements of a vector: a list of numbers, each of which is transformed by itself. For a list of floats, submit
 	// sets it from the topic's rows.
 	Length int `json:"length,omitempty" yaml:"length"`
 
-	// Transforms of numbers, applied in this order.
-	// replacement for a null; default 0, which is the mean if the feature is standardized
+	// The following fields are transforms of numbers, applied in this order.
+	//
+	// Impute is the value that replaces a null. The default is 0, which is the mean if the feature is standardized.
 	Impute *float64 `json:"impute,omitempty" yaml:"impute"`
 	// Subtract is subtracted from the number first. Model inputs have 32 bits, so large numbers that are close together
 	// would otherwise become equal.
-	Subtract    float64      `json:"subtract,omitempty" yaml:"subtract"`
-	Clip        []float64    `json:"clip,omitempty" yaml:"clip"`               // bounds of the value, as [low, high]
-	Log1p       bool         `json:"log1p,omitempty" yaml:"log1p"`             // replaces x with sign(x)·log(1+|x|)
-	Standardize *Standardize `json:"standardize,omitempty" yaml:"standardize"` // the default for numbers without Bucketize, unless Raw is set
-	Raw         bool         `json:"raw,omitempty" yaml:"raw"`                 // use the number unscaled; the same as standardize: false
+	Subtract float64   `json:"subtract,omitempty" yaml:"subtract"`
+	Clip     []float64 `json:"clip,omitempty" yaml:"clip"`   // bounds of the value, as [low, high]
+	Log1p    bool      `json:"log1p,omitempty" yaml:"log1p"` // replaces x with sign(x)·log(1+|x|)
+	// Standardize is the default transform of a number, unless Bucketize or Raw is set.
+	Standardize *Standardize `json:"standardize,omitempty" yaml:"standardize"`
+	Raw         bool         `json:"raw,omitempty" yaml:"raw"` // use the number unscaled; the same as standardize: false
 	Bucketize   *Bucketize   `json:"bucketize,omitempty" yaml:"bucketize"`
 
 	// Transforms of categorical values.
@@ -327,9 +332,10 @@ type Standardize struct{}
 // Bucketize turns a number into the index of its bucket. Exactly one field is set. Edges
 // e₀ < … < eₙ₋₁ make n+1 buckets: bucket k holds eₖ₋₁ ≤ x < eₖ. A null has a bucket of its own.
 type Bucketize struct {
-	Edges     []float64 `json:"edges,omitempty" yaml:"edges"`
-	Geometric []float64 `json:"geometric,omitempty" yaml:"geometric"` // [first, last, number of edges], first > 0
-	Uniform   []float64 `json:"uniform,omitempty" yaml:"uniform"`     // [first, last, number of edges]
+	Edges []float64 `json:"edges,omitempty" yaml:"edges"`
+	// geometrically spaced edges, as [first, last, number of edges]; first > 0
+	Geometric []float64 `json:"geometric,omitempty" yaml:"geometric"`
+	Uniform   []float64 `json:"uniform,omitempty" yaml:"uniform"` // evenly spaced edges, as [first, last, number of edges]
 	// number of buckets whose edges are learned from the data and then frozen
 	Quantiles int `json:"quantiles,omitempty" yaml:"quantiles"`
 	// LearnRows is how many rows quantile edges are learned from (default 1000). Until they
@@ -345,18 +351,19 @@ type HashSpec struct {
 // Vocabulary maps each known value to its own id, and all other values to one shared id.
 type Vocabulary struct {
 	Values []string `json:"values,omitempty" yaml:"values"`
-	// LearnRows > 0 learns the values from the first rows, then freezes them; MaxSize keeps
-	// the most frequent (default 10000).
+	// LearnRows, if positive, is the number of initial rows from which the values are learned before they are frozen.
+	// MaxSize is the number of most frequent values that are kept; default 10000.
 	LearnRows int `json:"learn_rows,omitempty" yaml:"learn_rows"`
 	MaxSize   int `json:"max_size,omitempty" yaml:"max_size"`
 }
 
 // MultiHot treats a value as a list: an Arrow list column, or text split at Separator, or into Words.
 type MultiHot struct {
-	Separator string `json:"separator,omitempty" yaml:"separator"` // default: a space
+	Separator string `json:"separator,omitempty" yaml:"separator"` // text between two entries; default a space
 	Max       int    `json:"max,omitempty" yaml:"max"`             // maximum number of entries used per row; default 64
 	Words     bool   `json:"words,omitempty" yaml:"words"`         // split the text into lower-case runs of letters and digits
-	// Attend names the feature that holds the candidate. The entries are then weighted by their relevance to it, and not summed.
+	// Attend names the feature that holds the candidate item. If it is set, the list's entries are weighted by their
+	// relevance to that item, instead of being summed.
 	Attend string `json:"attend,omitempty" yaml:"attend"`
 }
 
@@ -426,7 +433,7 @@ type Architecture struct {
 	// Loss is logistic, squared, huber or softmax; the default depends on the label's type. A graph is trained with its
 	// own loss, and Loss is then used only to compare predictions.
 	Loss       string  `json:"loss,omitempty" yaml:"loss"`
-	HuberDelta float64 `json:"huber_delta,omitempty" yaml:"huber_delta"` // default 1
+	HuberDelta float64 `json:"huber_delta,omitempty" yaml:"huber_delta"` // threshold of the Huber loss; default 1
 	// Init is the distribution of initial factors and embeddings: normal (default), or uniform, which is drawn faster.
 	// Both have mean 0.
 	Init string `json:"init,omitempty" yaml:"init"`
@@ -450,8 +457,8 @@ type OptimizerSpec struct {
 // AverageSpec configures weight averaging. After each example, avg ← decay·avg + (1−decay)·w.
 type AverageSpec struct {
 	Decay float64 `json:"decay" yaml:"decay"` // decay per example, in (0, 1)
-	// Dense averages only the dense weights; the weights of ids are served unaveraged. The average then covers the last
-	// quarter of the job's examples, until Decay gives a shorter span.
+	// Dense restricts averaging to the dense weights; the weights of ids are served unaveraged. The average then covers
+	// the last quarter of the job's examples, or the span that Decay implies if that is shorter.
 	Dense bool `json:"dense,omitempty" yaml:"dense"`
 }
 
@@ -498,10 +505,14 @@ type OptimizerChoice struct {
 // Schedule scales the learning rate by the number of examples the job has trained, never by
 // the clock.
 type Schedule struct {
-	Kind   string  `json:"kind" yaml:"kind"`     // constant, warmup, inverse_sqrt, exponential, cosine
-	Warmup int64   `json:"warmup" yaml:"warmup"` // examples of linear warm-up
-	Over   int64   `json:"over" yaml:"over"`     // examples per decay period (exponential, cosine) or scale (inverse_sqrt)
-	Factor float64 `json:"factor" yaml:"factor"` // exponential: factor per period; cosine: final fraction
+	Kind   string `json:"kind" yaml:"kind"`     // shape of the schedule: constant, warmup, inverse_sqrt, exponential or cosine
+	Warmup int64  `json:"warmup" yaml:"warmup"` // length of the linear warm-up, in examples
+	// Over is a number of examples: the decay period for the kinds exponential and cosine, and the scale for
+	// inverse_sqrt.
+	Over int64 `json:"over" yaml:"over"`
+	// Factor is the decay per period for the kind exponential. For cosine it is the final fraction of the learning
+	// rate.
+	Factor float64 `json:"factor" yaml:"factor"`
 }
 
 // Interval is the distance between snapshots, in rows or in time (the other field is zero), and the number of snapshots
@@ -536,8 +547,9 @@ type TrainSpec struct {
 	Batch int `json:"batch,omitempty" yaml:"batch"`
 	// Order is OrderTime (default) or OrderOff. It needs RulesLanes, as do Lanes and Round.
 	Order string `json:"order,omitempty" yaml:"order"`
-	// Lanes is the number of batches that a round has at most, and so the most workers that train the job. Submit sets the default:
-	// the topic's partitions up to 8, or 1. In a job's record 0 means that each partition is trained by itself.
+	// Lanes is the maximum number of batches in a round, and thus the maximum number of workers that train the job.
+	// Submit sets the default: the number of the topic's partitions, at most 8, or 1 for a job that needs a single
+	// lane. In a job's record, 0 means that each partition is trained by itself.
 	Lanes int `json:"lanes,omitempty" yaml:"lanes"`
 	// Round is the maximum number of rows in a round; 0 means Batch times Lanes. In a job with lanes, FirstBatch,
 	// Growth and Rest apply to rounds, and count the rows of the whole job.
@@ -545,11 +557,12 @@ type TrainSpec struct {
 	// OrderBy is the time column by which a job with lanes merges its partitions. If it is empty, the rows' append
 	// times are used. Set at submit.
 	OrderBy string `json:"order_by,omitempty" yaml:"-"`
-	// Backlog is where the topic of a job with lanes ended when the job was submitted. These rows come before all others.
+	// Backlog is the end of the topic at the time a job with lanes was submitted. The rows before this cut are trained
+	// before all others.
 	Backlog Cut `json:"backlog,omitempty" yaml:"-"`
-	// FirstBatch is the size of the first batches; default 1, or Batch for a graph file. The size doubles up to Batch,
-	// each time the partition has trained BatchGrowth times the next size in rows. In a job's record, 0 means that all
-	// batches have Batch rows.
+	// FirstBatch is the size of the first batches; default 1, or Batch for a graph file. The size doubles until it
+	// reaches Batch: it becomes n once the partition has trained BatchGrowth·n rows. In a job's record, 0 means that
+	// all batches have Batch rows.
 	FirstBatch int `json:"first_batch,omitempty" yaml:"first_batch"`
 	// Begun is set in a job that continues from another job's position in the stream. It holds the offset of each
 	// partition's first row, so that batch sizes continue to grow from there. Rows before these offsets feed windowed
@@ -567,8 +580,8 @@ type TrainSpec struct {
 	// the sum, a row's influence does not depend on the batch size. This suits adaptive optimizers of sparse tables,
 	// where most ids occur in only one row of a batch.
 	Reduction string `json:"reduction,omitempty" yaml:"reduction"`
-	// Staleness: 0 synchronous rounds (default), n > 0 at most n batches ahead of the
-	// slowest partition, -1 asynchronous.
+	// Staleness is the number of batches that a partition may be ahead of the slowest partition. The default, 0, trains
+	// in synchronous rounds, and -1 trains asynchronously.
 	Staleness int `json:"staleness,omitempty" yaml:"staleness"`
 	// HotRows is the number of frequently used parameter rows that a partition's worker may reuse without pulling them
 	// again, within the staleness bound. 0 disables this cache.
@@ -644,15 +657,15 @@ func (t *TrainSpec) BatchesAt(rows int64) (size, count int64) {
 // Values of GateSpec.Mode and GateSpec.Prove.
 const (
 	GateOn  = "on"
-	GateOff = "off" // every candidate is published, recorded as unproven; for tests
+	GateOff = "off" // the gate publishes every candidate and records it as unproven; meant for tests
 
 	// ProveLine serves the newest version as long as its predecessors beat the constant baseline, each on the rows that
 	// it predicted. It is the default for new jobs.
 	ProveLine = "line"
-	// publish a version once it is proven better than the baseline, and not worse than the champion by more than the
-	// margin
+	// ProveNotWorse publishes a version once it is proven better than the baseline, and not worse than the champion by
+	// more than the margin.
 	ProveNotWorse = "not_worse"
-	ProveHarm     = "harm" // publish unless proven worse, once MinExamples are seen
+	ProveHarm     = "harm" // ProveHarm publishes a version after MinExamples rows, unless it is proven worse.
 )
 
 // GateSpec configures the tests that a candidate must pass (judge/gate).
@@ -661,7 +674,8 @@ type GateSpec struct {
 	Prove  string  `json:"prove,omitempty" yaml:"prove"`
 	Margin float64 `json:"margin,omitempty" yaml:"margin"` // tolerated increase in loss, as a share of the champion's loss; default 0.01
 	Alpha  float64 `json:"alpha,omitempty" yaml:"alpha"`   // error probability per decision; default 0.01, which asks for a lead of 3.4 standard errors
-	Clip   float64 `json:"clip,omitempty" yaml:"clip"`     // has no effect, since losses are not clipped; accepted because older jobs set it
+	// Clip has no effect, because losses are not clipped. It is accepted because older jobs set it.
+	Clip float64 `json:"clip,omitempty" yaml:"clip"`
 	// MinExamples is the minimum number of unseen rows for a proof; default 1000. While no proven version serves, a
 	// version may serve provisionally after 256 rows, unless MinExamples is above its default.
 	MinExamples int64 `json:"min_examples,omitempty" yaml:"min_examples"`

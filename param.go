@@ -32,7 +32,7 @@ type Init struct {
 	From int `json:"from,omitempty"`
 }
 
-// TableSpec describes a sparse table: rows of Dim float32 keyed by 64-bit id.
+// TableSpec describes a sparse table. Each row holds Dim float32 values and is keyed by a 64-bit id.
 type TableSpec struct {
 	Name string `json:"name"`
 	Dim  int    `json:"dim"`
@@ -116,8 +116,8 @@ func Mix(x uint64) uint64 {
 	return x
 }
 
-// Hash is 64-bit FNV-1a finished by Mix. It names things (tables, tensors, members); the
-// hash of feature values is internal/feature's.
+// Hash returns the 64-bit FNV-1a hash of s, passed through Mix. It is used for the names of tables, tensors and
+// members. Package internal/feature has a separate hash for feature values.
 func Hash(s string) uint64 {
 	h := uint64(14695981039346656037)
 	for i := 0; i < len(s); i++ {

@@ -7,8 +7,8 @@ import (
 
 // Values of ServedLoss.Of.
 const (
-	OfVersions = "versions" // the job's successive versions, each on the rows that followed it
-	OfVersion  = "version"  // the serving version alone
+	OfVersions = "versions" // the loss is that of the job's successive versions, each on the rows that followed it
+	OfVersion  = "version"  // the loss is that of the serving version alone
 	OfConstant = "constant" // no version serves, so the loss is the baseline's
 )
 

@@ -26,8 +26,7 @@ type Version struct {
 	// Origins says which log each of the job's partitions read, as Assignment.Origins does.
 	Origins  []Origin `json:"origins,omitempty"`
 	SpecHash string   `json:"spec_hash"`
-	// Watermark: the model has seen every event up to this time (Unix milliseconds; 0 when
-	// unknown).
+	// Watermark is the event time up to which the model has seen every event, in Unix milliseconds. It is 0 if unknown.
 	Watermark int64 `json:"watermark_ms,omitempty"`
 	// Ready is the end of the evaluation topic at the time the version became ready to serve, indexed by that topic's
 	// partitions. This version could have answered the requests for later rows. Versions of older releases lack it.
@@ -88,11 +87,12 @@ type Champion struct {
 	Seq     int64  `json:"seq"`     // position in the model's chain of records, starting at 1
 	Version int64  `json:"version"` // serving version; 0 in a fence record
 	Fence   int64  `json:"fence,omitempty"`
-	// in a fence record, the first of the consecutive fences that end with this one; 0 in older records
+	// Since is set in a fence record. It identifies the first record in the run of consecutive fences that ends with
+	// this record. It is 0 in older records.
 	Since  int64  `json:"since,omitempty"`
 	Anchor int64  `json:"anchor,omitempty"` // reference version against which gradual degradation is measured
 	Kind   string `json:"kind"`             // gate, promote, rollback, withdraw or fence
-	// Provisional: the version is not proven yet.
+	// Provisional is true if the version is not proven yet.
 	Provisional bool `json:"provisional,omitempty"`
 	// Frozen is set in a record of kind gate if the version serves without live updates, because the labels look stuck.
 	Frozen bool `json:"frozen,omitempty"`

@@ -36,16 +36,16 @@ type ChaosConfig struct {
 	Lasts  time.Duration // how long faults are injected; the whole run takes longer. Default 60 s
 	Every  time.Duration // mean time between faults; default 2.5 s
 	Rate   int           // rows appended per second; default 300
-	// kinds of fault to inject; default all FaultKinds, but block, copy, move and restore only in runs of a minute or
-	// more
+	// Kinds lists the kinds of fault to inject. The default is all FaultKinds, except that runs shorter than a minute
+	// omit block, copy, move and restore.
 	Kinds   []string
 	Store   string        // URL of the object store, in which the run gets its own folder; by default the stream node hosts the store
 	Stream  string        // URL of a NATS cluster for the rows, which must hold no data of another run; by default the stream node stores them
 	Events  func(Event)   // called for each event, never concurrently; may be nil
 	Patient time.Duration // timeout for each step after the faults have ended, such as training a tenth of the rows; default 4 minutes
 
-	// steady is the job of a measuring run, which has one process per role and no small disk. If it is nil, the job is
-	// drawn from the seed.
+	// steady, if set, is the job to run, and makes this a measuring run: one process per role, and no small disk. If it
+	// is nil, the job is drawn from the seed.
 	steady *countsSpec
 }
 
@@ -581,7 +581,8 @@ func (c *chaos) endProducer(ctx context.Context) error {
 	}
 }
 
-// check stops the cluster and compares the snapshots in its store with the rows in its stream. a is the job's record.
+// check stops the cluster and compares the snapshots in its store with the rows in its stream. The argument a is the
+// job's record.
 func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []int64) error {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patient)
 	defer cancel()

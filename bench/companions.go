@@ -23,7 +23,7 @@ type companion struct {
 }
 
 const (
-	copiedTopic = "copied" // the pipe that fills this topic has the same name
+	copiedTopic = "copied" // name of a topic, and of the pipe that fills it
 	scoreFile   = "liked.txt"
 )
 

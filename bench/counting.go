@@ -24,7 +24,7 @@ const (
 	countsJob     = "counts"
 	countsTopic   = "counts"
 	countsKeys    = 500     // number of distinct values of the second feature
-	countsLabel   = 1 << 26 // usual label; no prediction exceeds 3 × countsMaxRows, which is smaller
+	countsLabel   = 1 << 26 // label of most rows; it exceeds every prediction, which is at most 3 × countsMaxRows
 	countsFar     = 1 << 40 // much larger label, given to one row in sixteen
 	countsMaxRows = 1 << 23 // maximum number of rows that can be counted exactly
 )
@@ -62,7 +62,8 @@ func (c *countsSpec) drawRounds(r *rand.Rand) {
 // edition0 reports whether the job has the rules of edition 0. Otherwise its edition is 3.
 func (c countsSpec) edition0() bool { return c.lanes == 0 && !c.unordered }
 
-// rounds returns the keys of train that give a job of edition 3 full rounds from the first row on.
+// rounds returns the YAML settings for the train section that give a job of edition 3 full rounds from the first row
+// on.
 func (c countsSpec) rounds() string {
 	if c.unordered {
 		return fmt.Sprintf("order: 'off', batch: %d, first_batch: %[1]d", c.batch)
@@ -148,8 +149,8 @@ func writeCounts(name string, rows int, r *rand.Rand) (err error) {
 	return w.Flush()
 }
 
-// countsQueries returns requests for rows with ids below most. Every version of the counting job of edition 0 must
-// predict whole numbers, no larger than three times the maximum number of rows.
+// countsQueries returns requests for rows whose ids are below the given limit. Every version of the counting job of
+// edition 0 must predict whole numbers, no larger than three times the maximum number of rows.
 func countsQueries(most int64) querySpec {
 	columns := []string{"id", "key"}
 	limits := []int64{most, countsKeys}

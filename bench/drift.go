@@ -29,9 +29,9 @@ import (
 )
 
 // table computes the rows of the freshness table. It trains one job over the whole stream, with a snapshot at the
-// shortest publishing interval. If a binary is configured, a separate process trains and is killed several times. Then
-// table scores each row with the snapshot that each publishing variant would have served. delay is the time from a cut
-// until it serves, in seconds.
+// shortest publishing interval. If a binary is configured, a separate process trains and is killed several times. Each
+// stream row is then scored with the snapshot that each publishing variant would have served. The argument delay is the
+// time from a cut until it serves, in seconds.
 func (cfg *FreshnessConfig) table(ctx context.Context, r *report.Report, delay float64) ([]FreshnessRow, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "drift-")
 	if err != nil {
@@ -257,7 +257,7 @@ func committed(ctx context.Context, chain *snapshot.Chain) ([]*snapshot.Manifest
 	return out, nil
 }
 
-// variant is one publishing policy. Snapshot use[i] serves from row from[i] on.
+// variant is one publishing policy. Its i-th snapshot, use[i], starts to serve at row number from[i].
 type variant struct {
 	row  FreshnessRow
 	from []int64

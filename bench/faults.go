@@ -40,7 +40,7 @@ var slowKinds = []string{faultBlock, faultCopy, faultMove, faultRestore}
 
 const (
 	slowFrom  = time.Minute
-	slowShare = 6 // one fault in slowShare is drawn from slowKinds
+	slowShare = 6 // on average, one in this many faults is a slow fault (slowKinds)
 )
 
 // roleProducer names the process that appends rows. It is not a node role.
@@ -123,7 +123,7 @@ func (p *planner) draw() fault {
 	if len(p.slow) > 0 && p.r.IntN(slowShare) == 0 {
 		f.role, f.kind = node.RoleStream, p.slow[p.r.IntN(len(p.slow))]
 		f.lasts = time.Duration(p.r.Float64() * float64(5*time.Second))
-		if f.kind == faultBlock { // the block must last long enough for the work to be reassigned
+		if f.kind == faultBlock { // the link must stay blocked long enough for the work to be reassigned
 			f.role, f.lasts = node.RoleWorker, 6*time.Second+2*f.lasts
 		}
 		return f

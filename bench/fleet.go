@@ -141,7 +141,7 @@ func (f *fleet) freePort() (faultnet.Port, error) {
 // release frees the ports for the processes.
 func (f *fleet) release() {
 	for _, l := range f.reserved {
-		_ = l.Close() // the listener has no connections
+		_ = l.Close() // a close error does not matter, because the listener has no connections
 	}
 	f.reserved = nil
 }

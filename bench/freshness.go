@@ -166,7 +166,7 @@ func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float
 	defer os.RemoveAll(dir)
 	clicks := cfg.clicks()
 	type stamp struct {
-		next int64 // all rows below this offset had been appended by the time at
+		next int64 // all rows below this offset had been appended by the stamp's time
 		at   time.Time
 	}
 	var stamps []stamp

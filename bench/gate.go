@@ -60,7 +60,8 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 	results := make([]GateResult, len(streams))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(runtime.GOMAXPROCS(0))
-	// start slow streams early: the slowest are in the middle, and the last are slower than the first
+	// Start the streams in reverse order, so that slow ones start early. The slowest are in the middle of the list, and
+	// its last streams are slower than its first.
 	for i := range slices.Backward(streams) {
 		g.Go(func() error {
 			s := &streams[i]

@@ -11,9 +11,9 @@ import (
 // common one.
 type pair func() (good, bad float64, event bool)
 
-// gateStream generates rows on which the bad model has a flaw of strength s. If truth is set, it returns the expected
-// losses given the features, with the same noise for both models. Few rows then suffice to estimate the true ratio of
-// the mean losses.
+// gateStream generates rows on which the bad model has a flaw of a given strength. If the generator's argument truth is
+// set, it returns the expected losses given the features, with the same noise for both models. Few rows then suffice to
+// estimate the true ratio of the mean losses.
 type gateStream struct {
 	name string
 	rows int // number of rows after which an undecided candidate is abandoned

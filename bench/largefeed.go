@@ -89,7 +89,7 @@ func (l *largeFeed) appended() int64 {
 // append appends a batch to the next partition, and releases it.
 func (l *largeFeed) append(ctx context.Context, rec arrow.RecordBatch) error {
 	defer rec.Release()
-	end, k := l.appended()+rec.NumRows(), len(l.ends) // only this goroutine changes ends
+	end, k := l.appended()+rec.NumRows(), len(l.ends) // l.ends is read without the lock, because only this goroutine changes it
 	if _, err := l.topic.Append(ctx, k%largePartitions, rec, fmt.Sprintf("large/%d", k+1)); err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (l *largeFeed) appendUnique(ctx context.Context, rows int64) error {
 		rec := l.clicks.Batch(first, int(min(2048, rows-first)))
 		b := array.NewStringBuilder(memory.DefaultAllocator)
 		for i := range rec.NumRows() {
-			b.Append("u" + strconv.FormatInt(first+i, 36)) // the same value gets a different id in each column
+			b.Append("u" + strconv.FormatInt(first+i, 36)) // all columns can share this value, because each hashes it to a different id
 		}
 		unique, columns := b.NewArray(), slices.Clone(rec.Columns())
 		for i := len(columns) - workload.Categories; i < len(columns); i++ {
@@ -149,8 +149,8 @@ func (l *largeFeed) failure() error {
 	return l.err
 }
 
-// age returns how long ago the row that follows the first known rows was appended. It returns 0 if there is no such
-// row.
+// age returns the time since the oldest row unknown to the model was appended, given the number of rows that the model
+// knows. It returns 0 if there is no such row.
 func (l *largeFeed) age(known int64) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

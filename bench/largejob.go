@@ -19,7 +19,7 @@ import (
 // This file has the phases of Large in which the cluster runs.
 
 // largePoll is the time between two requests to the replica.
-const largePoll = 37 * time.Millisecond // chosen so that it does not divide the feed's interval
+const largePoll = 37 * time.Millisecond // the feed's interval is deliberately not a multiple of this value
 
 // await polls until done reports true, and returns the seconds that this took.
 func (l *largeRun) await(ctx context.Context, what string, done func() bool) (float64, error) {
@@ -35,7 +35,8 @@ func (l *largeRun) await(ctx context.Context, what string, done func() bool) (fl
 	return time.Since(began).Seconds(), nil
 }
 
-// fill trains the table to its size, starts the stream, and waits until a version of the whole table serves.
+// fill trains until the embedding table has its full size, starts the stream, and waits until a version with the whole
+// table serves.
 func (l *largeRun) fill(ctx context.Context) error {
 	rows := l.tableRows / workload.Categories
 	if err := l.feed.appendUnique(ctx, rows); err != nil {

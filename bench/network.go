@@ -19,25 +19,30 @@ type NetworkConfig struct {
 	Seed   uint64
 	// Tables lists the tables to measure: trips, speed, young or peers; default all.
 	Tables []string
-	// Models lists the models for the tables trips and speed: auto, logistic, deepfm, or windows, which is logistic
-	// regression with windowed aggregates. The default is all for trips, and the first three for speed.
+	// Models lists the models for the tables "trips" and "speed". The choices are auto, logistic, deepfm and windows
+	// (logistic regression with windowed aggregates). The default is all four for "trips", and the first three for
+	// "speed".
 	Models []string
-	// Servers are the numbers of parameter servers, which the jobs state as train.ps. With 0, two servers run and the job does not
-	// state it. The default is 1, 2 and 4 for trips, and 2 for the other tables.
+	// Servers lists the numbers of parameter servers to measure, which the jobs set as train.ps. With 0, two servers
+	// run and the job omits train.ps. The default is 1, 2 and 4 for the table "trips", and 2 for the other tables.
 	Servers []int
-	// Delays are round-trip times. The default is 0, 0.5, 2 and 10 ms for speed, and 2 ms for young and peers.
+	// Delays lists the round-trip times to simulate. The default is 0, 0.5, 2 and 10 ms for the table "speed", and 2 ms
+	// for the tables "young" and "peers".
 	Delays []time.Duration
-	// Staleness has the values of train.staleness for trips and speed; default 0.
+	// Staleness lists the values of train.staleness for the tables "trips" and "speed"; default 0.
 	Staleness []int
-	Lanes     int // train.lanes, and the topic's partitions; default 4
-	Batch     int // rows per lane and round, except for auto; default 512
+	Lanes     int // value of train.lanes, and number of the topic's partitions; default 4
+	Batch     int // rows per lane and round; unused by architecture auto; default 512
 	Slots     int // slots per worker; default half of the cores
-	// Rounds is the length of a pass of trips (default 40) and of speed (default 300, and 600 for auto).
+	// Rounds is the number of rounds in one pass. The default is 40 for the table "trips", and 300 for "speed" (600
+	// with architecture auto).
 	Rounds int64
-	// Rows is the length of a pass of young (default 1,000,000) and of peers (default DefaultPeerRows).
+	// Rows is the number of rows in one pass. The default is 1,000,000 for the table "young", and DefaultPeerRows for
+	// "peers".
 	Rows int64
 	Runs int // repetitions of each measurement in the table "speed"; default 3
-	// Pairs, Venv and Python are as in PeersConfig. Only selects the peers, tensorflow or torch; default both.
+	// Pairs, Venv and Python have the same meaning as in PeersConfig. The field Only lists the peers to run, tensorflow
+	// or torch; default both.
 	Pairs        int
 	Venv, Python string
 	Only         []string
@@ -48,7 +53,7 @@ type NetworkConfig struct {
 	Compared func([]PeerResult)
 }
 
-// The tables of Network.
+// Names of the result tables that Network can produce.
 const (
 	tableTrips = "trips"
 	tableSpeed = "speed"
@@ -195,7 +200,7 @@ func given[T any](list []T, def ...T) []T {
 // milliseconds converts a duration to milliseconds.
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// trips counts round trips and bytes per round.
+// trips measures the number of network round trips and bytes per training round.
 func (b *networkBench) trips(ctx context.Context) error {
 	var names, labels []string
 	counted := b.size(b.Rounds, 40, 10)
@@ -226,7 +231,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 	for _, c := range b.cases(networkModels()[:3], defaultServers) {
 		rounds := int64(300)
 		if c.job.Model == tidemill.Auto {
-			rounds *= 2 // the rounds of an auto job are small
+			rounds *= 2 // run more rounds, because those of architecture auto are small
 		}
 		rows := b.size(b.Rounds, rounds, 60) * int64(c.job.Round)
 		var names []string
@@ -235,7 +240,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 			names, x = append(names, fmt.Sprintf("speed/%s/rtt=%gms", c.name, milliseconds(delay))), append(x, milliseconds(delay))
 		}
 		for range b.Runs {
-			undelayed := 0.0 // rows/s of this run without delay
+			undelayed := 0.0 // this run's rows per second without a network delay
 			for i, delay := range delays {
 				var s span
 				err := b.withCluster(ctx, c.job, rows, delay, func(ctx context.Context, d *delayedJob) (err error) {

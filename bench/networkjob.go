@@ -190,8 +190,8 @@ func (d *delayedJob) spanFrom(ctx context.Context, first sample) (span, error) {
 	return last.since(&first), nil
 }
 
-// The numbers of uncounted rounds before and after the counted ones. They keep the job's start and end out of the count
-// of round trips.
+// warmRounds and spareRounds are the numbers of rounds that run before and after the measured rounds. They keep the
+// job's start and end out of the count of round trips.
 const (
 	warmRounds  = 8
 	spareRounds = 12

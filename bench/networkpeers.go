@@ -27,8 +27,8 @@ func (b *networkBench) peers(ctx context.Context) error {
 	if err := WritePeerRows(ctx, arrays, &workload.Clicks{Seed: b.Seed}, rows, nil); err != nil {
 		return err
 	}
-	// The predictions are only accessible from a node in this process. A cluster that ends with the same digest has
-	// made the same predictions.
+	// Predictions can only be read from a node in this process, so train here first. A cluster that ends with the same
+	// digest has made the same predictions.
 	yaml, err := ClicksJob(b.fullRounds(tidemill.DeepFM, 0, 0))
 	if err != nil {
 		return err
@@ -80,14 +80,15 @@ func (b *networkBench) comparison(servers int, delay time.Duration) (c *comparis
 	return c, map[string]int{"tensorflow": 1 + networkWorkers + servers, "torch": networkWorkers}
 }
 
-// ownPass trains the same rows as local in a cluster, and checks that the cluster ends with the same digest.
+// ownPass repeats the given in-process training pass on a cluster, and checks that the cluster ends with the same
+// digest.
 func (b *networkBench) ownPass(ctx context.Context, job ClicksJobConfig, local *TrainResult, delay time.Duration) (p *pass, err error) {
 	err = b.withCluster(ctx, job, local.Rows, delay, func(ctx context.Context, d *delayedJob) error {
 		s, err := d.steadySpan(ctx)
 		if err != nil {
 			return err
 		}
-		whole := float64(local.Rows) / float64(s.rows) // scale up, because the span omits the first round or two
+		whole := float64(local.Rows) / float64(s.rows) // scale up to all rows, because the measurement omits the first round or two
 		p = &pass{
 			Speed: float64(s.rows) / s.seconds, CPU: s.cpu * whole, Bytes: float64(s.serverBytes()+s.others) * whole,
 			RSS: float64(sumOf(d.fleet.pids(), residentBytesOf)), Quality: local.AUC,

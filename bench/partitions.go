@@ -73,8 +73,8 @@ type PartitionsResult struct {
 	Rate float64 `json:"rows_per_second,omitempty"`
 }
 
-// Partitions trains the same jobs on the same rows of Elec2 in one partition and in many. The results are ordered by arrival,
-// layout, model and partitions, each as in cfg.
+// Partitions trains the same jobs on the same rows of the Elec2 data set, once in one partition and once in many. The
+// results are sorted by arrival, layout, model and number of partitions, each in the order in which cfg lists them.
 func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ type partitionsRun struct {
 	rate  float64       // rows per second that were produced while the jobs ran
 }
 
-// run trains the jobs, and sets ended and rate.
+// run trains the jobs. It records each job's final status in r.ended, and the producer's rows per second in r.rate.
 func (r *partitionsRun) run(ctx context.Context) error {
 	dir, err := os.MkdirTemp(r.cfg.Dir, "partitions-")
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// On a backlog, many partitions give the model of one partition. With the rules of edition 2 they do not,
-// which shows that the rows and jobs are sensitive to partitions.
+// On a backlog, a job trains the same model on many partitions as on one. With the rules of edition 2 the models
+// differ, which shows that the test's rows and jobs are sensitive to partitions.
 func TestPartitions(t *testing.T) {
 	cfg := PartitionsConfig{Dir: t.TempDir(), Rows: 600, Partitions: []int{16}, Arrivals: []string{arrivalBacklog}}
 	all, err := Partitions(t.Context(), cfg)

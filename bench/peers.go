@@ -38,7 +38,8 @@ type PeersConfig struct {
 	Models []string // models to compare, from PeerModels; default all
 	// Batches lists the batch sizes for DeepFM; default DefaultPeerBatch.
 	Batches []int
-	// Ratings is the CSV file of MovieLens ratings that the model history needs, as examples/ratings describes it.
+	// Ratings is the path of a CSV file of MovieLens ratings, as described in examples/ratings. The model named
+	// "history" needs it.
 	Ratings string
 	// BFloat16 compares DeepFM once more, with Tidemill's layers in that precision.
 	BFloat16 bool
@@ -48,7 +49,7 @@ type PeersConfig struct {
 	Sources []string
 	// NewParquet creates a writer for a Parquet file.
 	NewParquet func(io.Writer, *arrow.Schema) (file.Writer, error)
-	// Only lists the peers to run, from PeerNames; default all.
+	// Only restricts the run to the listed peers, from PeerNames. By default all peers run.
 	Only   []string
 	Events func(Event)
 	// Compared, if set, gets the results of each comparison as soon as it has ended.
@@ -239,7 +240,7 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 	}
 	gemm := slices.Contains(cfg.Models, "gemm") && slices.Contains(cfg.Only, "openblas")
 	if gemm && !slices.Contains(locks, "vw") {
-		locks = append(locks, "vw") // vw is the smallest lock file that includes numpy, and thus OpenBLAS
+		locks = append(locks, "vw") // "vw" is the smallest lock file that includes numpy, and thus OpenBLAS
 	}
 	if cfg.comparesInference() {
 		locks = append(locks, "onnx")
@@ -373,7 +374,7 @@ type turns struct {
 // run runs all systems of the comparison in rounds. The system that goes first rotates from round to round.
 func (c *comparison) run(ctx context.Context, r *report.Report, env *environment, t turns) ([]PeerResult, error) {
 	n := 1 + len(c.peers)
-	passes := make([][]*pass, n) // indexed by system, Tidemill first, and by round; nil for a failed pass
+	passes := make([][]*pass, n) // passes[system][round], where system 0 is Tidemill; nil for a failed pass
 	failed := make([]error, n)
 	for i, p := range c.peers {
 		if failed[i+1] = env.missing[p.lock]; c.parquet {

@@ -103,7 +103,7 @@ func (t *peerTask) read(ctx context.Context, messages chan<- taskMessage) {
 // all tasks, and the processor time includes the proxies.
 func serveTasks(ctx context.Context, messages <-chan taskMessage, network *delaynet.Network, pids []int) (*pass, error) {
 	var proxies []*delaynet.Proxy
-	clocks := map[string]pass{} // the counters at "start" and at "stop"
+	clocks := map[string]pass{} // resource counters, sampled at the tasks' "start" and "stop" messages
 	for {
 		var m taskMessage
 		select {

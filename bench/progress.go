@@ -30,7 +30,7 @@ type progress struct {
 	applied  map[string]int64    // last example count read from each parameter server, by node name
 	rows     int64               // highest example count seen so far
 	waiters  map[*recovery]bool
-	changed  chan struct{} // closed and replaced when asg or rows change
+	changed  chan struct{} // closed and replaced when the job's record or the example count changes
 	follower sync.WaitGroup
 }
 
@@ -41,7 +41,7 @@ const sampleInterval = 20 * time.Millisecond
 type recovery struct {
 	since   time.Time
 	gone    map[string]bool // members that must no longer own any lane or shard
-	settled bool            // true once the job's record names none of the members in gone
+	settled bool            // true once the job's record names none of the ended processes
 	done    chan time.Duration
 }
 
@@ -191,8 +191,9 @@ func ownersOf(a *tidemill.Assignment, name string) []string {
 	return out
 }
 
-// after starts waiting for training to resume without the members in gone. When the job's record has replaced them and
-// a further batch is applied, done receives the time elapsed from since. Calling stop cancels the wait.
+// after starts waiting for training to resume without the given members, which have ended. When the job's record has
+// replaced them and a further batch is applied, the channel done receives the time elapsed since the given start time.
+// Calling stop cancels the wait.
 func (p *progress) after(since time.Time, gone map[string]bool) (done <-chan time.Duration, stop func()) {
 	w := &recovery{since: since, gone: gone, settled: len(gone) == 0, done: make(chan time.Duration, 1)}
 	p.mu.Lock()
@@ -208,7 +209,8 @@ func (p *progress) after(since time.Time, gone map[string]bool) (done <-chan tim
 	}
 }
 
-// until waits until holds returns true. It calls holds with the newest record and the highest example count seen.
+// until waits until the given condition is true. It passes the condition the job's newest record and the highest
+// example count seen.
 func (p *progress) until(ctx context.Context, what string, holds func(a tidemill.Assignment, rows int64) bool) error {
 	for {
 		p.mu.Lock()
@@ -234,8 +236,8 @@ func (p *progress) until(ctx context.Context, what string, holds func(a tidemill
 	}
 }
 
-// trained waits until the job has trained want rows. It gives up when a tenth of them takes longer than patience: a job on a busy
-// machine may be slow, but it must not stall.
+// trained waits until the job has trained the wanted number of rows. It gives up if any tenth of those rows exceeds the
+// timeout patience: a job on a busy machine may be slow, but it must not stall.
 func (p *progress) trained(ctx context.Context, want int64, patience time.Duration) error {
 	what := fmt.Sprintf("all %d rows to be trained", want)
 	for tenths := int64(1); tenths <= 10; tenths++ {

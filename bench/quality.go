@@ -280,7 +280,8 @@ type trial struct {
 
 // measure runs a protocol on a table, and adds its figures to r.
 func (e *environment) measure(ctx context.Context, cfg *QualityConfig, s set, p protocol, r *QualityResult) error {
-	// The online protocol gives learn the file itself, so the table needs the order that learn chooses.
+	// The online protocol passes the file itself to `tidemill learn`, so the table must have the row order that the
+	// command chooses.
 	keep := s.InTimeOrder && p.name != "online"
 	table, err := tableload.Open(ctx, tableload.Config{Files: []string{s.File}, Label: s.Label, Seed: cfg.Seed, Read: cfg.Read, KeepOrder: keep})
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 // peerScript is a script that runs other learners on a table.
 type peerScript struct {
 	name  string
-	locks []string // lock files of the packages that it needs
-	uses  []string // scripts that it imports
+	locks []string // lock files of the packages that the script needs
+	uses  []string // other scripts that this script imports
 }
 
 var (

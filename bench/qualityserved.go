@@ -28,7 +28,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// servingPeriod records that a version served from the row from on, and was trained on the rows before cut.
+// servingPeriod records the row at which a version began to serve (from), and the number of rows that it was trained on
+// (cut).
 type servingPeriod struct {
 	version   int64
 	cut, from int64
@@ -36,9 +37,11 @@ type servingPeriod struct {
 
 // served summarizes the predictions that clients would have received for each row when it arrived.
 type served struct {
-	loss     float64 // mean loss of the serving version, or of the whole table's constant baseline while none serves
-	newest   float64 // mean loss if every version had served from its cut on
-	p50, p90 *int64  // percentiles of the lag in rows until a version trained on a row serves; nil if too many rows never got there
+	loss   float64 // mean loss of the serving version, or of the whole table's constant baseline while none serves
+	newest float64 // mean loss if every version had served from its cut on
+	// p50 and p90 are percentiles of the lag, in rows, from a row until a version trained on it serves. They are nil if
+	// too many rows never reached a serving version.
+	p50, p90 *int64
 }
 
 // scoreServed scores the versions that learn has made. A published version is taken to serve from the end of the rows

@@ -33,8 +33,8 @@ const (
 	streamFirst = 2000
 	// streamModel names the topic, the job and the model.
 	streamModel = "quality"
-	// The client waits up to updateWait for trained rows to reach the served model. It waits only heldBackWait if the
-	// previous chunk did not reach it either, because the gate is then holding the updates back.
+	// The client waits up to updateWait for a trained chunk to reach the served model. If the previous chunk never
+	// arrived there, the gate is holding the updates back, and the client waits only heldBackWait.
 	updateWait, heldBackWait = 5 * time.Second, 300 * time.Millisecond
 )
 

@@ -104,7 +104,7 @@ type recoveryRun struct {
 	began time.Time
 	res   RecoveryResult
 	took  map[string][]time.Duration
-	waits time.Duration // grows with each kill, to vary the pause before the next one
+	waits time.Duration // counter that grows with each kill, so that the pause between kills varies
 }
 
 // Recovery fills a model and then repeatedly kills, in turn, a worker, a parameter server, the leading trainer, and all

@@ -33,7 +33,7 @@ const ringSize = 6
 
 // swapPattern describes how versions differ from each other and how often they are swapped.
 type swapPattern struct {
-	name, prefix string // name is used in result names, and prefix in figure names
+	name, prefix string // the pattern's name in results, and the prefix of its figures' names
 	every, lasts time.Duration
 	write        func(ctx context.Context, b *blob.Bucket) error // writes the ringSize versions to the store
 }
@@ -92,7 +92,8 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 	}
 	live := make(chan event, 1000)
 	return withNode(ctx, node.Config{
-		// hints replace polling, as with a trainer in the same process
+		// Polling is in effect disabled. The replica is notified of new versions directly, as with a trainer in the
+		// same process.
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleServing}, ServePoll: time.Hour,
 		Serving: serving.Events{OnLive: func(_ string, v int64, _ tidemill.Cut, at time.Time) { live <- event{v, at} }},
 	}, func(ctx context.Context, n *node.Node) error {

@@ -97,7 +97,7 @@ func orderClicks(ctx context.Context, stream source.Stream, rows int64) error {
 		return err
 	}
 	defer seq.Close()
-	const spanRows = 1 << 15 // the same span size that the trainer requests
+	const spanRows = 1 << 15 // the number of rows that the trainer also requests at a time
 	var ordered int64
 	for !seq.Done() {
 		next, err := seq.Next(ctx, spanRows, time.Time{})

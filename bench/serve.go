@@ -36,8 +36,8 @@ type ServeConfig struct {
 	Events  func(Event)
 }
 
-// protocols lists the protocols for prediction requests. The additional protocol bare is gRPC to a server that computes
-// nothing.
+// protocols lists the protocols for prediction requests. An additional protocol, "bare", is gRPC to a server that
+// computes nothing.
 var protocols = []string{"grpc", "http"}
 
 const bare = "bare"

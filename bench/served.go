@@ -41,7 +41,7 @@ type servedNode struct {
 	mu      sync.Mutex
 	live    []liveEvent         // guarded by mu
 	decided []tidemill.Decision // guarded by mu
-	changed chan struct{}       // closed and replaced when live or decided grows; guarded by mu
+	changed chan struct{}       // closed and replaced when an event or decision is recorded; guarded by mu
 }
 
 // withServed runs a node with all roles and one job until f returns. It calls change to adjust the job's spec before
@@ -190,7 +190,8 @@ func columnsOf(rec arrow.RecordBatch) []string {
 	return out
 }
 
-// replaceLines replaces each line of text that starts with a key of by with that key's value.
+// replaceLines replaces whole lines of text. The map's keys are line prefixes, and its values are the replacement
+// lines.
 func replaceLines(text string, by map[string]string) string {
 	lines := strings.Split(text, "\n")
 	for i, l := range lines {

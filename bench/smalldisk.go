@@ -85,18 +85,18 @@ type smallDisk struct {
 	used     int64            // latest measured disk use, in bytes; guarded by mu
 	examples int64            // highest example count seen; guarded by mu
 	version  int64            // newest version that has answered; guarded by mu
-	trained  time.Time        // time at which examples last increased; guarded by mu
-	renewed  time.Time        // time at which version last increased; guarded by mu
-	peak     float64          // recent maximum of used, which decays over time; guarded by mu
-	sum, n   int64            // sum and count of the samples of used, for their mean; guarded by mu
+	trained  time.Time        // time at which the example count last increased; guarded by mu
+	renewed  time.Time        // time at which a newer version last began to answer; guarded by mu
+	peak     float64          // recent peak of disk use, which decays over time; guarded by mu
+	sum, n   int64            // sum and count of the disk-use samples, for their mean; guarded by mu
 	res      SmallDiskResult  // guarded by mu
 }
 
 const (
 	diskPollInterval = 100 * time.Millisecond // time between measurements of the data directory
 	smallWait        = 200 * time.Millisecond
-	nearPeak         = 0.98    // fraction of the peak at which the disk counts as fullest
-	peakDecay        = 0.99995 // factor applied to the peak at each poll; it loses a tenth in a few minutes
+	nearPeak         = 0.98    // disk use counts as being at its peak from this fraction of the peak on
+	peakDecay        = 0.99995 // factor by which each poll lowers the recorded peak, by a tenth in a few minutes
 	disksToTake      = 2       // minimum volume of rows to produce, in multiples of the disk size
 	smallDiskMin     = 64 << 20
 )
@@ -308,7 +308,7 @@ func (s *smallDisk) drive(ctx context.Context, rows *endless) error {
 	})
 }
 
-// until waits until holds returns true, for at most the duration most.
+// until waits until the given condition is true, or the given timeout passes.
 func (s *smallDisk) until(ctx context.Context, what string, most time.Duration, holds func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()

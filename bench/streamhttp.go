@@ -23,7 +23,8 @@ const (
 	postClients = 2
 )
 
-// posted appends rows over HTTP in each format, with an idempotency key for each request. The CPU time includes that of the clients.
+// posted measures appends over HTTP in each format, with an idempotency key for each request. The CPU time includes
+// that of the clients.
 func posted(ctx context.Context, r *report.Report, n *node.Node, cfg *StreamConfig, logf func(string, map[string]float64)) error {
 	batches, err := cut(cfg.Source, min(cfg.Rows, 100*postRows), postRows)
 	defer func() {

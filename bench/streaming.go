@@ -126,7 +126,7 @@ func totalRows(rows []arrow.RecordBatch) (n int64) {
 	return n
 }
 
-// streamed appends rows to a new topic and reads them back.
+// streamed measures how fast rows are appended to a new topic and read back.
 func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic string, rows []arrow.RecordBatch, batch int, logf func(string, map[string]float64)) error {
 	t, err := stream.Create(ctx, topic, 1, rows[0].Schema())
 	if err != nil {

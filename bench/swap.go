@@ -134,7 +134,7 @@ func steady(ctx context.Context, s *servedNode, clicks *workload.Clicks, first i
 	}
 }
 
-// sendAll sends requests at a steady rate, without waiting for answers, until the context named until ends.
+// sendAll sends requests at a steady rate, without waiting for answers. It stops sending when its first context ends.
 func (cfg *SwapConfig) sendAll(until, ctx context.Context, send requestFunc) ([]timedRequest, error) {
 	var mu sync.Mutex
 	var out []timedRequest

@@ -112,7 +112,7 @@ func vary(f *snapshot.VersionFiles, number int64) *snapshot.VersionFiles {
 	return &v
 }
 
-// promote appends champion record seq, which makes the given version serve.
+// promote makes the given version serve, by appending a champion record with the number seq.
 func promote(ctx context.Context, chain *snapshot.Chain, name string, seq, version int64) error {
 	return registry.AppendChampion(ctx, chain, tidemill.Champion{Model: name, Seq: seq, Version: version, Kind: "promote", By: "bench", Why: "next version in the benchmark", At: time.Now()})
 }

@@ -22,13 +22,13 @@ type ClicksJobConfig struct {
 	Optimizer string // optimizer of the sparse tables, ftrl or adagrad; default adagrad
 	Batch     int    // rows per batch; default 1024 for logistic, 512 for deepfm, and the job's default for auto
 	Staleness int
-	// Lanes is train.lanes; 0: the default for the topic.
+	// Lanes is the value of train.lanes; 0 selects the default for the topic.
 	Lanes int
 	// Round is the number of rows in every round, from the first on. With 0, rounds begin with one batch and grow.
 	Round int
 	// FromOneRow leaves out train.first_batch, so that rounds grow from one row as in a default job. It needs a Round of 0.
 	FromOneRow bool
-	// PS is train.ps; 0 leaves it out.
+	// PS is the value of train.ps; with 0 the job omits that key.
 	PS int
 	// Buckets is the number of ids into which each categorical column is hashed. 0 uses all 64 bits, so that no two
 	// values share a weight.
@@ -42,8 +42,8 @@ type ClicksJobConfig struct {
 	Remember []int
 }
 
-// These are the keys, window lengths and aggregates that Remember selects from. The keys are columns of workload.Clicks
-// with about as many distinct values as there are cards or shops in real data.
+// These are the keys, window lengths and aggregates that ClicksJobConfig.Remember selects from. The keys are columns of
+// workload.Clicks with about as many distinct values as there are cards or shops in real data.
 var (
 	windowKeys = []string{"c10", "c7", "c15", "c18", "c1"}
 	windows    = []string{"1h", "1d", "7d", "30d"}
@@ -162,7 +162,8 @@ func ClicksJob(cfg ClicksJobConfig) ([]byte, error) {
 	return []byte(b.String()), nil
 }
 
-// rounds returns the keys of train that Lanes, Round and PS set, each after a comma.
+// rounds returns the YAML settings of the train section that come from the fields Lanes, Round and PS. Each setting is
+// preceded by a comma.
 func (cfg *ClicksJobConfig) rounds() (keys string) {
 	if cfg.Lanes != 0 {
 		keys = fmt.Sprintf(", lanes: %d", cfg.Lanes)

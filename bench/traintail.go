@@ -12,7 +12,7 @@ import (
 // tail keeps the last tenth of the predictions that the parameter server applies. For a job that trains in time order at
 // staleness 0, these are the predictions for the last tenth of the stream.
 type tail struct {
-	from, next int64 // the last tenth is the rows [from, next)
+	from, next int64 // row range [from, next) of the stream's last tenth
 
 	mu      sync.Mutex
 	applied int64     // number of rows applied so far; guarded by mu

@@ -20,7 +20,7 @@ func AUC(scores []float64, positive []bool) float64 {
 		for j < len(order) && scores[order[j]] == scores[order[i]] {
 			j++
 		}
-		rank := float64(i+j+1) / 2 // the mean of ranks i+1 … j
+		rank := float64(i+j+1) / 2 // tied scores share the mean of ranks i+1 … j
 		for _, o := range order[i:j] {
 			if positive[o] {
 				sum += rank

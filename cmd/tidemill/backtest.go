@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// backtestFlags holds the flags of tidemill backtest that config parses.
+// backtestFlags holds the raw flag values of `tidemill backtest`. Its method config parses them.
 type backtestFlags struct {
 	from, until, delay, period, time string
 	html                             string
@@ -87,7 +87,7 @@ of all rows (70%). See docs/guide/backtest.md.`,
 	return cmd
 }
 
-// config returns the part of the configuration that the flags give.
+// config parses the flags into a backtest configuration. It fills in only the fields that have a flag.
 func (f *backtestFlags) config() (cfg backtest.Config, err error) {
 	cfg.Time, cfg.Step = f.time, f.step
 	if f.step < 0 {

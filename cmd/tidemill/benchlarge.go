@@ -37,7 +37,7 @@ A million rows of 16 floats need about 0.5 GB of memory and 0.5 GB of disk.` + s
 	}
 	suiteFlags(cmd, &f)
 	fl := cmd.Flags()
-	_ = fl.MarkHidden("runs") // each size runs once
+	_ = fl.MarkHidden("runs") // --runs does not apply, because each table size runs once
 	fl.Int64SliceVar(&cfg.Rows, "rows", nil, "sizes of the embedding table (default 2000000,20000000)")
 	fl.IntVar(&cfg.Dim, "dim", 0, "floats per embedding (default 16)")
 	fl.StringVar(&cfg.Values, "values", "", "precision of the embeddings: float32, bfloat16, float16 or int8 (default float32)")

@@ -76,7 +76,7 @@ Use --only to leave it out.`,
 				return err
 			}
 			if failed != nil && a.json {
-				// The list already contains the failure, so no JSON error object is printed.
+				// The list of results already contains the failure, so no JSON error object is printed.
 				if err := a.printJSON(results); err != nil {
 					return err
 				}

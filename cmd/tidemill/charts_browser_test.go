@@ -35,8 +35,8 @@ type chartsView struct {
 	Curves     map[string]string // ids of the evaluation charts, indexed by model
 	Wide       []string          // elements that extend beyond the screen
 	Importance []string          // columns of the importance chart, the most important first
-	Tooltip    string            // tooltip after stepping to the last row but one by keyboard
-	Row        []string          // cells of that table row
+	Tooltip    string            // tooltip shown after moving to the table's second-to-last row by keyboard
+	Row        []string          // cells of the table row that the tooltip describes
 }
 
 type chartsPage struct {
@@ -76,7 +76,7 @@ func browseCharts(t *testing.T, n *liveNode) *chartsPage {
 		}
 		if message.Open {
 			spent = processorTime(t, open, func() {
-				for model := range chartModels { // a page reloads its charts like this when the model has changed
+				for model := range chartModels { // send the request with which a page reloads its charts after the model has changed
 					resp, err := http.Get("http://" + n.Info().HTTP + "/page/charts/" + model + "?range=all&width=1080")
 					if err != nil {
 						t.Fatal(err)
@@ -98,7 +98,8 @@ func browseCharts(t *testing.T, n *liveNode) *chartsPage {
 	return p
 }
 
-// processorTime waits for period, calls last, and returns the processor time that this process used meanwhile.
+// processorTime waits for the given period and then calls the given function. It returns the processor time that this
+// process used during both.
 func processorTime(t *testing.T, period time.Duration, last func()) time.Duration {
 	spent := func() time.Duration {
 		var u syscall.Rusage
@@ -116,7 +117,7 @@ func processorTime(t *testing.T, period time.Duration, last func()) time.Duratio
 	return spent() - began
 }
 
-// check compares the view with the values that the charts must end with.
+// check verifies the view, and compares the last value of each chart with the expected value.
 func (v *chartsView) check(t *testing.T, want map[string]string) {
 	t.Helper()
 	if width := map[bool]int{true: 375, false: 1280}[strings.HasPrefix(v.Name, "phone")]; v.Scrolls > width || len(v.Wide) > 0 {

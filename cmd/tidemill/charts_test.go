@@ -146,7 +146,7 @@ func (n *liveNode) waitUntilIdle(examples int64) {
 	})
 }
 
-// lastValues adds to want the values that a model's charts must end with.
+// lastValues stores the expected last value of each of a model's charts in the map want.
 func (n *liveNode) lastValues(model string, want map[string]string) {
 	n.t.Helper()
 	st, err := n.Jobs().Status(n.ctx, model)

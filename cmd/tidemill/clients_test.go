@@ -27,7 +27,7 @@ const clientRows = 9
 // clientCase holds a model, the rows that every client sends to it, and the expected answer.
 type clientCase struct {
 	Name   string        `json:"name"`
-	Text   string        `json:"text"`   // a text input, or ""
+	Text   string        `json:"text"`   // name of a text input, or "" if there is none
 	Number string        `json:"number"` // name of a numeric input
 	Inputs []clientInput `json:"inputs"`
 	want   oipclient.Answer

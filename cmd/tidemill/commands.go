@@ -41,7 +41,7 @@ func (c commands) rewrite(text string) string {
 	})
 }
 
-// targetFlags returns the flags of the running command that other needs to reach the same cluster.
+// targetFlags returns those flags of the running command that a suggested command needs to reach the same cluster.
 func (c commands) targetFlags(other *cobra.Command) string {
 	var b strings.Builder
 	for _, name := range targetFlagNames {

@@ -80,7 +80,7 @@ func downgrade(t *testing.T, old string) {
 	s.stop()
 	began := manifestFormats(t, s.data())
 
-	s.start("tidemill") // TestMain puts this program on the path
+	s.start("tidemill") // TestMain puts the program under test on PATH
 	produce()
 	version := trained()
 	var answer map[string]any
@@ -112,8 +112,8 @@ func downgrade(t *testing.T, old string) {
 	}
 }
 
-// releaseProgram returns the program of a commit. It is $TIDEMILL_TEST_RELEASES followed by the commit if that variable is set, and is
-// built from the git history otherwise.
+// releaseProgram returns the path of the tidemill program of a commit. If TIDEMILL_TEST_RELEASES is set, the path is
+// its value followed by the commit. Otherwise the program is built from the git history.
 func releaseProgram(t *testing.T, commit string) string {
 	if prefix := os.Getenv("TIDEMILL_TEST_RELEASES"); prefix != "" {
 		return prefix + commit
@@ -204,7 +204,7 @@ func (s *site) run(args ...string) map[string]any {
 	return answer
 }
 
-// await repeats a command until its answer has the members of want.
+// await repeats a command until its JSON output contains all the wanted members.
 func (s *site) await(want map[string]any, args ...string) {
 	s.t.Helper()
 	s.until(func() error {

@@ -36,7 +36,7 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	fl.Float64SliceVar(&f.recall, "recall", nil, "find the highest threshold with this recall, such as 0.8")
 	fl.Float64SliceVar(&f.share, "share", nil, "find the lowest threshold that flags at most this share of the rows, such as 0.01")
 	for _, name := range []string{"precision", "recall", "share"} {
-		fl.Lookup(name).DefValue = "" // the help would print []
+		fl.Lookup(name).DefValue = "" // otherwise the help would show [] as the default
 	}
 	group(cmd, inputGroup, "format")
 	group(cmd, serverGroup, "serving")

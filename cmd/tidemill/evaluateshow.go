@@ -89,7 +89,7 @@ func showGroups(w io.Writer, e *replay.Evaluation) {
 		return
 	}
 	shown := e.Slices
-	if shown[0].From == nil { // bins are all shown
+	if shown[0].From == nil { // limit the number of categorical groups; numeric bins are always all shown
 		shown = shown[:min(len(shown), groupsShown)]
 	}
 	var (

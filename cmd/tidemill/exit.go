@@ -112,7 +112,7 @@ func usageError(cmd *cobra.Command, err error) error {
 // otherCommands maps the commands that users know from other tools to the closest command of this program.
 var otherCommands = map[string]string{"models": "jobs", "status": "jobs", "list": "jobs", "stop": "job", "train": "learn", "fit": "learn"}
 
-// nearestCommand returns the command to suggest for the parser's error what, or "" if there is none.
+// nearestCommand returns the command to suggest for an error message of the parser, or "" if there is none.
 func nearestCommand(cmd *cobra.Command, what string) string {
 	quoted := strings.SplitN(what, `"`, 3)
 	if len(quoted) < 3 {

@@ -32,15 +32,15 @@ var flagGroups = []string{"Flags", inputGroup, servingGroup, addressGroup, clust
 
 // Keys of annotations.
 const (
-	groupKey     = "group"     // on a flag: the title of its group
-	referenceKey = "reference" // on a command: text that "help COMMAND" appends, and --help does not
+	groupKey     = "group"     // flag annotation that holds the title of the flag's group
+	referenceKey = "reference" // command annotation with text that "help COMMAND" appends, but --help omits
 )
 
 // group puts flags of cmd into a group of the help.
 func group(cmd *cobra.Command, title string, names ...string) {
 	for _, name := range names {
 		if err := cmd.Flags().SetAnnotation(name, groupKey, []string{title}); err != nil {
-			panic(err) // the flag is not declared
+			panic(err) // programming error: the command has no flag of this name
 		}
 	}
 }
@@ -100,7 +100,7 @@ func printFlags(w io.Writer, cmd *cobra.Command) {
 			title = globalGroup
 		}
 		if sets[title] == nil {
-			sets[title] = &pflag.FlagSet{} // unlike NewFlagSet, the zero value does not sort
+			sets[title] = &pflag.FlagSet{} // unlike NewFlagSet's result, a zero FlagSet does not sort its flags
 		}
 		sets[title].AddFlag(f)
 	})

@@ -60,7 +60,7 @@ func showModel(w io.Writer, r *modelReport) {
 	display.Table(w, "INPUT COLUMN TYPE", rows)
 }
 
-// firstOf joins at most the first most strings, and appends the number of the others.
+// firstOf joins strings with commas, up to the given limit. It appends the number of strings that were left out.
 func firstOf(all []string, most int) string {
 	if len(all) <= most {
 		return strings.Join(all, ", ")

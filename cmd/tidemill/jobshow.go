@@ -29,7 +29,7 @@ func showJob(w io.Writer, st jobs.Status) {
 		row("trouble", "%s", st.Trouble)
 	}
 	for _, n := range st.Notices {
-		fmt.Fprintf(w, "  %-11s %s\n", "notice", n.What) // not wrapped, so that grep finds a whole notice
+		fmt.Fprintf(w, "  %-11s %s\n", "notice", n.What) // notices are not wrapped, so that grep finds each one whole
 	}
 	if st.Pipe != nil {
 		showPipe(row, st)

@@ -32,7 +32,7 @@ func (f *kafkaFlags) add(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("kafka-sasl", cobra.FixedCompletions([]string{tidemill.SASLPlain, tidemill.SASLScram256, tidemill.SASLScram512}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// check returns the settings of the flags, or nil if no broker was named.
+// check validates the flags and returns the Kafka settings, or nil if no broker was named.
 func (f *kafkaFlags) check() (*tidemill.KafkaSpec, error) {
 	if f.useTLS || f.tls != (tidemill.KafkaTLS{}) {
 		f.spec.TLS = &f.tls

@@ -103,7 +103,7 @@ func (n *liveNode) jobStates() string {
 // produce fills a topic of one partition with csv text.
 func (n *liveNode) produce(topic string, csv []byte) { n.add(topic, topic, csv) }
 
-// add appends csv text to a topic, with part as the input's identity.
+// add appends CSV text to a topic. The argument part is the input's id.
 func (n *liveNode) add(topic, part string, csv []byte) {
 	n.t.Helper()
 	_, err := produce.Run(n.ctx, n.Stream(), produce.Config{
@@ -125,7 +125,7 @@ func (n *liveNode) submit(job *spec.Document) {
 func (n *liveNode) finish(job string) (champion int64) {
 	n.t.Helper()
 	n.until("job "+job+" has ended and its champion serves", func() bool {
-		busy := n.Jobs().Busy(job) // read before the champion, because the last decision may come between the two reads
+		busy := n.Jobs().Busy(job) // Read the busy flag before the champion, because the last decision may come between the two reads.
 		st, err := n.Jobs().Status(n.ctx, job)
 		if err != nil {
 			n.t.Fatal(err)

@@ -86,7 +86,7 @@ func TestInterrupted(t *testing.T) {
 	}
 }
 
-// answers imitates a node of the first release. It returns the next status for each Command call.
+// answers is a fake node of the first release. Each Command call returns the next status in the list.
 type answers []jobs.Status
 
 func (a *answers) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {

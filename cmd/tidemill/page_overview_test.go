@@ -78,7 +78,7 @@ func TestPageWithManyModels(t *testing.T) {
 	const models, limit = 100, time.Second
 	var got struct {
 		Loads    []float64 // milliseconds from the start of each navigation until all rows were painted
-		States   []float64 // milliseconds of each load that the request for /page/state took
+		States   []float64 // milliseconds that the request for /page/state took, for each page load
 		Problems []string  // browser errors, and failed checks of the script
 		Finished bool
 	}

@@ -86,7 +86,7 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 	if a.json {
 		return predict.Run(ctx, o, func(p predict.Prediction) error { return a.printJSON(p) })
 	}
-	// The header waits for the first prediction, so that an error is not printed below an empty table.
+	// Print the header only with the first prediction, so that an error does not appear below an empty table.
 	header := sync.OnceFunc(func() { fmt.Fprintln(a.out, "PREDICTION  VERSION") })
 	err := predict.Run(ctx, o, func(p predict.Prediction) error {
 		header()

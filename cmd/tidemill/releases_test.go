@@ -52,7 +52,7 @@ func openRelease(t *testing.T, dir string) {
 	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		t.Fatalf("the node does not start: exit code %d\n%s", <-ended, &log)
 	}
-	go func() { _, _ = io.Copy(io.Discard, out) }() // returns when the node has stopped
+	go func() { _, _ = io.Copy(io.Discard, out) }() // this goroutine ends when the node has stopped
 	command := func(line string) (string, error) {
 		args := strings.Fields(line)
 		for i, a := range args {
@@ -210,7 +210,7 @@ func differs(want, got any) string {
 			a, isNumber := v.(float64)
 			b, _ := g[name].(float64)
 			if name == "prediction" && isNumber && math.Abs(a-b) < 2e-5 {
-				continue // processors round differently
+				continue // tolerate a small difference, because processors round differently
 			}
 			if at := differs(v, g[name]); at != "" {
 				return "." + name + at

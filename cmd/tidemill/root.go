@@ -74,8 +74,8 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 	return root
 }
 
-// args returns a check that there are between least and most positional arguments. A negative most means no limit. names
-// holds the arguments' names in the usage line.
+// args returns a validator for the number of positional arguments, given its minimum and maximum. A negative maximum
+// means no limit. The names are those of the arguments in the usage line.
 func args(least, most int, names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, given []string) error {
 		if len(given) < least {

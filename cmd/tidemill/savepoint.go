@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// labelOf returns the third argument of job, which savepoint may have and delete-savepoint must
-// have; other verbs take none.
+// labelOf returns the savepoint label, which is the third argument of `tidemill job`. The label is optional for the
+// verb savepoint and required for delete-savepoint. Other verbs take none.
 func labelOf(verb string, given []string) (string, error) {
 	if len(given) < 3 {
 		if verb == jobs.VerbDeleteSavepoint {

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// servedFile is the line that serve prints once it listens.
+// servedFile is the output that `tidemill serve` prints once it listens.
 type servedFile struct {
 	Model   string `json:"model"`
 	Version int64  `json:"version"`

@@ -115,8 +115,8 @@ func printInfo(w io.Writer, i node.Info) {
 	}
 }
 
-// completeNode sets the options of a node that cmd's flags have left open. By default a node logs only warnings at a terminal, where its
-// log would bury the output of other commands.
+// completeNode fills in the node options that the command's flags did not set. At a terminal the default log level is
+// warn, because a fuller log would bury the output of other commands.
 func (a *app) completeNode(cmd *cobra.Command, o *start.Options) {
 	o.Node.Version, o.Logs = buildVersion().Version, a.err
 	if o.LogLevel != "" || cmd.Flags().Changed("log-level") {

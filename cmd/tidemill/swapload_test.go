@@ -40,7 +40,7 @@ type load struct {
 	model     string
 	columns   []string
 	questions []arrow.RecordBatch
-	bodies    [][]byte // the same rows as JSON request bodies
+	bodies    [][]byte // each request's rows, encoded as a JSON body
 	grpc      []*oipclient.Client
 	http      *http.Client
 	url       string

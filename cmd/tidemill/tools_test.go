@@ -26,7 +26,8 @@ func missing(t *testing.T, format string, args ...any) {
 	t.Skipf(format, args...)
 }
 
-// toolsDir returns the cache directory for an installed client. Its name includes a hash of content.
+// toolsDir returns the cache directory for an installed client. The directory's name includes a hash of the given
+// content.
 func toolsDir(t *testing.T, kind, content string) string {
 	t.Helper()
 	cache, err := os.UserCacheDir()

@@ -58,7 +58,7 @@ the reason for any decision other than an ordinary publication. tidemill explain
 			if watch {
 				return a.watchModel(cmd.Context(), c, model)
 			}
-			all, err := c.Versions(cmd.Context(), model, evidence || !a.json) // the table takes its losses from the evidence
+			all, err := c.Versions(cmd.Context(), model, evidence || !a.json) // the table needs the evidence, which holds the losses
 			if err != nil {
 				return err
 			}
@@ -149,9 +149,9 @@ func listVersions(w io.Writer, all []judge.VersionStatus) {
 		if values := gateLosses(v.Evidence); values != nil {
 			loss = []string{display.Short(values["loss"]), display.Short(values["constant_loss"]), display.Count(int64(values["rows"]))}
 			if decision == tidemill.Published && v.By == registry.ChampionGate {
-				reason = "" // the reason only restates the losses
+				reason = "" // omit the reason, which only restates the losses
 			} else if decision == tidemill.Superseded {
-				reason, _, _ = strings.Cut(reason, ": ") // as does the text after its colon
+				reason, _, _ = strings.Cut(reason, ": ") // drop the text after the colon, which only restates the losses
 			}
 		}
 		if v.Waits != "" {

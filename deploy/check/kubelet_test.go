@@ -172,7 +172,7 @@ func (k *kubelet) create(t *testing.T, name string, s *appsv1.StatefulSet, files
 		}
 		return files[name][key]
 	}
-	var variables []string // pairs of $(NAME) and its value
+	var variables []string // alternating "$(NAME)" references and their values
 	set := func(name, value string) {
 		c.env, variables = append(c.env, name+"="+value), append(variables, "$("+name+")", value)
 	}

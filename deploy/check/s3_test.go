@@ -60,7 +60,7 @@ func startBucket(t *testing.T, n *network) (*container, string) {
 // cli runs a command of tidemill with the given standard input.
 type cli func(stdin string, args ...string) (string, error)
 
-// in returns a cli that runs commands in a container. It appends flags to each command.
+// in returns a function that runs tidemill commands in a container. The given flags are appended to each command.
 func in(c *container, flags ...string) cli {
 	return func(stdin string, args ...string) (string, error) {
 		cmd := c.command(append(append([]string{"tidemill"}, args...), flags...)...)

@@ -164,8 +164,8 @@ func (m *measurer) unmodified(of []int) []float32 {
 	return out
 }
 
-// predict returns predictions for the rows listed in of, after replacing the column's value in row of[i] with its value
-// in row from[i].
+// predict returns predictions for the rows with the given indexes, after changing one column: row of[i] gets that
+// column's value from row from[i].
 func (m *measurer) predict(ctx context.Context, of []int, column string, from []int) ([]float32, error) {
 	changed, err := rows.Take(m.rows, of, nil)
 	if err != nil {
@@ -191,7 +191,7 @@ func (m *measurer) predict(ctx context.Context, of []int, column string, from []
 	return m.model(ctx, changed)
 }
 
-// loss returns the loss of the predictions got on the rows listed in of.
+// loss returns the loss of the given predictions, which belong to the sampled rows with the given indexes.
 func (m *measurer) loss(of []int, got []float32) (float64, error) {
 	sheet, outputs := evaluate.New(m.label), len(got)/len(of)
 	for k, i := range of {

@@ -31,7 +31,7 @@ func NewSample(most int) *Sample {
 
 // Add offers rows to the sample, with their labels and weights. All batches must have the same schema.
 func (s *Sample) Add(batch arrow.RecordBatch, labels, weights []float64) error {
-	least := 1.0 // a row with a higher key than this could not stay in the sample
+	least := 1.0 // a row whose random key exceeds this limit could not stay in the sample
 	if len(s.keys) >= s.most {
 		least = slices.Max(s.keys)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// numbers returns random rows of so many columns.
+// numbers returns n rows of random numbers, with the given number of columns.
 func numbers(n, columns int, r *rand.Rand) arrow.RecordBatch {
 	fields, cols := make([]arrow.Field, columns), make([]arrow.Array, columns)
 	defer release(cols)

@@ -29,13 +29,13 @@ type Word struct {
 	Values []float64 // contribution to the score, indexed by model output
 }
 
-// Words returns the Shapley values of the distinct words of a text, the largest first. row is a single row that holds
-// the text in the column with index at. words is that text split as the model splits it, and separator joins words
-// again.
+// Words returns the Shapley values of the distinct words of a text, the largest first. The batch row has a single row,
+// and the argument at is the index of its text column. The slice words is that text split as the model splits it, and
+// separator is the string that joins words again.
 //
 // The other columns keep their values, so the result adds up to the row's score minus its score with an empty text. In
-// a very long text only the first words get a value, and the others stay in every variant. next reports progress, as in
-// Contributions.
+// a very long text only the first words get a value, and the others stay in every variant. The callback next receives
+// progress, as in Contributions.
 func Words(row arrow.RecordBatch, at int, words []string, separator string, score Scorer, next func(scored int) error) ([]Word, error) {
 	size, index := 1, map[string]int{}
 	for _, w := range words {
@@ -43,7 +43,7 @@ func Words(row arrow.RecordBatch, at int, words []string, separator string, scor
 	}
 	texts := max(4, min(WordsScored, wordBytes/size))
 	var out []Word
-	players := make([]int, len(words)) // for each word of the text, its index in out, or -1 if it gets no value
+	players := make([]int, len(words)) // for each word of the text, its index in the result, or -1 if it gets no value
 	for i, w := range words {
 		p, ok := index[w]
 		if !ok {

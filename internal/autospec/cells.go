@@ -318,7 +318,7 @@ const (
 // unixUnit returns the units per second if a column's numbers are Unix times, and 0 otherwise. Unless the column's name
 // suggests a time, its values must be nearly sorted and lie between the years 2000 and 2039.
 func unixUnit(name string, f *facts) float64 {
-	low, high := 315_532_800.0, 4_102_444_800.0 // the years 1980 to 2100
+	low, high := 315_532_800.0, 4_102_444_800.0 // Unix seconds from the year 1980 to 2100
 	if !timeLike(name) {
 		low, high = 946_684_800, 2_177_452_800
 		if !f.sorted || idLike(name) || f.steady {

@@ -183,7 +183,7 @@ func (c *chooser) note(format string, args ...any) {
 	c.choice.Notes = append(c.choice.Notes, fmt.Sprintf(format, args...))
 }
 
-// add records that a column is used as f.as, and the reason.
+// add records how a column is used, and the reason.
 func (c *chooser) add(f found, why string) {
 	c.use(f.name, f.as, why)
 	c.found = append(c.found, f)
@@ -343,7 +343,7 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 		found.parts = append(found.parts, tidemill.PartWeekday)
 	}
 	own := 20*falls <= f.n
-	if len(found.parts) > 0 && (own || len(months) != 1) { // a young log spans only one month so far, but more will follow
+	if len(found.parts) > 0 && (own || len(months) != 1) { // A new topic may span only one month so far, but later months will follow.
 		found.parts = append(found.parts, tidemill.PartWeek, tidemill.PartMonth)
 	}
 	if len(found.parts) == 0 {
@@ -363,8 +363,8 @@ func (c *chooser) time(name string, col *column, f facts, what string) {
 // partsOnly is the end of the reason that is given when only the parts of a time are used.
 const partsOnly = ", but not the time itself, which never repeats"
 
-// ofOneHour is the end of the reason for leaving out a column whose sampled times all lie in one hour. HoldsTimes
-// searches stored jobs for it, and for the wording that earlier releases stored.
+// ofOneHour ends the explanation for leaving out a column whose sampled times all lie in one hour. ofOneHourBefore is
+// the wording that earlier releases stored. HoldsTimes searches stored jobs for both.
 const (
 	ofOneHour       = " within one hour: later rows will have other values"
 	ofOneHourBefore = " of one hour: later ones will be others"

@@ -28,14 +28,15 @@ const (
 	// A window is informative if the share of rows that have an earlier row of the same key within the window lies
 	// between these bounds.
 	minWindowShare, maxWindowShare = 0.02, 0.995
-	// A gain is accepted if it is at least proven standard errors, and at least the share minGain of the loss.
+	// A gain must reach both of these minimums to be accepted: a number of standard errors (proven), and a share of the
+	// loss (minGain).
 	proven, minGain = 3, 0.005
-	// A gain of greatGain needs only likely standard errors. If one label is rare, few stretches of rows contain it, so
-	// the standard error is large.
+	// A large gain (greatGain) is accepted at a lower number of standard errors (likely). The reason is that a rare
+	// label occurs in few stretches of rows, which makes the standard error large.
 	likely, greatGain = 2, 0.2
 	stretches         = 40
-	// Keys are first screened on screenRows rows. A key is dropped if its gain there is below promising standard
-	// errors.
+	// Keys are first screened on screenRows rows. A key is dropped if its gain on those rows is below a minimum number
+	// of standard errors (promising).
 	screenRows, promising = 15_000, 1
 )
 
@@ -99,9 +100,9 @@ func computed(s *tidemill.Spec, name string) bool {
 	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
 }
 
-// Helpful trains on log, the rows in which the keys were found, with and without each key's windowed counts. It returns
-// the keys whose counts lower the loss significantly, and the share by which they lower it together. A key that shows
-// no gain on the first rows is not tried further.
+// Helpful trains with and without each key's windowed counts, on the rows in which the keys were found. It returns the
+// keys whose counts lower the loss significantly, and the share by which they lower it together. A key that shows no
+// gain on the first rows is not tried further.
 func (f *Keys) Helpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (helpful []Key, gain float64, err error) {
 	losses, err := f.each(ctx, s, schema, first(log, screenRows))
 	if err != nil {
@@ -280,7 +281,7 @@ func keyOf(name string, schema *arrow.Schema, log []arrow.RecordBatch, times []i
 	return k, nil
 }
 
-// compare returns the share by which the losses in with are lower than those in without, over the second half of the
+// compare returns the share by which the second list of losses is lower than the first, over the second half of the
 // rows. It also returns that gain in standard errors. Consecutive rows are correlated, so the standard error is
 // estimated from stretches of rows.
 func compare(without, with []float64) (gain, sure float64) {

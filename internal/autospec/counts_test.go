@@ -51,7 +51,7 @@ func payments(t *testing.T, n int, bursts bool) []arrow.RecordBatch {
 	return []arrow.RecordBatch{rows}
 }
 
-// chosen returns a job that names only its label, with features inferred from log.
+// chosen returns a job that names only its label, with features inferred from the given rows.
 func chosen(t *testing.T, log []arrow.RecordBatch) *tidemill.Spec {
 	t.Helper()
 	s := &tidemill.Spec{Model: "m", Stream: tidemill.StreamSpec{Topic: "payments"}, Label: tidemill.LabelSpec{Column: "fraud"}}

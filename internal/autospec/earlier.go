@@ -23,8 +23,8 @@ const (
 	windowRows = 12
 	// maxLabelKeys is the number of keys to try. Keys with the most distinct values come first.
 	maxLabelKeys = 2
-	// Each extra input costs a barely trained model some loss, so a trial understates the gain. A gain of youngGain is
-	// therefore accepted at only youngSure standard errors.
+	// Each extra input raises the loss of a barely trained model, so a trial understates the gain. A gain of at least
+	// youngGain is therefore accepted at a lower number of standard errors (youngSure).
 	youngGain, youngSure = 0.05, 0.5
 )
 
@@ -67,8 +67,8 @@ func Describe(m *tidemill.MemorySpec) string {
 	return text
 }
 
-// TryEarlier trains on log with and without windows over the label, and returns the windows that lower the loss. Choose
-// must have filled in the features of s. The result has no columns if no window helps.
+// TryEarlier trains on the given rows with and without windowed aggregates of the label, and returns the aggregates
+// that lower the loss. Choose must have filled in the features of s. The result has no columns if no aggregate helps.
 func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (Earlier, error) {
 	sets, err := labelWindows(s, schema, log)
 	if err != nil || len(sets) == 0 || rowsOf(log) < minEarlierRows {

@@ -62,7 +62,7 @@ func (c *chooser) features() []tidemill.FeatureSpec {
 	return b.out
 }
 
-// addColumn adds a computed column to the job and returns its name, which is want or a variant of it.
+// addColumn adds a computed column to the job and returns its name, which is the requested name or a variant of it.
 func (c *chooser) addColumn(b *builder, want, expr string) string {
 	name := b.free(want)
 	c.s.Columns = append(slices.Clip(c.s.Columns), tidemill.MemorySpec{Name: name, Expr: expr})
@@ -112,7 +112,7 @@ func (b *builder) plain(name string) string {
 	return b.free(name)
 }
 
-// free returns a variant of want that is a valid feature name and not yet in use.
+// free returns a variant of the requested name that is a valid feature name and not yet in use.
 func (b *builder) free(want string) string {
 	name := strings.Map(func(r rune) rune {
 		if r < ' ' || r == utf8.RuneError {

@@ -335,7 +335,7 @@ func positive(k kind, values []string) (yes, why string) {
 	return b, "last in alphabetical order"
 }
 
-// negates reports whether the label no is the label yes with a prefix such as "not".
+// negates reports whether the first label equals the second with a negating prefix, such as "not".
 func negates(no, yes string) bool {
 	no, yes = strings.ToLower(strings.TrimSpace(no)), strings.ToLower(strings.TrimSpace(yes))
 	rest, ok := strings.CutSuffix(no, yes)

@@ -38,7 +38,7 @@ func newLabelSample() *labelSample {
 	return &labelSample{columns: map[string]*column{}, prior: map[string]*column{}, random: rand.New(rand.NewPCG(0x7469, 0x6465)), strata: map[string]*stratum{}}
 }
 
-// add samples rows from rec. The label is column at of rec, and y holds its values.
+// add samples rows from rec. The argument at is the index of the label column, and y holds that column's values.
 func (w *labelSample) add(rec arrow.RecordBatch, at int, y *column) {
 	for i, ok := range y.present {
 		if !ok {
@@ -66,7 +66,7 @@ func (w *labelSample) add(rec arrow.RecordBatch, at int, y *column) {
 }
 
 // place returns the slot in which to keep the stratum's next row, or -1 if the row is not sampled. While the stratum is
-// not full, the slot is next, a new slot.
+// not full, it returns the unused slot that the caller passes as next.
 func (s *stratum) place(r *rand.Rand, most, next int) int {
 	s.seen++
 	if len(s.at) < most {
@@ -79,7 +79,7 @@ func (s *stratum) place(r *rand.Rand, most, next int) int {
 	return -1
 }
 
-// put stores row i of rec in slot to.
+// put stores row i of rec in the given slot of the sample.
 func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
 	if to == w.rows {
 		w.rows++
@@ -94,7 +94,8 @@ func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
 	}
 }
 
-// columnFor returns the column for field f in all, creating it if needed and padding it to the number of kept rows.
+// columnFor looks up the column for field f in the given map. It creates the column if needed, and pads it to the
+// number of kept rows.
 func (w *labelSample) columnFor(all map[string]*column, f arrow.Field) *column {
 	c := all[f.Name]
 	if c == nil {
@@ -107,7 +108,7 @@ func (w *labelSample) columnFor(all map[string]*column, f arrow.Field) *column {
 	return c
 }
 
-// keep copies row i of an array to row to of the column. A negative i stores a missing value.
+// keep copies element i of an array to the given row of the column. A negative i stores a missing value.
 func (c *column) keep(to int, a arrow.Array, i int) {
 	if i < 0 {
 		c.set(to, 0, "", false)
@@ -117,8 +118,8 @@ func (c *column) keep(to int, a arrow.Array, i int) {
 	c.set(to, x, s, present)
 }
 
-// chosen returns the slots of the rows for the leak check, and the number of original rows that each represents. If few
-// is set, it prefers the stratified sample.
+// chosen returns the slots of the rows for the leak check, and the number of original rows that each represents. It
+// prefers the stratified sample if the argument few is true, which means that the label has classes.
 func (w *labelSample) chosen(few bool) (at []int, weights []float64) {
 	take := func(s *stratum) {
 		for _, i := range s.at {

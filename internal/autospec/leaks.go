@@ -28,9 +28,9 @@ type leaks struct {
 	w       *labelSample
 	at      []int
 	weights []float64
-	classes []string  // label of each row in at; nil for regression
+	classes []string  // label of each checked row; nil for regression
 	numbers []float64 // the labels as numbers
-	changes []int     // indexes into at of the rows whose label differs from the previous row's
+	changes []int     // positions in l.at of the rows whose label differs from the previous row's
 	series  *column   // label of each row's predecessor if labels change slowly, as hourly temperatures do; otherwise nil
 }
 
@@ -89,7 +89,7 @@ func (l *leaks) slowSeries(prior *column) *column {
 			step += (l.numbers[k] - prior.numbers[i]) * (l.numbers[k] - prior.numbers[i])
 		}
 	}
-	if step < square { // in random order, step would be twice square
+	if step < square { // in random order, the sum of squared steps would be twice the sum of squared deviations
 		return prior
 	}
 	return nil
@@ -160,7 +160,7 @@ func (l *leaks) edges(x *column) []float64 {
 	var out []float64
 	for name, v := range of {
 		slices.Sort(v)
-		if name != "" { // edges at the class's minimum and just above its maximum
+		if name != "" { // add bucket edges at the class's minimum and just above its maximum
 			out = append(out, v[0], math.Nextafter(v[len(v)-1], math.Inf(1)))
 			continue
 		}

@@ -17,7 +17,7 @@ import (
 
 const (
 	maxBatch = 128 // maximum number of rows in a batch
-	growth   = 32  // a batch grows by one row for every growth rows already learned
+	growth   = 32  // a batch grows by one row each time this many more rows are learned
 	maxPages = 1 << 20
 )
 

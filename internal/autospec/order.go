@@ -36,7 +36,7 @@ type sequence struct {
 	low, high       float64   // smallest and largest numeric value
 	trail           []float64 // evenly spaced sample of the numbers or times: every stride-th value
 	stride          int
-	majority        float64 // with majorityText, the current candidate in a Boyer-Moore majority vote on the values
+	majority        float64 // majority and majorityText hold the current candidate of a Boyer-Moore majority vote on the values.
 	majorityText    string
 	lead            int // the candidate's vote count, a lower bound on its number of rows
 }
@@ -125,7 +125,8 @@ func (m *sequence) add(x float64, s string) {
 	m.low, m.high = min(m.low, x), max(m.high, x)
 }
 
-// sample appends a value to the trail. If the trail is full, it first drops every second entry.
+// sample appends a value to the evenly spaced sample m.trail. If that sample is full, it first drops every second
+// entry.
 func (m *sequence) sample(x float64, s string) {
 	if m.kind == text {
 		t, err := tidemill.ParseTime(strings.TrimSpace(s))
@@ -146,8 +147,8 @@ func (m *sequence) sample(x float64, s string) {
 	m.trail = append(m.trail, x)
 }
 
-// inversions returns the share of unequal pairs in the trail that are in descending order: 0 if the values rise, 1 if
-// they fall. It returns NaN if there are too few pairs.
+// inversions returns the share of unequal pairs of sampled values that are in descending order: 0 if the values rise, 1
+// if they fall. It returns NaN if there are too few pairs.
 func (m *sequence) inversions() float64 {
 	var up, down float64
 	for i, a := range m.trail {
@@ -207,7 +208,8 @@ func (o *Order) Judge(l *Labels, task string) Verdict {
 	case time != "" && against > 0.9: // the rows are sorted newest first
 		return Verdict{By: time, Time: time}
 	}
-	// rate compares how often, or how much, consecutive labels differ with the expectation for rows in random order.
+	// rate measures how often, or how much, consecutive labels differ, relative to the expectation for rows in random
+	// order.
 	rate := 0.0
 	if task == tidemill.Regression {
 		rate = o.steps / (2 * o.square)

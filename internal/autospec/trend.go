@@ -43,7 +43,7 @@ func (t *Trend) With(s *tidemill.Spec) *tidemill.Spec {
 	return c
 }
 
-// WithTrend extends why, the reason given for a time column, to state that its trend is used too.
+// WithTrend extends the explanation of a time column's use, to state that its trend is used too.
 func WithTrend(why string, gain float64) string {
 	return fmt.Sprintf("%s, and the time as a number of years, which lowered the loss on the newest rows by %.0f %%", strings.TrimSuffix(why, partsOnly), 100*gain)
 }

@@ -22,7 +22,7 @@ var sensors = arrow.NewSchema([]arrow.Field{
 }, nil)
 
 // readings returns hourly rows from five sensors in random order, and a job with inferred features. Each label is the
-// load plus the level.
+// row's load column plus the value of the function level.
 func readings(t *testing.T, delay tidemill.Delay, level func(r *rand.Rand, row, sensor int) float64) (*tidemill.Spec, []arrow.RecordBatch) {
 	t.Helper()
 	r, b := rand.New(rand.NewPCG(1, 2)), array.NewRecordBuilder(memory.DefaultAllocator, sensors)
@@ -41,8 +41,8 @@ func readings(t *testing.T, delay tidemill.Delay, level func(r *rand.Rand, row, 
 	return s, log
 }
 
-// wander returns a function whose levels drift a little with each row. If shared is set, all sensors have the same
-// level.
+// wander returns a function that gives each sensor's level, which drifts a little with each row. If shared is set, all
+// sensors have the same level.
 func wander(shared bool, keep float64) func(*rand.Rand, int, int) float64 {
 	var levels [5]float64
 	return func(r *rand.Rand, _, sensor int) float64 {

@@ -285,7 +285,8 @@ type chunk struct {
 
 func (c *chunk) end() int64 { return c.first + int64(len(c.times)) }
 
-// play passes the history chunk by chunk to the players, which run concurrently, and adds their answers to board.
+// play passes the history chunk by chunk to the players, which run concurrently, and adds their answers to the given
+// scores.
 func (r *replay) play(ctx context.Context, players []*player, board *scores) error {
 	var (
 		c       chunk

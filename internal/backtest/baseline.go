@@ -63,8 +63,8 @@ func (b *baselines) newConstant() *predict.Constant {
 	return newConstant(b.spec, engine.Loss(&tidemill.Spec{Label: b.spec.Label}))
 }
 
-// losses returns the baselines' losses on a row, when the labels of the ranks below known have arrived. If the row's label will arrive,
-// the caller passes it to wait.
+// losses returns the baselines' losses on a row. The argument known is the number of rows whose labels have arrived. If
+// this row's label will arrive later, the caller must then pass it to b.wait.
 func (b *baselines) losses(label float32, known int64) (constant, last float64) {
 	regression := b.spec.Label.Type == tidemill.Regression
 	for ; len(b.waiting) > 0 && b.waiting[0].rank < known; b.waiting = b.waiting[1:] {
@@ -92,7 +92,7 @@ func (b *baselines) losses(label float32, known int64) (constant, last float64) 
 	return constant, constant
 }
 
-// wait queues the label of the row that was last passed to losses. The baselines learn the label once it has arrived.
+// wait queues the label of the row that b.losses scored last. The baselines learn the label once it has arrived.
 func (b *baselines) wait(rank int64, label, weight float32) {
 	b.waiting = append(b.waiting, waitingLabel{rank, label, weight, b.last})
 }

@@ -29,8 +29,9 @@ type history struct {
 	undated int64         // number of rows without a readable time; each gets the time of the row written before it
 }
 
-// readHistory reads a source and sorts it by time. If clock names no time column, it uses a timestamp column whose
-// values rise. If there is none and needed is set, it uses the only timestamp column, whatever its order.
+// readHistory reads a source and sorts it by time. If the spec clock names no time column, it uses a timestamp column
+// whose values rise. If there is none and the argument needed is true, it uses the only timestamp column, whatever its
+// order.
 func readHistory(ctx context.Context, src *Source, clock tidemill.Spec, needed bool, progress func(rows int64)) (_ *history, err error) {
 	h := &history{source: src, clock: clock}
 	if h.spool, err = newSpool(); err != nil {
@@ -84,7 +85,7 @@ func readHistory(ctx context.Context, src *Source, clock tidemill.Spec, needed b
 // column returns the name of the time column, or "".
 func (h *history) column() string { return h.clock.Time.Column }
 
-// findClock returns the reader of the event times of rows like rec, or nil if they have no time column.
+// findClock returns a reader of event times for batches with the schema of rec, or nil if they have no time column.
 func (h *history) findClock(rec arrow.RecordBatch, needed bool) (*feature.Clock, error) {
 	schema := rec.Schema()
 	if _, err := rows.Check(schema); err != nil {
@@ -105,8 +106,8 @@ func (h *history) findClock(rec arrow.RecordBatch, needed bool) (*feature.Clock,
 	return feature.NewClock(&h.clock, schema), nil
 }
 
-// guessTime returns the first timestamp column whose values rise in rec. Failing that, it returns the only timestamp
-// column if needed is set, and otherwise "".
+// guessTime returns the first timestamp column whose values rise in rec. If there is none and the argument needed is
+// true, it returns the only timestamp column. Otherwise it returns "".
 func guessTime(rec arrow.RecordBatch, needed bool) string {
 	var all []string
 	for i, f := range rec.Schema().Fields() {

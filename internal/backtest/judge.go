@@ -20,7 +20,7 @@ const (
 type judge struct {
 	line     *gate.Line     // the gate; nil if gate.mode is off
 	delay    tidemill.Delay // the job's label.delay
-	unmarked bool           // the gate no longer needs its marked versions
+	unmarked bool           // true once the versions that the gate marked for scoring at the label delay need not be kept
 	q        *queue
 	constant *predict.Constant // constant baseline, trained on the labels that the gate has seen
 	versions map[int64]*version
@@ -34,9 +34,9 @@ type judge struct {
 // A version is a frozen model. It caches its losses on the rows that the gate will evaluate next.
 type version struct {
 	*predict.Scorer
-	finite   error             // the result of predict.Model.Finite
+	finite   error             // error that names a non-finite value of the model, or nil
 	constant *predict.Constant // constant baseline as of the version's cut; nil if the job has no label delay
-	first    int64             // number of the first row whose loss is cached in ahead
+	first    int64             // number of the first row whose loss is cached
 	ahead    outputs
 }
 
@@ -87,8 +87,9 @@ func (j *judge) newVersion(m *predict.Model, cut int64) *version {
 	return v
 }
 
-// offer passes the gate a version that was trained on cut rows. last is true if the version has learned the whole
-// backlog. With compare set, the gate also gets the losses of the version and of its predecessor on the newest rows.
+// offer passes a version to the gate. The argument cut is the number of rows that the version was trained on, and last
+// is true if it has learned the whole backlog. If compare is true, the gate also gets the losses of the version and of
+// its predecessor on the newest rows.
 func (j *judge) offer(v *version, cut int64, last, compare bool) error {
 	j.made, j.cut = j.made+1, cut
 	if j.line == nil {
@@ -141,9 +142,9 @@ func (j *judge) compare(e *gate.Offer, v, predecessor *version, first, next int6
 	return nil
 }
 
-// count gives the gate the labels of the rows from first up to next. live is false for rows of the backlog. losses
-// holds the losses of the line's newest state, and updated is true if that state includes live updates. If losses is
-// nil, the newest version is scored.
+// count passes the labels of the rows [first, next) to the gate. The argument live is false for rows of the backlog.
+// The slice losses holds the losses of the line's newest state, and updated is true if that state includes live
+// updates. If the slice is nil, the newest version is scored.
 func (j *judge) count(first, next int64, live bool, losses []float32, updated bool) (err error) {
 	q := j.q
 	prior := j.constant.Losses(q.span(q.labels, first, next), q.span(q.weights, first, next), 0)
@@ -172,7 +173,8 @@ func (j *judge) count(first, next int64, live bool, losses []float32, updated bo
 	return j.step(e)
 }
 
-// countMarked gives the gate the losses of its marked versions on rows that were already passed to count.
+// countMarked scores rows with the older versions that the gate has marked for scoring at the label delay, and passes
+// the losses to the gate. The rows must already have been passed to j.count.
 func (j *judge) countMarked(first, next int64, live bool) error {
 	q := j.q
 	marked := func(row int64) int64 {
@@ -203,8 +205,9 @@ func (j *judge) countMarked(first, next int64, live bool) error {
 	return nil
 }
 
-// countAnswered replaces countMarked for rows that were predicted at the job's own label delay. A marked version only
-// approximates the state that predicted these rows, so their recorded losses are used and nothing is scored again.
+// countAnswered replaces countMarked for rows that were predicted at the job's own label delay. It passes the gate the
+// losses that were recorded for these rows. Scoring them again with an older version would only approximate the state
+// that predicted them.
 func (j *judge) countAnswered(first, next int64) error {
 	q := j.q
 	j.unmarked = true

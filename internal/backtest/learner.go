@@ -27,7 +27,7 @@ type learner struct {
 	server *ps.Inline
 	worker *worker.Inline
 	live   *predict.Live
-	stale  bool // true if live has not been refreshed since the last training round
+	stale  bool // true if the live model has not been refreshed since the last training round
 }
 
 const self = "backtest"

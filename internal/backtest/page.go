@@ -136,7 +136,8 @@ func (r *Result) Page() *chart.Page {
 	return page
 }
 
-// figure draws the loss of each predictor over the periods; with running set, its mean up to each period.
+// figure draws the loss of each predictor in each period. If the argument running is true, it draws the mean loss up to
+// each period instead.
 func (r *Result) figure(id, title, says string, running bool) chart.Figure {
 	lines := []chart.Line{constantAt: {Name: AgainstConstant, Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
 	for k, c := range r.All.Contenders {

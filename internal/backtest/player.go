@@ -33,7 +33,7 @@ type player struct {
 	pace    pace
 
 	caughtUp  bool  // true once the whole backlog is learned
-	stuck     bool  // true if the gate has found the labels stuck, and no version has been made since they changed again
+	stuck     bool  // true from when the gate finds that the labels have stopped changing, until a version is made after they change again
 	copied    int64 // number of rows that the last copy of the model was trained on
 	learned   int64 // number of rows that the gate and the trainer have seen
 	predicted int64 // the first row that was predicted
@@ -56,7 +56,7 @@ type player struct {
 type answers struct {
 	ranks           []int64
 	labels, weights []float32
-	scored          []answer // losses of the trailing rows, whose rank is at least replay.from
+	scored          []answer // losses of the chunk's last rows, those in the scored range
 }
 
 // An answer holds the losses on one row, in the unit of the result.
@@ -77,7 +77,8 @@ const (
 	mostPages = 1 << 26
 	// mostTakeovers limits the number of takeovers that a result lists.
 	mostTakeovers = 200
-	// As with marked versions, the gate ignores the answers of a model that has learned less than 1/maxGrowth of the rows before them.
+	// The gate ignores a model's answers if the model has learned less than 1/maxGrowth of the preceding rows. It
+	// applies the same limit to the versions that it scores at the label delay.
 	maxGrowth = 4
 	// fileRound is the number of labels that the gate of a model file gets at a time, once it has seen many.
 	fileRound = 256
@@ -249,7 +250,8 @@ func (p *player) step() int64 {
 	return p.pace.next(p.roundAt())
 }
 
-// due reports whether step new labels have arrived when a row is predicted, and serve.every allows an update.
+// due reports whether the model is updated before the given row is predicted. That requires a full step of new labels,
+// and serve.every must allow an update.
 func (p *player) due(c *chunk, row, step int64) bool {
 	i, last := p.q.rank(row)-c.first, p.learned+step-1
 	if every := p.spec.Serve.Every.Milliseconds(); every > 0 && p.pace.updates > 0 && p.r.history.column() != "" && c.times[i] < p.updatedAt+every {
@@ -258,8 +260,8 @@ func (p *player) due(c *chunk, row, step int64) bool {
 	return last < row && p.q.rank(last) < c.known[i]
 }
 
-// update trains on the rows below known. If the pace requests a probe, it also predicts the following rows before and
-// after training.
+// update trains on the rows whose labels have arrived, which are those numbered below the argument known. If p.pace
+// requests a probe, it also predicts the following rows before and after training.
 func (p *player) update(ctx context.Context, known int64) error {
 	o, step, most := &p.probe, p.step(), order.RoundRows(&p.spec.Train)
 	if o.first < o.next && o.next <= known {
@@ -322,14 +324,14 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 		return nil
 	case first >= p.predicted && p.atOwnDelay():
 		return p.judge.countAnswered(first, next)
-	case p.caughtUp || p.q.rank(first) >= p.r.backlog/2: // only the second half of a backlog counts for marked versions
+	case p.caughtUp || p.q.rank(first) >= p.r.backlog/2: // Of the backlog, only the second half is scored at the label delay.
 		return p.judge.countMarked(first, next, p.caughtUp)
 	}
 	return nil
 }
 
-// atOwnDelay reports whether the replay's delay equals the job's label.delay. A label join also waits for
-// time.max_out_of_order.
+// atOwnDelay reports whether the replay's delay equals the job's label.delay. With a label join, the replay's delay may
+// also include time.max_out_of_order.
 func (p *player) atOwnDelay() bool {
 	own, delay := p.spec.Label.Delay, p.r.delay
 	return own == delay || p.r.join != nil && own.Time > 0 && own.Time+p.spec.Time.MaxOutOfOrder == delay.Time

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// The predictors of a tally are the two baselines, followed by the contenders.
+// Indexes of the predictors in a tally: the two baselines come first, followed by the contenders.
 const (
 	constantAt = iota
 	lastAt

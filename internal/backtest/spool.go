@@ -31,7 +31,7 @@ type spool struct {
 	rows   int64
 	runs   [][]piece // sorted runs; the pieces of each run are in time order
 
-	limit    int // sortBytes, unless a test lowers it
+	limit    int // size limit of the rows sorted in memory: sortBytes, unless a test lowers it
 	unsorted []arrow.RecordBatch
 	keys     []sortKey
 	bytes    int // the size of the unsorted rows
@@ -224,7 +224,7 @@ type cursor struct {
 	rec    arrow.RecordBatch // rows of the current piece; nil until it is loaded
 	times  []int64
 	row    int
-	batch  int // position of rec among the batches that next gathers from, plus 1; 0 if it is not among them
+	batch  int // position of rec among the batches from which the reader gathers its next rows, plus 1; 0 if rec is not among them
 }
 
 func (c *cursor) time() int64 {

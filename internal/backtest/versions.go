@@ -5,8 +5,8 @@ import "github.com/tidemill/tidemill/judge/gate"
 // This file decides when a player makes versions after it has learned its backlog.
 //
 // With live updates a version matters only as an anchor, and each version is a full copy of the model. So a backtest
-// makes fewer versions than the job would. The interval is a fraction of the rows learned so far, up to copyRows, and
-// at least a fraction of the number of parameter rows.
+// makes fewer versions than the job would. The interval between versions is a fraction of the rows learned so far,
+// capped at copyRows. It is never less than a fraction of the number of parameter rows.
 const (
 	copyRows  = 4096
 	copyShare = 8
@@ -32,8 +32,8 @@ func (p *player) offerIfDue() error {
 	case p.stuck || p.learned-p.copied >= p.copyInterval():
 		return p.makeVersion(true)
 	case j.unmarked && p.updated() && j.markDue(p.learned):
-		// The gate measures the age of its evidence in marked versions. Here it scores no rows with them, so the last
-		// copy of the model can be reused.
+		// The gate measures the age of its evidence by counting the versions that it has marked, so it needs a new
+		// version. In this case it scores no rows with marked versions, so the last copy of the model can be reused.
 		p.versionAt = p.now
 		return j.offer(j.versions[j.made], p.learned, true, false)
 	}
@@ -63,7 +63,8 @@ func (p *player) makeVersion(last bool) (err error) {
 	return p.judge.offer(p.judge.newVersion(m, p.learned), p.learned, last, !p.caughtUp)
 }
 
-// markDue reports whether the gate would mark a version that was trained on cut rows: it marks one every quarter of the delay.
+// markDue reports whether the gate would mark a version for scoring at the label delay, given the number of rows that
+// the version was trained on. The gate marks one version every quarter of the delay.
 func (j *judge) markDue(cut int64) bool {
 	marks, at := j.line.Marks(), cut
 	if j.delay.Time > 0 {

@@ -61,7 +61,8 @@ type Segment struct {
 	Lost uint64 `json:"lost,omitempty"`
 }
 
-// Blob describes a file of the object store that was copied into the backup folder numbered In (see newFolder).
+// Blob describes a file of the object store that was copied into the backup. The field In is the number of the backup
+// folder that holds the copy (see newFolder).
 type Blob struct {
 	Size int64 `json:"size"`
 	Time int64 `json:"time"` // modification time, in Unix nanoseconds
@@ -77,7 +78,8 @@ const cutPrefix = "cut/"
 
 var dataPrefixes = []string{"store/", "stream/"}
 
-// folderBase separates the cut's number from the random digits in the number of a folder.
+// folderBase is the factor by which a cut's number is multiplied to make room for the random digits of a folder's
+// number.
 const folderBase = 1_000_000_000
 
 // newFolder returns the number of the folder for the files of one backup run: the cut's number followed by nine random digits.
@@ -198,9 +200,9 @@ func At(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
 	return nil, tidemill.Invalid("the backup begins at %s, after %s", "ask for a later time", timetext.Format(first), timetext.Format(at))
 }
 
-// base returns the number of the next cut, and the cut with which it may share files. That is the newest intact cut,
-// minus any files that are missing from the backup or have the wrong size. If there is no intact cut, was is an empty
-// Cut.
+// base returns the number of the next cut, and the previous cut with which it may share files. That is the newest
+// intact cut, minus any files that are missing from the backup or have the wrong size. If there is no intact cut, base
+// returns an empty Cut.
 func base(ctx context.Context, b *blob.Bucket) (next int64, was *Cut, err error) {
 	numbers, err := cuts(b).List(ctx, 0)
 	if err != nil || len(numbers) == 0 {

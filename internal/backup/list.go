@@ -181,7 +181,7 @@ func Holds(ctx context.Context, b *blob.Bucket) (bool, error) {
 	for _, prefix := range append([]string{cutPrefix}, dataPrefixes...) {
 		if _, err := b.List(&blob.ListOptions{Prefix: prefix}).Next(ctx); err == nil {
 			return true, nil
-		} else if err != io.EOF { // compared with != because a wrapped EOF means a broken connection
+		} else if err != io.EOF { // errors.Is is not used, because a wrapped EOF means a broken connection
 			return false, snapshot.StoreError("list", prefix, err)
 		}
 	}

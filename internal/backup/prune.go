@@ -72,7 +72,7 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error)
 	if complete == 0 {
 		return Pruned{}, fmt.Errorf("every backup here is %w, so nothing was deleted: take a new backup first", tidemill.ErrCorrupt)
 	}
-	for _, n := range numbers[:len(numbers)-p.Kept] { // oldest first, so that the numbers never have a gap
+	for _, n := range numbers[:len(numbers)-p.Kept] { // delete the oldest first, so that the cut numbers never have a gap
 		if err := remove(ctx, b, cuts(b).Name(n)); err != nil {
 			return p, err
 		}

@@ -56,7 +56,7 @@ const (
 	headerBytes = 96
 )
 
-// Restore restores cut c from the backup in the bucket from, which it does not modify. If it fails or is killed, nodes
+// Restore restores cut c from the backup in the given bucket, which it does not modify. If it fails or is killed, nodes
 // refuse to start on the target, and Restore can be run again.
 func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Restored, err error) {
 	if err := checkStore(ctx, to.Store); err != nil {

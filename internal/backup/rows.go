@@ -35,7 +35,7 @@ func spanOf(data []byte) span {
 	return span{first: first, next: next, known: ok}
 }
 
-// then returns the span of s followed by t.
+// then returns the span that results when the messages of t follow the messages of s.
 func (s span) then(t span) span {
 	switch {
 	case t.afterGap:
@@ -86,7 +86,7 @@ func missingRows(ctx context.Context, b *blob.Bucket, c *Cut, spans map[string]s
 	return out, nil
 }
 
-// unmet describes the needed rows that spans lacks, or returns "" if none are missing.
+// unmet describes the needed rows that the backup lacks, or returns "" if none are missing.
 func (n need) unmet(spans map[string]span) string {
 	s, ok := spans[natsource.StreamName(n.topic, n.partition)]
 	switch {

@@ -66,7 +66,7 @@ const (
 // is repeated.
 var errChanged = errors.New("the stream changed")
 
-// Take adds a cut to the backup in the bucket to. The cluster keeps running, but retention does not delete rows that
+// Take adds a cut to the backup in the given bucket. The cluster keeps running, but retention does not delete rows that
 // have yet to be copied.
 //
 // If the cluster itself lacks rows that a job or pipe needs, the cut is still added, and the error wraps
@@ -181,7 +181,7 @@ func (k *taker) copy(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(logsAtOnce)
 	for name, info := range now {
-		if !k.c.Topics.Owns(&info.Config) { // its topic was created after the cut's time
+		if !k.c.Topics.Owns(&info.Config) { // skip a stream whose topic was created after the cut's time
 			continue
 		}
 		g.Go(func() error {
@@ -286,8 +286,8 @@ func (k *taker) list(ctx context.Context, prefix string, into map[string]Blob) e
 	return snapshot.StoreError("list", prefix, listErr())
 }
 
-// blobs copies the blobs in all that the previous cut lacks. gone reports whether any blob was deleted after it was
-// listed.
+// blobs copies those of the given blobs that the previous cut lacks. The result gone is true if any blob was deleted
+// after it was listed.
 func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)

@@ -173,8 +173,9 @@ func (k *taker) segment(ctx context.Context, s *Stream, g *Segment, in jetstream
 	return rows, nil
 }
 
-// checkLost is called when message got arrives in place of message want. It returns nil only if the stream has a hole there, and
-// errChanged if the messages were dropped from its beginning or skipped.
+// checkLost is called when a message arrives with a sequence number other than the expected one. It returns nil only if
+// the stream has a hole there. It returns errChanged if the missing messages were dropped from the stream's beginning
+// or were skipped.
 func (k *taker) checkLost(ctx context.Context, s *Stream, want, got uint64) error {
 	stream, err := k.js.Stream(ctx, s.Config.Name)
 	if err != nil {

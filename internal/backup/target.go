@@ -41,7 +41,7 @@ func IsMarker(record []byte) bool {
 
 // checkStore returns an error unless the store is empty or was left by an incomplete restore.
 func checkStore(ctx context.Context, b *blob.Bucket) error {
-	if _, err := b.List(nil).Next(ctx); err == io.EOF { // compared with == because a wrapped EOF means a broken connection
+	if _, err := b.List(nil).Next(ctx); err == io.EOF { // errors.Is is not used, because a wrapped EOF means a broken connection
 		return nil
 	} else if err != nil {
 		return snapshot.StoreError("list", "", err)

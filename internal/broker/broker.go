@@ -187,7 +187,7 @@ func stop(srv *server.Server) {
 func drainClients(srv *server.Server) {
 	if conns, err := srv.Connz(&server.ConnzOptions{Limit: 1 << 20}); err == nil {
 		for _, c := range conns.Conns {
-			_ = srv.DisconnectClientByID(c.Cid) // fails only if the client has already disconnected
+			_ = srv.DisconnectClientByID(c.Cid) // the call fails only if the client has already disconnected
 		}
 	}
 	// On a busy machine the server may read a client's request long after it disconnected. A storage limit of zero

@@ -15,10 +15,10 @@ import (
 type Figure struct {
 	ID    string // unique among the figures of one model
 	Title string
-	Says  string // caption
+	Says  string // the figure's caption
 	// Headline states the model's loss and its baseline. Only the JSON form has it, because HTML pages show these numbers at their top.
 	Headline  string
-	Key       []Line // legend; only Name and Class are used
+	Key       []Line // entries of the legend; only their Name and Class are used
 	Plot      *Plot
 	Bars      *Bars
 	Histogram *Histogram
@@ -71,8 +71,8 @@ type builder struct {
 	zone       *time.Location
 	regression bool
 	versions   timeline
-	restarted  bool              // an earlier training run is not shown
-	windows    []progress.Window // progressive validation within the time range
+	restarted  bool              // true if the charts leave out an earlier training run
+	windows    []progress.Window // windows of progressive validation that lie within the time range
 }
 
 func newBuilder(m *history.Model, zone *time.Location) *builder {
@@ -81,7 +81,8 @@ func newBuilder(m *history.Model, zone *time.Location) *builder {
 	return b
 }
 
-// examplesNow returns the X of the present. It is never below the last version's, although a job's row count falls after a rewind.
+// examplesNow returns the current number of trained rows, which is the X coordinate of the present. A job's row count
+// falls after a rewind, but the result is never below the last version's count.
 func (b *builder) examplesNow() int64 {
 	if n := len(b.versions); n > 0 {
 		return max(b.m.Now.Examples, b.versions[n-1].Examples)

@@ -14,7 +14,7 @@ import (
 // Histogram has a group of vertical bars for each bin, with one bar for each series.
 type Histogram struct {
 	Bins   []string // names of the bins
-	Series []Line   // Y has the share of rows in each bin, 0 to 1; X is unused
+	Series []Line   // each line's Y holds the share of rows in each bin, 0 to 1; X is unused
 	XTitle string
 }
 
@@ -49,7 +49,7 @@ func (h *Histogram) figure(id, title, binHead string) *Figure {
 }
 
 const (
-	maxBinLabel = 18 // characters
+	maxBinLabel = 18 // maximum length of a bin's label, in characters
 	maxBarWidth = 44.0
 	labelSine   = 0.57 // sine of 35°, the angle of labels that are too long to be horizontal
 )

@@ -44,7 +44,7 @@ func HTML(figures []Figure, widths ...float64) string {
 				fmt.Fprintf(&b, `<div class="for%g">%s</div>`, columns(width), f.svg(width, perRow))
 			}
 		}
-		b.WriteString(`<output></output>`) // scripts show the values under the pointer here
+		b.WriteString(`<output></output>`) // scripts write the values under the pointer into this element
 		f.table(&b)
 		b.WriteString(`</figure>`)
 	}

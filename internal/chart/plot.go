@@ -11,9 +11,10 @@ import (
 // Plot is a chart of lines and points over a numeric X axis.
 type Plot struct {
 	Lines  []Line
-	Marks  []float64 // X of each version, drawn as a tick on the axis
-	Events []float64 // X of each change of the champion, drawn as a vertical line
-	// Below returns the labels of a tick on the X axis, one for each line of text. Left has the names of these lines.
+	Marks  []float64 // X coordinate of each version, drawn as a tick on the axis
+	Events []float64 // X coordinate of each change of the champion, drawn as a vertical line
+	// Below returns the labels under a tick of the X axis, one for each line of text. Left holds the names of these
+	// lines of text.
 	Below          func(x float64) []string
 	Left           []string
 	XTitle, YTitle string // axis titles; optional
@@ -24,7 +25,8 @@ type Plot struct {
 	FitY bool
 	// Top limits the Y axis; higher values are drawn at its upper edge. 0 means no limit.
 	Top float64
-	// Values has the X of each row of the figure's table. Scripts use it to show the row under the pointer.
+	// Values holds the X coordinate of each row of the figure's table. Scripts use it to show the row under the
+	// pointer.
 	Values []float64
 }
 
@@ -214,7 +216,7 @@ func (p *Plot) xLabels(b *strings.Builder, x func(float64) float64, lowX, highX,
 	}
 	limit := (right - left) / tickWidth
 	if p.Share || p.Percent {
-		limit = max(3, 2*limit) // percentages are short
+		limit = max(3, 2*limit) // percentage labels are short, so more ticks fit
 	}
 	var previous []string
 	for _, v := range ticks(lowX, highX, limit) {

@@ -25,7 +25,7 @@ type Report struct {
 // Evaluation has the metrics of a version on labelled rows.
 type Evaluation struct {
 	Of      string // name of the file or topic with the rows
-	Version int64  // 0 for the constant baseline
+	Version int64  // number of the evaluated version; 0 for the constant baseline
 	evaluate.Result
 	LowThresholds []evaluate.Threshold
 	Curve         evaluate.Curve
@@ -81,7 +81,7 @@ func (r *Report) Figures() (rows, past []Figure) {
 		return nil, past
 	}
 	rows = Curves(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
-	if len(e.Calibration) > 0 { // a second calibration chart, from training, would confuse
+	if len(e.Calibration) > 0 { // drop the calibration chart from training, because two such charts would confuse readers
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
 	}
 	return append(rows, present(Importance(e.Importance, l))...), past

@@ -24,7 +24,7 @@ func step(span float64, n int) float64 {
 
 // Number formats a number with three significant digits, or as a whole number from 1,000 on.
 func Number(v float64) string {
-	if math.Abs(v) >= 1e18 { // beyond the range of Count
+	if math.Abs(v) >= 1e18 { // the number is too large for Count to format
 		return strconv.FormatFloat(v, 'g', 3, 64)
 	}
 	if math.Abs(v) >= 1000 {
@@ -40,7 +40,7 @@ func Number(v float64) string {
 // tickLabel formats a round number of an axis. Unlike Number it keeps the digits that distinguish close ticks, such as 100.2 and 100.4.
 func tickLabel(v float64) string {
 	switch {
-	case v == 0: // also negative zero
+	case v == 0: // this also matches negative zero
 		return "0"
 	case math.Abs(v) >= 1000 && math.Abs(v) < 1e15 && math.Abs(v-math.Round(v)) < 1e-6:
 		return Count(int64(math.Round(v)))

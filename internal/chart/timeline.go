@@ -19,13 +19,13 @@ type timeline []history.Version
 // job is submitted again or is warm-started from an earlier snapshot.
 func newTimeline(versions []history.Version) (t timeline, restarted bool) {
 	for _, v := range versions {
-		if v.Outside || v.Examples == 0 { // older nodes do not set Outside on imports
+		if v.Outside || v.Examples == 0 { // older nodes do not set Outside on imports, so also skip versions without examples
 			continue
 		}
 		if n := len(t); n > 0 && v.Examples < t[n-1].Examples {
 			t, restarted = nil, true
 		} else if n > 0 {
-			v.Made = max(v.Made, t[n-1].Made) // the clocks of two trainers may differ
+			v.Made = max(v.Made, t[n-1].Made) // keep the times ascending, because the clocks of two trainers may differ
 		}
 		t = append(t, v)
 	}
@@ -45,7 +45,8 @@ func (t timeline) firstSince(ms int64) int {
 	return sort.Search(len(t), func(i int) bool { return t[i].Made >= ms })
 }
 
-// timeAt returns the time at a number of trained rows. timeOf is creationTime or eventTime. ok is false before the first version.
+// timeAt returns the time at which the given number of rows had been trained. The function timeOf, either creationTime
+// or eventTime, selects the kind of time. ok is false before the first version.
 func (t timeline) timeAt(examples float64, timeOf func(*history.Version) int64) (ms int64, ok bool) {
 	if len(t) == 0 {
 		return 0, false

@@ -136,7 +136,8 @@ func CanName(value string) bool {
 	return len(value) <= MaxName && utf8.ValidString(value) && !tidemill.NoLabel(value)
 }
 
-// Extends reports whether the class list now consists of the non-empty list was followed by more classes.
+// Extends reports whether the first class list consists of the second list followed by more classes. It is false if the
+// second list is empty.
 func Extends(now, was []string) bool {
 	return len(was) > 0 && len(now) > len(was) && slices.Equal(now[:len(was)], was)
 }

@@ -27,13 +27,13 @@ type Options struct {
 	Args   []string
 	Rows   string // file or topic with the rows
 	Labels string // file or topic with the labels of a label join
-	Format string // overrides the format that the name of the file of rows implies
+	Format string // format of the rows file, if its name implies none or the wrong one
 	Read   file.Options
 	Import jobs.Import // settings for model files
 	Stdin  io.Reader
 
 	Target    connect.Target
-	StreamURL string // overrides Target's stream
+	StreamURL string // if set, replaces the stream URL that Target finds
 	Console   display.Console
 }
 

@@ -13,8 +13,8 @@ import (
 type TakeOptions struct {
 	Place     string // a directory or a bucket URL
 	Target    connect.Target
-	StreamURL string // overrides Target's stream
-	StoreURL  string // overrides Target's object store
+	StreamURL string // if set, replaces the stream URL that Target finds
+	StoreURL  string // if set, replaces the object store that Target finds
 }
 
 // Take backs up a running cluster.

@@ -9,8 +9,9 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Recover appends the rows that only the stream in the data directory dir has to the active stream, and returns their number. If url is
-// empty, the active stream is the one in whose favour the cluster refused dir.
+// Recover copies rows from the stream in the data directory dir to the active stream at url. It appends only the rows
+// that the active stream lacks, and returns their number. If url is empty, Recover uses the stream that the cluster
+// chose when it refused dir.
 func Recover(ctx context.Context, p *connect.Target, url, dir string) (int64, error) {
 	rival, _, err := node.ReadRival(dir)
 	if err != nil {

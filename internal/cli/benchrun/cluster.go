@@ -101,7 +101,7 @@ func prepare(dir, name string) (_, binary string, err error) {
 	return dir, binary, err
 }
 
-// kept notes that the directory of a failed run is kept, and returns err.
+// kept prints a note that the directory of a failed run is kept, and returns err.
 func kept(con display.Console, dir string, err error) error {
 	con.Notef("logs and data are kept in %s", dir)
 	return err

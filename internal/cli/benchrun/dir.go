@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/patherr"
 )
 
-// Dir creates the directory of a run. If dir is empty, it creates a temporary one whose name includes what.
+// Dir creates the directory of a run. If dir is empty, it creates a temporary directory, whose name includes the second
+// argument.
 func Dir(dir, what string) (string, error) {
 	if dir == "" {
 		tmp, err := os.MkdirTemp("", "tidemill-"+what+"-")

@@ -18,8 +18,9 @@ type SuiteOptions struct {
 	Seed uint64
 }
 
-// Suite runs benchmarks in a temporary directory, which it removes afterwards. run passes each finished report to done, and Suite passes
-// it on to each. At the end Suite writes all reports to f.HTML, if that is set.
+// Suite runs benchmarks in a temporary directory, which it removes afterwards. The function run must pass each finished
+// report to its callback, which forwards the report to the last argument of Suite. At the end Suite writes all reports
+// to f.HTML, if that is set.
 func Suite(f *SuiteOptions, run func(dir string, done func(*report.Report) error) error, each func(*report.Report) error) (err error) {
 	if f.Runs < 1 {
 		return tidemill.Invalid("--runs %d is too small", "give at least 1", f.Runs)

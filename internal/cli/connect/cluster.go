@@ -21,8 +21,8 @@ type Cluster struct {
 	Conn  *grpc.ClientConn
 	Addr  string
 	cmd   link.Commander
-	Jobs  *api.Client   // use it through Call or CallJob
-	Judge judge.Service // use it through CallJudge
+	Jobs  *api.Client   // client of the job service; use it through Call or CallJob
+	Judge judge.Service // client of the judge; use it through CallJudge
 }
 
 // Connect returns a connection to the target's node. The caller closes it.

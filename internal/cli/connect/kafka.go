@@ -15,7 +15,8 @@ func (p *Target) DefaultRegistry() string {
 	return info.Registry
 }
 
-// KafkaRouter returns a stream that also opens the Kafka topics of jobs. own may be nil if it opens no others.
+// KafkaRouter wraps the cluster's own stream, so that it also opens the Kafka topics of jobs. The argument may be nil
+// if only Kafka topics will be opened.
 func (p *Target) KafkaRouter(own source.Stream) *kafka.Router {
 	return kafka.NewRouter(own, kafka.Config{Registry: p.DefaultRegistry()})
 }

@@ -45,7 +45,7 @@ func (p *Target) changeTopic(ctx context.Context, stream source.Stream, topic so
 		return byNode(node)
 	}
 	c, err := p.Connect()
-	if err != nil { // --data-dir names no node
+	if err != nil { // the directory given by --data-dir has no node
 		return direct()
 	}
 	defer c.Close()

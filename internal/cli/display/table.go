@@ -34,7 +34,7 @@ func Table(w io.Writer, header string, rows [][]string) {
 // several tables that each repeat the first column.
 func Grid(w io.Writer, header []string, rows [][]string) {
 	rewrite := func(s string) string { return s }
-	if r, ok := w.(Rewriter); ok { // rewriting changes the width of a cell, so it must come before the layout
+	if r, ok := w.(Rewriter); ok { // rewriting changes the width of a cell, so apply it before the layout
 		w, rewrite = r.W, r.Rewrite
 	}
 	if header != nil {
@@ -57,7 +57,7 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 		return
 	}
 
-	var notes []string // the last column, if its text goes below each row
+	var notes []string // cells of the last column, if they are printed below their rows
 	if room := Width - span(widths[:n-1]) - gap; sentences && n > 1 && widths[n-1] > room {
 		if widths[n-1] = room; room < minText {
 			for i := range cells {

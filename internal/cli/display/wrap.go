@@ -16,9 +16,9 @@ func Wrap(text string, width int) []string {
 	if length(text) <= width {
 		return []string{text}
 	}
-	const glue = "\x00" // stands for a space at which no line may end
+	const glue = "\x00" // placeholder for a space at which no line may end
 	for _, m := range suggestedCommand.FindAllStringSubmatchIndex(text, -1) {
-		if command := text[m[2]:m[3]]; length(command)+4 <= width { // leave room for the punctuation around it
+		if command := text[m[2]:m[3]]; length(command)+4 <= width { // leave room for the punctuation around the command
 			text = text[:m[2]] + strings.ReplaceAll(command, " ", glue) + text[m[3]:]
 		}
 	}

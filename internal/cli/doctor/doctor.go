@@ -71,7 +71,7 @@ type exam struct {
 	cfg     Config
 	found   []Finding
 	info    node.Info // addresses of the node that uses or last used the data directory
-	known   bool      // whether info could be read
+	known   bool      // whether the node's addresses could be read
 	usable  bool      // whether files can be created in the data directory
 	running bool      // whether a process holds the data directory's lock
 }

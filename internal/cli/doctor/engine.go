@@ -24,7 +24,7 @@ func (e *exam) engines() {
 			}
 		}
 		switch {
-		case len(faults) > 0 && len(faults) >= len(d.Devices): // every device has a warning already
+		case len(faults) > 0 && len(faults) >= len(d.Devices): // add nothing, because every device has a warning already
 		case errors.As(d.Err, &in):
 			e.note(check, OK, "not available, and needed only by jobs that request it: %s", "", in.What)
 		case d.Err != nil:

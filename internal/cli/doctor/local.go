@@ -21,7 +21,7 @@ import (
 
 const (
 	syncs        = 15                    // number of flushes that are timed
-	slowSync     = 20 * time.Millisecond // limit for a warning; each acknowledged append waits for a flush
+	slowSync     = 20 * time.Millisecond // slower flushes get a warning, because each acknowledged append waits for one
 	verySlowSync = 200 * time.Millisecond
 )
 

@@ -18,7 +18,7 @@ func (e *exam) stream(ctx context.Context) {
 	defer cancel()
 	resp, err := e.requestMetrics(ctx, http.MethodGet)
 	if err != nil {
-		return // the cluster check reports a node that does not answer
+		return // a node that does not answer is reported by the cluster check instead
 	}
 	defer resp.Body.Close()
 	m, err := process.ParseMetrics(resp.Body)

@@ -39,7 +39,7 @@ type Options struct {
 	NewParquet input.NewParquet
 
 	Target    connect.Target
-	StreamURL string // overrides Target's stream
+	StreamURL string // if set, replaces the stream URL that Target finds
 	Console   display.Console
 }
 
@@ -58,7 +58,8 @@ type Result struct {
 	// NotNumbers counts, per column, the values that are missing because they were not numbers or could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
 	Future     int64            `json:"future,omitempty"`
-	// These four counts are the sums of the fields of windowed.Pages with the same names.
+	// Forgotten, Late, Beyond and Long count the values and rows that the windowed aggregates could not handle fully.
+	// Each is the total of the windowed.Counts field with the same name.
 	Forgotten int64 `json:"forgotten,omitempty"`
 	Late      int64 `json:"late,omitempty"`
 	Beyond    int64 `json:"beyond,omitempty"`

@@ -31,8 +31,8 @@ type rowLog struct {
 	partitions int
 	grown      bool   // whether the topic once had fewer partitions
 	truncated  []bool // whether the oldest rows were deleted, indexed by partition
-	// read calls f with batches of at most most rows in total from the start of partition p. first is the offset of a
-	// batch's first row.
+	// read calls f with batches from the start of partition p, up to the given total number of rows. With each batch, f
+	// receives the offset of its first row.
 	read  func(ctx context.Context, p int, most int64, f func(first int64, rows arrow.RecordBatch) error) error
 	place func(p int, offset int64) string // describes a row's position for messages
 	close func()

@@ -51,8 +51,8 @@ func checkFiles(ctx context.Context, con display.Console, stream source.Stream, 
 	return nil
 }
 
-// checkFile parses one file, and returns base extended by the file's new columns. base is the topic's schema so far, or nil
-// if the topic is new.
+// checkFile parses one file, and returns the topic's schema extended by the file's new columns. The argument base is
+// the topic's schema so far, or nil if the topic is new.
 func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name string, progress func(int64)) (*arrow.Schema, error) {
 	f, err := os.Open(name)
 	if err != nil {

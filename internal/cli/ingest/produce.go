@@ -37,7 +37,7 @@ type Options struct {
 	NoCheck bool
 
 	Target    connect.Target
-	StreamURL string // overrides Target's stream
+	StreamURL string // if set, replaces the stream URL that Target finds
 	// Kafka, if set, names the brokers to write to instead. KafkaReplicas is the replication factor of a new topic, or 0 for the brokers' default.
 	Kafka         *tidemill.KafkaSpec
 	KafkaReplicas int

@@ -199,8 +199,10 @@ func folders(ctx context.Context, b *blob.Bucket, prefix string) ([]string, erro
 
 // scan holds the state of one call of Look.
 type scan struct {
-	tables      snapshot.Cache
-	lastVersion *snapshot.VersionFiles // keeps the layers in tables that the next version shares, so that they are verified once
+	tables snapshot.Cache
+	// lastVersion holds the files of the last verified version. It keeps their table layers cached, so that layers
+	// shared with the next version are verified only once.
+	lastVersion *snapshot.VersionFiles
 
 	b    *blob.Bucket
 	opts Options
@@ -276,7 +278,7 @@ func (l *scan) job(ctx context.Context, name string) error {
 	return nil
 }
 
-// reaches reports whether cut covers every offset below end.
+// reaches reports whether a cut is at or beyond the given end in every partition.
 func reaches(cut, end tidemill.Cut) bool {
 	for p, o := range end {
 		if o > 0 && !cut.Covers(p, o-1) {
@@ -413,7 +415,8 @@ func (l *scan) version(ctx context.Context, model string, n int64) (Version, err
 		if whole {
 			l.lastVersion = files
 		}
-		if errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrCorrupt) { // the error for a lost file wraps both
+		// the error for a lost file wraps both ErrNotFound and ErrCorrupt
+		if errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrCorrupt) {
 			v.Retired = true
 		} else if err != nil {
 			if v.Problem, err = l.damaged(ctx, what, err); err != nil {

@@ -22,7 +22,7 @@ type SubmitOptions struct {
 	Job   jobfile.Minimal
 
 	UntilEnd bool      // whether the job finishes at the current end of the stream
-	From     jobs.From // warm start; zero for none
+	From     jobs.From // source of a warm start; zero for none
 	RivalOf  string    // model that the job competes with; empty for none
 }
 

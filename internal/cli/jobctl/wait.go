@@ -49,19 +49,20 @@ func (u *Condition) Validate() error {
 	return nil
 }
 
-// met reports whether st meets the condition (ok), and whether the job can no longer meet it (never). A finished job meets
-// no condition until its last version is judged.
+// met reports whether the status st meets the condition. Its second result is true if the job can no longer meet it. A
+// finished job meets no condition until its last version is judged.
 func (u *Condition) met(st jobs.Status) (ok, never bool) {
 	trained := (u.State == "" || st.State == u.State) && st.Examples >= u.Examples
 	ok = trained && st.Champion >= u.Champion
-	if st.State == tidemill.JobFinished { // the champion may still change; the state and the examples cannot
+	if st.State == tidemill.JobFinished { // a finished job's champion may still change, but not its state or example count
 		return ok && (!st.Judging || st.Trouble != ""), !trained
 	}
 	return ok, tidemill.JobOver(st.State) && !ok
 }
 
-// mayChange reports whether a model whose job has ended may still get a champion of at least this number: a version is under test, or
-// the model has a rival. It also reports true if that cannot be found out.
+// mayChange reports whether a model whose job has ended may still get a champion with the given version number or a
+// higher one. That is possible if a version is under test, or the model has a rival. It also reports true if the answer
+// cannot be determined.
 func mayChange(ctx context.Context, c *connect.Cluster, model string, champion int64) bool {
 	versions, err := c.Versions(ctx, model, false)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {

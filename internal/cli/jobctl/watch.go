@@ -11,8 +11,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// Watch follows a job until it ends or ctx ends, and returns its last status. It calls update with every status, and then trouble
-// if the job has a new reason for not making progress. A job that pauses or fails is an error; the end of ctx is not.
+// Watch follows a job until it ends or ctx ends, and returns its last status. It calls update with every status. If the
+// job has a new reason for not making progress, it then calls the function trouble. Watch returns an error if the job
+// pauses or fails, but not when ctx ends.
 func Watch(ctx context.Context, c *connect.Cluster, name string, update func(jobs.Status) error, trouble func(st jobs.Status, reason string)) (jobs.Status, error) {
 	var (
 		last     jobs.Status

@@ -41,8 +41,8 @@ func (j *Minimal) Given() bool {
 	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given
 }
 
-// YAML returns the job as a job file. The file has no key rules, so that the trainer picks the newest edition that all
-// nodes support.
+// YAML returns the job as a job file. The file omits the key "rules", so that the trainer picks the newest edition that
+// all nodes support.
 func (j *Minimal) YAML() []byte {
 	write := spec.Write
 	if j.Delay.Given && j.Delay.IsZero() {

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// A job made from flags has no key rules, because the cluster may run an older release.
+// A job made from flags omits the key "rules", because the cluster may run an older release.
 func TestJobOfFlagsNamesNoRules(t *testing.T) {
 	j := &Minimal{Topic: "t", Label: "y", Model: "m"}
 	doc, err := spec.Parse(j.YAML(), "the job")

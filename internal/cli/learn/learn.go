@@ -33,7 +33,7 @@ type Options struct {
 	Examples bool
 
 	Target    connect.Target
-	StreamURL string // overrides Target's stream
+	StreamURL string // if set, replaces the stream URL that Target finds
 	// Node configures the node that Run starts if none is running. Run sets its data directory and TLS files from Target.
 	Node start.Options
 	// Exit stops that node after training. Otherwise it serves until the context ends.
@@ -53,7 +53,7 @@ type learner struct {
 	embedded    bool  // whether the node runs in this process
 	submitted   bool  // whether this call started the job, rather than finding it running
 	named       bool  // whether the user chose the model's name
-	earlierRows int64 // number of rows of other tables that the model was trained on before
+	earlierRows int64 // number of rows from other tables that the model was trained on in earlier runs
 }
 
 // Run trains a model on a table, and calls report once the gate has decided on the last version. If Run had to start a node, it then

@@ -182,7 +182,7 @@ func (l *learner) files() string {
 
 // verdict compares the model with the baseline in a sentence. It uses the progressive loss only if there is no headline figure.
 func (l *learner) verdict(r Result) string {
-	const worth = 0.005 // a smaller relative difference counts as none
+	const worth = 0.005 // a relative difference in loss below this counts as no difference
 	loss, baseline := r.Loss, r.ConstantLoss
 	if s := r.Served; s != nil {
 		loss, baseline = ModelLoss(s), s.Baseline

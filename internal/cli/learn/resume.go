@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// submit starts a job, or returns an earlier job that was trained on the same rows. before is the number of examples
-// trained before this call.
+// submit starts a job, or returns an earlier job that was trained on the same rows. It also returns the number of
+// examples that were trained before this call.
 func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.Stream, have int64) (st jobs.Status, before int64, err error) {
 	job := &jobs.Submission{File: "the job", UntilEnd: true}
 	requested := l.Job.Model
@@ -52,7 +52,9 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 		}
 		if was.Topic != l.Job.Topic || !l.sameIgnored(was.Choice) || !sameDelay {
 			if !tidemill.JobOver(was.State) || !l.named && was.Topic == l.Job.Topic {
-				continue // that job is still training on another topic, or has the same rows with other columns or another delay
+				// Try the next name. The existing job is still training on another topic, or has the same rows with
+				// other columns or another delay.
+				continue
 			}
 			if !sameDelay {
 				l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the label delay has changed; its version numbers continue", name))

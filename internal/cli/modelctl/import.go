@@ -28,7 +28,8 @@ type ImportOptions struct {
 	jobs.Import
 	Target connect.Target
 	Path   string // path of the model file
-	// CheckPath names a file of rows with the predictions of the model's own library; empty for no such check.
+	// CheckPath names a file of rows together with the predictions that the model's own library made for them. If it is
+	// empty, the import is not checked against such predictions.
 	CheckPath string
 	Parquet   file.Opener
 	Console   display.Console
@@ -79,7 +80,8 @@ func rowsToCheck(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([
 	defer topic.Release()
 	opts := file.Options{Parquet: imp.Parquet, Names: colname.Of(topic.Schema()), Types: map[string]arrow.DataType{}}
 	for _, j := range preview.Joins {
-		// Integer columns are inferred, because pandas writes 7 as 7.0 in a column with missing values.
+		// The types of integer columns are left to inference, because pandas writes 7 as 7.0 in a column with missing
+		// values.
 		if f, _ := colname.Field(topic.Schema(), j.Column); f.Type != nil && !arrow.IsInteger(f.Type.ID()) {
 			opts.Types[f.Name] = f.Type
 		}

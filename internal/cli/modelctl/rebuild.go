@@ -16,11 +16,12 @@ import (
 
 // RebuildOptions selects a version to rebuild, and the cluster that has its rows and snapshots.
 type RebuildOptions struct {
-	// Config.Version 0 selects the champion, or the newest version if none serves. Rebuild sets the stores, the source and the progress callback.
+	// Config selects the version. Its Version 0 means the champion, or the newest version if none serves. Rebuild fills
+	// in the stores, the source and the progress callback.
 	Config    rebuild.Config
 	Target    connect.Target
-	StreamURL string // overrides Target's stream
-	StoreURL  string // overrides Target's object store
+	StreamURL string // if set, replaces the stream URL that Target finds
+	StoreURL  string // if set, replaces the object store that Target finds
 	Console   display.Console
 }
 

@@ -68,7 +68,8 @@ func Age(s string) (time.Duration, error) {
 	return time.ParseDuration(s)
 }
 
-// Keep parses a retention setting: "all", or a comma-separated list of an age, a size and "room".
+// Keep parses a retention setting. It is "all", or a comma-separated list of up to three items: a maximum age, a
+// maximum size, and the word "room", which allows deletion when other topics need space.
 func Keep(s string) (source.Keep, error) {
 	var k source.Keep
 	if s == "all" {

@@ -61,7 +61,7 @@ func TestGossipKey(t *testing.T) {
 		}
 		for _, s := range []string{h, b, file} {
 			got, err := GossipKey(s)
-			// Base64 of 24 bytes may by chance be hex of 16; hex is tried first.
+			// The base64 text of 24 bytes may by chance also be valid hex for 16 bytes, and hex is tried first.
 			if err != nil || !bytes.Equal(got, key) && len(got) == n {
 				t.Fatalf("parseKey: %v, %x, want %x", err, got, key)
 			}
