@@ -61,13 +61,13 @@ type Cluster struct {
 	ml        *memberlist.Config
 	addr      string // this node's advertised gossip address
 	joined    chan struct{}
-	calls     chan string // addresses that Run should contact; has a buffer of one
+	calls     chan string // gossip addresses that Run should contact; the channel buffers one address
 
 	// mu is taken inside memberlist's callbacks, so memberlist must never be called while it is held.
 	mu       sync.Mutex
 	self     Member
 	meta     []byte
-	list     *memberlist.Memberlist // set only while Run is running
+	list     *memberlist.Memberlist // the memberlist instance; set only while Run is running
 	others   map[string]Member
 	lost     map[string]lostMember
 	accepted map[string]string // raw metadata of each accepted member, by ID

@@ -313,7 +313,7 @@ func TestMissing(t *testing.T) {
 	c.others["b"] = Member{ID: "b", Gossip: "10.0.0.2:1"}
 	c.lost["c"] = lostMember{"10.0.0.3:1", now.Add(-time.Minute)}
 	c.lost["d"] = lostMember{"10.0.0.4:1", now.Add(-2 * lostFor)}
-	c.lost["e"] = lostMember{"10.0.0.2:1", now} // member b has taken over the address of e
+	c.lost["e"] = lostMember{"10.0.0.2:1", now} // the lost member "e" had the address that member "b" now uses
 	got := c.missing([]string{"10.0.0.3:1", "10.0.0.2:1", "10.0.0.1:1", c.Addr()}, now)
 	if want := "[10.0.0.1:1 10.0.0.3:1]"; fmt.Sprint(got) != want {
 		t.Errorf("calls %v, want %v", got, want)

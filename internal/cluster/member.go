@@ -21,7 +21,7 @@ type Member struct {
 	GRPC    string
 	HTTP    string
 	Stream  string
-	NoStore bool // set with role stream if another node hosts the object store
+	NoStore bool // true if the member has the role stream, but another node hosts the object store
 	Slots   int
 	Version string
 	// Protocols are the versions of the cluster protocol that the member supports. The zero value means unknown.

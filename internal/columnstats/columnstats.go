@@ -28,14 +28,18 @@ const (
 
 // Thresholds for reporting a finding.
 const (
-	minGoneRows       = 100            // consecutive rows without a value before a column counts as gone
-	minExpectedValues = 12             // values that those rows must have been expected to have; the chance of seeing none is then e^-12
-	minEmptyRows      = 500            // rows needed to report a column that never had a value
+	minGoneRows = 100 // number of consecutive rows without a value after which a column counts as gone
+	// A column counts as gone only if its past rate predicts at least this many values in the rows that have none. The
+	// probability of seeing no value by chance is then e^-12.
+	minExpectedValues = 12
+	minEmptyRows      = 500            // minimum number of rows before a column that never had a value is reported
 	clockSlack        = time.Minute    // how far a producer's clock may be ahead of the stream's clock
 	farPast           = 24 * time.Hour // delay from event to arrival above which rows are reported as old
-	maxPastRows       = 10_000         // row count above which the counts of a past census are halved
-	nearlyAll         = 0.95           // if this fraction of past rows had a value, missing values in a quarter of the new rows are reported
-	minMissingRows    = 40             // rows without a value that such a report needs at least
+	maxPastRows       = 10_000         // When a census of past rows exceeds this many rows, its counts are halved.
+	// If at least this fraction of past rows had a value in a column, the column is reported when a quarter of the new
+	// rows have none.
+	nearlyAll      = 0.95
+	minMissingRows = 40 // A partly missing column is reported only if at least this many rows have no value.
 )
 
 // A Census counts present and missing values in the columns that a job reads, and in columns with similar names.
@@ -46,7 +50,7 @@ type Census struct {
 	gone   map[string]map[int]int // number of consecutive newest rows without a value, by column and partition
 	alike  map[string]map[string]int
 	time   string          // name of the event-time column
-	late   []time.Duration // delay from event to arrival of each row; Add does not copy it to a past census
+	late   []time.Duration // delay between each row's event time and its arrival; Add does not merge these delays
 	// Expected is how long after its event the job expects a row to arrive, for example because the row waits for its label.
 	Expected time.Duration
 	// Near returns the name of a time zone with the given offset from UTC. The caller sets it only if event times have

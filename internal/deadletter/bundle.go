@@ -23,15 +23,15 @@ type Bundle struct {
 
 	to     *Box
 	prefix string // prefix of the append keys
-	after  int64  // number in the last append key; 0 if there is no key yet
+	after  int64  // number that follows the prefix in the last append key; 0 if there is no key yet
 
 	waiting []arrow.RecordBatch
 	size    int
 	last    int64 // offset of the last buffered letter's row
 }
 
-// Bundle returns an empty Bundle whose append keys begin with prefix. after is the number in the topic's last key with
-// that prefix, or 0 if there is none.
+// Bundle returns an empty Bundle whose append keys begin with prefix. The argument after is the number in the topic's
+// last key with that prefix, or 0 if there is none.
 func (b *Box) Bundle(prefix string, after int64) *Bundle {
 	return &Bundle{to: b, prefix: prefix, after: after}
 }
@@ -61,7 +61,8 @@ func (b *Bundle) Add(ctx context.Context, l Letter, row arrow.RecordBatch, offse
 		}
 	}
 	b.waiting, b.size, b.last = append(b.waiting, rec), b.size+n, offset
-	// The key number 0 also means "no key", so the letter for offset 0 is sent on its own.
+	// Send the buffer once it is full. The letter for offset 0 is sent on its own, because the key number 0 also means
+	// "no key".
 	if len(b.waiting) == bundleRows || offset == 0 {
 		return b.Send(ctx)
 	}

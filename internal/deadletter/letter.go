@@ -40,8 +40,8 @@ type Letter struct {
 	Reason    string
 	Time      time.Time // time of the snapshot that lists the row, with millisecond precision
 	Attempts  int64     // number of times that the row was rejected; at least 1
-	Part      int       // job partition in which the row was rejected this time, as listed in the manifest
-	At        int64     // offset at which the row was rejected this time, in the topic that Part reads
+	Part      int       // the job's partition in which the row was last rejected, as the manifest lists it
+	At        int64     // offset at which the row was last rejected, in the topic behind the job's partition Part
 	Raw       []byte    // stored bytes of a record that cannot be decoded; nil for other rows
 }
 
@@ -86,9 +86,10 @@ func CheckColumns(s *arrow.Schema) error {
 	return nil
 }
 
-// Schema returns the schema that a dead-letter topic needs for rows with schema own. topic is the topic's current
-// schema, or nil if it does not exist yet; its columns keep their positions. If a column already exists with another
-// type, a second column is added whose name includes the type.
+// Schema returns the schema that a dead-letter topic needs in order to store a job's rows. The argument own is the
+// schema of those rows. The argument topic is the dead-letter topic's current schema, or nil if it does not exist yet;
+// its columns keep their positions. If a column already exists with another type, a second column is added whose name
+// includes the type.
 func Schema(topic, own *arrow.Schema) *arrow.Schema {
 	var out []arrow.Field
 	if topic != nil {

@@ -16,8 +16,8 @@ type Box struct {
 	schema *arrow.Schema
 }
 
-// Open opens the named topic for the letters of rows with schema own, and creates the topic if it does not exist. The
-// caller closes the Box.
+// Open opens the named topic for dead letters, and creates it if it does not exist. The argument own is the schema of
+// the rejected rows. The caller closes the Box.
 func Open(ctx context.Context, stream source.Stream, name string, own *arrow.Schema) (*Box, error) {
 	topic, err := stream.Create(ctx, name, 0, nil)
 	if errors.Is(err, tidemill.ErrNotFound) {

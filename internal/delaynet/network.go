@@ -25,7 +25,7 @@ type Network struct {
 
 	mu   sync.Mutex
 	gate chan struct{} // closed by Release to let the held bytes pass; nil before Hold
-	held int64         // number of bytes that wait for gate to close
+	held int64         // number of bytes that are held until the next Release
 }
 
 // New returns a network with the given round-trip time. The caller closes it.

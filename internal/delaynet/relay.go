@@ -28,7 +28,7 @@ type piece struct {
 	err  error // error of the read; a piece with an error is the last
 	due  time.Time
 	gate <-chan struct{} // closed when the piece may be delivered; nil if the piece is not held
-	free *buffer         // set in the last piece of a buffer, which returns to the pool after delivery
+	free *buffer         // buffer to return to the pool after delivery; set only in the last piece that uses the buffer
 }
 
 // relay copies one direction of a connection until it ends. An end of file is passed on after the delay, and leaves the

@@ -204,8 +204,8 @@ func (t *Table) add(from *Table, row int) int {
 	return row + 1
 }
 
-// Hidden updates a list of deleted ids: it removes the recreated ids in back from gone, and adds the newly deleted ids
-// in more. The arguments and the result are sorted.
+// Hidden returns an updated list of deleted ids. It starts from the list gone, removes the recreated ids (back), and
+// adds the newly deleted ids (more). The arguments and the result are sorted.
 func Hidden(gone, back, more []uint64) []uint64 {
 	if len(gone) == 0 {
 		return more
@@ -225,8 +225,8 @@ func Hidden(gone, back, more []uint64) []uint64 {
 	return slices.Compact(out)
 }
 
-// Wanted reports whether a gate allows live updates between versions. It does not if each version has to pass a test
-// before it serves.
+// Wanted reports whether a gate allows live updates between versions. A gate forbids them if each version has to pass a
+// test before it serves.
 func Wanted(g *tidemill.GateSpec) bool { return g.Mode == tidemill.GateOff || g.Lined() }
 
 // Size limits, in bytes, for the changes that deltas accumulate since the serving version. Several copies of them exist

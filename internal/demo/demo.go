@@ -29,7 +29,7 @@ import (
 // Config holds the settings of a demo run.
 type Config struct {
 	Workload Workload
-	Stream   *Stream // rows and job to replay instead of Workload; nil for the workload
+	Stream   *Stream // rows and job to replay; if nil, those of Workload are replayed
 	DataDir  string
 	Rows     int // number of rows to replay; 0 for all
 	Rate     int // rows per second; 0 for the workload's rate
@@ -64,7 +64,8 @@ type VersionResult struct {
 	// seconds from the version's newest event until it began to serve; null if it never served
 	Freshness *float64         `json:"freshness_seconds"`
 	Evidence  []tidemill.Check `json:"evidence"`
-	// Provisional is true if the version was published before it was proven, because no proven version served.
+	// Provisional is true if the version was published before the gate had proven it. That happens only while no proven
+	// version serves.
 	Provisional bool `json:"provisional,omitempty"`
 }
 

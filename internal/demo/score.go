@@ -85,7 +85,8 @@ type Behind struct {
 
 type lag struct{ rows, behind int64 }
 
-// Note records that the serving version was trained on the first cut rows, at a time when the topic had there rows.
+// Note records the progress of the serving version. The argument cut is the number of rows that the version was trained
+// on, and the second argument is the number of rows in the topic at that time.
 func (l *Behind) Note(cut, there int64) {
 	for ; l.known < min(cut, there); l.known++ {
 		behind := there - l.known - 1

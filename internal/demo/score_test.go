@@ -17,7 +17,7 @@ func TestBehind(t *testing.T) {
 	for _, c := range []struct {
 		q    float64
 		all  int64
-		want int64 // -1 stands for nil
+		want int64 // expected quantile; -1 means that the result must be nil
 	}{{0, 12, 0}, {0.5, 12, 6}, {0.99, 12, 9}, {0.5, 20, 8}, {0.5, 24, -1}, {0.9, 20, -1}} {
 		got := b.Quantile(c.q, c.all)
 		if (got == nil) != (c.want < 0) || got != nil && *got != c.want {

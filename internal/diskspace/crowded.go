@@ -13,8 +13,9 @@ func IsCrowded(b *blob.Bucket) bool {
 	return b.As(&crowded) && crowded()
 }
 
-// Crowds reports whether old versions must be deleted to free space. Topics on the same disk expand into all free
-// space, so the stream's level then decides, and only if other files take more than a quarter of the disk.
+// Crowds reports whether old versions must be deleted to free space. If topics share the disk, they expand into all
+// free space. In that case old versions are deleted only if the stream is short of space and other files take more than
+// a quarter of the disk.
 func (s State) Crowds(level Level) bool {
 	if s.Limit == 0 {
 		// The disk has no topics, so compute the spare space from the whole disk, regardless of other files.

@@ -52,7 +52,8 @@ func TestBoundLeavesRoom(t *testing.T) {
 			Free: rapid.Int64Range(0, 1<<40).Draw(t, "free"),
 		}
 		s.Reserved = s.Stored + rapid.Int64Range(0, 1<<40).Draw(t, "unused")
-		s.Total = s.Stored + s.Free + rapid.Int64Range(1, 1<<40).Draw(t, "others") // at least 1, because a Total of 0 means an unknown disk
+		// other files take at least 1 byte, because a Total of 0 would mean an unknown disk size
+		s.Total = s.Stored + s.Free + rapid.Int64Range(1, 1<<40).Draw(t, "others")
 		p := Decide(s)
 		if p.Bound > s.Limit || p.Bound < 0 {
 			t.Fatalf("%+v: %+v", s, p)
@@ -100,7 +101,8 @@ func TestQuota(t *testing.T) {
 	q := NewQuota(dir, most)
 	for stored, want := range map[int64]int64{8 << 20: 90 << 20, 18 << 20: 80 << 20, 0: 90 << 20, 1 << 30: 98<<20 - 1<<30} {
 		q.mu.Lock()
-		q.used, q.stored, q.counted, q.took = Used(dir), 8<<20, time.Now(), time.Hour // a long duration prevents a recount
+		// pretending that the last count took an hour prevents a recount
+		q.used, q.stored, q.counted, q.took = Used(dir), 8<<20, time.Now(), time.Hour
 		q.mu.Unlock()
 		if free, total, ok := q.Disk(stored); !ok || total != most || free != want {
 			t.Errorf("with %d stored: %d of %d are free, want %d", stored, free, total, want)

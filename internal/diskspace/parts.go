@@ -115,13 +115,14 @@ func Choose(parts []Part, bytes int64) []Going {
 
 // Topic describes a topic's disk usage, and why its rows cannot be deleted to free space.
 type Topic struct {
-	Topic      string    `json:"topic"`
-	Partitions int       `json:"partitions"`
-	Rows       int64     `json:"rows"`
-	Bytes      int64     `json:"bytes"`
-	Stay       int64     `json:"stay"`          // approximate number of bytes that cannot be deleted to free space
-	Job        string    `json:"job,omitempty"` // live job that needs the retained rows; empty if no job has read them
-	Oldest     time.Time `json:"oldest,omitzero"`
+	Topic      string `json:"topic"`
+	Partitions int    `json:"partitions"`
+	Rows       int64  `json:"rows"`
+	Bytes      int64  `json:"bytes"`
+	Stay       int64  `json:"stay"` // approximate number of bytes that cannot be deleted to free space
+	// live job that needs the retained rows; empty if the rows are retained because no job has read them
+	Job    string    `json:"job,omitempty"`
+	Oldest time.Time `json:"oldest,omitzero"`
 }
 
 // Topics sums parts by topic. The result is sorted by undeletable bytes, largest first.

@@ -7,21 +7,23 @@ import (
 
 // Distribution compares a column's values before an alarm with those of the block that raised it.
 type Distribution struct {
-	Column string   // "" for the loss
+	Column string   // name of the column; "" if the distribution is that of the loss
 	Bins   []string // names of the bins: ranges of numbers, frequent values, or "(missing)"
 	// Reference and Recent are the shares of rows in each bin. Each list sums to 1.
 	Reference, Recent []float64
 	RecentRows        int
 }
 
-// distribution returns the distributions behind c. It must be called before the alarm resets the monitor.
+// distribution returns a column's distribution before the change c and in the block that showed it. It must be called
+// before the alarm resets the monitor.
 func (m *monitor) distribution(column string, c *change) *Distribution {
-	reference := m.quiet.shares // the moving averages have already moved towards the change
+	reference := m.quiet.shares // Use the copy from before the change, because the current moving averages have already moved towards it.
 	if len(reference) != len(c.counts) {
 		reference = m.shares
 	}
 	shares := func(k int) (was, now float64) {
-		root := math.Sin(min(math.Pi/2, max(0, reference[k].mean/(2*math.Sqrt(float64(m.block)))))) // the inverse of scale
+		// undo the transformation that the function scale applied
+		root := math.Sin(min(math.Pi/2, max(0, reference[k].mean/(2*math.Sqrt(float64(m.block))))))
 		return root * root, c.counts[k] / float64(m.block)
 	}
 	const negligible = 0.0005
@@ -47,7 +49,7 @@ func (m *monitor) distribution(column string, c *change) *Distribution {
 		if m.texts {
 			unit = " characters"
 		}
-		for k, edge := range m.edges { // each edge has a share for the values below it, and one for those equal to it
+		for k, edge := range m.edges { // for each bin edge, one share counts the values below it and the next counts the values equal to it
 			wasBelow, nowBelow := shares(bins + 2*k)
 			wasEqual, nowEqual := shares(bins + 2*k + 1)
 			name := edgeText(edge)

@@ -21,7 +21,7 @@ func TestAlarmsCarryDistributions(t *testing.T) {
 		data.numbers[0], data.texts[1], data.numbers[2] = append(data.numbers[0], amount), append(data.texts[1], city), append(data.numbers[2], flag)
 	}
 	want := map[string]struct {
-		bin       string // prefix of the bin that holds all recent rows
+		bin       string // beginning of the name of the bin that must hold all recent rows
 		bins      int
 		reference float64
 	}{"amount": {"> 0.", 10, 0.1}, "city": {"Oslo", 2, 0.5}, "flag": {"(missing)", 3, 0}}

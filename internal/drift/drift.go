@@ -185,14 +185,14 @@ func isDate(text string) bool {
 type change struct {
 	evidence      float64
 	share         int
-	now, was      float64 // value of the share in this block and in earlier blocks
+	now, was      float64 // fraction of rows that the share counts, in this block and in earlier blocks
 	mean, oldMean float64 // mean of the column's numbers in this block and in earlier blocks
 	low, high     float64
 	lo, hi        float64
 	word          string
 	texts         bool
-	rare, fresh   bool // whether the share counts rare words, or words never seen before
-	rose, numbers bool // whether the mean has risen, and whether the block has any values
+	rare, fresh   bool // rare is true if the changed share counts rare words, and fresh if it counts words never seen before.
+	rose, numbers bool // rose is true if the column's mean has risen, and numbers if the block has any values.
 
 	counts []float64 // the block's row counts, indexed by share
 }

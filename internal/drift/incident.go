@@ -13,8 +13,8 @@ const (
 	quietEvidence  = 30 // a block with less evidence than this shows no sign of a change
 	nearDeviations = 4  // a block resembles a reference only if every share is within this many deviations of it
 	recoveryBlocks = 3  // number of consecutive blocks that must resemble a reference before it is restored
-	// A change that lasts more than one block for every seasonRatio normal blocks counts as seasonal, unless it is a
-	// fault.
+	// A change counts as seasonal if it lasts longer than 1/seasonRatio of the normal period, measured in blocks. A
+	// change that is classified as a fault never does.
 	seasonRatio    = 4
 	mostReferences = 2
 )
@@ -22,7 +22,7 @@ const (
 // A monitor watches one column, and keeps references so that it can return to the earlier state after an incident.
 type monitor struct {
 	series
-	quiet      series       // a copy of series after its last quiet block
+	quiet      series       // copy of the column's statistics after the last block that showed no sign of a change
 	references []*reference // states from before earlier alarms, oldest first
 	postponed  bool         // true if an alarm has been postponed by one block
 }
@@ -33,10 +33,10 @@ type reference struct {
 	share   int     // index of the share that raised the alarm
 	moved   float64 // distance of that share from its mean at the alarm
 	fault   bool    // true if this kind of change cannot be seasonal
-	debt    int     // the number of normal blocks that must come before the change counts as an incident
+	debt    int     // number of normal blocks that must pass before the change counts as an incident rather than as seasonal
 	similar int     // number of consecutive blocks that have resembled the reference
 	ended   bool    // true if the column has returned to normal since the alarm, but too briefly for the change to count as an incident
-	recurs  bool    // true if ended is set and the last block showed the same change again
+	recurs  bool    // true if the change had ended, and the last block showed it again
 }
 
 func newMonitor(block, learn int, priorVariance float64) *monitor {
@@ -71,7 +71,8 @@ func (m *monitor) keepQuiet() {
 // alarm starts to relearn the column after a change, and reports whether to raise an alarm. It returns false if the
 // change is seasonal or may be a return to normal.
 func (m *monitor) alarm(c *change) bool {
-	if len(m.references) > 0 && !m.postponed { // the block in which a column recovers does not look normal yet
+	// Postpone the alarm by one block, because the block in which a column recovers does not look normal yet.
+	if len(m.references) > 0 && !m.postponed {
 		m.postponed = true
 		return false
 	}

@@ -30,24 +30,26 @@ const (
 )
 
 const (
-	learnBlocks = 10   // number of initial blocks from which the bins are derived, before any comparison
-	learnParts  = 40   // replaces learnBlocks for several partitions, which are read in turn and may have different rows
-	binEdges    = 9    // number of edges between the ten bins
-	mostWords   = 10   // number of frequent words that get their own share
-	knownWords  = 4096 // limit on the words that are remembered in order to recognize new ones
+	learnBlocks = 10 // number of initial blocks from which the bins are derived, before any comparison
+	// learnParts replaces learnBlocks if the topic has several partitions, because these are read in turn and their
+	// rows may differ.
+	learnParts = 40
+	binEdges   = 9    // number of edges between the ten bins
+	mostWords  = 10   // number of frequent words that get their own share
+	knownWords = 4096 // limit on the words that are remembered in order to recognize new ones
 
 	averageWeight         = 0.1   // weight of the newest block in a moving average
 	varianceBlocks        = 100   // number of blocks over which the variance of a share is averaged
 	initialVarianceFactor = 2     // safety factor on the variance that was measured in the initial blocks
 	priorBlocks           = 20    // weight of the initial variance estimate, in blocks
 	varianceDelay         = 5     // blocks before a deviation enters the variance, so that a change cannot mask itself
-	largestDeviationUnits = 1.5   // a share's largest past deviation counts as at most this many units
+	largestDeviationUnits = 1.5   // The normal deviation of a share is at least its largest past deviation divided by this number.
 	deviationDecay        = 0.999 // factor by which the largest past deviation decays per block
 	minVariance           = 1.1   // minimum variance of a share: its sampling variance of 1 plus the variance of its moving average
 	cautionFactor         = 4     // factor by which each alarm raises the minimum variance
-	maxCaution            = 512   // limit on the accumulated factor on the minimum variance
-	cautionDecay          = 0.998 // factor by which that accumulated factor decays per block
-	clip                  = 8     // deviations are clipped to this many units
+	maxCaution            = 512   // limit on the total factor by which alarms raise the minimum variance
+	cautionDecay          = 0.998 // factor per block by which the accumulated increase of the minimum variance decays
+	clip                  = 8     // a deviation is clipped to this multiple of the normal deviation
 	maxEvidence           = 1e9   // limit on the accumulated evidence
 )
 
@@ -150,7 +152,8 @@ func (s *series) begin() {
 	slices.Sort(end)
 	slices.Sort(numbers)
 	if n := len(numbers); !s.texts && n > s.block && max(up, down) > 9*min(up, down) {
-		middle := end[len(end)/2] // check the last block too, because a time of day also rises but then starts over
+		// The median of the last block must confirm the trend, because a time of day also rises but then starts over.
+		middle := end[len(end)/2]
 		s.trends = up > down && middle > numbers[n*4/5] || up < down && middle < numbers[n/5]
 	}
 	s.edges, s.lo, s.hi = nil, math.Inf(1), math.Inf(-1)

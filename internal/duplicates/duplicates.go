@@ -82,7 +82,7 @@ func (c *copies) add(rec arrow.RecordBatch) {
 
 func (c *copies) warning() string {
 	first, pairs := make(map[uint64]int, len(c.rows)), map[[2]uint64]bool{}
-	inOrder := 0 // copies that follow the same row as their original does; each original counts once
+	inOrder := 0 // number of duplicates that follow the same row as their original did; each original counts once
 	for i, h := range c.rows {
 		at, seen := first[h]
 		if !seen {
@@ -114,7 +114,8 @@ func (c *copies) idColumn(distinct, copies int) (name string) {
 		if 20*(distinct-len(slices.Compact(slices.Sorted(slices.Values(cells))))) > copies {
 			continue
 		}
-		// If the other columns mostly have the same values, rows with the same value in this one are equal by chance.
+		// Skip this column if the other columns are mostly constant. Rows that share a value in it are then equal by
+		// chance.
 		others, commonest := map[uint64]int{}, 0
 		for i, h := range cells {
 			others[c.rows[i]-h]++

@@ -188,7 +188,8 @@ func TestNewClassesAcrossCrashes(t *testing.T) {
 				var rewinds atomic.Int32
 				converted, stopped := make(chan struct{}), make(chan context.Context, 1)
 				s = start(t, dir, node.Config{Slots: 2, Trainer: trainer.Events{Rewound: func(string, uint64) {
-					if rewinds.Add(1) == 2 && life < 2 { // the first rewind only resumes the job, so the second is the conversion
+					// the first rewind only resumes the job; the second converts its snapshot for the new class
+					if rewinds.Add(1) == 2 && life < 2 {
 						close(converted)
 						<-(<-stopped).Done()
 					}

@@ -123,7 +123,7 @@ func TestLabelJoinImpliesTheDelay(t *testing.T) {
 		if !strings.Contains(strings.Join(st.Notes, "\n"), c.note) {
 			t.Errorf("%s: notes %q", st.Job, st.Notes)
 		}
-		for _, job := range []string{st.Job, st.Job + "2"} { // the second job is submitted from the spec that the first one prints
+		for _, job := range []string{st.Job, st.Job + "2"} { // the job with the suffix 2 is submitted from the spec that the first job prints
 			text, err := s.jobs().Spec(s.ctx, job)
 			if err != nil {
 				t.Fatal(err)

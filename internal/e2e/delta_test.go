@@ -182,7 +182,9 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 			}
 			defer some.Rows.Release()
 
-			const rows, enough = 400, 4 // rows per burst, and required number of states at a version's cut
+			// rows is the size of a burst. enough is the number of collected states that must lie exactly at a
+			// version's cut.
+			const rows, enough = 400, 4
 			least, total := testrun.Size(4, 8), 0
 			burst := func(n int) {
 				_, err := produce.Run(s.ctx, s.Stream(), produce.Config{
@@ -216,7 +218,7 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 				if i < least || c.expires && !f.expired() {
 					burst(rows)
 				} else if f.statesAt(cuts) < enough {
-					burst(1) // a busy machine takes few deltas, so add single rows to put each delta at a version's cut
+					burst(1) // A busy machine produces few deltas. Adding single rows makes each delta end at a version's cut.
 				} else {
 					break
 				}

@@ -56,7 +56,8 @@ func TestFraud(t *testing.T) {
 	if raceDetector {
 		t.Skip("it takes minutes under the race detector")
 	}
-	// a stolen card pays again after about 30 payments, so its last payment must be appended by then
+	// Rows are appended in small groups. A stolen card pays again after about 30 payments, and its previous payment
+	// must be in the topic by then.
 	const rows, trained, each = 80_000, 70_000, 10
 	back := filepath.Join(t.TempDir(), "chargebacks.csv")
 	text, err := exec.CommandContext(t.Context(), "go", "run", "../../examples/fraud/gen.go", fmt.Sprint(rows), back).Output()

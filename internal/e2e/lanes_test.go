@@ -22,8 +22,8 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// shopData returns n payments, one a second up to now, in shops of very different sizes. Cards that pay in bursts are stolen,
-// and the meaning of the amount changes halfway. Every badEvery-th row has no usable label; 0: none.
+// shopData returns n payments, one a second up to now, in shops of very different sizes. Cards that pay in bursts are
+// stolen, and the meaning of the amount changes halfway. If badEvery is not 0, one row in badEvery has no usable label.
 func shopData(seed uint64, n, badEvery int) []byte {
 	r, b := rand.New(rand.NewPCG(seed, 1)), bytes.NewBufferString("ts,card,shop,amount,fraud\n")
 	shops, began, card, burst := rand.NewZipf(r, 1.2, 1, 200), time.Now().Unix()-int64(n), 0, 0
@@ -113,7 +113,8 @@ func TestManyPartitionsGiveTheDigestOfOne(t *testing.T) {
 	s.rebuilds("shared")
 }
 
-// withCounts adds the column n to payments: the number of the card's rows up to this one. It also returns each card's total.
+// withCounts adds a column named n to CSV payments, which counts the card's rows up to and including the current row.
+// It also returns each card's total.
 func withCounts(text []byte) ([]byte, map[string]int) {
 	header, body, _ := strings.Cut(string(text), "\n")
 	out, counts := []byte(header+",n\n"), map[string]int{}
@@ -127,7 +128,7 @@ func withCounts(text []byte) ([]byte, map[string]int) {
 
 const countedFeatures = "time: {column: ts}\nfeatures: [{column: n, log1p: true}, {column: amount}]\narchitecture: {kind: logistic}\n"
 
-// countsByCard is a job that computes the column of withCounts.
+// countsByCard is a job that computes the same per-card count that withCounts precomputes.
 const countsByCard = countedFeatures + "columns: [{name: n, count: '*', by: [card], within: 24h}]\n"
 
 // A job that counts by card on a topic keyed by shop trains, is judged and serves exactly like a job whose rows already
@@ -138,8 +139,8 @@ func TestWindowsOverAnotherKey(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{HTTP: "127.0.0.1:0"})
 	s.byShop("log", "0", 12, text)
 	s.byShop("table", "0", 12, table)
-	// Timing determines which versions a line has, so only its last version is compared. The other gate judges each
-	// version on all later rows.
+	// The default gate evaluates the line of versions. Timing determines which versions exist, so only the last one is
+	// compared. The second gate in this test judges each version on all later rows.
 	for name, gate := range map[string]string{"line": "", "each": "gate: {prove: not_worse, min_examples: 5000}\ntrain: {snapshot: {every: 500 rows}}\n"} {
 		losses := func(model, topic, job string) (jobs.Status, map[string]float64) {
 			s.submit(shopJob(t, model, topic, job+gate, nil))
@@ -218,14 +219,14 @@ func TestTopicGainsPartitionsUnderAWindow(t *testing.T) {
 		s.exact("m", (i+1)*part)
 	}
 	s.rebuilds("m")
-	// The pages of counts do not depend on the order of rows, so they equal the pages of one partition.
+	// The stored counts do not depend on the order of rows, so their pages must equal those of a job on one partition.
 	s.byShop("one", "0", 1, text)
 	s.submit(shopJob(t, "one", "one", countsByCard, nil))
 	s.finish("one")
 	if got, want := pagesOf(t, s, "m"), pagesOf(t, s, "one"); len(want) < 100 || !maps.Equal(got, want) {
 		t.Errorf("%d pages, which differ from the %d of one partition", len(got), len(want))
 	}
-	// Read as a backlog, the enlarged topic gives the same model as one partition.
+	// A new job that reads the enlarged topic as a backlog must learn the same model as the job on one partition.
 	s.submit(shopJob(t, "grown", "t", countsByCard, nil))
 	if grown, one := s.finish("grown"), s.status("one"); grown.Digest != one.Digest {
 		t.Errorf("digest %s; in one partition %s", grown.Digest, one.Digest)

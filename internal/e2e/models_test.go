@@ -105,7 +105,7 @@ func TestModelsLearn(t *testing.T) {
 	defer some.Rows.Release()
 	for _, c := range cases {
 		st := s.finish(c.model)
-		late := st.Validation.Since(modelRows / 2 * 3 / 5) // the offset applies to each of the two partitions
+		late := st.Validation.Since(modelRows / 2 * 3 / 5) // Since takes an offset per partition, and the topic has two partitions
 		ratio := late.Loss / late.PriorLoss
 		t.Logf("%-12s loss %.4f, of the last %d %.4f, prior %.4f; champion %d", c.model, st.Progress.Loss, late.Examples, late.Loss, late.PriorLoss, st.Champion)
 		if st.Examples != modelRows || !(ratio < c.most) {

@@ -20,7 +20,7 @@ func TestSameDigestOnSeveralNodes(t *testing.T) {
 	testrun.Slow(t, "each job runs on several clusters")
 	yaml, csv := power(t, powerRows)
 	t.Run("power", func(t *testing.T) { sameOnSeveralNodes(t, "power", yaml, csv, powerRows) })
-	// The state that the home shard computes must be handed over too.
+	// Repeat the test with architecture auto, whose learned state in the home shard must also move between servers.
 	yaml = fmt.Appendf(nil, autoJob, "columns", "column: y, positive: 1")
 	t.Run("columns", func(t *testing.T) { sameOnSeveralNodes(t, "columns", yaml, autoData(32, autoRows), autoRows) })
 }

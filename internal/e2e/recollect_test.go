@@ -25,7 +25,8 @@ func TestWarmStartsKnowTheirWindows(t *testing.T) {
 	}
 }
 
-// warmStartWindows tests warm starts in which the source job has train.order from and the new job has train.order to.
+// warmStartWindows tests warm starts with windowed aggregates. Its arguments are the train.order of the source job and
+// that of the new job.
 func warmStartWindows(t *testing.T, from, to string) {
 	const seed, n = 45, 400
 	r := rand.New(rand.NewPCG(seed, 0))

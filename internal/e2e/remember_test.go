@@ -266,7 +266,7 @@ func TestRememberedAlike(t *testing.T) {
 // unordered makes a job train each partition separately.
 func unordered(s *tidemill.Spec) { s.Train.Order = tidemill.OrderOff }
 
-// request returns a copy of the row like, with the given card and time.
+// request returns a copy of a template row, with the given card and time.
 func request(card string, like arrow.RecordBatch, at arrow.Timestamp) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, payments)
 	defer b.Release()

@@ -65,8 +65,8 @@ func TestSameDigestWithManyPartitions(t *testing.T) {
 	}
 }
 
-// stopped runs a job to its end on one data directory, with one restart for each entry of rows. It stops the node once
-// a snapshot has that many more examples than at the last start.
+// stopped runs a job to its end on one data directory, and restarts the node once for each count in rows. Each restart
+// comes when a snapshot has gained that number of examples since the previous start.
 func stopped(t *testing.T, partitions int, csv []byte, topic string, doc *spec.Document, rows ...int64) jobs.Status {
 	t.Helper()
 	return stoppedIn(t, t.TempDir(), partitions, csv, topic, doc, rows...)

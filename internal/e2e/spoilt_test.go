@@ -24,8 +24,10 @@ import (
 func TestSpoiltVersions(t *testing.T) {
 	testrun.OnlyLong(t, "the trainer backs off for half a minute, and what clients lose depends on how soon the gate gets a processor")
 	const (
-		rows  = 40      // rows per request, and per append after it
-		bound = 2 * 21. // allowed extra loss in nats: twice the mean cost of such versions in the simulations used to choose the gate's rule
+		rows = 40 // number of rows that are predicted in one request and then appended
+		// bound is the extra loss that the test allows, in nats. It is twice the mean cost of corrupted versions in the
+		// simulations from which the gate's rule was chosen.
+		bound = 2 * 21.
 	)
 	seed := testrun.Seed(t)
 	g := rand.New(rand.NewPCG(seed, 1))

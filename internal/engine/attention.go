@@ -9,9 +9,9 @@ import (
 // Attended describes a field whose ids are weighted by their relevance to the id of another field. Field, Target and
 // Strength are field indexes.
 type Attended struct {
-	Field    int // history field, which has up to Max ids, including repeats
-	Target   int // candidate field, which has exactly one id
-	Strength int // a field with one constant id, whose row is multiplied by the strength of the match
+	Field    int // index of the history field, which has up to Max ids, including repeats
+	Target   int // index of the candidate's field, which has exactly one id
+	Strength int // index of a field with one constant id, whose row is multiplied by the strength of the match
 	Max      int
 }
 

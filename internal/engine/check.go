@@ -15,7 +15,7 @@ func (in *Inputs) Value(j int32) float32 {
 	return in.Values[j]
 }
 
-// Check verifies that the slice lengths of in are consistent and, if labels is true, that each example has a label.
+// Check verifies that the batch's slices have consistent lengths and, if labels is true, that each example has a label.
 // Drivers rely on this and do not check again, so code that fills or decodes Inputs must call Check. The error wraps
 // tidemill.ErrInvalid.
 func (in *Inputs) Check(labels bool) error {

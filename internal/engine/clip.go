@@ -39,7 +39,7 @@ const normTolerance = 1e-6
 // exact in float64, and is split into multiples of two units that are so large that sums of these multiples are never
 // rounded (Demmel and Nguyen, Fast Reproducible Floating-Point Summation, ARITH 2013).
 func (r *Result) squares() float64 {
-	n, most := 0, uint32(0) // most is the bit pattern of the largest magnitude
+	n, most := 0, uint32(0) // n counts the gradients; the second variable holds the float32 bits of their largest magnitude
 	r.gradients(func(g []float32) {
 		n += len(g)
 		for _, v := range g {
@@ -47,17 +47,17 @@ func (r *Result) squares() float64 {
 		}
 	})
 	largest := float64(math.Float32frombits(most))
-	if largest == 0 || largest-largest != 0 { // the subtraction detects Inf and NaN
+	if largest == 0 || largest-largest != 0 { // x-x is non-zero only if x is infinite or NaN
 		return largest
 	}
 	_, top := math.Frexp(largest * largest) // all squares are below 2^top
-	width := max(2, bits.Len(uint(n)))      // n is below 2^width
+	width := max(2, bits.Len(uint(n)))      // the number of gradients is below 2^width
 	// Adding coarse to a number rounds it to a multiple of 2^(top+width-53). Adding fine rounds it to a multiple of
 	// 2^(top+2·width-107).
 	coarse, fine := math.Ldexp(1, top+width-1), math.Ldexp(1.5, top+2*width-55)
 	var high, low float64
 	r.gradients(func(g []float32) {
-		h, l := high, low // local copies stay in registers
+		h, l := high, low // copy the sums to local variables, which the compiler keeps in registers
 		for _, v := range g {
 			square := float64(v) * float64(v)
 			part := square + coarse - coarse

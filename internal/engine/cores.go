@@ -54,8 +54,9 @@ func (c *Cores) Leave() {
 	}
 }
 
-// Spread calls work(0) on the caller's goroutine, and work(1) to at most work(most-1) concurrently, one call per idle
-// core. It waits for all calls and returns their number. The calls must divide the work among themselves.
+// Spread calls work(0) on the caller's goroutine. For each idle core it makes one more call concurrently, with the
+// arguments 1, 2 and so on. The argument most limits the total number of calls. Spread waits for all calls and returns
+// their number. The calls must divide the work among themselves.
 func (c *Cores) Spread(most int, work func(hand int)) (hands int) {
 	c.Enter()
 	var others sync.WaitGroup

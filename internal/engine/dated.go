@@ -12,8 +12,8 @@ import "github.com/tidemill/tidemill/ps/optim"
 type Dated struct{ optim.Tally }
 
 const (
-	// stamps is the number of distinct epoch stamps. A float32 represents each of them exactly. When stamps wrap
-	// around, a row that has not been updated since is briefly read without its last epoch again.
+	// stamps is the number of distinct epoch stamps. A float32 represents each of them exactly. If a row is not updated
+	// for a whole cycle of stamps, its stamp looks current again, and readers briefly omit the sums of its last epoch.
 	stamps = 1 << 23
 	// mostStale is the maximum number of epochs by which a row can be ahead of a batch in asynchronous training.
 	mostStale = 1 << 10
@@ -22,8 +22,8 @@ const (
 // Stamp returns the value that stands for an epoch in rows and gradients. It is never 0.
 func Stamp(epoch int64) float32 { return float32(1 + epoch&(stamps-1)) }
 
-// reached reports whether a row, given by its stamp, was last updated in the epoch identified by stamp or in a later
-// epoch.
+// reached reports whether a row was last updated in a given epoch or later. The first argument is the row's stamp, and
+// the second is the stamp of the epoch.
 func reached(row, stamp float32) bool {
 	return row != 0 && (int32(row)-int32(stamp))&(stamps-1) < mostStale
 }

@@ -28,7 +28,7 @@ func TestDated(t *testing.T) {
 		sees(1, 2)
 		push(4)
 		sees(4, 3)
-		push(3) // update from a stale batch
+		push(3) // this update comes from a batch of an earlier epoch
 		sees(3, 3)
 		sees(4, 3)
 		sees(5, 5)

@@ -22,12 +22,12 @@ type Inputs struct {
 	N       int
 	Fields  int       // number of sparse fields
 	Width   int       // number of dense numbers per example
-	Dense   []float32 // [N × Width], row-major
+	Dense   []float32 // dense numbers of all examples, [N × Width], row-major
 	IDs     []uint64
 	Values  []float32 // one value per id; empty means that all values are 1
 	Offsets []int32   // start of each field in IDs; has length N*Fields+1
-	Labels  []float32 // [N]: 0/1, a number, or a class index; empty when predicting
-	Weights []float32 // [N]: example weights; empty means all 1
+	Labels  []float32 // label of each example: 0 or 1, a number, or a class index; empty when predicting
+	Weights []float32 // weight of each example; empty means that all weights are 1
 	// Start holds the label statistics from which scores start. Only Starting models read it.
 	Start Start
 	// HuberDelta overrides the model's Huber delta for this batch. 0 keeps the model's value.
@@ -50,7 +50,7 @@ func Key(seed uint64, partition int, offset int64) uint64 {
 	return tidemill.Mix(tidemill.Mix(seed+uint64(partition)) + uint64(offset))
 }
 
-// Reset empties in, keeping its buffers.
+// Reset empties the batch, keeping its buffers.
 func (in *Inputs) Reset(fields, width int) {
 	in.N, in.Fields, in.Width = 0, fields, width
 	in.Dense, in.IDs, in.Values = in.Dense[:0], in.IDs[:0], in.Values[:0]

@@ -10,7 +10,9 @@ import (
 // Scratch is the working memory of BuildLookup. The zero value is ready to use. One goroutine at a time may use it, for
 // any number of tables and batches.
 type Scratch struct {
-	runs []int // boundaries of the runs of fields with equal uses; starts with 0 and ends with the number of fields
+	// runs holds the boundaries between groups of adjacent fields that all use the table, or all do not. It starts with
+	// 0 and ends with the number of fields.
+	runs []int
 	// slots is a hash table with linear probing. A slot holds 0 or the complement of an index into Unique. The table is
 	// kept as small as possible, so that it stays in the CPU caches. size is the number of slots for the next call,
 	// assuming as many distinct ids as in the previous call.
@@ -24,9 +26,9 @@ type Scratch struct {
 	ids    []uint64
 }
 
-// BuildLookup fills look with the distinct ids of in that a table needs, and with the row of each occurrence. It reuses
-// the slices of look and allocates nothing in the steady state. uses reports whether a field uses the table; it is
-// called once per field.
+// BuildLookup finds the distinct ids of a batch that a table needs, and the row of each occurrence, and stores them in
+// look. It reuses the slices of look and allocates nothing in the steady state. The function uses reports whether a
+// field uses the table; it is called once per field.
 func BuildLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field int) bool) {
 	look.Unique = look.Unique[:0]
 	look.Index = Sized(look.Index, len(in.IDs))
@@ -65,7 +67,7 @@ func BuildLookup(look *Lookup, scratch *Scratch, in *Inputs, uses func(field int
 	}
 }
 
-// Lookups builds the lookup of every table of m, reusing look.
+// Lookups builds a Lookup for every table of the model, reusing the memory of the slice look.
 func Lookups(look []Lookup, scratch *Scratch, in *Inputs, m Model) []Lookup {
 	n := len(m.Tables())
 	for len(look) < n {
@@ -83,7 +85,8 @@ func Lookups(look []Lookup, scratch *Scratch, in *Inputs, m Model) []Lookup {
 func (s *Scratch) Sort(look *Lookup, v int) {
 	n := len(look.Unique)
 	s.place, s.starts, s.ids = Sized(s.place, n), Sized(s.starts, v+1), Sized(s.ids, n)
-	unique, index, to, starts, sorted := look.Unique, look.Index, s.place[:n], s.starts, s.ids // local copies stay in registers
+	// copy the slices to local variables, which the compiler keeps in registers
+	unique, index, to, starts, sorted := look.Unique, look.Index, s.place[:n], s.starts, s.ids
 	clear(starts)
 	for k, id := range unique {
 		shard := tidemill.ShardOf(id, v)
@@ -162,7 +165,7 @@ func place(slots []uint32, unique []uint64, n uint32, ids []uint64, index []int3
 			at = position(slots[h], n)
 		}
 		slots[h], index[j] = ^at, int32(at)
-		n += 1 - (at-n)>>31 // increments n if the id is new (at == n)
+		n += 1 - (at-n)>>31 // count the id without a branch if it is new, that is, if its position equals n
 	}
 	return n
 }

@@ -12,9 +12,9 @@ import (
 
 // Names of the loss functions.
 const (
-	LossLogistic = "logistic" // ln(1+eᶻ) - y·z of the logit z; predictions are probabilities
-	LossSquared  = "squared"  // ½(p-y)²
-	LossHuber    = "huber"    // ½r² for |r| ≤ δ, else δ(|r|-½δ), with r = p-y
+	LossLogistic = "logistic" // log loss ln(1+eᶻ) - y·z, for logit z and label y; predictions are probabilities
+	LossSquared  = "squared"  // squared loss ½(p-y)², for prediction p and label y
+	LossHuber    = "huber"    // Huber loss of the residual r = p-y: ½r² if |r| ≤ δ, otherwise δ(|r|-½δ)
 	LossSoftmax  = "softmax"  // cross-entropy of the class y; predictions are probabilities
 )
 
@@ -51,14 +51,14 @@ type Plan struct {
 	Loss       string
 	HuberDelta float32
 	Precision  kernel.Precision // precision of the operands in the matrix products of hidden and cross layers
-	Outputs    int              // K: the number of classes with softmax loss, otherwise 1
+	Outputs    int              // number of outputs per example, written K: the number of classes with softmax loss, otherwise 1
 
 	Tables  []tidemill.TableSpec
 	Tensors []tidemill.TensorSpec
 	Uses    [][]bool // Uses[table][field] is true if the field looks up rows in the table
 
 	Bias int   // index of the bias tensor [K]
-	Wide *Wide // linear part; nil if there is none, or if FM includes it
+	Wide *Wide // linear part of the model; nil if there is none, or if the factorisation machine includes it
 	FM   *FM
 	Deep *Deep
 
@@ -341,7 +341,7 @@ type builder struct {
 	maxRows    int64
 	initial    tidemill.Init // initializer of factors and embeddings
 	norm       bool          // true if hidden layers use layer norm
-	zeroOutput bool          // output weights start at 0, so a new model predicts the baseline (tidemill.RulesStart)
+	zeroOutput bool          // true if output weights start at 0, so that a new model predicts the baseline (tidemill.RulesStart)
 	dropout    float32
 }
 

@@ -225,8 +225,8 @@ func huber(r, delta float64) float64 {
 	return r * r / 2
 }
 
-// weigh sets the example weights of in, which multiply the gradients. It divides them by the mean weight so far, so
-// that their unit does not matter, and multiplies them by share.
+// weigh sets the batch's example weights, which multiply the gradients. It divides them by the mean weight so far, so
+// that their unit does not matter, and multiplies them by the factor share.
 func (s *startingStepper) weigh(in *Inputs, share float64) {
 	if len(in.Weights) == 0 && share == 1 {
 		return
@@ -245,8 +245,8 @@ func (s *startingStepper) weigh(in *Inputs, share float64) {
 	in.Weights = s.weights
 }
 
-// deviationWith returns the standard deviation of the earlier labels and the labels of in combined. mean is the mean of
-// the earlier labels.
+// deviationWith returns the standard deviation of the earlier labels and the batch's labels combined. mean is the mean
+// of the earlier labels.
 func (s *startingStepper) deviationWith(in *Inputs, mean float64) float64 {
 	var weight, sum, squares float64
 	for i, y := range in.Labels {

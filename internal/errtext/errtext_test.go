@@ -17,7 +17,7 @@ func TestWithoutKind(t *testing.T) {
 		"job m is running after 1s: context deadline exceeded":                "job m is running after 1s",
 		"blob b does not match its checksum: corrupt":                         "blob b does not match its checksum",
 
-		// The kind is the only statement of the problem.
+		// In these messages only the error kind states the problem, so it must be kept.
 		`topic "no": not found (there are: a, b)`:            `topic "no" was not found (there are: a, b)`,
 		"export: version 3 of model m: not found":            "export: version 3 of model m was not found",
 		"blob b: already exists":                             "blob b already exists",
@@ -25,7 +25,7 @@ func TestWithoutKind(t *testing.T) {
 		"read the cluster's name: context deadline exceeded": "read the cluster's name: timed out",
 		"lease l: fenced":                                    "lease l: fenced",
 
-		// These words are not kinds.
+		// These messages contain words that resemble an error kind, but are not one.
 		"not found":                        "not found",
 		"a.csv:3: invalid character":       "a.csv:3: invalid character",
 		`the value "a: full" is no number`: `the value "a: full" is no number`,

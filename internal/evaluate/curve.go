@@ -13,7 +13,7 @@ import (
 type Point struct {
 	At                float64 `json:"at"`
 	Precision         float64 `json:"precision"`
-	Recall            float64 `json:"recall"` // the true positive rate
+	Recall            float64 `json:"recall"` // recall, also called the true positive rate
 	FalsePositiveRate float64 `json:"false_positive_rate"`
 	Share             float64 `json:"share"` // flagged rows as a share of all rows
 }

@@ -45,7 +45,7 @@ const (
 	maxClassCurves   = 6
 	classCurvePoints = 60
 	fitBins          = 20
-	errorBins        = 20 // approximate, because the bounds are round numbers
+	errorBins        = 20 // target number of histogram bins; the actual number varies, because the bounds are round numbers
 )
 
 // Diagnostics computes the chart data of a multiclass or regression model.
@@ -70,7 +70,7 @@ func (s *Sheet) binary(class func(probabilities []float32) int) *Sheet {
 		if k == int(y) {
 			label = 1
 		}
-		_ = out.Add(label, s.weight(i), p[k:k+1]) // a binary Sheet always accepts one prediction
+		_ = out.Add(label, s.weight(i), p[k:k+1]) // Add cannot fail, because a binary Sheet always accepts one prediction
 	}
 	return out
 }
@@ -128,7 +128,7 @@ func (s *Sheet) errorHistogram() []ErrorBin {
 		return nil
 	}
 	width := math.Pow(10, math.Floor(math.Log10(span/errorBins)))
-	for _, factor := range []float64{2, 2.5, 2} { // 2, 5 or 10 times the power of ten
+	for _, factor := range []float64{2, 2.5, 2} { // widen the bins to 2, 5 or 10 times the power of ten, until they are few enough
 		if span/width > errorBins {
 			width *= factor
 		}

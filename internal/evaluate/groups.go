@@ -32,9 +32,9 @@ const (
 
 // A Grouping records the value of one column for each row of a Sheet. The zero value is ready to use.
 type Grouping struct {
-	index   map[string]int32 // position of each distinct value in values
+	index   map[string]int32 // maps each distinct value to its index in the slice values
 	values  []string
-	rows    []int32   // for each row, the index of its value in values
+	rows    []int32   // for each row, the index of its value among the distinct values
 	numbers []float64 // for each row, its value as a number, or NaN
 }
 
@@ -128,7 +128,8 @@ func (g *Grouping) binned(s *Sheet, sorted []float64, bins int, format func(floa
 	}
 	members := make([][]int, len(groups)+1)
 	for row, x := range g.numbers {
-		at := sort.Search(len(groups), func(i int) bool { return *groups[i].To >= x }) // NaN comes after all bins
+		// a NaN matches no bin, so it goes to the extra group at the end
+		at := sort.Search(len(groups), func(i int) bool { return *groups[i].To >= x })
 		members[at] = append(members[at], row)
 	}
 	if len(members[len(groups)]) > 0 {

@@ -87,7 +87,7 @@ type Result struct {
 	// frequencies of these rows.
 	LogLoss          *float64 `json:"log_loss,omitempty"`
 	ConstantLogLoss  *float64 `json:"constant_log_loss,omitempty"`
-	AUC              *float64 `json:"auc,omitempty"` // for multiclass labels, the mean of the one-versus-rest AUCs
+	AUC              *float64 `json:"auc,omitempty"` // area under the ROC curve; for multiclass labels, the mean of the one-versus-rest AUCs
 	AveragePrecision *float64 `json:"average_precision,omitempty"`
 	Brier            *float64 `json:"brier,omitempty"`
 	Accuracy         *float64 `json:"accuracy,omitempty"`

@@ -34,8 +34,8 @@ func Clock(s *tidemill.Spec, schema *arrow.Schema) *feature.Clock {
 	return nil
 }
 
-// First returns, for each partition, the offset of the first row whose event time is not before at. If there is no such
-// row, it uses the partition's end.
+// First returns, for each partition, the offset of the first row whose event time is at or after the given time. If
+// there is no such row, it uses the partition's end.
 func First(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (tidemill.Cut, error) {
 	cut := info.Next.Clone()
 	for p := range cut {
@@ -52,16 +52,17 @@ func First(ctx context.Context, topic source.Topic, info source.Info, clock *fea
 	return cut, nil
 }
 
-// newerPerOlder is the number of newer rows that Split is willing to put before its cut in order to get one older row
-// there too.
+// newerPerOlder is the exchange rate of Split: to move one more older row before its cut, it accepts up to this many
+// newer rows before the cut as well.
 const newerPerOlder = 100
 
-// Split returns a cut after which the rows have an event time that is not before at. Up to 1 % of these rows may be
-// older, so that one wrong timestamp cannot move the cut to the topic's end. strays is the number of such older rows.
+// Split returns a cut after which the rows have an event time at or after the given time. Up to 1 % of these rows may
+// be older, so that one wrong timestamp cannot move the cut to the topic's end. strays is the number of such older
+// rows.
 func Split(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (cut tidemill.Cut, strays int64, err error) {
 	cut = info.First.Clone()
 	for p := range cut {
-		var newer, old int64 // numbers of newer and older rows after cut[p]
+		var newer, old int64 // numbers of newer and older rows after the partition's current cut
 		begin, err := scan(ctx, topic, info, p, clock, at, func(offset int64, older bool) bool {
 			if !older {
 				newer++
@@ -78,9 +79,9 @@ func Split(ctx context.Context, topic source.Topic, info source.Info, clock *fea
 	return cut, strays, nil
 }
 
-// scan calls f for each row of a partition that has an event time, until f returns false. older is true if that time is
-// before at. scan returns the offset at which it began. It skips rows that were appended more than a day before at,
-// because they are older in any time zone.
+// scan calls f for each row of a partition that has an event time, until f returns false. It tells f whether the row is
+// older than the given time. scan returns the offset at which it began. It skips rows that were appended more than a
+// day before the given time, because they are older in any time zone.
 func scan(ctx context.Context, topic source.Topic, info source.Info, p int, clock *feature.Clock, at time.Time, f func(offset int64, older bool) bool) (int64, error) {
 	begin, end := info.First[p], info.Next[p]
 	if since := at.Add(-24 * time.Hour); since.Unix() > 0 {
@@ -88,7 +89,8 @@ func scan(ctx context.Context, topic source.Topic, info source.Info, p int, cloc
 		if err != nil {
 			return 0, err
 		}
-		// if at is in the future and all rows would be skipped, scan them: they may be dated in the future on purpose
+		// If the requested time is in the future, all rows would be skipped. Scan them anyway, because they may be
+		// dated in the future on purpose.
 		if offset < end || at.Before(time.Now()) {
 			begin = max(begin, min(offset, end))
 		}

@@ -32,7 +32,7 @@ func parseFloat(s string) (float64, bool) {
 	return f, err == nil
 }
 
-// fit reports whether the column v can be, or must be, a categorical input with the given categories.
+// fit reports whether the column v can be a categorical input with the given categories, and whether it must be one.
 func (f *files) fit(v value, categories []string) trained.Fit {
 	if named := f.facts.Categorical; named != nil {
 		is := slices.Contains(named, v.n.Name)
@@ -46,7 +46,7 @@ func (f *files) fit(v value, categories []string) trained.Fit {
 }
 
 // codes returns a function that writes each value's index among the categories to Values.Numbers, or NaN if there is no
-// match. If former is set, categories are matched without trimming spaces or units.
+// match. If the flag former is set, categories are matched without trimming spaces or units.
 func codes(categories []string, v value, former bool) func(e *Evaluator, to *trained.Values) {
 	trim, bare := strings.TrimSpace, numeral
 	if former {

@@ -26,7 +26,7 @@ type Problem struct {
 type Columns struct {
 	where    *Program // the job's filter; nil if all rows are used
 	computed []computedColumn
-	index    map[string]int // index into computed of the first column with each name
+	index    map[string]int // for each name, the index of the first computed column that has it
 	// shared caches recent results for all Makers if an expression is slow. If it is nil, each Maker computes its own
 	// results.
 	shared *shared
@@ -205,8 +205,8 @@ func (c *Columns) Names() []string {
 	return names
 }
 
-// Reads returns the topic's columns from which the named column is computed. made is false if the job does not compute
-// that column.
+// Reads returns the topic's columns from which the named column is computed. It also reports whether the job computes
+// that column at all.
 func (c *Columns) Reads(name string) (columns []string, made bool) {
 	if c == nil {
 		return nil, false
@@ -237,11 +237,11 @@ type Maker struct {
 	where *Evaluator
 	dst   []int
 
-	rows     arrow.RecordBatch // the batch from which view was computed
+	rows     arrow.RecordBatch // the batch for which the cached view was computed
 	view     *view
 	from, to *arrow.Schema
-	part     *Columns // the columns that can be computed from rows with the schema from
-	places   []int    // index into evals of each column in part
+	part     *Columns // the computed columns whose inputs are present in the schema Maker.from
+	places   []int    // for each column of Maker.part, the index of its evaluator
 }
 
 // NewMaker returns a Maker for c. c may be nil.
@@ -273,8 +273,8 @@ func (m *Maker) Excluded(rows arrow.RecordBatch) ([]int, error) {
 	return m.dst, err
 }
 
-// Made evaluates the computed columns for rows, in the order of Names. For each column, none counts the values that are
-// null because the result was invalid or the input could not be parsed.
+// Made evaluates the computed columns for rows, in the order of Names. The second result counts, for each column, the
+// values that are null because the result was invalid or the input could not be parsed.
 func (m *Maker) Made(rows arrow.RecordBatch) (columns []arrow.Array, none []int, err error) {
 	for i, e := range m.evals {
 		col, odd, err := e.Column(rows)

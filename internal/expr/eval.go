@@ -30,7 +30,7 @@ type Evaluator struct {
 	n      int      // number of rows in the current block
 	text   int      // bytes of text produced for the current block
 	fixed  int      // number of rows to which the constant registers are filled
-	grown  bool     // p has been recompiled because a column's type was widened
+	grown  bool     // true if the program has been recompiled because a column's type was widened
 }
 
 // NewEvaluator returns an Evaluator for p with its own working memory.
@@ -122,8 +122,8 @@ func tooMuchText(bytes int) error {
 	return tidemill.Invalid("%d bytes of text in one batch", "use smaller batches", bytes)
 }
 
-// Column evaluates the expression for rows. none is the number of values that are null because the result was invalid
-// or the input could not be parsed.
+// Column evaluates the expression for rows. It also returns the number of values that are null because the result was
+// invalid or the input could not be parsed.
 func (e *Evaluator) Column(rows arrow.RecordBatch) (column arrow.Array, none int, err error) {
 	v, err := e.run(rows)
 	if err != nil {

@@ -38,7 +38,7 @@ func FindCategorical(s *tidemill.Spec, sample arrow.RecordBatch, file string, co
 		return nil
 	}
 	f.sample = sample
-	joins, _ := f.join(s, none, file, columns) // Joins reports the error
+	joins, _ := f.join(s, none, file, columns) // the error is ignored here, because the function Joins reports it
 	for _, j := range joins {
 		if j.Categorical {
 			names = append(names, j.Column)
@@ -81,7 +81,8 @@ func (f *files) join(s *tidemill.Spec, sample arrow.RecordBatch, file string, co
 	return out, err
 }
 
-// describe adds an input to f.joins. It returns take, extended so that it counts the values that match no category.
+// describe adds the description of a model input to f.joins. It returns a wrapper around the function take that also
+// counts the values that match no category.
 func (f *files) describe(in *trained.Input, v value, take func(*Evaluator, *trained.Values)) func(*Evaluator, *trained.Values) {
 	at, known := len(*f.joins), slices.Concat(in.Categories, in.Encoded)
 	if *f.joins = append(*f.joins, Join{Input: in.Name, Column: v.n.Name, Categorical: len(known) > 0}); len(known) == 0 {

@@ -23,7 +23,7 @@ func TestKinds(t *testing.T) {
 	b.Field(1).(*array.Int64Builder).Append(5)
 	b.Field(2).(*array.Float64Builder).Append(0.1)
 	b.Field(3).(*array.Date32Builder).Append(20454)
-	b.Field(4).(*array.TimestampBuilder).Append(1782893472000000) // 2026-07-01 08:11:12
+	b.Field(4).(*array.TimestampBuilder).Append(1782893472000000) // this timestamp is 2026-07-01 08:11:12
 	b.Field(5).(*array.TimestampBuilder).Append(1782893472000000)
 	rows := b.NewRecordBatch()
 	for text, want := range map[string]any{

@@ -12,11 +12,11 @@ type Op string
 const (
 	OpColumn  Op = "column"
 	OpNull    Op = "null"
-	OpBool    Op = "boolean" // Name is TRUE or FALSE
-	OpWhole   Op = "whole"   // Name is the number
+	OpBool    Op = "boolean" // a boolean literal; Node.Name is TRUE or FALSE
+	OpWhole   Op = "whole"   // an integer literal; Node.Name holds its digits
 	OpNumber  Op = "number"
 	OpText    Op = "text"
-	OpTime    Op = "time" // Name is the text that follows TIMESTAMP
+	OpTime    Op = "time" // a time literal; Node.Name is the text that follows TIMESTAMP
 	OpNeg     Op = "neg"
 	OpNot     Op = "NOT"
 	OpAnd     Op = "AND"
@@ -29,10 +29,10 @@ const (
 	OpCase    Op = "CASE"    // the arguments are pairs of condition and value, then the ELSE value
 	OpCaseOf  Op = "CASE OF" // like OpCase, but with an operand first and an OpWhen in place of each condition
 	OpWhen    Op = "WHEN"    // the value that the operand of an OpCaseOf is compared with
-	OpCast    Op = "CAST"    // Name is the type
+	OpCast    Op = "CAST"    // Node.Name is the target type of the cast
 	OpExtract Op = "EXTRACT"
-	OpZone    Op = "AT TIME ZONE" // Name is the zone
-	OpCall    Op = "call"         // Name is the function
+	OpZone    Op = "AT TIME ZONE" // Node.Name is the name of the time zone
+	OpCall    Op = "call"         // Node.Name is the name of the called function
 )
 
 // Node is a node in the syntax tree of an expression.
@@ -42,7 +42,7 @@ type Node struct {
 	Name string // name of a column, function, type or time part, or the text of a literal
 	Args []*Node
 
-	quoted bool // the column's name was written in quotes
+	quoted bool // true if the column's name was written in quotes
 }
 
 // Operator precedence levels, from the loosest to the tightest.
@@ -85,7 +85,7 @@ func (n *Node) String() string {
 // printer collects the text of an expression.
 type printer struct {
 	strings.Builder
-	short bool // the operand of a CASE is written once
+	short bool // true to write the operand of a CASE once, instead of in each condition
 }
 
 // size estimates the bytes of the expression's text, with the operand of each CASE once and with it repeated in each condition.

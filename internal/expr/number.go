@@ -88,8 +88,9 @@ func places(op Op, x, y value) int {
 	return max(x.places, y.places)
 }
 
-// roundPlaces returns a function that computes ROUND(x, n) for a decimal with has places, rounding halves away from 0.
-// For example, 1.005 becomes 1.01, although the nearest double lies below 1.005.
+// roundPlaces returns a function that computes ROUND(x, n) for a decimal, rounding halves away from 0. The first
+// argument is the decimal's number of places. For example, 1.005 becomes 1.01, although the nearest double lies below
+// 1.005.
 func roundPlaces(has, n int) func(float64) float64 {
 	if n >= has {
 		return func(x float64) float64 { return x }

@@ -78,7 +78,7 @@ func random(r *rand.Rand, t expr.Type, depth int) string {
 		case expr.BigInt:
 			return pick("i", "j", "0", "1", "-7", "13")
 		case expr.Double:
-			return pick("x", "y", "5e-1", "-2.25e0", "1e2", ".5e0") // only doubles; TestKinds covers the other kinds
+			return pick("x", "y", "5e-1", "-2.25e0", "1e2", ".5e0") // generate only doubles here; TestKinds covers the other kinds of numbers
 		case expr.Boolean:
 			return pick("b", "TRUE", "FALSE", "i > 0", "s IS NULL", "x IS NOT NULL")
 		case expr.VarChar:
@@ -270,7 +270,7 @@ func (p *plain) value(n *expr.Node) any {
 	case expr.OpText:
 		return n.Name
 	case expr.OpTime:
-		return int64(1769862615) * 1e6 // 2026-01-31 12:30:15
+		return int64(1769862615) * 1e6 // the time 2026-01-31 12:30:15, in microseconds
 	case expr.OpAnd:
 		return and(args[0], args[1])
 	case expr.OpOr:

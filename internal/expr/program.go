@@ -14,7 +14,7 @@ type Program struct {
 	node     *Node
 	schema   *arrow.Schema
 	files    *files
-	slow     bool // the program evaluates a model with SCORE
+	slow     bool // true if the program evaluates a model with SCORE
 }
 
 // wider recompiles the program for a schema in which some integer columns have been widened to floats. It returns nil

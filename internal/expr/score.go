@@ -22,10 +22,10 @@ type files struct {
 	sums   map[string]string // SHA-256 of each file, keyed by file name
 	except []string          // columns that are never matched to inputs by position: label, weight and time
 	label  []string          // the label's positive values
-	former bool              // read files as releases with older rules did
+	former bool              // true to read model files as releases with older rules did
 	facts  tidemill.ImportSpec
 	joins  *[]Join           // if not nil, SCORE appends a description of each input, and errors name the flags of import
-	sample arrow.RecordBatch // rows for FindCategorical, or nil
+	sample arrow.RecordBatch // sample of the topic's rows, set by FindCategorical; otherwise nil
 }
 
 func filesOf(s *tidemill.Spec) *files {
@@ -47,7 +47,8 @@ func (f *files) model(name string) *trained.Model {
 	return m
 }
 
-// remedy returns ofImport while an import is being checked, and ofScore otherwise.
+// remedy chooses between two wordings of a remedy: the one for the import command while an import is being checked, and
+// otherwise the one for SCORE.
 func (f *files) remedy(ofScore, ofImport string) string {
 	if f.joins != nil {
 		return ofImport
@@ -65,7 +66,7 @@ func Scored(s *tidemill.Spec) []string {
 		}
 		n, err := Parse(s.Columns[i].Expr, s.Stream.Topic)
 		if err != nil {
-			continue // the spec check reports this error
+			continue // skip an invalid expression; the check of the spec reports its error
 		}
 		n.Walk(func(n *Node) {
 			if n.Op == OpCall && n.Name == "SCORE" && n.Args[0].Op == OpText && !seen[n.Args[0].Name] {
@@ -181,7 +182,8 @@ func (b *builder) score(n *Node) value {
 			z := &e.regs[to]
 			null, out := resize(&z.null, e.n), resize(&z.nums, e.n)
 			clear(null)
-			if err := m.Score(out, *in, e.n, place); err != nil { // the file was validated, so no single row causes this error
+			// the model file was validated, so an error here does not come from any single row
+			if err := m.Score(out, *in, e.n, place); err != nil {
 				for i := range out {
 					out[i] = math.NaN()
 				}

@@ -52,7 +52,8 @@ func joinTexts(parts []int, to int) step {
 	}
 }
 
-// nullWhereAny marks a row of register to as null if that row is null in any of args. It returns the register.
+// nullWhereAny marks a row of the destination register as null if that row is null in any of args. It returns the
+// destination register.
 func (e *Evaluator) nullWhereAny(args []int, to int) *vector {
 	z := &e.regs[to]
 	null := resize(&z.null, e.n)
@@ -154,9 +155,9 @@ func substringStep(args []int, to int) step {
 	}
 }
 
-// substring returns count characters of s, starting at position from. Positions count from 1, or from the end if from
-// is negative. A negative count takes the characters before from. Positions outside the text count towards count, but
-// yield no characters.
+// substring returns count characters of s, starting at the given position. Positions count from 1, or from the end if
+// they are negative. A negative count takes the characters before the position. Positions outside the text count
+// towards count, but yield no characters.
 func substring(s string, from, count int64) string {
 	const far = math.MaxInt32
 	from, count = max(-far, min(far, from)), max(-far, min(far, count))
@@ -236,7 +237,7 @@ func partOfTime(micros int64, part string) int64 {
 	return int64(t.YearDay())
 }
 
-// castStep returns the step that converts register x from type from to type typ.
+// castStep returns the step that converts the values of register x from one type to another.
 func castStep(x, to int, from, typ Type) step {
 	switch {
 	case from == BigInt && typ == Double:

@@ -86,8 +86,8 @@ func (v *vector) textBytes(n int) (total int) {
 	return total
 }
 
-// unary prepares a step with one operand. It returns the values of register x, and the values and null flags of
-// register to. The flags are copied from x.
+// unary prepares a step with one operand. It returns the values of the operand register x, and the values and null
+// flags of the destination register. The flags are copied from x.
 func unary[X, Z any](e *Evaluator, x, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []Z, []uint8) {
 	v, z := &e.regs[x], &e.regs[to]
 	copy(resize(&z.null, e.n), v.null)

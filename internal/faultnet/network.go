@@ -82,8 +82,9 @@ type Port struct {
 	Outside string // address that other processes dial
 }
 
-// insideIP is the address on which processes listen. The outside address has another IP, so both can use the same port
-// number. Only such networks use insideIP, so that number is free there, unless it belongs to a port that has moved.
+// insideIP is the IP address on which processes listen. A port's outside address has another IP, so both addresses can
+// use the same port number. Only this package uses insideIP, so that number is free there, unless it belongs to a port
+// that has moved.
 var insideIP = net.IPv4(127, 0, 77, 1)
 
 // insideFree returns an error if a process listens on a port number at insideIP.
@@ -399,8 +400,8 @@ func (w *wire) cost() time.Duration {
 	return sum
 }
 
-// open waits until bytes can pass in the requested directions: there is from the connection's opener to the host, and
-// back is the reverse. It returns false if the network is closed.
+// open waits until bytes can pass in the requested directions. The first argument requests the direction from the
+// connection's opener to the host, and the second the reverse. It returns false if the network is closed.
 func (w *wire) open(there, back bool) bool {
 	n := w.n
 	if n.perfect() {
@@ -422,7 +423,8 @@ func (w *wire) open(there, back bool) bool {
 	}
 }
 
-// copy forwards bytes in one direction: to the host if there is true, and otherwise back to the opener.
+// copy forwards bytes in one direction. If its last argument is true, that is from the connection's opener to the host,
+// and otherwise the reverse.
 func (w *wire) copy(to, from *net.TCPConn, there bool) {
 	buf := make([]byte, 1<<16)
 	for {

@@ -40,7 +40,7 @@ func (n *Network) intact() bool {
 	return n.apart == nil && len(n.ways.mute)+len(n.ways.deaf)+len(n.blocked) == 0
 }
 
-// passes reports whether traffic can flow from the host from to the host to. An unknown sender matches no host. The
+// passes reports whether traffic can flow from the first host to the second. An unknown sender matches no host. The
 // caller must hold mu.
 func (n *Network) passes(from, to string) bool {
 	switch {

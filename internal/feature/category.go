@@ -10,16 +10,16 @@ import (
 // after reduction to hash buckets, or after values outside the vocabulary have been merged.
 type category struct {
 	seed    uint64
-	buckets uint64 // number of hash buckets; 0 keeps all 64 bits
+	buckets uint64 // number of hash buckets; 0 means that ids keep all 64 bits
 	vocab   *idSet // vocabulary listed in the spec, or nil
-	learned int    // index of the learned vocabulary, or -1
+	learned int    // index of the learned vocabulary in the state; -1 if there is none
 	null    uint64
 	other   uint64
 	unknown uint64
 	// composed enables Unicode normalization (NFC), so that an accented letter equals the letter followed by a
 	// combining accent, as macOS writes it.
 	composed bool
-	empty    uint64 // id of the empty text if that counts as a missing value, as in files; otherwise 0
+	empty    uint64 // id of the empty text, if the field treats it as a missing value as files do; otherwise 0
 }
 
 func newCategory(seed uint64) category {

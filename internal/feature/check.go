@@ -34,7 +34,7 @@ func (p *Plan) Check(rows arrow.RecordBatch, training bool) []BadRow {
 	w := p.borrow()
 	defer p.pool.Put(w)
 	var bad []BadRow
-	if training { // these causes come first, because only a row's first reason is kept
+	if training { // Check first for rows that the job excludes or skips, because only a row's first reason is kept.
 		bad = p.skipped(w.excluded(bad, rows), rows)
 	}
 	rows, err := w.bind(p, rows)
@@ -194,7 +194,7 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 			} else if p.label.numeric() {
 				reason = fmt.Sprintf("label %s is not a finite 32-bit number", value(arr, i))
 			} else if p.label.open != nil {
-				if v, ok := p.label.newClass(arr, i, w.elems[i]); ok { // label.read has left the raw ids in w.elems
+				if v, ok := p.label.newClass(arr, i, w.elems[i]); ok { // w.elems still holds the labels' raw ids, which label.read put there
 					reason = classes.Reason(p.label.open, v)
 				}
 			}

@@ -37,7 +37,7 @@ const (
 const (
 	statusLearning = 0
 	statusFrozen   = 1
-	statusKnown    = 2 // frozen and omitted, because the reader already has it (formMoving only)
+	statusKnown    = 2 // the transform is frozen, and its data is omitted because the reader already has it (formMoving only)
 )
 
 // maxRows is the largest row count, chosen so that counts are exact in a float64.
@@ -110,9 +110,9 @@ func (s *State) AppendPublic(dst []byte) ([]byte, error) {
 	return s.append(dst, formPublic), nil
 }
 
-// AppendPublicSince is like AppendPublic, for a reader whose state's Frozen value is known. It omits the edges and
-// vocabularies that the reader already has, which leaves 24 bytes per standardized column. Only ReadState into that
-// reader's state accepts the result.
+// AppendPublicSince is like AppendPublic, but omits the edges and vocabularies that the reader already has. The
+// argument known is the result of Frozen for the reader's state. What remains is 24 bytes per standardized column. Only
+// ReadState into that reader's state accepts the result.
 func (s *State) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 	if known == 0 || known != s.Frozen() {
 		return s.AppendPublic(dst)
@@ -423,7 +423,7 @@ func (r *reader) float() float64 {
 	return f
 }
 
-// uint reads a varint that must not exceed most.
+// uint reads a varint that must not exceed the given maximum.
 func (r *reader) uint(most uint64) uint64 {
 	if r.err != nil {
 		return 0
@@ -437,8 +437,8 @@ func (r *reader) uint(most uint64) uint64 {
 	return v
 }
 
-// count reads the number of items that follow, each of at least size bytes. It fails if the number exceeds most, or if
-// the remaining bytes cannot hold that many.
+// count reads the number of items that follow, each of at least size bytes. It fails if the number exceeds the given
+// maximum, or if the remaining bytes cannot hold that many.
 func (r *reader) count(size, most int) int {
 	n := int(r.uint(uint64(max(most, 0))))
 	if n > len(r.b)/size {

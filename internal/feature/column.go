@@ -16,7 +16,7 @@ import (
 type class uint8
 
 const (
-	classUnknown class = iota // no schema is available
+	classUnknown class = iota // the column's type is unknown, because no schema is available
 	classInt
 	classFloat
 	classBool
@@ -98,7 +98,7 @@ func nulls(arr arrow.Array) ([]byte, int) {
 // fillNulls overwrites with v each element of dst whose row is null in arr.
 func fillNulls[T any](dst []T, arr arrow.Array, v T) { fillNullsFrom(dst, arr, 0, v) }
 
-// fillNullsFrom is fillNulls for the elements of arr from lo on. It visits only the nulls.
+// fillNullsFrom is like fillNulls, for the elements of arr that start at index lo. It visits only the nulls.
 func fillNullsFrom[T any](dst []T, arr arrow.Array, lo int, v T) {
 	bitmap, first := nulls(arr)
 	if bitmap == nil {

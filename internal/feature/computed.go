@@ -52,7 +52,7 @@ func (c *checker) readsLabel(column string) bool {
 func (w *Workspace) excluded(bad []BadRow, rows arrow.RecordBatch) []BadRow {
 	out, err := w.maker.Excluded(rows)
 	if err != nil {
-		return bad // Labels reports this error
+		return bad // the error is ignored here, because Plan.Labels reports it
 	}
 	for _, i := range out {
 		bad = append(bad, BadRow{Row: i, Column: "where", Reason: "the condition is not true", Cause: tidemill.Excluded})
@@ -179,7 +179,7 @@ func (p *Plan) NotNumbers(rows arrow.RecordBatch) map[string]int {
 	defer kept.Release()
 	columns, none, err := w.maker.Made(kept)
 	if err != nil {
-		return nil // training on these rows reports the error
+		return nil // the error is ignored here, because training on these rows reports it
 	}
 	out := map[string]int{}
 	for i, name := range p.computed.Names() {

@@ -20,7 +20,7 @@ func (p *Plan) AppendDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]
 	return p.AppendDeltaOf(dst, w, rows, &w.labelled)
 }
 
-// AppendDeltaOf is like AppendDelta, but takes the labels from in, which Labels has filled. rows is unused and may be
+// AppendDeltaOf is like AppendDelta, but takes the labels from Inputs that Labels has filled. rows is unused and may be
 // nil unless p.Transforms is true.
 func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, in *engine.Inputs) ([]byte, error) {
 	if !p.Learns() {

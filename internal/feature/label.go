@@ -22,13 +22,13 @@ type label struct {
 	atLeast *float64
 	offset  float64
 	category
-	values *idSet    // maps the raw id of each listed value to its index in class
+	values *idSet    // maps the raw id of each listed value to the index of its numeric label
 	class  []float32 // numeric label of each listed value
 	rest   float32   // numeric label of all unlisted values; NaN if they are invalid
 	other  string    // description of an unlisted value, for error messages
-	skip   bool      // rows without a label are skipped
-	// open is the label's spec if classes can be added to it, and otherwise nil. typ is then the type of the label
-	// column.
+	skip   bool      // true if rows without a label are skipped
+	// The field open is the label's spec if the job can add classes, and otherwise nil. If it is set, typ is the type
+	// of the label column.
 	open *tidemill.LabelSpec
 	typ  arrow.DataType
 }
@@ -227,8 +227,8 @@ func (l *label) none(arr arrow.Array, i int) bool {
 	return !valid(bitmap, off, i) || tidemill.NoLabel(arr.ValueStr(i))
 }
 
-// newClass returns the value in row i of arr, and whether it can be added as a class. The value has the raw id id, and
-// is not a known class.
+// newClass returns the value in row i of arr, and whether it can be added as a class. The caller passes the value's raw
+// id, and has checked that it is not a known class.
 func (l *label) newClass(arr arrow.Array, i int, id uint64) (string, bool) {
 	v := textAt(arr, i)
 	listed, ok := labelID(v, l.seed, l.typ)

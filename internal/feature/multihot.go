@@ -28,7 +28,7 @@ type multi struct {
 	separator []byte
 	max       int
 	words     bool
-	repeats   bool // repeated values in a row are kept, not deduplicated
+	repeats   bool // true if repeated values in a row are kept instead of deduplicated
 }
 
 // lists reads the ranges of a list column.
@@ -111,7 +111,9 @@ func (m *multi) raw(out *fieldIDs, w *Workspace, arr arrow.Array) error {
 		lo, _ := l.at(0)
 		_, hi := l.at(n - 1)
 		rows := n
-		if bitmap == nil && l.allEqual(n) { // common when one user's history is sent with many candidates
+		// Hash only the first list if all rows have the same one. That is common when one user's history is sent with
+		// many candidates.
+		if bitmap == nil && l.allEqual(n) {
 			_, hi = l.at(0)
 			rows = 1
 		}

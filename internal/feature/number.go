@@ -12,11 +12,11 @@ import (
 type number struct {
 	col     int
 	imputes bool
-	impute  float64 // value that replaces a null; unless imputes is set, a value that ends up as 0
-	blanks  bool    // missing and infinite values are passed on as NaN
+	impute  float64 // impute is the value that replaces a null. If the spec gives none, it is chosen so that a null ends up as 0.
+	blanks  bool    // true if missing and infinite values are passed on as NaN
 	steps   []func(x []float64)
-	bounded bool // the steps map every finite value into the range of a float32
-	moments int  // index of the running moments, or -1
+	bounded bool // true if the steps map every finite value into the range of a float32
+	moments int  // index of the feature's running moments in the state; -1 if it is not standardized
 
 	element, length int // index within a vector, and the vector's length; both 0 for a plain number
 }
@@ -79,7 +79,8 @@ func (n *number) standardize(x []float64, arr arrow.Array, st *State) {
 	}
 }
 
-// store writes x to every width-th element of dst from j on, saturating at float32's range.
+// store writes the values x to column j of the row-major matrix dst, which has width columns. It clamps them to the
+// range of a float32.
 func store(dst []float32, x []float64, j, width int) {
 	for _, v := range x {
 		if v > math.MaxFloat32 {

@@ -40,7 +40,8 @@ func Changes(f *tidemill.FeatureSpec) bool {
 	return false
 }
 
-// Shift returns the constant that a feature subtracts from its column. only is false if it changes the numbers in any other way.
+// Shift returns the constant that a feature subtracts from its column. It also reports whether that is the only change
+// that the feature makes to the numbers.
 func Shift(f *tidemill.FeatureSpec) (by float64, only bool) {
 	rest := *f
 	rest.Subtract = 0

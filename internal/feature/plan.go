@@ -34,27 +34,27 @@ type Plan struct {
 	dense    []number
 	fields   []field
 
-	denseNames        []string // name of each entry in dense
-	standardizedNames []string // feature name of each entry in standardized
+	denseNames        []string // name of each dense number
+	standardizedNames []string // feature name of each standardized number
 
 	shape  engine.Shape
 	label  label
 	weight int         // index of the weight column in columns, or -1
 	time   int         // index of the event-time column in columns, or -1
-	timed  bool        // the engine needs the examples' event times
+	timed  bool        // true if the engine needs the examples' event times
 	clock  *zone.Clock // the job's time zone
-	from   time.Time   // stream.from_event_time, or zero
-	dedup  bool        // the job skips duplicate rows
+	from   time.Time   // value of stream.from_event_time; zero if the spec does not set it
+	dedup  bool        // true if the job skips duplicate rows
 
 	// The transforms that learn from rows, in feature order.
 	standardized []number // standardized numbers, indexed by number.moments
 	quantiles    []quantilePlan
 	vocabs       []vocabPlan
 	fingerprint  uint64
-	blanks       bool // missing and infinite numbers are passed to the engine as NaN
-	starts       bool // the model is initialized from label statistics (tidemill.RulesStart)
-	weighs       bool // learned statistics use the row weights
-	moving       bool // some ids depend on running moments, which never freeze
+	blanks       bool // true if missing and infinite numbers are passed to the engine as NaN
+	starts       bool // true if the model is initialized from label statistics (tidemill.RulesStart)
+	weighs       bool // true if learned statistics use the row weights
+	moving       bool // true if some ids depend on running moments, which never freeze
 
 	pool sync.Pool // pool of *Workspace, for the methods that take no workspace
 }
@@ -64,14 +64,14 @@ type planColumn struct {
 	Column
 	hint    int   // the column's index in the schema that the plan was compiled against
 	class   class // class of the column's type
-	feature bool  // a feature reads the column, so predictions need it
+	feature bool  // true if a feature reads the column, so that predictions need it
 	utf8    bool
 	text    bool
-	// bounded is set if a feature uses the value without bounding it. A value beyond the range of a float32 then makes
-	// the row bad.
+	// bounded is set if the column's values must fit a float32, because a feature uses them without clip or log1p. A
+	// larger value then makes the row bad.
 	bounded bool
-	clock   *zone.Clock // time zone for the column's local times; nil means UTC, or no local times
-	local   bool        // the column's times were written without a zone
+	clock   *zone.Clock // time zone of the column's local times; nil if they are in UTC or the column has no local times
+	local   bool        // true if the column's times were written without a zone
 	length  int         // number of elements per row for a vector; 0 for other columns
 }
 
@@ -82,14 +82,14 @@ type field struct {
 	col  int    // index in Plan.columns; -1 for a cross or a constant
 	seed uint64 // hash seed; for a constant field, the id itself
 
-	number // numeric pipeline, used for roleBucket
+	number // pipeline that prepares the number of a bucketized field
 	edges  []float64
 	ids    []uint64
-	learn  int // index of the learned quantiles, or -1
+	learn  int // index of the field's learned quantiles in the state; -1 if it has none
 
-	multi // used for roleMulti; roleCategory uses only its category
+	multi // settings that turn values into ids; a field with one category per row uses only multi.category
 	part  string
-	clock *zone.Clock // time zone in which part is extracted
+	clock *zone.Clock // time zone in which the part of a time, such as its hour, is extracted
 
 	parts []int // for roleCross, the indices of the crossed fields in Plan.fields
 }
@@ -119,7 +119,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	}
 	byName := make(map[string]int)
 	for i := range s.Features {
-		f := s.Features[i] // a copy, so that the spec is not modified
+		f := s.Features[i] // copy the feature, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		Defaults(&f)
 		if v := f.Vocabulary; v != nil && s.Rules >= tidemill.RulesTrees {
@@ -219,7 +219,7 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 		}
 		return
 	case roleBucket:
-		fd.category = newCategory(fd.seed) // provides the null and unknown ids
+		fd.category = newCategory(fd.seed) // a bucketized field needs a category only for its null and unknown ids
 		fd.number = newNumber(f, fd.col)
 		if f.Standardize != nil {
 			p.standardize(&fd.number, f.Name)

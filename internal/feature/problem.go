@@ -209,7 +209,7 @@ func (c *checker) features() {
 		name := named.Name
 		r := c.feature(path, &f)
 		if name == "" || len(f.Cross) == 1 {
-			continue // already reported, and such a feature has no usable name
+			continue // the problem is already reported, and such a feature has no usable name to check
 		}
 		if len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r < ' ' }) {
 			c.add(path+".name", fmt.Sprintf("use at most %d bytes of plain text", maxName), "invalid feature name %q", name)

@@ -177,7 +177,7 @@ func (c *checker) bucketize(path string, f *tidemill.FeatureSpec) {
 	}
 }
 
-// range3 checks [first, last, number of edges].
+// range3 checks a range of bucket edges, which is written as [first, last, number of edges].
 func (c *checker) range3(path string, r []float64, geometric bool) {
 	if r == nil {
 		return

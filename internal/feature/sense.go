@@ -210,10 +210,10 @@ func senseOf(f *tidemill.FeatureSpec, c class, dense bool) Sense {
 	return s
 }
 
-// CarryState returns a state for p that takes over the learned state in from, for a warm start. It carries the features
-// for which same returns true; their meaning and learning parameters must be unchanged. All other features start
-// afresh. It also returns the names of the carried features, in p's order. from is not changed and shares no memory
-// with the result.
+// CarryState returns a state for p that takes over the learned state of another plan, for a warm start. It carries the
+// features for which the function same returns true; their meaning and learning parameters must be unchanged. All other
+// features start afresh. It also returns the names of the carried features, in p's order. The source state is not
+// changed and shares no memory with the result.
 func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []string, error) {
 	if from.partial {
 		return nil, nil, tidemill.Invalid("a transform state without samples cannot be carried over", "carry over the state of the home shard")
@@ -225,7 +225,8 @@ func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []s
 			names = append(names, name)
 		}
 	}
-	if p.starts && old.starts && len(to.labels.counts) >= len(from.labels.counts) { // new classes come last, and have no rows
+	// copying by position is safe, because new classes come last and have no rows yet
+	if p.starts && old.starts && len(to.labels.counts) >= len(from.labels.counts) {
 		to.labels.moments = from.labels.moments
 		copy(to.labels.counts, from.labels.counts)
 	}

@@ -105,8 +105,8 @@ func (w *Workspace) use(p *Plan, st *State) error {
 	return nil
 }
 
-// Sparse resets in and fills N, IDs and Offsets for rows; Values stays empty, as every
-// value is 1. st is only read, and may be nil where no transform learns.
+// Sparse resets the Inputs and fills their N, IDs and Offsets from rows. Values stays empty, because every value is 1.
+// st is only read, and may be nil if no transform learns.
 func (p *Plan) Sparse(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
 	in.Reset(len(p.fields), len(p.dense))
 	rows, err := w.bind(p, rows)
@@ -268,8 +268,8 @@ func (p *Plan) Numeric(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, 
 	return p.NumericBut(w, in, rows, st, nil)
 }
 
-// NumericBut is like Numeric, but skips the dense numbers listed in late, as returned by LateNumbers. rows may lack
-// their columns.
+// NumericBut is like Numeric, but skips some dense numbers. Their indexes are in the argument late, as returned by
+// LateNumbers. The batch may lack their columns.
 func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.bind(p, rows)
 	if err != nil {

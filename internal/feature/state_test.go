@@ -152,7 +152,7 @@ func TestQuantilesFreeze(t *testing.T) {
 	if p.SparseFrozen(st) {
 		t.Error("frozen too early")
 	}
-	learn(t, p, st, rows.NewSlice(4, 6)) // only one of these two values is used
+	learn(t, p, st, rows.NewSlice(4, 6)) // the edges freeze after the first of these two values, so the second is not used
 	if !p.SparseFrozen(st) || !slices.Equal(st.quantiles[0].edges, []float64{3}) {
 		t.Fatalf("edges %v", st.quantiles[0].edges)
 	}

@@ -105,7 +105,7 @@ func TestTextTypes(t *testing.T) {
 					b.Append(v)
 				case *array.StringViewBuilder:
 					b.Append(v)
-				case *array.BinaryBuilder: // binary and large binary
+				case *array.BinaryBuilder: // this builder handles both the binary and the large binary type
 					b.Append([]byte(v))
 				case *array.BinaryViewBuilder:
 					b.Append([]byte(v))
@@ -180,7 +180,7 @@ func TestDictionaryValues(t *testing.T) {
 }
 
 func TestTimeTypes(t *testing.T) {
-	const day = 20_000 // 2024-10-04
+	const day = 20_000 // 2024-10-04, as days since 1970
 	for _, c := range []struct {
 		dt    arrow.DataType
 		value string
@@ -232,8 +232,8 @@ func TestPartsOfTimes(t *testing.T) {
 		value         string
 		hour, weekday uint64
 	}{
-		{arrow.FixedWidthTypes.Timestamp_s, "1728050399", 13, 5}, // 2024-10-04 13:59:59, a Friday
-		{arrow.FixedWidthTypes.Timestamp_ms, "-1", 23, 3},        // 1969-12-31 23:59:59.999
+		{arrow.FixedWidthTypes.Timestamp_s, "1728050399", 13, 5}, // the time is 2024-10-04 13:59:59, a Friday
+		{arrow.FixedWidthTypes.Timestamp_ms, "-1", 23, 3},        // the time is 1969-12-31 23:59:59.999
 		{arrow.FixedWidthTypes.Date32, `"2024-10-06"`, 0, 0},
 		{arrow.PrimitiveTypes.Int64, "1728050399", 13, 5},
 		{arrow.BinaryTypes.String, `"2024-10-05T01:30:00+02:00"`, 23, 5},
@@ -363,7 +363,7 @@ func TestQuantileEdges(t *testing.T) {
 	}{
 		{[]float64{4, 2, 3, 1}, 2, []float64{3}},
 		{[]float64{1, 2, 3, 4, 5, 6, 7, 8}, 4, []float64{3, 5, 7}},
-		{[]float64{0, 0, 0, 0, 0, 1, 2, 3}, 2, []float64{1}}, // many zeros: zero has its own bucket
+		{[]float64{0, 0, 0, 0, 0, 1, 2, 3}, 2, []float64{1}}, // zero is so frequent that it gets its own bucket
 		{[]float64{1, 5, 5, 5, 5, 5, 5, 9}, 4, []float64{5, 9}},
 		{[]float64{7, 7, 7}, 3, nil},
 	} {

@@ -20,7 +20,7 @@ const maxVector = 4096
 func IsVector(t arrow.DataType) bool { return classOf(t) == classVector }
 
 // VectorLength returns the most frequent non-zero length of the lists in arrays, or 0 if there is none. In a tie, the
-// shorter length wins. same is false if any non-null list has another length.
+// shorter length wins. It also reports whether all non-null lists have that length.
 func VectorLength(arrays []arrow.Array) (best int, same bool) {
 	counts, lists := map[int]int{}, 0
 	for _, arr := range arrays {

@@ -53,7 +53,7 @@ func (s *State) freezeVocab(i int) {
 	v.counts, v.rows = nil, 0
 }
 
-// setVocab freezes vocabulary i with the ids in known, which must be sorted. s takes ownership of the slice.
+// setVocab freezes vocabulary i with the given ids, which must be sorted. s takes ownership of the slice.
 func (s *State) setVocab(i int, known []uint64) {
 	v := &s.vocabs[i]
 	v.frozen, v.known, v.set = true, known, newIDSet(known)

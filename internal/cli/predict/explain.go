@@ -42,7 +42,7 @@ type Explanation struct {
 	Classes []string `json:"classes,omitempty"`
 	// Background is "recent", or "probes" if the serving node could not read the topic.
 	Background string           `json:"background,omitempty"`
-	Words      []oipclient.Word `json:"words,omitempty"` // the words of each text, largest contribution first
+	Words      []oipclient.Word `json:"words,omitempty"` // Words holds the contribution of each word in the text columns, the largest first.
 
 	// Summary has the same facts in the form in which they are printed for people.
 	Summary Summary `json:"-"`
@@ -51,14 +51,15 @@ type Explanation struct {
 // Contribution is the amount that one column adds to a prediction's score.
 type Contribution struct {
 	Column string `json:"column"`
-	Value  any    `json:"contribution"` // a number, or one per class
+	Value  any    `json:"contribution"` // the contribution: one number, or a list with one number per class
 }
 
 // explainedRows is the number of rows per request for contributions. It is small because each row takes as long as
 // thousands of predictions.
 const explainedRows = 16
 
-// Explain requests an explanation of each row's prediction, and passes the explanations to each in the order of the rows.
+// Explain requests an explanation of each row's prediction. It calls the function each once per explanation, in the
+// order of the rows.
 func Explain(ctx context.Context, o Options, each func(*Explanation) error) error {
 	ctx, q, err := open(ctx, &o)
 	if err != nil {
@@ -68,7 +69,7 @@ func Explain(ctx context.Context, o Options, each func(*Explanation) error) erro
 	q.explains = true
 	var explain func([]string, file.Chunk) error
 	return q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
-		if explain == nil { // the version's signature is known from the first chunk on
+		if explain == nil { // The explainer is created here, because the version's signature is not known before the first chunk.
 			explain = q.explainer(ctx, each)
 		}
 		return explain(columns, c)
@@ -82,7 +83,8 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 		made = append(made, c.Name)
 	}
 	detail := oipclient.OfWords
-	if slices.Contains(made, oipclient.Contributing) { // a computed column has the name of the output for contributions
+	// Contributions cannot be requested if a computed column has the same name as the output that would carry them.
+	if slices.Contains(made, oipclient.Contributing) {
 		detail = oipclient.NoDetail
 	}
 	request := func(columns []string, part arrow.RecordBatch) (*oipclient.Explained, error) {
@@ -105,7 +107,8 @@ func (q *session) explainer(ctx context.Context, each func(*Explanation) error) 
 		for from := int64(0); from < c.Rows.NumRows(); from += explainedRows {
 			part := file.Chunk{First: c.First + from, Rows: c.Rows.NewSlice(from, min(from+explainedRows, c.Rows.NumRows()))}
 			e, err := request(columns, part.Rows)
-			// The node or the version is too old for this detail, or the row is invalid.
+			// Retry a refused request with less detail. A refusal means that the node or the version is too old for the
+			// requested detail, or that the row is invalid.
 			for detail > oipclient.NoDetail && errors.Is(rpc.FromStatus(err), tidemill.ErrInvalid) {
 				why := err
 				detail--
@@ -177,7 +180,7 @@ func contributionsOf(e *oipclient.Explained, i int) (all []Contribution, base an
 	return all, one(n)
 }
 
-// explainAll passes the explanation of each row of a chunk to each, and releases e.
+// explainAll calls the function each once per row of a chunk, with the row's explanation. It then releases e.
 func explainAll(e *oipclient.Explained, c file.Chunk, each func(*Explanation) error) error {
 	defer e.Made.Release()
 	if err := checkAnswer(e.Answer, c); err != nil {

@@ -32,7 +32,8 @@ type Options struct {
 	// Format overrides the format that the file's name implies.
 	Format string
 	Read   file.Options
-	// Replay computes windowed aggregates along the input, so that each row counts the earlier ones.
+	// Replay, if true, computes windowed aggregates from the input itself, so that a row's aggregates include the input
+	// rows before it.
 	Replay bool
 
 	Console display.Console
@@ -51,7 +52,7 @@ type Prediction struct {
 	Text string `json:"-"`
 }
 
-// Run requests a prediction for each row, and passes the predictions to each in the order of the rows.
+// Run requests a prediction for each row. It calls the function each once per prediction, in the order of the rows.
 func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 	ctx, q, err := open(ctx, &o)
 	if err != nil {

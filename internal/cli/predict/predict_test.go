@@ -29,7 +29,7 @@ func FuzzTypedRows(f *testing.F) {
 			}
 			return
 		}
-		if format == file.JSONL { // the JSON reader validates these rows
+		if format == file.JSONL { // JSON rows need no check here, because the JSON reader validates them
 			return
 		}
 		// The result must be CSV whose rows are as long as its header.

@@ -48,8 +48,8 @@ func pinnedVersion(ctx context.Context, c *connect.Cluster, q *session) (judge.E
 	return e, err
 }
 
-// resolveVersion finds and pins the version that q names, for a replica of an earlier release that does not report version
-// numbers. If the baseline serves, it returns the newest version.
+// resolveVersion finds and pins the session's version. It is needed for replicas of an earlier release, which do not
+// report version numbers. If the baseline serves, it returns the newest version.
 func resolveVersion(ctx context.Context, c *connect.Cluster, q *session) (int64, error) {
 	versions, err := c.Versions(ctx, q.model, false)
 	if err != nil {
@@ -97,7 +97,8 @@ func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url s
 	}
 	var err error
 	if info, _ := p.Info(); !needsStream && url == "" && p.Server != "" && p.Server != info.RPC {
-		err = errors.New("--server was given without --stream-url") // the default stream may be another cluster's
+		// Do not fall back to the default stream, which may belong to another cluster.
+		err = errors.New("--server was given without --stream-url")
 	}
 	if err == nil {
 		stream, disconnect, dialErr := p.OpenStream(ctx, url)

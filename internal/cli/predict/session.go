@@ -24,7 +24,7 @@ import (
 type session struct {
 	*Options
 	client  *oipclient.Client
-	file    *exported.File // the exported model; nil if a node answers
+	file    *exported.File // model loaded from an exported file; nil if a serving node makes the predictions
 	model   string
 	version string // version number or label; empty for the champion
 	addr    string // gRPC address of the serving node
@@ -38,7 +38,7 @@ type session struct {
 
 	explains  bool                  // whether the requests are for explanations
 	pins      bool                  // whether one stored version answers all rows
-	pinned    *oipclient.Pinned     // the version that answers if pins is true; set by describe
+	pinned    *oipclient.Pinned     // the version that predicts all rows; describe sets it, and only if the session pins a version
 	signature oipclient.Description // the version's inputs and computed columns; set by describe
 }
 

@@ -51,7 +51,9 @@ func summarize(e *oipclient.Explained, c file.Chunk, i int) Summary {
 		return v.(float64)
 	}
 	for _, one := range all {
-		t := Term{Column: one.Column, Value: "now", Contribution: number(one.Value)} // a column that neither batch has is a time that the node filled in
+		// The value defaults to "now": a column that is neither computed nor in the input is a time that the serving
+		// node filled in.
+		t := Term{Column: one.Column, Value: "now", Contribution: number(one.Value)}
 		for _, batch := range []arrow.RecordBatch{e.Made, c.Rows} {
 			if has := batch.Schema().FieldIndices(one.Column); len(has) > 0 {
 				t.Value = display.Value(batch.Column(has[0]), i)

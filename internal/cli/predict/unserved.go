@@ -71,10 +71,10 @@ func diagnoseUnserved(ctx context.Context, p *connect.Target, model string) erro
 	return &unservedError{what, fmt.Sprintf("follow it with: tidemill job %s watch", st.Job), kind}
 }
 
-// These limits are ages of a version, counted from its creation.
+// These durations are compared with the time since a version was created.
 const (
-	judgedWithin = 5 * time.Second  // a younger version of a running job may get its decision without more rows
-	loadedWithin = 30 * time.Second // replicas may still be loading a younger champion
+	judgedWithin = 5 * time.Second  // Up to this age, a version of a running job may still get its decision without further rows.
+	loadedWithin = 30 * time.Second // Up to this age, replicas may still be loading a champion.
 )
 
 // unservedError explains why a model has no serving version.

@@ -34,7 +34,8 @@ func tryGraph(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error
 	return scorer.TryGraph(ctx, program, []string{TrialCommand}, s, schema, graph)
 }
 
-// ServeScorer runs the scoring subprocess of a node, on that many inherited connections and with a memory limit in bytes.
+// ServeScorer runs the scoring subprocess of a node. lanes is the number of connections that it inherits, and memory is
+// its memory limit in bytes.
 func ServeScorer(lanes int, memory int64) error {
 	if lanes < 1 || lanes > 1024 {
 		return tidemill.Invalid("--lanes %d", "a node starts this command by itself", lanes)

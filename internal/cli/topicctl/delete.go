@@ -18,8 +18,9 @@ type Deletion struct {
 	Jobs []string `json:"jobs,omitempty"`
 }
 
-// Delete deletes a topic that no job needs any more. url overrides the stream of p. If confirm is not nil, Delete first calls it with the
-// size of the topic; if it returns false, nothing is deleted and the result's Deleted is false.
+// Delete deletes a topic that no job needs any more. url, if set, replaces the target's stream URL. If confirm is not
+// nil, Delete first calls it with the size of the topic; if it returns false, nothing is deleted and the result's
+// Deleted is false.
 func Delete(ctx context.Context, p *connect.Target, url, name string, confirm func(rows int64, partitions int) (bool, error)) (*Deletion, error) {
 	stream, disconnect, err := p.OpenTopics(ctx, url)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Head calls each with the first n rows of a topic, given as a batch and an index. It takes one row from each partition in turn, which
-// is the order in which produce distributes the rows of a file.
+// Head calls the function each for the first n rows of a topic, passing a batch and the row's index in it. It takes one
+// row from each partition in turn, which is the order in which produce distributes the rows of a file.
 func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatch, i int) error) error {
 	info := t.Info
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)

@@ -30,7 +30,7 @@ func kafkaJob(ctx context.Context, o *Options) (_ *tidemill.Spec, err error) {
 		if k.Format, err = kafka.Detect(ctx, kafka.Config{Spec: k}, topic); err != nil {
 			return nil, err
 		}
-		k.Compacted = true // a compacted topic is acceptable, because it is only shown
+		k.Compacted = true // accept a compacted topic, because it is only displayed and not trained on
 		return &tidemill.Spec{Rules: tidemill.RulesNow, Stream: tidemill.StreamSpec{Topic: topic, Kafka: k}}, nil
 	case o.Job == "":
 		return nil, nil

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
-// List returns the disk usage of every topic. url overrides the stream of p.
+// List returns the disk usage of every topic. url, if set, replaces the target's stream URL.
 func List(ctx context.Context, p *connect.Target, url string) ([]diskspace.Topic, error) {
 	stream, disconnect, err := p.OpenStream(ctx, url)
 	if err != nil {

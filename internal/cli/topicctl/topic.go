@@ -34,7 +34,7 @@ func Columns(s *arrow.Schema) []Column {
 type Description struct {
 	Topic      string       `json:"topic"`
 	Partitions int          `json:"partitions"`
-	Former     []int        `json:"former,omitempty"` // earlier numbers of partitions, oldest first
+	Former     []int        `json:"former,omitempty"` // partition counts that the topic had earlier, oldest first
 	Identity   string       `json:"identity"`
 	First      tidemill.Cut `json:"first"`
 	Next       tidemill.Cut `json:"next"`
@@ -63,9 +63,9 @@ func retentionOf(k source.Keep) *Retention {
 // Options selects a topic, and the changes to make to it.
 type Options struct {
 	Name      string
-	Change    topics.Settings // zero for no change
+	Change    topics.Settings // settings to change; the zero value changes nothing
 	Target    connect.Target
-	StreamURL string // overrides Target's stream
+	StreamURL string // URL of the stream to use instead of the target's stream
 
 	// Kafka, if set, names the brokers that have the topic. Registry then overrides the node's schema registry.
 	Kafka    *tidemill.KafkaSpec
@@ -103,7 +103,8 @@ func Open(ctx context.Context, o Options) (*Topic, error) {
 	if o.Change != (topics.Settings{}) {
 		return nil, tidemill.Invalid("topic %q is in Kafka", "change its partitions and retention with Kafka's own tools", o.Name)
 	}
-	job.Stream.From = "latest" // a topic without a usable row is then shown too, with notes on its records
+	// Start at the latest offset, so that even a topic without a usable row can be shown, with notes on its records.
+	job.Stream.From = "latest"
 	t := &Topic{}
 	if t.topic, t.close, err = o.Target.OpenKafkaTopic(ctx, o.Console, job); err != nil {
 		return nil, err

@@ -164,7 +164,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 				t.Errorf("job %s: %s trained nothing", name, worker(i))
 			}
 		}
-		if sum != float64(rows) { // each batch has one row
+		if sum != float64(rows) { // each batch has one row, so the workers' batches must add up to the number of rows
 			t.Errorf("job %s: the workers trained %v batches of one row each; there are %d rows", name, batches, rows)
 		}
 		check(st, digest)
@@ -190,7 +190,7 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 		f.nodes[victim].Kill()
 		before := time.Now()
 		if victim == "trainer" {
-			f.start(victim, f.nodes[victim].roles...) // restart the victim, because no other node has its role
+			f.start(victim, f.nodes[victim].roles...) // restart the killed trainer, because no other node has that role
 		}
 		st := f.finished(name)
 		check(st, want["four"].Digest)

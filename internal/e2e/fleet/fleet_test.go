@@ -37,7 +37,7 @@ type fleet struct {
 	dir         string
 	net         *proctest.Network // fault-injecting network between the nodes; nil if they dial each other directly
 	nodes       map[string]*member
-	ports       map[string]*ports   // ports of each node; used only if net is set
+	ports       map[string]*ports   // addresses of each node; used only with the fault-injecting network
 	names       []string            // node names, in the order of their first start
 	commandNode string              // name of the node that commands connect to
 	certs       string              // directory with the certificates; empty if the cluster does not use TLS

@@ -201,7 +201,7 @@ func (h *ha) startNodes() {
 	for i := range h.servers {
 		name := fmt.Sprint("node-", i+1)
 		flags := h.env("tidemill.env", i)["TIDEMILL_FLAGS"]
-		if strings.HasPrefix(h.store, "file:") { // a store in a directory is hosted by the first node for all nodes
+		if strings.HasPrefix(h.store, "file:") { // if the object store is a directory, the first node hosts it for all nodes
 			if i == 0 {
 				flags = strings.Replace(flags, "--role ", "--role store,", 1)
 			} else {
@@ -315,7 +315,7 @@ func (h *ha) count(acked int64) {
 // weights collects the parameters of a snapshot of the counting job.
 type weights struct {
 	width int
-	ids   map[float32]int64 // number of ids that have each weight
+	ids   map[float32]int64 // for each weight value, the number of ids that have it
 	bias  float32
 }
 

@@ -27,7 +27,7 @@ const (
 // keyedTable is a table that is produced by key, and the parts of a job that depend on it.
 type keyedTable struct {
 	topic, key string
-	columns    string // the schema of its records
+	columns    string // schema of the topic's records
 	job        string // YAML of the job's label, time and features
 	question   string // a row for a prediction request
 }
@@ -92,7 +92,7 @@ type keyedJob struct {
 	name   string
 	broker string
 	end    tidemill.Cut // the end offsets of the topic
-	round  int          // rows per round; 0 selects the default rounds, which grow
+	round  int          // rows per round; 0 selects the default, in which rounds grow over time
 }
 
 // yaml returns the job, which commits its offsets to a consumer group.

@@ -23,8 +23,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// The minimum numbers of kills of the single process: in total, between the first and the last batch, and while blobs
-// are being written.
+// The test must kill the single process at least this many times: in total, between the first and the last batch, and
+// while blobs are being written.
 var (
 	kills        = testrun.Size(3, 10)
 	killsBetween = testrun.Size(2, 7)

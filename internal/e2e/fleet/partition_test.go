@@ -21,7 +21,7 @@ var cuts = []struct {
 }{
 	// The job continues on the remaining nodes, and uses the others again after the cut.
 	{"half", []string{"ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, false},
-	// The job has no leader until the network is healed.
+	// With the trainer cut off, the job has no leader until the network is healed.
 	{"half with the trainer", []string{"trainer", "ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, true},
 	// One-way cuts: the nodes can receive but not send, or the reverse.
 	{"those who are not heard", []string{"ps2", "worker2"}, func(n *proctest.Network, far ...string) { n.Mute(far...) }, true},

@@ -81,8 +81,8 @@ func logistic(x float32) float32 {
 	return 1 / (1 + float32(e*math.Float32frombits(uint32(int32(whole)+127)<<23)))
 }
 
-// refitLeaves recomputes a tree's leaf values from all rows, and adds them to the rows' scores. fallen holds the leaf
-// index of each row.
+// refitLeaves recomputes a tree's leaf values from all rows, and adds them to the rows' scores. The slice fallen holds
+// the index of each row's leaf.
 func (b *boosting) refitLeaves(leaf []float32, fallen []uint8) {
 	var sums, infos [leaves]float64
 	for i, at := range fallen {
@@ -107,12 +107,15 @@ type gradPair [2]float32
 type treeColumn struct {
 	column       int
 	first, cells int // range of this column's cells among the cells of all the tree's columns
-	join, shift  int // bin b belongs to cell (b + shift) / join, not counting the cell for missing values
-	low          int // 1 if missing values go to the first cell, 0 if they go to the last
-	cell         [noValue + 1]uint16
+	// join is the number of bins per cell, and shift offsets the boundaries: bin b belongs to cell (b + shift) / join,
+	// not counting the cell for missing values.
+	join, shift int
+	low         int // 1 if missing values go to the first cell, 0 if they go to the last
+	cell        [noValue + 1]uint16
 }
 
-// assignCells merges the bins of a column with the given number of edges into about most cells.
+// assignCells merges the bins of a column into cells. Its arguments are the column's number of bin edges, the
+// approximate number of cells wanted, and random bits.
 func (c *treeColumn) assignCells(edges, most int, random uint64) {
 	c.join = edges/most + 1
 	c.shift, c.low = int(random>>33)%c.join, int(random>>32&1)
@@ -127,8 +130,8 @@ func (c *treeColumn) assignCells(edges, most int, random uint64) {
 	c.cell[noValue] = uint16(c.first + (1-c.low)*(c.cells-1))
 }
 
-// cut is a split in terms of bins. A row goes right if bin + low is greater than last. If low is 1, noValue wraps to 0,
-// so missing values go left.
+// cut is a split in terms of bins. A row goes right if its bin + cut.low > cut.last. If cut.low is 1, the bin of a
+// missing value (noValue) wraps to 0, so missing values go left.
 type cut struct {
 	column    uint16
 	low, last uint8
@@ -141,7 +144,7 @@ type treeBuilder struct {
 	places     []uint16 // permutation of all columns; the current tree's columns come first
 	tried      []treeColumn
 	width      int        // total number of cells in the current tree's columns
-	cells      []uint16   // cell of each sampled value, [sampled rows × tried]
+	cells      []uint16   // cell of each sampled value, [sampled rows × sampled columns]
 	grads      []gradPair // gradient and Hessian of each sampled row
 	rows       []int32    // indexes of the sampled rows, grouped by node
 	aside      []int32
@@ -270,7 +273,7 @@ func (s *treeBuilder) findSplits(tree []split, m int) (ends [leaves + 1]int) {
 	return ends
 }
 
-// splitAt returns the split after cell last of a column, both in terms of values and in terms of bins.
+// splitAt returns the split that follows a given cell of a column, both in terms of values and in terms of bins.
 func (s *treeBuilder) splitAt(c *treeColumn, last int) (split, cut) {
 	edges := s.edges[c.column]
 	bin := max(-1, min((last-c.low+1)*c.join-c.shift-1, len(edges))) // last bin that goes left
@@ -284,7 +287,8 @@ func (s *treeBuilder) splitAt(c *treeColumn, last int) (split, cut) {
 	return split{at, uint16(c.column + c.low*s.columns)}, cut{uint16(c.column), uint8(c.low), uint8(bin + c.low)}
 }
 
-// fillHistogram writes the histogram of rows to own. Each row has k cells.
+// fillHistogram computes the gradient histogram of the given rows, and stores it in its first argument. Each row has k
+// cells.
 func fillHistogram(own []gradPair, rows []int32, cells []uint16, k int, misses []gradPair) {
 	clear(own)
 	for _, m := range rows {
@@ -297,7 +301,7 @@ func fillHistogram(own []gradPair, rows []int32, cells []uint16, k int, misses [
 	}
 }
 
-// subtract computes a child's histogram, own, as the parent's histogram minus the sibling's.
+// subtract computes a child node's histogram as the parent's histogram minus the sibling's.
 func subtract(own, parent, other []gradPair) {
 	parent, other = parent[:len(own)], other[:len(own)]
 	for i := range own {
@@ -306,7 +310,7 @@ func subtract(own, parent, other []gradPair) {
 }
 
 // bestSplit returns the split of a node that has the largest gain: an index into columns, and the last cell that goes
-// left. The index is -1 if no split helps. The Hessian sum on each side must reach least.
+// left. The index is -1 if no split helps. The argument least is the minimum Hessian sum on each side of the split.
 func bestSplit(own []gradPair, columns []treeColumn, least, ridge float32) (column, last int) {
 	var sum, info float32
 	for _, at := range own[:columns[0].cells] {

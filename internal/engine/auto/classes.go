@@ -25,7 +25,9 @@ func (m *Model) Places(table, was int) []int {
 	if !m.plan.embargo() {
 		return places
 	}
-	for i := range old { // the second part of an engine.Dated row; its stamp follows below
+	// map the second part of an engine.Dated row, the sums from the start of its epoch; the stamp is mapped after the
+	// loop
+	for i := range old {
 		places = append(places, now+i)
 	}
 	return append(places, 2*now)
@@ -56,7 +58,7 @@ func (m *Model) AddClasses(state, recent []byte, was int) (engine.RecentKeeper, 
 	}
 	s := &l.schedule
 	s.correlations, s.lastRows = append(s.correlations, fresh.schedule.correlations[was:]...), s.lastRows.copyFor(p)
-	if s.seen-s.begun > int64(s.lag()) { // fewer rows are kept now, so restart the growth of the pending trees
+	if s.seen-s.begun > int64(s.lag()) { // With more classes the buffer keeps fewer rows, so the pending build of trees must start over.
 		s.begun = 0
 	}
 	return l, nil

@@ -49,7 +49,7 @@ func (c *codec) word(v *uint64) {
 	}
 }
 
-// count reads or writes a count between 0 and most.
+// count reads or writes a count, which must lie between 0 and the given maximum.
 func (c *codec) count(n *int, most int) {
 	v := uint64(*n)
 	c.word(&v)

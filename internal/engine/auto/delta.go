@@ -10,9 +10,9 @@ type delta struct {
 	numbers []float32    // dense numbers, [rows × numbers]
 	labels  []float32    // label of each row
 	weights []float64    // weight of each row, relative to the average row
-	gains   []float64    // loss saved by each column alone; empty once the choice of pairs is final
+	gains   []float64    // loss that each column's label average saves on its own; empty once the choice of pairs is final
 	codes   []uint32     // category codes of the fields that the trees use, [rows × treeGroups]
-	heads   []classDelta // updates indexed by class; not encoded if unset is true
+	heads   []classDelta // the update for each class; not encoded if the regression had seen no label yet
 
 	// time is the median event time of the rows, or engine.NoTime. partition is engine.Inputs.Partition. Both are used
 	// only with a label delay.
@@ -29,12 +29,12 @@ type classDelta struct {
 	pairs           sums
 }
 
-// sums is a batch's input to a solver. If every is true, x holds the inputs of every row. Otherwise x holds three
-// vectors: the sum of weight·residual·x, one representative row, and the sum of weight·x². In that case info is the
-// representative row's Hessian times the batch's total weight.
+// sums is a batch's input to a solver. If the flag every is set, x holds the inputs of each row. Otherwise x holds
+// three vectors: the sum of weight·residual·x, one representative row, and the sum of weight·x². In that case info is
+// the representative row's Hessian times the batch's total weight.
 type sums struct {
 	every bool
-	x     []float64 // [rows × n] if every is true, otherwise [3 × n]
+	x     []float64 // n solver inputs for each row, or three summary vectors of length n
 	info  float64
 }
 

@@ -26,7 +26,7 @@ const earlierScale = 8
 // earlier identifies a dense number that holds an earlier label, or a mean of earlier labels.
 type earlier struct {
 	number int
-	shift  float64 // added to the number to get the label as the engine receives it
+	shift  float64 // offset that converts the dense number to the label as the engine receives it
 }
 
 // earlierLabels returns the first features, up to mostEarlier, that are untransformed windowed aggregates of the label.

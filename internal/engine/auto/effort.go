@@ -19,7 +19,7 @@ const (
 	mostTried      = 64
 
 	// A running job grows up to periodicWork / columns trees, clamped to the range from minPeriodicTrees to
-	// maxPeriodicTrees. With several classes each gets fewer, but at least fewTrees.
+	// maxPeriodicTrees. With several classes, each class gets fewer trees, but at least fewTrees.
 	periodicWork                       = 1500
 	minPeriodicTrees, maxPeriodicTrees = 50, 100
 	fewTrees                           = 15
@@ -49,7 +49,7 @@ func (p *plan) periodicEffort(n int) effort {
 func (p *plan) finalEffort(n int) effort {
 	e, columns := p.periodicEffort(n), p.treeInputs()/2
 	tried := max(e.tried, min(columns-columns/8, finalTried))
-	// with few rows, the cost per node exceeds the cost per row
+	// Count at least 4096 rows, because with fewer rows the cost of a tree depends mostly on its nodes.
 	trees := max(e.trees, min(finalTrees, finalWork/(max(n, 4096)*tried*p.classes)))
 	return effort{
 		trees: trees, totalRate: min(finalTotalRate, mostRate*float64(trees)), leastRate: finalRate,

@@ -8,7 +8,7 @@ func (l *learned) endPartition() {
 	if s.ended++; s.ended < int64(l.plan.ends) {
 		return
 	}
-	if l.plan.embargo() { // the last version uses all labels
+	if l.plan.embargo() { // begin a new epoch, so that the last version uses all labels
 		l.nextEpoch()
 	}
 	if s.ended = 0; s.steps == 0 && s.seen < s.due { // too few rows to grow any trees
@@ -49,7 +49,7 @@ func (s *treeSchedule) finalRateLimit() float64 {
 	return finalTotalRate * (1 - lean) / (1 - leastLean)
 }
 
-// Bounds on the result of autocorrelation.lean.
+// Bounds on the fraction of the final ensemble weight that moves to the trees (see autocorrelation.lean).
 const leastLean, mostLean = 0.1, 0.8
 
 // autocorrelation estimates the autocorrelation of the trees' residuals. It is 0 if rows are independent. If similar
@@ -57,7 +57,7 @@ const leastLean, mostLean = 0.1, 0.8
 // the ensemble weights them, but not their predictions of much later rows.
 type autocorrelation struct {
 	last           float64 // moving average of the recent residuals
-	cross, squares float64 // exponentially decayed sums of residual · last and of residual²
+	cross, squares float64 // exponentially decayed sums of each residual times the moving average, and of the squared residuals
 }
 
 const (

@@ -29,7 +29,7 @@ func (g *rig) train(t testing.TB, r *rows, first, next int, final bool) {
 	}
 }
 
-// served returns the mean loss of a version on the rows from first on.
+// served returns the mean loss of a version on the rows, starting at the given row index.
 func (g *rig) served(t testing.TB, r *rows, first int) float64 {
 	t.Helper()
 	s := g.m.NewStepper().(engine.Deriver)

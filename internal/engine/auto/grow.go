@@ -15,8 +15,8 @@ const (
 
 // growth builds the trees of each class from rows [first, next). It reads no state that later rows change.
 type growth struct {
-	lastRows              // the row buffer as it was at row next
-	first, next int64     // range of training rows, numbered like lastRows.seen
+	lastRows              // state of the row buffer at the end of the training range
+	first, next int64     // range of training rows, as positions among all rows ever added to the buffer
 	offs        []float64 // offset subtracted from the labels, indexed by class
 	old         []forest
 	anew        bool // true to grow new trees, false to refit only the leaves
@@ -100,7 +100,8 @@ func (g *growth) totalRate(k int, old *forest) float64 {
 		return old.rate * float64(trees)
 	}
 	p, v, fallen := g.plan, make([]order, g.plan.treeInputs()), make([]uint8, trees)
-	// loss saved by each tree, given the earlier trees; sum of the whole forest's squared residuals
+	// gains holds the loss that each tree saves, given the earlier trees. squares is the sum of the whole forest's
+	// squared residuals.
 	gains, squares := make([]float64, trees), 0.0
 	for i := len(g.places) - g.unseen; i < len(g.places); i += 1 + g.unseen/maxValidationRows {
 		at := int(g.places[i])
@@ -109,7 +110,9 @@ func (g *growth) totalRate(k int, old *forest) float64 {
 		y, w, score := p.target(g.labels[at], k)-g.offs[k], float64(g.weights[at]), old.base
 		for t, leaf := range fallen {
 			step := float64(old.leaves[t*leaves+int(leaf)])
-			predicted := score + step/2 // the decrease of the loss is about the gradient at the midpoint times the step
+			// Use the score halfway through this tree's step: the gradient there, times the step, approximates the
+			// decrease of the loss.
+			predicted := score + step/2
 			if !p.regression {
 				predicted = float64(logistic(float32(predicted)))
 			}
@@ -149,7 +152,7 @@ func (g *growth) refit(k int, rows *boosting, f *forest) forest {
 	return out
 }
 
-// row returns the inputs for the trees of class k from position at of the ring buffer.
+// row returns the inputs for the trees of class k, read from the given position in the ring buffer.
 func (r *lastRows) row(at, k int) treeInput {
 	groups := len(r.plan.treeGroups)
 	from := (at*r.plan.classes + k) * groups

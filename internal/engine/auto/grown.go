@@ -7,7 +7,7 @@ import "github.com/tidemill/tidemill"
 type grown struct {
 	number  uint64   // fingerprint of the encoded trees; 0 if there are no trees yet
 	forests []forest // one forest per class
-	data    []byte   // encoding of forests
+	data    []byte   // the forests in encoded form
 }
 
 // set makes forests the active trees.
@@ -30,8 +30,8 @@ func (g *grown) of(k int) *forest {
 // mostForests is the maximum size of the encoded trees, in bytes.
 const mostForests = 1 << 30
 
-// walk reads or writes the fingerprint and the trees. Writing omits the trees if their fingerprint equals known.
-// Reading skips trees that are already active.
+// walk reads or writes the fingerprint and the trees. Writing omits the trees if the reader already has them, which is
+// the case if the argument known equals their fingerprint. Reading skips trees that are already active.
 func (g *grown) walk(p *plan, c *codec, known uint64) {
 	number, size := g.number, len(g.data)
 	if number == known {

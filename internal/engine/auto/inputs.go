@@ -101,7 +101,7 @@ func (h *head) average(p *plan, n, sum float64) float64 {
 		return (sum - n*h.prior) / ((n + 1) * h.sd)
 	}
 	shrink := 1 / h.info
-	if p.parts > boosted { // equals the formula below within 10⁻¹⁰, and takes a third of the time
+	if p.parts > boosted { // jobs with trees use this shortcut, which equals the formula below within 10⁻¹⁰ and takes a third of the time
 		yes := sum + shrink*h.prior
 		return quickLog(min(max(yes/max(n+shrink-yes, 1e-9), 1e-9), 1e9)) - h.odds
 	}

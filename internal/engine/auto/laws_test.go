@@ -20,7 +20,7 @@ func forEachEdition(t *testing.T, f func(t *testing.T, rules int)) {
 	}
 }
 
-// loss returns the mean progressive loss of the rows from index from on.
+// loss returns the mean progressive loss of the rows, starting at the given row index.
 func loss(t *testing.T, rules int, label string, r *rows, classes, workers, from int) float64 {
 	t.Helper()
 	sum, n := 0.0, 0
@@ -199,7 +199,7 @@ func nothingToLearn(t *testing.T, rules int) {
 	for seed := range uint64(6) {
 		r, other := planted(n, seed+40), planted(n, seed+60)
 		for i := range r.labels {
-			if r.labels[i] = 0; other.labels[i] > 0 && (seed%2 == 0 || i%10 == 0) { // positives are rare for every second seed
+			if r.labels[i] = 0; other.labels[i] > 0 && (seed%2 == 0 || i%10 == 0) { // with odd seeds, positive labels are made rare
 				r.labels[i] = 1
 			}
 		}
@@ -211,7 +211,9 @@ func nothingToLearn(t *testing.T, rules int) {
 		}
 		got := n * loss(t, rules, tidemill.Binary, r, 1, 1, 0)
 		t.Logf("seed %d: %.1f, of the mean %.1f", seed, got, mean)
-		if !(got < mean+6) { // the margin is 2.1 for the prior odds, plus the cost of predicting a batch's rows without each other's labels
+		// The margin of 6 nats covers 2.1 for the prior odds, and the cost of predicting a batch's rows without each
+		// other's labels.
+		if !(got < mean+6) {
 			t.Errorf("seed %d: all rows cost %.1f, with the mean label %.1f", seed, got, mean)
 		}
 	}

@@ -32,7 +32,7 @@ type learned struct {
 type column struct {
 	count int64
 	m2    float64 // sum of squared deviations from the mean
-	next  int64   // count at which the bucket edges are checked next
+	next  int64   // number of values seen at which the bucket edges are checked next
 	ring  []float32
 }
 
@@ -285,7 +285,9 @@ func (l *learned) Merge(data []byte) error {
 		return err
 	}
 	if d.rows == 0 {
-		if d.final && l.plan.embargo() { // otherwise the final version would lack the labels of a whole epoch
+		// An empty last batch must still end its partition. Otherwise the final version would lack the labels of a
+		// whole epoch.
+		if d.final && l.plan.embargo() {
 			l.endPartition()
 		}
 		return nil
@@ -440,7 +442,8 @@ func (l *learned) publish(k int) {
 	}
 }
 
-// Forgetting rates of the solvers: forget for the slow and pairs learners, and the others for the ensembles.
+// Forgetting rates of the solvers. The first applies to the slow learner and the pairs learner, and the other two to
+// the ensembles.
 const (
 	forget       = 1e-4
 	forgetMix    = 1e-3

@@ -47,8 +47,8 @@ func (m *Model) NewLearned() engine.Learned { return newLearned(m.plan) }
 // LoadLearned implements engine.Learner.
 func (m *Model) LoadLearned(data []byte) (engine.Learned, error) { return loadLearned(m.plan, data) }
 
-// memory is the amount of past data that counts in a table row (optim.Tally.Memory), measured in rows' worth of
-// information.
+// memory limits how much past data counts in a table row (optim.Tally.Memory). Its unit is the information of one
+// example.
 const memory = 500
 
 // TableRule implements engine.Learner.

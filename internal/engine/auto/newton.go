@@ -12,8 +12,8 @@ type solver struct {
 	w, p []float64
 }
 
-// newSolver returns a solver for n inputs. The first weight has the prior variance first, and the remaining weights
-// have the variance others.
+// newSolver returns a solver for n inputs. The other arguments are the prior variance of the first weight and that of
+// the remaining weights.
 func newSolver(n int, first, others float64) solver {
 	s := solver{make([]float64, n), make([]float64, n*n)}
 	for i := range n {
@@ -38,8 +38,8 @@ func (s *solver) walk(c *codec) {
 	}
 }
 
-// inflateVariance multiplies the variance of each weight by a factor, but raises none above most and lowers none.
-// Correlations are unchanged.
+// inflateVariance multiplies the variance of each weight by a factor. It raises no variance above the given maximum,
+// and lowers none. Correlations are unchanged.
 func (s *solver) inflateVariance(by, most float64) {
 	n := len(s.w)
 	roots := make([]float64, n)
@@ -140,5 +140,5 @@ func addSquares(dst []float64, f float64, x []float64) {
 // sigmoid returns 1/(1+e⁻ᵃ), with a clipped to ±30.
 func sigmoid(a float64) float64 { return 1 / (1 + kernel.Exp(-clip(a, 30))) }
 
-// clip limits a to the range ±most.
+// clip limits the magnitude of a to the given maximum.
 func clip(a, most float64) float64 { return min(max(a, -most), most) }

@@ -48,7 +48,7 @@ func planted(n int, seed uint64) *rows {
 	return r
 }
 
-// amounts turns the labels into those of a regression.
+// amounts replaces the binary labels with numeric labels for a regression.
 func (r *rows) amounts(seed uint64) *rows {
 	for i, y := range r.labels {
 		noise := float64(tidemill.Mix(seed+uint64(i))>>11) / (1 << 53)

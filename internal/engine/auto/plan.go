@@ -12,11 +12,13 @@ import (
 // Fixed hyperparameters of the learner. None needs a setting: scaling one by a factor between 1/4 and 10 changes the
 // loss by a few percent at most.
 const (
-	buckets       = 16   // number of quantile buckets per dense number
-	codes         = 18   // codes per dense number: the buckets, one for a missing value, and one used until edges exist
+	buckets = 16 // number of quantile buckets per dense number
+	// number of codes per dense number: one per bucket, one for a missing value, and one that is used until the bucket
+	// edges exist
+	codes         = 18
 	maxDeviations = 5    // limit on a standardized number, in standard deviations
 	recent        = 1024 // number of recent values from which a dense number's bucket edges are computed
-	mostPairs     = 28   // number of pairs among the 8 most useful columns
+	mostPairs     = 28   // maximum number of column pairs: all pairs of the 8 most useful columns
 	pairColumns   = 8
 	units         = 32 // number of hidden units in the network
 	inBatch       = 32 // number of rows in a full batch
@@ -35,10 +37,10 @@ const (
 // plan describes the layout of a job's parameters. It is immutable.
 type plan struct {
 	numbers, groups int // counts of dense numbers and of sparse fields
-	columns         int // total number of columns: numbers + groups
+	columns         int // total number of columns: dense numbers plus sparse fields
 	per             int // inputs per dense number: 4 (value, rank, missing flag, label average), 2 (value, label average) or 1 (value)
 	inputs          int // number of inputs of the slow learner
-	wide            int // number of inputs of the network: inputs + mostPairs
+	wide            int // number of inputs of the network: those of the slow learner, plus one per pair
 	classes         int // number of one-vs-rest learners: the number of classes for a multiclass label, otherwise 1
 	regression      bool
 	// parts is the number of base learners: four, one more with trees (tidemill.RulesTrees), and another if such a job
@@ -56,7 +58,7 @@ type plan struct {
 	delay tidemill.Delay // the job's label.delay
 	// renews is true from edition 3 on. A rise of the loss then renews the job (renew.go), and its last trees are limited (final.go).
 	renews  bool
-	earlier []earlier // numbers that hold earlier labels; they follow the parts in both mixes
+	earlier []earlier // dense numbers that hold earlier labels; in both ensembles their inputs follow the base learners' scores
 }
 
 // embargo reports whether table rows hold back their newest labels (embargo.go).
@@ -100,7 +102,7 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 				p.ends++
 			}
 		}
-		if s.Train.Lanes > 0 { // the merged log has one last batch
+		if s.Train.Lanes > 0 { // a job that reads its partitions as one merged log has only one last batch
 			p.ends = min(p.ends, 1)
 		}
 		for g, name := range shape.FieldNames {
@@ -158,18 +160,18 @@ func (p *plan) pairID(a, b uint64) uint64 { return tidemill.Mix(a*golden+b) & (p
 
 // Indexes of the model's tables.
 const (
-	values = iota // [weight, label sum, fast weight] per class; no fast weight with an embargo
-	pairs         // [Hessian sum, sum of the slow learner's residuals] per class
-	words         // [row count, one weight per class]; exists only if the job has text columns
+	values = iota // a row holds [weight, label sum, fast weight] per class; with an embargo it has no fast weight
+	pairs         // a row holds [Hessian sum, sum of the slow learner's residuals] per class
+	words         // a row holds a word's row count and one weight per class; the table exists only if the job has text columns
 )
 
 const (
 	valueDim = 3
-	countDim = 2 // length per class of a row of table values without the fast weight
+	countDim = 2 // number of entries per class in a row of the values table, without the fast weight
 	pairDim  = 2
 )
 
-// valueDim returns the length per class of a row of table values.
+// valueDim returns the number of entries per class in a row of the values table.
 func (p *plan) valueDim() int {
 	if p.embargo() {
 		return countDim

@@ -19,7 +19,9 @@ func (l *learned) prune() {
 	for k := range l.classes {
 		loss := l.schedule.correlations[k].squares / correlationRows / 2
 		if !l.plan.regression {
-			loss *= 8 * math.Ln2 // convert squared error to log loss with the ratio of a fair coin, which is the smallest possible ratio
+			// Convert the squared error to log loss. The factor is their ratio for a fair coin, which is the smallest
+			// possible ratio.
+			loss *= 8 * math.Ln2
 		}
 		allowed += pruneLoss * loss * float64(l.rows-l.born)
 	}

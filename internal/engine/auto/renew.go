@@ -3,8 +3,8 @@ package auto
 import "math"
 
 // An old job adapts slowly: its trees are regrown at long intervals, its solvers have small variances, and its pairs
-// are fixed. These schedules depend on the job's age, which is the number of rows since born. A rise of the loss
-// triggers a renewal, which sets the age back to youngRows.
+// are fixed. These schedules depend on the job's age, which is the number of rows learned since the row count in the
+// field born. A rise of the loss triggers a renewal, which sets the age back to youngRows.
 
 const (
 	youngRows = 8192
@@ -12,7 +12,7 @@ const (
 	// streams that change all the time.
 	renewEvery = 1 << 19
 	renewSaved = 4
-	// After a renewal, pairs are chosen twice: againFirst and againLast rows later.
+	// After a renewal, the column pairs are chosen again twice. These constants are the two delays, in rows.
 	againFirst, againLast = 4096, 20480
 	// maxTreeInterval is the maximum number of rows between two builds of the trees. It covers changes that do not
 	// raise the loss.
@@ -36,8 +36,8 @@ const (
 	riseLeast  = 0.01 // minimum standard deviation, as a fraction of the mean
 )
 
-// count records the end of a batch, whose squared errors the caller has added to sum. It reports whether the loss has
-// risen.
+// count records the end of a batch, whose squared errors the caller has added to the field sum. It reports whether the
+// loss has risen.
 func (r *rise) count(rows int) bool {
 	if r.rows += int64(rows); r.rows >= riseRows {
 		d := r.sum/float64(r.rows) - r.mean
@@ -78,7 +78,9 @@ func (l *learned) renew() {
 	s.due, s.paid = s.seen+youngRows/8, max(s.paid, s.seen)+renewEvery
 	s.steps += s.steps % 2 // the next build grows new trees instead of refitting leaves
 	inputs := float64(l.plan.inputs)
-	for k := range l.classes { // because a solver forgets, its effective age is at most its number of inputs divided by forget
+	// Raise the solvers' variances to those of a young job. A solver forgets old rows, so its effective age is at most
+	// its number of inputs divided by its forgetting rate.
+	for k := range l.classes {
 		c := &l.classes[k]
 		c.slow.inflateVariance(min(float64(age), inputs/forget)/youngRows, 2/inputs)
 		c.pairs.inflateVariance(min(float64(age), headSize/forget)/youngRows, 0.1)

@@ -38,7 +38,8 @@ func (r *rows) inputs(at []int) *engine.Inputs {
 	for _, i := range at {
 		in.Dense = append(in.Dense, r.numbers[i*r.width:(i+1)*r.width]...)
 		for f, id := range r.ids[i*r.fields : (i+1)*r.fields] {
-			in.IDs = append(in.IDs, tidemill.Mix(uint64(f+1)*golden+id)) // columns do not share ids, as with real features
+			// mix the field's index into the id, so that columns share no ids, as with real features
+			in.IDs = append(in.IDs, tidemill.Mix(uint64(f+1)*golden+id))
 			in.Offsets = append(in.Offsets, int32(len(in.IDs)))
 		}
 		if r.texts != nil {
@@ -164,7 +165,8 @@ func (g *rig) round(t testing.TB, r *rows, batches [][]int) []*engine.Result {
 // size returns the size of the batch that starts after the given number of rows.
 func size(after int) int { return min(inBatch, 1+after/32) }
 
-// learn trains on all rows in batches of growing size, distributed over the workers, and calls see for each batch.
+// learn trains on all rows in batches of growing size, distributed over the workers. It calls the function see for each
+// batch.
 func (g *rig) learn(t testing.TB, r *rows, see func(worker, first int, at []int, res *engine.Result)) {
 	t.Helper()
 	w := len(g.steps)

@@ -17,16 +17,16 @@ const mostSeen = 1 << 56
 // versions do not.
 type treeSchedule struct {
 	lastRows
-	due   int64 // value of seen at which the next build starts
+	due   int64 // row count (lastRows.seen) at which the next build starts
 	steps int64 // number of builds so far
-	begun int64 // value of seen when the pending build started; 0 if no build is pending
-	made  int64 // value of seen when the active trees' build started; 0 if unknown
+	begun int64 // row count at which the pending build started; 0 if no build is pending
+	made  int64 // row count at which the build of the active trees started; 0 if unknown
 	ended int64 // number of partitions whose last batch was merged
 
-	// value of seen from which the job's age is measured; after a warm start it differs from learned.born, as seen
-	// differs from rows
+	// born is the row count (lastRows.seen) from which the job's age is measured. After a warm start it differs from
+	// learned.born, because lastRows.seen then differs from the number of rows learned.
 	born int64
-	paid int64 // value of seen up to which the renewal budget is spent
+	paid int64 // row count up to which the budget for renewals is spent
 	rise rise
 
 	correlations []autocorrelation // autocorrelation of the trees' residuals, indexed by class
@@ -85,7 +85,8 @@ func (l *learned) startDueTrees() {
 	}()
 }
 
-// newGrowth prepares a build of new trees from up to most rows before row next.
+// newGrowth prepares a build of new trees. It trains on the rows just before the position next, and the argument most
+// limits their number.
 func (l *learned) newGrowth(next int64, most int, by func(rows int) effort) *growth {
 	n := min(next-l.schedule.born, int64(most))
 	g := &growth{lastRows: l.schedule.lastRows, first: next - n, next: next, anew: true, effort: by(int(n)), old: l.grown.forests}
@@ -147,8 +148,9 @@ func (s *treeSchedule) setNextDue() {
 	}
 }
 
-// prepareForTrees prepares an ensemble for new trees, whose score is input at. The first trees get half of the total
-// weight. The covariance is multiplied by up to 4, so that the weights adapt quickly to the new trees.
+// prepareForTrees prepares an ensemble for new trees. The argument at is the index of the trees' score among the
+// ensemble's inputs. The first trees get half of the total weight. The covariance is multiplied by up to 4, so that the
+// weights adapt quickly to the new trees.
 func (s *solver) prepareForTrees(first bool, at int) {
 	n, most := len(s.w), 0.0
 	if first {

@@ -222,7 +222,7 @@ func (s *stepper) networkGradients(k int, in *engine.Inputs, params *engine.Para
 		if p.regression {
 			g = clip(g/h.sd, 5)
 		}
-		down := -float32(s.weights[i] * g) // the gradient of the loss
+		down := -float32(s.weights[i] * g) // gradient of the row's weighted loss with respect to the network's score
 		dOut[units] += down
 		hid, back := s.units[i*units:(i+1)*units], s.back[i*units:(i+1)*units]
 		for q, a := range hid {
@@ -236,7 +236,7 @@ func (s *stepper) networkGradients(k int, in *engine.Inputs, params *engine.Para
 	s.gemm.TN(s.res.DenseGrads[hidden][k*p.wide*units:(k+1)*p.wide*units], s.wide, s.back, p.wide, units, in.N)
 }
 
-// addPairResiduals adds the slow learner's residuals to the updates of the table pairs.
+// addPairResiduals adds the slow learner's residuals to the updates of the pairs table.
 func (s *stepper) addPairResiduals(k int, in *engine.Inputs, look []engine.Lookup) {
 	p, h := s.plan, &s.view.heads[k]
 	dim, grads := pairDim*p.classes, s.res.RowGrads[pairs]

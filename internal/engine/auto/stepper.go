@@ -44,7 +44,7 @@ type stepper struct {
 	plainGrads []float32     // scratch buffer of dateGradients
 	times      []int64       // scratch buffer of medianTime
 
-	final bool // the next batch is the last of its partition
+	final bool // true if the next batch is the last of its partition
 	delta delta
 	res   engine.Result
 }

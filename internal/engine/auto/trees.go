@@ -22,7 +22,8 @@ type forest struct {
 	ranks  []ranks   // category ranks for each of the plan's treeGroups
 }
 
-// split is an inner node of a tree. A row goes right if its value in column is greater than at.
+// split is an inner node of a tree. A row goes right if its value in split.column is greater than the threshold
+// split.at.
 type split struct {
 	at     order
 	column uint16 // index into the tree inputs: dense numbers first, then the plan's treeGroups
@@ -32,7 +33,7 @@ type split struct {
 type order int32
 
 func orderOf(x float32) order {
-	if x == 0 { // maps -0 to 0 as well
+	if x == 0 { // the comparison also matches -0, so both zeros get the same order
 		return 0
 	}
 	b := int32(math.Float32bits(x))

@@ -13,9 +13,9 @@ type view struct {
 	invert      []float64 // 1 / standard deviation of each dense number; 0 if the deviation is 0
 	edges       []float32 // bucket edges, [numbers × (buckets+1)]: quantiles of recent values
 	choice      int64     // number of times that the set of pairs has changed
-	chosen      int       // number of entries of pairs that are in use
+	chosen      int       // number of column pairs that are in use
 	pairs       [mostPairs][2]int32
-	heads       []head // one head per class
+	heads       []head // fitted weights and label statistics of each class
 	grown       grown
 	epoch       int64 // current epoch; used only with an embargo
 	gather      int64 // row count up to which batches report column gains after a renewal
@@ -23,9 +23,9 @@ type view struct {
 
 // head holds the fitted weights and the label statistics of one class.
 type head struct {
-	// off is subtracted from every label, and prior is the mean of the result. For classification, odds is the logit of
-	// prior, info is the label variance, and sd is 1. For regression, odds is 0, info is 1, and sd is the labels'
-	// standard deviation.
+	// off is an offset that is subtracted from every label, and prior is the mean label after that. For classification,
+	// odds is the logit of prior, info is the label variance, and sd is 1. For regression, odds is 0, info is 1, and sd
+	// is the labels' standard deviation.
 	off, prior, odds, info, sd float64
 	least, greatest            float64 // smallest and largest label seen; regression only
 	slow                       []float64
@@ -58,7 +58,8 @@ func newMix(n int) solver {
 	return s
 }
 
-// walk reads or writes the view. Writing omits the trees if their fingerprint equals known.
+// walk reads or writes the view. Writing omits the trees if the reader already has them, which is the case if the
+// argument known equals their fingerprint.
 func (v *view) walk(c *codec, known uint64) {
 	c.int64(&v.rows)
 	c.int64(&v.perRowUntil)
@@ -102,14 +103,16 @@ func (v *view) walk(c *codec, known uint64) {
 
 // place is the position of a number within its column's distribution.
 type place struct {
-	code           int     // bucket of the number
-	z, rank, blank float64 // standardized value; scaled position among the bucket edges; 1 if the value is missing
+	code int // bucket of the number
+	// z is the standardized value, rank is the scaled position among the bucket edges, and blank is 1 if the value is
+	// missing.
+	z, rank, blank float64
 }
 
 // locate returns the position of x in column j. x may be NaN or infinite.
 func (v *view) locate(j int, x float32) place {
 	switch {
-	case x-x != 0: // NaN or infinite
+	case x-x != 0: // x-x is non-zero only if x is NaN or infinite
 		return place{code: buckets, blank: 1}
 	case v.low[j] == 0:
 		return place{code: buckets + 1}
@@ -174,13 +177,13 @@ func (p *plan) target(label float32, k int) float64 {
 	return 0
 }
 
-// mixClipRows is the argument of clipResidual for the ensembles: their limit grows by one standard deviation per this
-// many rows.
+// mixClipRows is the number of rows after which the ensembles' limit on residuals grows by one standard deviation (see
+// clipResidual).
 const mixClipRows = 50
 
 // clipResidual limits a regression residual before a solver uses it. This keeps one row from upsetting weights that
-// were fitted to few rows, or to labels with less variance. The limit is five standard deviations, plus one for every
-// reach rows seen.
+// were fitted to few rows, or to labels with less variance. The limit starts at five standard deviations and grows with
+// the rows seen. The argument reach is the number of rows that adds one standard deviation.
 func (p *plan) clipResidual(miss, sd float64, rows int64, reach int) float64 {
 	if !p.regression || p.plain {
 		return miss

@@ -13,17 +13,19 @@ type section struct {
 type batch struct {
 	numbers, values, offsets, owner section
 	labels, weights, keys           section
-	slots, fields                   section // sections for stepper.slots and stepper.fields, which describe the embedded fields
-	tables                          []table
-	single                          bool // true if each field of each example has exactly one id
-	end                             int64
+	// sections that hold the list of embedded fields and each field's position in it (stepper.fields and stepper.slots)
+	slots, fields section
+	tables        []table
+	single        bool // true if each field of each example has exactly one id
+	end           int64
 }
 
-// table is the layout of one table's data in a batch. The batch's ids are grouped by row: order lists their positions,
-// and each part is a range of order that belongs to one row. wholes lists the rows that have several parts.
+// table is the layout of one table's data in a batch. The batch's ids are grouped by table row. The section order lists
+// their positions in that grouping. The section parts divides that list into ranges that each belong to one row. The
+// section wholes lists the rows that have several parts.
 type table struct {
 	rows, index, order, parts, wholes section
-	starts                            []int32 // start of each row's ids in order
+	starts                            []int32 // for each table row, the position in the section order at which its ids begin
 	counts                            struct{ parts, wholes, partial int }
 }
 

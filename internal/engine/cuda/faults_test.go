@@ -185,7 +185,8 @@ func TestAgreesWithNative(t *testing.T) {
 		tolerance       float64
 	}{
 		{tidemill.Logistic, "", 2e-5}, {tidemill.DeepFM, "", 2e-5}, {tidemill.DCN, "", 2e-5},
-		{tidemill.DeepFM, tidemill.TF32, 4e-3}, {tidemill.MLP, tidemill.BFloat16, 3e-2}, // the native engine keeps the first layer in float32
+		// the tolerances are wider, because the native engine keeps the first layer in float32
+		{tidemill.DeepFM, tidemill.TF32, 4e-3}, {tidemill.MLP, tidemill.BFloat16, 3e-2},
 	} {
 		s, shape := spec(c.kind, c.precision)
 		m, err := compile(s, shape)
@@ -266,7 +267,7 @@ func TestLargeModelsAgreeWithNative(t *testing.T) {
 		b := made(m, shape, 5, 131)
 		for _, v := range append(b.p.Rows, b.p.Dense...) {
 			for i := range v {
-				v[i] *= 0.3 // keeps the sums of so many terms in the range that is typical in training
+				v[i] *= 0.3 // shrink the parameters, so that sums with this many terms stay in the range that is typical in training
 			}
 		}
 		agrees(t, name, m, reference(t, m, *s, shape), b, c.tolerance)
@@ -278,14 +279,15 @@ func TestRepeatsAndKeepsNothing(t *testing.T) {
 	cudatest.Use(t)
 	batches := testrun.Size(500, 10_000)
 	s, shape := spec(tidemill.FM, "")
-	s.Device = "cuda:0" // the test watches this device's memory
+	s.Device = "cuda:0" // pin the job to one device, whose free memory the test measures
 	run := func(batches int) (sum uint64, free int64) {
 		m, err := compile(s, shape)
 		if err != nil {
 			t.Fatal(err)
 		}
 		st := m.NewStepper()
-		t.Cleanup(func() { runtime.KeepAlive(st) }) // otherwise the garbage collector could free the stepper's memory at any time
+		// keep the stepper alive, or the garbage collector could free its device memory at any time
+		t.Cleanup(func() { runtime.KeepAlive(st) })
 		var sets []batch
 		for i := range 8 {
 			sets = append(sets, made(m, shape, uint64(i), 1+i%3))
@@ -304,7 +306,8 @@ func TestRepeatsAndKeepsNothing(t *testing.T) {
 				before = cuda.FreeMemory(0)
 			}
 		}
-		if free = cuda.FreeMemory(0); free < before || free <= 0 { // steppers of earlier tests may be collected meanwhile
+		// free memory may also rise, because steppers of earlier tests can be garbage-collected meanwhile
+		if free = cuda.FreeMemory(0); free < before || free <= 0 {
 			t.Errorf("%d bytes of the device are free after %d batches, and %d were after a few", free, batches, before)
 		}
 		return sum, free

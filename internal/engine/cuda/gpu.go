@@ -47,12 +47,14 @@ var names = [count]string{
 
 // gpu is a device and the kernels loaded on it.
 type gpu struct {
-	driver      *driver.Driver
-	number      int
-	device      driver.Device
-	functions   [count]driver.Function // set once loaded is true
-	loaded      bool                   // guarded by machine.mu
-	busy, taken int64                  // number of batches in progress, and the value of machine.batches when the GPU got its last batch
+	driver    *driver.Driver
+	number    int
+	device    driver.Device
+	functions [count]driver.Function // handles of the kernels; valid once the kernels are loaded
+	loaded    bool                   // guarded by machine.mu
+	// busy is the number of batches in progress on this GPU. taken is the value that machine.batches had when the GPU
+	// got its last batch.
+	busy, taken int64
 
 	mu   sync.Mutex
 	idle []*driver.Lane
@@ -67,8 +69,8 @@ type machine struct {
 	err    error // reason why the driver is unavailable
 	gpus   map[int]*gpu
 
-	choosing sync.Mutex // guards batches, and the fields busy and taken of each GPU
-	batches  int64      // number of batches assigned by steppers that have several GPUs
+	choosing sync.Mutex // guards machine.batches, gpu.busy and gpu.taken
+	batches  int64      // number of batches so far for which a stepper chose among several GPUs
 }
 
 var local machine

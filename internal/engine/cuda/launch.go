@@ -139,7 +139,7 @@ func (l *launcher) sum(tensor int, g matrix, x uint64, width int) {
 	}
 }
 
-// ids returns the fields of the kernel struct Ids for table t.
+// ids returns the members of the CUDA struct Ids, which locate a batch's ids and their rows in table t.
 func (l *launcher) ids(t int) (offsets, values, index, fields uint64) {
 	fields = uint64(l.m.plan.Shape.Fields)
 	offsets, values = l.sentAt(l.b.offsets, l.b.single), l.sentAt(l.b.values, true)
@@ -181,7 +181,7 @@ func (l *launcher) forward(dropping bool) {
 		l.n, p.Outputs, units, epilogue{base: uint64(l.base.at)})
 }
 
-// finalScores returns the address of the scores that the judge kernel reads.
+// finalScores returns the address of the complete scores, which the kernel named judge converts to predictions.
 func (l *launcher) finalScores() driver.Memory {
 	if l.m.plan.Deep == nil {
 		return l.base.at
@@ -382,8 +382,7 @@ func (l *launcher) deepBackward(dz, numbersAt matrix) {
 func (l *launcher) masked(out matrix) epilogue { return epilogue{mask: out, layer: 1} }
 
 // backwardLayers computes the gradients of a stack of ReLU layers. g is the gradient of the last layer's output,
-// already masked. If asked is true, it also computes the gradient of the input. If dropping is true, it applies the
-// dropout scale.
+// already masked. The flag asked also requests the gradient of the input. The flag dropping applies the dropout scale.
 func (l *launcher) backwardLayers(x *layers, all []engine.Layer, input, g matrix, asked, dropping bool) {
 	for k := len(all) - 1; k >= 0; k-- {
 		layer := all[k]
@@ -416,8 +415,8 @@ func (l *launcher) backwardLayers(x *layers, all []engine.Layer, input, g matrix
 	}
 }
 
-// crossBack computes the gradients of the cross layers. If asked is true, it adds the gradient of their input to that
-// of the deep part's input.
+// crossBack computes the gradients of the cross layers. If the flag asked is set, it adds the gradient of their input
+// to that of the deep part's input.
 func (l *launcher) crossBack(c *engine.Cross, dz matrix, in int, asked bool) {
 	k, n := l.m.plan.Outputs, len(c.Layers)
 	x0, dx, dt := rowsOf(l.deep.acts[0].at, in), rowsOf(l.crossDX.at, in), rowsOf(l.crossDT.at, in)

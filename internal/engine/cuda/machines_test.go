@@ -142,7 +142,7 @@ func TestImageFindsTheDriver(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Setenv("LD_LIBRARY_PATH", root+strings.ReplaceAll(string(path[1]), ":", ":"+root))
-			t.Setenv(cuda.LibraryEnvironment, "libcuda.so.1") // skips the search for /dev/nvidia*
+			t.Setenv(cuda.LibraryEnvironment, "libcuda.so.1") // naming the library makes the driver package skip its search for /dev/nvidia*
 			if d := cuda.Driver(); d.Err != nil || !strings.Contains(d.Devices[0], "Stand-in") {
 				t.Errorf("devices %q, error %v", d.Devices, d.Err)
 			}

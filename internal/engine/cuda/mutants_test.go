@@ -23,7 +23,7 @@ func TestSwappedOperandsAreCaught(t *testing.T) {
 	}
 	const agree, large = "^TestAgreesWithNative$", "^TestLargeModelsAgreeWithNative$"
 	mutants := []struct {
-		kernel, opcode string // the first such instruction of the kernel is changed
+		kernel, opcode string // the mutant changes the kernel's first instruction with this opcode
 		a, b           int    // operands to swap, counted from 0; each register of a vector counts separately
 		tests          string // tests that must fail
 	}{

@@ -23,10 +23,10 @@ type stepper struct {
 	// fields lists the fields that a perceptron or DLRM embeds. slots maps each field to its position in that list, or
 	// to -1.
 	slots, fields []int32
-	at            []int64 // offset of each dense tensor in the concatenation of all, in floats
+	at            []int64 // offset of each dense tensor within all tensors concatenated, in floats
 	sent          bool    // true if the dense parameters are on the device
 
-	dense []float32 // backing array of all DenseGrads
+	dense []float32 // backing array of the gradients of all dense tensors
 	res   engine.Result
 }
 

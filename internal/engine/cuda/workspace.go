@@ -26,8 +26,10 @@ type workspace struct {
 	all     []*buffer
 	growing []growing
 
-	in, params, grads         buffer // the batch, the dense parameters, and their gradients
-	base, scores, dscores     buffer // scores without the hidden layers' contribution, complete scores, and their gradients
+	in, params, grads buffer // device buffers for the uploaded batch, the dense parameters, and their gradients
+	// base holds the scores without the hidden layers' contribution, scores the complete scores, and dscores their
+	// gradients.
+	base, scores, dscores     buffer
 	sums                      buffer // FM's per-example sums of factors
 	predictions, losses       buffer
 	dropped, unused           buffer // predictions and losses of the pass with dropout, which are not reported
@@ -83,7 +85,7 @@ func (d *workspace) need(r *buffer, floats int) {
 	}
 }
 
-// grow reallocates the buffers that need found too small.
+// grow reallocates the buffers that are smaller than the sizes requested with the method need.
 func (d *workspace) grow() error {
 	if len(d.growing) == 0 {
 		return nil

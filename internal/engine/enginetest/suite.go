@@ -33,8 +33,8 @@ type Suite struct {
 	Compile   Compile
 	Tolerance Tolerance
 	Kinds     []string // architecture kinds that the driver supports; nil means all
-	Allocates bool     // the driver may allocate in the steady state
-	Attention bool     // the driver computes attended fields
+	Allocates bool     // true if the driver may allocate in the steady state
+	Attention bool     // true if the driver supports fields with attention
 }
 
 // Run runs the suite with default settings.

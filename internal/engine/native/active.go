@@ -13,7 +13,7 @@ import (
 // activeUnits lists the units of a layer that are not skipped, and holds their compacted outputs.
 type activeUnits struct {
 	units []int32        // indexes of the active units, in ascending order
-	of    kernel.Columns // the same units as a column selection
+	of    kernel.Columns // the active units as a kernel column selection
 	acts  []float32      // outputs of the active units, [B × units]
 	sums  []float32      // each unit's sum of non-negative outputs over the block, [Out]; later reused as scratch
 }
@@ -166,7 +166,7 @@ func (s *stepper) packRest(ln *lane, l int) {
 	d.packed[l].Reset(s.level, d.precision, to.Len(), s.block.n())
 }
 
-// activeGrad adds the gradient of layer l's weight for up to weightRows active input units, starting at from.
+// activeGrad adds the gradient of layer l's weight for up to weightRows active input units, starting at the given unit.
 func (s *stack) activeGrad(st *stepper, ln *lane, l, from int) {
 	layer, rows, columns := s.layers[l], s.active[l].units, &s.active[l+1].of
 	if from >= len(rows) {

@@ -13,7 +13,7 @@ type attentive struct {
 	plan  *engine.Plan
 	level kernel.Level
 
-	of    []int // for each field, the index in Shape.Attended whose history or strength it is; otherwise -1
+	of    []int // for each field that is a history or a match strength, its index in Shape.Attended; -1 for other fields
 	first []int // for each attended field, its offset in the tensor of position biases
 
 	// The outer batch, as passed by the caller.
@@ -210,8 +210,8 @@ func rowOf(rows []float32, row int32, dim int) []float32 { return rows[int(row)*
 
 // history locates one attended field of one example in the outer batch.
 type history struct {
-	k                int   // index in Shape.Attended
-	slot             int32 // index in strengths; the inner rows are 2·slot and 2·slot+1
+	k                int   // index of the attended field in Shape.Attended
+	slot             int32 // index of this history's match strength; its rows in the inner table are 2·slot and 2·slot+1
 	lo, hi           int32 // range of the history's ids; empty if the target or the strength field has no id
 	target, strength int32 // positions of the target's id and of the strength field's id
 }
@@ -232,7 +232,7 @@ func (s *attentive) embedding(rows []float32, row int32) []float32 {
 	return rows[int(row)*s.plan.Tables[a.Table].Dim+a.Skip:][:a.Dim]
 }
 
-// keys returns the embeddings of a history's ids, with the multipliers x.
+// keys returns the embeddings of a history's ids. x holds a multiplier for each id.
 func (s *attentive) keys(h history, x []float32) kernel.Rows {
 	a := s.plan.Attention
 	return kernel.Rows{V: s.p.Rows[a.Table][a.Skip:], Index: s.outer[a.Table].Index[h.lo:h.hi], X: x, Stride: s.plan.Tables[a.Table].Dim, Dim: a.Dim}

@@ -14,7 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// rankingShape has the fields user, item, a history of up to most items, and its strength.
+// rankingShape has four fields: a user, an item, a history of items with the given maximum length, and the history's
+// match strength.
 func rankingShape(width, most int) engine.Shape {
 	return engine.Shape{Fields: 4, Width: width, IsCross: make([]bool, 4), Outputs: 1, Attended: []engine.Attended{{Field: 2, Target: 1, Strength: 3, Max: most}}}
 }

@@ -12,7 +12,7 @@ type crossState struct {
 	precision kernel.Precision
 
 	x, t, u [][]float32
-	dt, du  [][]float32 // gradients of t and u
+	dt, du  [][]float32 // gradients of each layer's product t and of its low-rank intermediate u
 	dx      []float32
 
 	layers []crossPanels

@@ -46,7 +46,7 @@ func (s *stepper) embed(sp span, d *engine.Deep) {
 	for i := range sp.n() {
 		copy(h[i*d.In+at:(i+1)*d.In], s.in.Dense[(sp.lo+i)*w:(sp.lo+i+1)*w])
 	}
-	// otherwise fmForward has already written the embeddings
+	// Gather the embeddings, unless fmForward has already written them.
 	if f := s.plan.FM; d.Table >= 0 && !(f != nil && f.Table == d.Table && s.embedsFactors()) {
 		s.gather(sp, h, d.In, 0, columns{d.Table, d.Fields, d.Skip, d.Dim})
 	}

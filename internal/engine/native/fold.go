@@ -35,7 +35,7 @@ type foldedField struct {
 	weight     []float32 // gradient of the field's rows of the weight, [Dim × units], stored strip by strip
 	// For a factorisation machine, terms holds each id's contribution to a logit, and slopes the negated gradient of
 	// its linear weight.
-	terms, slopes []float32 // both are [distinct × K]
+	terms, slopes []float32 // terms and slopes each have K values per distinct id
 }
 
 // folds reports whether the first layer is folded for this batch. That requires ids that repeat often enough for

@@ -53,10 +53,10 @@ func TestFolded(t *testing.T) {
 				r := rand.New(rand.NewPCG(5, 5))
 				for _, rows := range p.Rows {
 					for i := range rows {
-						rows[i] += float32(0.1 * r.NormFloat64()) // linear weights would otherwise all be 0
+						rows[i] += float32(0.1 * r.NormFloat64()) // add noise, because the linear weights would otherwise all be 0
 					}
 				}
-				dead := []int{1, 3, 150}[n%3] // every dead-th unit of each layer is inactive; 1 makes all inactive
+				dead := []int{1, 3, 150}[n%3] // distance between the inactive units of each layer; 1 makes all units inactive
 				for i, spec := range m.Tensors() {
 					if !a.LayerNorm && strings.HasPrefix(spec.Name, "hidden") && strings.HasSuffix(spec.Name, "bias") {
 						for u := 0; u < len(p.Dense[i]); u += dead {

@@ -144,7 +144,7 @@ func rowsAreIndependent(t *testing.T, a tidemill.Architecture, level kernel.Leve
 func TestProcessorsChangeNoBits(t *testing.T) {
 	const fields, width = 5, 3
 	for _, level := range kernel.Levels() {
-		n := 512 + 77 // two blocks
+		n := 512 + 77 // the batch spans two blocks
 		if level == kernel.Best() {
 			n += 512
 		}

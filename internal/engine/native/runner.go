@@ -18,11 +18,11 @@ type lane struct {
 	sums    []float32 // gradients summed per id, [stripIDs × stripUnits]
 	partial []float32 // one strip's contribution to the embedding gradients, [stripIDs × Dim]
 
-	unused []float32 // receives the squares from SumFactors, which attention does not need
+	unused []float32 // scratch for the squares that SumFactors writes, which attention does not need
 
 	picked   []float32       // selected rows or columns of a weight matrix
-	products []float32       // products of the ids of up to sharedFields fields with one strip of the weight
-	shared   []kernel.Shared // each field's part of products
+	products []float32       // products of the ids' embeddings with one strip of the weight, for up to sharedFields fields
+	shared   []kernel.Shared // for each field, the range of the products buffer that belongs to it
 }
 
 // taskRunner runs tasks on the stepper's goroutine and on idle cores. It checks for idle cores each time the stepper's

@@ -12,19 +12,20 @@ type stack struct {
 	layers        []engine.Layer
 	level         kernel.Level
 	precision     kernel.Precision
-	folding       bool // true if, in this batch, fold.go computes the gradients of the first weight and of the input
+	folding       bool // true if the first layer is folded in this batch, so that fold.go computes the gradients of its weight and its input
 	foldedForward bool // true if folding also puts the first layer's product and bias in acts[1]; acts[0] is then unused
 	pruned        bool // true if folding also applies the first ReLU, and gradients cover only the active units
 
 	acts  [][]float32 // activations: the input [B × In], then each layer's output [B × Out]
-	grads [][]float32 // gradients of acts; backward turns each layer's entry into the gradient of its product
+	grads [][]float32 // gradients of the activations; the backward pass turns each layer's entry into the gradient of its matrix product
 	norms [][]float32 // normalized values of each layer with layer norm, [B × Out]
 	invs  [][]float32 // 1 / standard deviation for each layer with layer norm, [B]
 	outs  [][]float32 // gradient of the output of each layer norm, [B × Out]
 
 	weights    []kernel.Panels // packed weight W of each layer
 	transposed []kernel.Panels // packed transposed weight Wᵀ of each layer
-	packed     []kernel.Panels // packed grads [B × Out] of each layer, the right operand for the gradient of W
+	// packed gradients [B × Out] of each layer, which are the right operand in computing the gradient of its weight
+	packed []kernel.Panels
 
 	// The following fields are used only after a folded first layer (active.go).
 	active []activeUnits    // active units, indexed like acts; entry 0 is unused

@@ -59,7 +59,7 @@ type stepper struct {
 	direct   bool      // true if weights are used without packing
 	single   bool      // true if each field of each example has exactly one id
 	ones     []float32 // slice of ones that stands in for empty Inputs.Values
-	counting []int32   // the sequence 0, 1, 2, …, at least as long as Width and as a block's number of outputs
+	counting []int32   // the sequence 0, 1, 2, …, with enough entries to index an example's dense numbers or a block's outputs
 	block    span
 
 	scores  []float32 // logits or predicted values, [N × K]
@@ -68,7 +68,7 @@ type stepper struct {
 	sums []float32 // FM's Σⱼ xⱼ·v, [B × K·Dim], kept for the backward pass
 	// If the FM is computed per id, linear holds the logits' terms that depend on a single id or number, and squares
 	// holds the squared dense numbers.
-	linear, squares []float32 // shapes are [B × K] and [B × Width]
+	linear, squares []float32 // linear is [B × K], and squares is [B × Width]
 
 	deep     *stack // hidden layers; nil if the plan has no Deep
 	bottom   *stack // DLRM's bottom layers; nil if there are none
@@ -336,7 +336,7 @@ func (s *stepper) planTasks() {
 	if f := plan.FM; f != nil {
 		s.grads = append(s.grads, func(ln *lane) {
 			if s.deep == nil || !s.deep.foldedForward {
-				s.fmGrad(ln, f) // also adds the deep part's gradients for the same rows
+				s.fmGrad(ln, f) // fmGrad also adds the gradients that the deep part has for the same table rows
 			}
 		})
 	}

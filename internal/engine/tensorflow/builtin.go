@@ -41,10 +41,10 @@ type model struct {
 	tensors []int // feed of each dense tensor in the plan
 
 	predict, evaluate, step program
-	// by lists the feeds whose gradients the program step fetches, after the predictions and losses.
+	// The field by lists the feeds whose gradients a training step fetches, after the predictions and losses.
 	by []int
-	// total is the index at which the program step fetches FM's Σⱼ xⱼ·v over ids and dense numbers, [N, K·Dim]. The
-	// gradients of a row's factors are computed from that sum and the gradient of the feed linear.
+	// total is the index, among the fetches of a training step, of FM's Σⱼ xⱼ·v over ids and dense numbers, [N, K·Dim].
+	// The gradients of a row's factors are computed from that sum and the gradient of the linear part's feed.
 	total int
 }
 
@@ -83,7 +83,7 @@ func (m *model) NewStepper() engine.Stepper { return newStepper(m) }
 type builder struct {
 	*model
 	s       *op.Scope
-	allSums tf.Output // tensor that the program step fetches at index total
+	allSums tf.Output // FM's sum of factors over ids and dense numbers, which a training step fetches (see model.total)
 }
 
 // next returns a new scope, which gives the next operation a unique name.
@@ -142,7 +142,7 @@ func (b *builder) build() error {
 		x[i] = b.feeds[f]
 	}
 	if err := b.s.Err(); err != nil {
-		return err // op.Gradients does not check the scope for errors
+		return err // return early, because op.Gradients does not check the scope for errors
 	}
 	gradients := op.Gradients(b.next(), []tf.Output{total}, x)
 	if err := b.s.Err(); err != nil {
@@ -154,7 +154,8 @@ func (b *builder) build() error {
 	}
 	if b.sums != none {
 		b.total = len(b.step.fetches)
-		b.step.fetches = append(b.step.fetches, op.Identity(b.next(), b.allSums)) // a fed tensor cannot be fetched directly
+		// wrap the sum in an Identity operation, because a fed tensor cannot be fetched directly
+		b.step.fetches = append(b.step.fetches, op.Identity(b.next(), b.allSums))
 	}
 	graph, err := b.s.Finalize()
 	b.graph = graph

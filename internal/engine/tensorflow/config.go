@@ -7,7 +7,7 @@ import "google.golang.org/protobuf/encoding/protowire"
 // Field numbers of tensorflow.ConfigProto and of its nested messages.
 const (
 	configDeviceCount  = 1
-	deviceKind         = 1 // key of a device_count entry; an omitted count means 0
+	deviceKind         = 1 // field number of the key in a device_count entry; an entry without a count means 0 devices
 	configIntraThreads = 2
 	configInterThreads = 5
 	configGPU          = 6

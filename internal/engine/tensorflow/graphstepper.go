@@ -64,7 +64,7 @@ func (s *graphStepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.P
 	s.dst = append(s.dst[:0], r.Predictions, r.Losses)
 	for i := range s.m.file.Manifest.Inputs {
 		if s.m.file.Manifest.Inputs[i].Kind == graphfile.Rows {
-			s.dst = append(s.dst, nil) // not copied, because spread reads this gradient in place
+			s.dst = append(s.dst, nil) // a nil destination skips the copy, because the method spread reads this gradient in place
 		}
 	}
 	s.dst = append(s.dst, r.DenseGrads...)

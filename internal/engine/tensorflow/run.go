@@ -26,10 +26,11 @@ type session struct {
 	status *C.TF_Status
 	feeds  []C.TF_Output
 	fed    []*C.TF_Tensor // tensor of each feed; nil until it is first filled
-	dims   [][]C.int64_t  // shape of each tensor in fed
+	dims   [][]C.int64_t  // shape of each feed's current tensor
 
 	out []*C.TF_Tensor // tensors fetched by the last run
-	// prove is the device kind on which the next run is checked to have run. "" disables the check.
+	// prove, if not "", is the kind of device on which the next run must execute. The session checks that after the
+	// run.
 	prove string
 
 	// Reused argument buffers for the current run.

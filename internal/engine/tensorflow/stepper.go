@@ -84,7 +84,7 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, p *engine.Params
 	s.keep(in)
 	s.dst = append(s.dst[:0], r.Predictions, r.Losses)
 	for _, f := range m.by {
-		var to []float32 // stays nil unless the feed is a dense tensor; spread reads the other gradients in place
+		var to []float32 // only the gradient of a dense tensor is copied; the method spread reads the other gradients in place
 		if k := slices.Index(m.tensors, f); k >= 0 {
 			to = r.DenseGrads[k]
 		}

@@ -112,7 +112,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return skipped("compute-sanitizer, which is part of the CUDA toolkit, is not installed")
 		}
 		for _, tool := range []string{"memcheck", "racecheck", "initcheck", "synccheck"} {
-			// The driver runs in a child process of the tests.
+			// The sanitizer must follow child processes, because the tests run the driver in one.
 			if err := command(ctx, "compute-sanitizer", "--tool", tool, "--target-processes", "all", "--error-exitcode", "1", tests, "-test.run", "TestAgreesWithNative", "-test.timeout=30m"); err != nil {
 				return fmt.Errorf("%s: %w", tool, err)
 			}

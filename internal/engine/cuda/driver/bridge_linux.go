@@ -32,10 +32,10 @@ type bridge struct {
 	base   uint64 // address of the shared memory in the bridge process
 	said   tail
 	gone   atomic.Bool
-	ended  chan struct{} // closed after gone is set
+	ended  chan struct{} // closed when the process has ended, after the flag gone is set
 	ending sync.Once
 
-	start, dlopen, dlsym, dlerror uint64 // addresses of these functions in the bridge process
+	start, dlopen, dlsym, dlerror uint64 // addresses of the C functions with these names in the bridge process
 
 	mu   sync.Mutex
 	next int64

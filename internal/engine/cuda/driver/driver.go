@@ -36,7 +36,7 @@ type Driver struct {
 	bridge    *bridge
 	addresses [functions]uint64
 
-	mu       sync.Mutex // guards the fields below, and calls on control
+	mu       sync.Mutex // guards the fields below, and all calls on the control lane
 	control  *Lane      // lane without a device context, used for setup calls
 	contexts map[int]uint64
 	lost     error
@@ -103,7 +103,7 @@ func (d *Driver) load(library string) error {
 		return err
 	}
 	text := l.text(library)
-	const now = 2 // RTLD_NOW
+	const now = 2 // the dlopen flag RTLD_NOW
 	handle, err := l.plain(d.bridge.dlopen, text, now)
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func (d *Driver) context(device int) (uint64, error) {
 		return c, lost
 	}
 	// Waiting threads sleep instead of spinning, because the CPU is needed to prepare batches.
-	const blocking = 4 // CU_CTX_SCHED_BLOCKING_SYNC
+	const blocking = 4 // the context flag CU_CTX_SCHED_BLOCKING_SYNC
 	var context slot
 	handle := l.slot()
 	l.call(cuDeviceGet, handle.at, uint64(device))

@@ -12,7 +12,7 @@ var (
 	ErrSetup   = errors.New("the GPU's driver is not ready for use")
 	ErrBusy    = errors.New("the GPU is reserved by another process")
 	ErrMemory  = errors.New("the GPU's memory is full")
-	ErrLost    = errors.New("the GPU is lost") // the driver's process has to be replaced
+	ErrLost    = errors.New("the GPU is lost") // after ErrLost, only a new driver process can use the GPU
 )
 
 // Error is an error code returned by a call of the library.

@@ -34,7 +34,7 @@ const (
 	cuModuleGetFunction
 	cuLaunchKernel
 	cuGetErrorName
-	strncpy // the only function from the C library instead of the driver
+	strncpy // the only function that comes from the C library instead of the driver
 
 	functions
 )

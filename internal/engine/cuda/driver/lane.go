@@ -38,13 +38,13 @@ type Lane struct {
 	calls []sharedCall
 	words []uint64
 	chars []byte
-	base  uint64 // address of words in the bridge process
+	base  uint64 // address of the argument words in the bridge process
 
 	queued  []function // function of each queued call
-	used    int        // number of entries of words in use
+	used    int        // number of argument words in use
 	results []pendingResult
-	// failed and broken hold the errors of calls that ran before Do because the queue was full. No further calls are
-	// queued after an error.
+	// The fields failed and broken hold errors from calls that ran before Do because the queue was full. No further
+	// calls are queued after an error.
 	failed *Error
 	broken error
 }
