@@ -56,7 +56,7 @@ func TestClients(t *testing.T) {
 	})
 }
 
-// TestHeavyClients tests the clients that take long to install. Run it with make clients-full.
+// TestHeavyClients tests the clients that take long to install. Run it with make full-clients.
 func TestHeavyClients(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it installs clients, and -short is given")

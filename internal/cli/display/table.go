@@ -27,7 +27,7 @@ func Table(w io.Writer, header string, rows [][]string) {
 	Grid(w, names, rows)
 }
 
-// Grid prints a header and rows in aligned columns of at most Width characters in total, without dropping any text. A nil header is
+// Grid prints a header and rows in aligned columns of at most Width characters in total, without dropping any cell's text. A nil header is
 // not printed.
 //
 // If the table is too wide and its last column holds sentences, they are wrapped. If that is not enough, the table is split into
@@ -55,6 +55,11 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 	}
 	if n == 0 {
 		return
+	}
+
+	// A last column that has only its heading is not worth a further part.
+	if header != nil && n > 1 && span(widths) > Width && !slices.ContainsFunc(cells[1:], func(row []string) bool { return row[n-1] != "" }) {
+		n, widths, sentences = n-1, widths[:n-1], false
 	}
 
 	var notes []string // cells of the last column, if they are printed below their rows

@@ -58,3 +58,12 @@ func TestCommandsAreRewrittenAndStayOnOneLine(t *testing.T) {
 		t.Errorf("got\n%s", &b)
 	}
 }
+
+func TestTableIsNotSplitForAnEmptyColumn(t *testing.T) {
+	var b strings.Builder
+	wide := strings.Repeat("x", Width-5)
+	Table(&b, "A B REASON", [][]string{{"v1", wide, ""}})
+	if want := "A   B\nv1  " + wide + "\n"; b.String() != want {
+		t.Errorf("got\n%swant\n%s", &b, want)
+	}
+}
