@@ -102,7 +102,9 @@ class Appender:
                     continue
                 next_ = await t.append(p, n, body, "", 0, 0, 60.0, write.encode(mine[:n]) if write else "")
                 if next_ is None:
-                    raise ConflictError(f"append to topic {t.name!r} partition {p}: other producers kept changing its end (try again)")
+                    raise ConflictError(
+                        f"append to topic {t.name!r} partition {p}: other producers kept changing its end (try again)"
+                    )
                 out.rows, out.appends, out.next[p] = out.rows + n, out.appends + 1, next_
                 rows, mine = rows.slice(n), mine[n:]
 
