@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// learningCurve returns the job's progressive validation curve so far.
-func (svc *Service) learningCurve(ctx context.Context, job string) (progress.Curve, error) {
+// LearningCurve returns the job's progressive validation curve so far.
+func (svc *Service) LearningCurve(ctx context.Context, job string) (progress.Curve, error) {
 	st, err := svc.Status(ctx, job)
 	if err != nil || st.Validation == nil {
 		return progress.Curve{Windows: []progress.Window{}}, err

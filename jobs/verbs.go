@@ -9,7 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/history"
 )
 
-// The verbs of Command. A node accepts a verb only if it has an entry in internal/node/calls.go.
+// The verbs of Command. A node accepts a verb only if it has an entry in internal/node/calls.go. Do not add verbs: a
+// new operation gets a typed RPC.
 const (
 	VerbSubmit    = "submit"    // submits a job; arguments: yaml, file, until_end, from, yes, graph, rival_of
 	VerbNeeds     = "needs"     // lists the files that a spec refers to; arguments: yaml, file
@@ -97,7 +98,7 @@ func (svc *Service) command(ctx context.Context, job, verb string, args map[stri
 	case VerbDeleteSavepoint:
 		return svc.DeleteSavepoint(ctx, job, args["label"])
 	case history.VerbLearned:
-		return svc.learningCurve(ctx, job)
+		return svc.LearningCurve(ctx, job)
 	case VerbVersions, VerbExplain, VerbRivals, VerbPromote, VerbRollback, history.VerbJudged, history.VerbMatters:
 		return svc.judge(ctx, verb, args)
 	}

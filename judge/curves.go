@@ -26,9 +26,9 @@ const (
 	curvesTimeout   = 10 * time.Second
 )
 
-// curves answers history.AskEvaluation. It evaluates the champion on rows that it was not trained on. A job that keeps training has few
+// Curves evaluates the champion on rows that it was not trained on. A job that keeps training has few
 // such rows, so an earlier version with more of them usually takes the champion's place.
-func (j *Judge) curves(ctx context.Context, model string) (*history.Evaluation, error) {
+func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, error) {
 	ctx, cancel := context.WithTimeout(ctx, curvesTimeout)
 	defer cancel()
 	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/evaluate"
@@ -14,10 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// history answers history.VerbJudged.
-func (j *Judge) history(ctx context.Context, model string, args map[string]string) (*history.Judged, error) {
-	after, _ := strconv.ParseInt(args["versions_after"], 10, 64) // an empty argument selects all versions
-	since, _ := strconv.ParseInt(args["changes_after"], 10, 64)
+// History returns a model's versions, served losses and changes of champion. It omits the versions up to the number after,
+// except for the newest one, and the champion records up to the number since.
+func (j *Judge) History(ctx context.Context, model string, after, since int64) (*history.Judged, error) {
 	numbers, err := j.versionsAfter(ctx, model, after)
 	if err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package judge
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"reflect"
 	"testing"
@@ -18,15 +17,14 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// asked adapts a judge to the interface for commands.
-type asked struct{ j *Judge }
+// asked adapts a judge to history.Ask, which calls only Judged.
+type asked struct {
+	history.Service
+	j *Judge
+}
 
-func (a asked) Command(ctx context.Context, _, verb string, args map[string]string) ([]byte, error) {
-	answer, err := a.j.Answer(ctx, verb, args)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(answer)
+func (a asked) Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*history.Judged, error) {
+	return a.j.History(ctx, model, versionsAfter, changesAfter)
 }
 
 // The history lists the serving version and its loss at each version, and each takeover. Fetching it in increments
@@ -57,13 +55,13 @@ func TestHistory(t *testing.T) {
 			}
 			if n%9 == 0 {
 				var err error
-				known, err = history.Ask(t.Context(), asked{j}, "m", known)
+				known, err = history.Ask(t.Context(), asked{j: j}, "m", known)
 				must(t, err)
 			}
 		}
-		known, err := history.Ask(t.Context(), asked{j}, "m", known)
+		known, err := history.Ask(t.Context(), asked{j: j}, "m", known)
 		must(t, err)
-		whole, err := history.Ask(t.Context(), asked{j}, "m", nil)
+		whole, err := history.Ask(t.Context(), asked{j: j}, "m", nil)
 		must(t, err)
 		if len(whole.Versions) != 30 || !reflect.DeepEqual(known, whole) {
 			t.Fatalf("piece by piece\n%+v\nat once\n%+v", known, whole)
@@ -102,13 +100,7 @@ func TestMatters(t *testing.T) {
 	}
 	j, stop := w.judges("a", nil)
 	defer stop()
-	ask := func() (m history.Matters, err error) {
-		data, err := asked{j}.Command(t.Context(), "", history.VerbMatters, map[string]string{"model": "m"})
-		if err == nil {
-			err = json.Unmarshal(data, &m)
-		}
-		return m, err
-	}
+	ask := func() (*history.Matters, error) { return j.Importance(t.Context(), "m") }
 	must(t, snapshot.WriteVersion(t.Context(), w.b, lined(t, 2, tidemill.Cut{800, 800}, tidemill.Cut{900, 900})))
 	if _, err := ask(); !errors.Is(err, tidemill.ErrNotFound) {
 		t.Errorf("with 200 rows after the only version: %v", err)

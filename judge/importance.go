@@ -27,8 +27,8 @@ const (
 	mostImportant = 100  // maximum number of columns; more would take too long
 )
 
-// importance answers history.VerbMatters.
-func (j *Judge) importance(ctx context.Context, model string) (*history.Matters, error) {
+// Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
+func (j *Judge) Importance(ctx context.Context, model string) (*history.Matters, error) {
 	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
 	if err != nil {
 		return nil, err

@@ -277,12 +277,11 @@ func (j *Judge) Answer(ctx context.Context, verb string, args map[string]string)
 	case VerbRivals:
 		return j.Contenders(ctx, model)
 	case history.VerbJudged:
-		return j.history(ctx, model, args)
+		after, _ := strconv.ParseInt(args["versions_after"], 10, 64) // an empty argument selects all versions
+		since, _ := strconv.ParseInt(args["changes_after"], 10, 64)
+		return j.History(ctx, model, after, since)
 	case history.VerbMatters:
-		if args["measure"] == history.MeasureCurves {
-			return j.curves(ctx, model)
-		}
-		return j.importance(ctx, model)
+		return j.Importance(ctx, model)
 	case VerbPromote:
 		return j.ByHand(ctx, Order{gate.KindPromote, model, version, args["by"], args["why"]})
 	case VerbRollback:

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/testrun"
 )
@@ -172,7 +173,12 @@ func (n *liveNode) lastValues(model string, want map[string]string) {
 	since := at[0].Created.UnixMilli()
 	if model == "churn" {
 		since = at[1].Watermark
-		e, err := history.AskEvaluation(n.ctx, n.Jobs(), model)
+		conn, err := rpc.Dial(n.Info().RPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		defer conn.Close()
+		e, err := history.NewClient(conn, nil).Curves(n.ctx, model)
 		if err != nil {
 			n.t.Fatal(err)
 		}

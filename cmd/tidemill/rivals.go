@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
-	"github.com/tidemill/tidemill/judge"
 )
 
 func newRivals(a *app) *cobra.Command {
@@ -38,8 +37,8 @@ prediction for the same rows.`,
 				return err
 			}
 			defer c.Close()
-			var all []wire.Contender
-			if err := c.Command(cmd.Context(), "", judge.VerbRivals, map[string]string{"model": model}, &all); err != nil {
+			all, err := connect.CallJob(cmd.Context(), c, model, c.History.Rivals)
+			if err != nil {
 				return err
 			}
 			if !a.json {

@@ -2,20 +2,19 @@ package history
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"strconv"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/attribution"
 	"github.com/tidemill/tidemill/internal/progress"
 )
 
-// Verbs of the commands that return the parts of a Model.
+// Verbs of the trainer's Command that are equivalent to the methods of Service. Only older clients and nodes need them.
 const (
 	VerbJudged  = "judged"  // takes model, versions_after and changes_after; returns a Judged
 	VerbLearned = "learned" // returns a job's progress.Curve
-	VerbMatters = "matters" // takes model and measure; returns a Matters, or an Evaluation for MeasureCurves
+	VerbMatters = "matters" // takes model; returns a Matters
+	VerbRivals  = "rivals"  // takes model; returns a list of wire.Contender
 )
 
 // Limits on the length of a history. The newest entries are kept; the records of older ones are eventually merged or deleted.
@@ -109,33 +108,24 @@ type Matters struct {
 	*attribution.Importance
 }
 
-// Asker sends commands to a node.
-type Asker interface {
-	Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error)
-}
-
 // Ask fetches a model's Judged. If known is not nil, it fetches only the newer entries and merges them with known.
-func Ask(ctx context.Context, a Asker, model string, known *Judged) (*Judged, error) {
-	args := map[string]string{"model": model}
+func Ask(ctx context.Context, s Service, model string, known *Judged) (*Judged, error) {
+	var versionsAfter, changesAfter int64
 	if known != nil {
 		// The newest versions are fetched again, because the gate may have made further decisions on them.
 		if n := len(known.Versions); n > refetchedVersions {
-			args["versions_after"] = strconv.FormatInt(known.Versions[n-refetchedVersions-1].Number, 10)
+			versionsAfter = known.Versions[n-refetchedVersions-1].Number
 		}
-		args["changes_after"] = strconv.FormatInt(known.Seq, 10)
+		changesAfter = known.Seq
 	}
-	var now Judged
-	data, err := a.Command(ctx, "", VerbJudged, args)
-	if err == nil {
-		err = json.Unmarshal(data, &now)
-	}
+	now, err := s.Judged(ctx, model, versionsAfter, changesAfter)
 	if err != nil {
 		return nil, err
 	}
 	if known != nil && len(now.Versions) > 0 { // the answer always includes the newest version, unless the model was deleted
 		now.prepend(known)
 	}
-	return &now, nil
+	return now, nil
 }
 
 const refetchedVersions = 10
@@ -163,15 +153,11 @@ func join[T any](was, now []T, limit int, key func(T) int64) []T {
 	return out[max(0, len(out)-limit):]
 }
 
-// AskLearned fetches a job's progressive validation curve. The curve is empty if the node is too old to have the command.
-func AskLearned(ctx context.Context, a Asker, job string) (progress.Curve, error) {
-	var c progress.Curve
-	data, err := a.Command(ctx, job, VerbLearned, map[string]string{})
+// AskLearned fetches a job's progressive validation curve. The curve is empty if the job is gone, or if the node is too old to report it.
+func AskLearned(ctx context.Context, s Service, job string) (progress.Curve, error) {
+	c, err := s.Learned(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		return c, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(data, &c)
+		return progress.Curve{}, nil
 	}
 	return c, err
 }

@@ -37,6 +37,7 @@ const (
 	trainerAPI = "/tidemill.trainer.v1.Trainer/"
 	jobsAPI    = "/tidemill.trainer.v1.Jobs/"
 	judgeAPI   = "/tidemill.judge.v1.Judge/"
+	historyAPI = "/tidemill.history.v1.History/"
 	topicsAPI  = "/tidemill.topics.v1.Topics/"
 	verbKey    = "command "
 	routeKey   = "http "
@@ -108,6 +109,12 @@ var callTable = map[string]entry{
 	judgeAPI + "Watch":    {readOnly, "", operators, onModel(rights.View)},
 	judgeAPI + "Follow":   {internode, "", []string{RoleServing}, nil},
 
+	historyAPI + "Judged":  {readOnly, "", operators, onModel(rights.View)},
+	historyAPI + "Learned": {readOnly, "", operators, onJob(rights.View)},
+	historyAPI + "Matters": {readOnly, "", operators, onModel(rights.View)},
+	historyAPI + "Curves":  {readOnly, "", operators, onModel(rights.View)},
+	historyAPI + "Rivals":  {readOnly, "", operators, onModel(rights.View)},
+
 	topicsAPI + "Create":    {changes, "create-topic", admins, onTopic(rights.Produce)},
 	topicsAPI + "Evolve":    {changes, "evolve-topic", admins, onTopic(rights.Produce)},
 	topicsAPI + "Delete":    {changes, "delete-topic", operators, onTopic(rights.Delete)},
@@ -118,7 +125,8 @@ var callTable = map[string]entry{
 	topicsAPI + "Describe":  {readOnly, "", operators, typed(func(s rights.Set, m namesTopic) error { return mayDescribe(s, m.GetTopic()) })},
 	topicsAPI + "LastKey":   {readOnly, "", admins, onTopic(rights.Produce)},
 
-	// Rights allow only the verbs that current clients still send through Command. They use typed calls for the others.
+	// Rights allow only the verbs that clients with rights have sent through Command. They use typed calls for the others.
+	// The list of verbs is closed: a new operation gets a typed call.
 	verbKey + jobs.VerbSubmit:          {effect: changes},
 	verbKey + jobs.VerbImport:          {effect: changes},
 	verbKey + jobs.VerbUpload:          {effect: changes},

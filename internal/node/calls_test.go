@@ -81,6 +81,21 @@ func TestEveryCallHasAnEntry(t *testing.T) {
 	}
 }
 
+// Command has exactly these verbs. Released clients need all of them, and a new operation gets a typed call instead.
+func TestCommandHasNoNewVerb(t *testing.T) {
+	want := strings.Fields(`cancel delete delete-savepoint events explain finish import job jobs judged label learned matters members needs
+		pause promote replay-dead resume rivals rollback savepoint savepoints spec submit upload versions`)
+	var got []string
+	for _, key := range slices.Sorted(maps.Keys(callTable)) {
+		if verb, ok := strings.CutPrefix(key, verbKey); ok {
+			got = append(got, verb)
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("Command has the verbs\n%v, want\n%v", got, want)
+	}
+}
+
 // auditLog receives a node's audit lines.
 type auditLog chan map[string]any
 

@@ -522,7 +522,7 @@ func (s trainerProxy) command(ctx context.Context, job, verb string, args map[st
 		return t.Command(ctx, job, verb, args)
 	}
 	if args["forwarded"] != "" {
-		return nil, fmt.Errorf("the leader has just changed: %w", tidemill.ErrNotReady)
+		return nil, errLeaderChanged
 	}
 	if args == nil {
 		args = map[string]string{}

@@ -13,7 +13,7 @@ import (
 // page returns the node's web page.
 func (n *Node) page() *page.Page {
 	return page.New(page.Config{
-		Node: page.Node{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, Serving: n.serving,
+		Node: page.Node{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, History: historyProxy{n}, Serving: n.serving,
 		Judging: func(ctx context.Context, model string) (*wire.Judging, error) {
 			return jobrecord.Judging(ctx, n.sessions, model)
 		},

@@ -173,6 +173,12 @@ func Failed(op string, err error) error {
 	return fmt.Errorf("%s: %w", op, err)
 }
 
+// Unimplemented reports whether err means that the server's release lacks the method.
+func Unimplemented(err error) bool {
+	e, ok := errors.AsType[*Error](FromStatus(err))
+	return ok && e.Code == codes.Unimplemented
+}
+
 // clean returns the message of err without directories and addresses, so that it can be sent to callers.
 func clean(err error) string {
 	msg := err.Error()

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/graphfile"
 	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/protomap"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -54,19 +54,13 @@ type command struct {
 // call invokes the RPC f and passes its response to read. If the node lacks that RPC, it sends the command old instead.
 func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*A, error), m *Q, read func(*A) error, old command) error {
 	a, err := f(ctx, m)
-	if unimplemented(err) {
+	if rpc.Unimplemented(err) {
 		return c.command(ctx, old)
 	}
 	if err != nil {
 		return rpc.Failed(old.verb, err)
 	}
 	return read(a)
-}
-
-// unimplemented reports whether err means that the node's release lacks the RPC.
-func unimplemented(err error) bool {
-	var wire *rpc.Error
-	return errors.As(rpc.FromStatus(err), &wire) && wire.Code == codes.Unimplemented
 }
 
 func (c *Client) command(ctx context.Context, o command) error {
@@ -86,7 +80,7 @@ func (c *Client) command(ctx context.Context, o command) error {
 func (c *Client) Submit(ctx context.Context, s *jobs.Submission) (st jobs.SubmitStatus, err error) {
 	m := &trainerpb.SubmitRequest{Yaml: s.YAML, File: s.File, UntilEnd: s.UntilEnd, From: s.From.Name, Yes: s.From.Yes, Graph: s.Graph, Files: s.Files, RivalOf: s.RivalOf, By: c.by}
 	err = call(ctx, c, c.jobs.Submit, m, func(a *trainerpb.Submitted) error {
-		return errors.Join(read(a, &st, "job"), read(a.GetJob(), &st.Status))
+		return errors.Join(protomap.Read(a, &st, "job"), protomap.Read(a.GetJob(), &st.Status))
 	}, command{"", jobs.VerbSubmit, map[string]string{
 		"yaml": string(s.YAML), "file": s.File, "until_end": strconv.FormatBool(s.UntilEnd), "from": s.From.Name, "yes": strconv.FormatBool(s.From.Yes), "graph": s.Graph,
 		"rival_of": s.RivalOf,
@@ -113,7 +107,7 @@ func (c *Client) Upload(ctx context.Context, data []byte, file string) (graph st
 		rest = rest[n:]
 	}
 	_, err = stream.CloseAndRecv()
-	if unimplemented(err) {
+	if rpc.Unimplemented(err) {
 		return upload.Send(ctx, func(ctx context.Context, verb string, args map[string]string, answer any) error {
 			return c.command(ctx, command{"", verb, args, answer})
 		}, data, file)
@@ -133,13 +127,13 @@ func (c *Client) Import(ctx context.Context, o *jobs.Import) (out jobs.Imported,
 		}
 	}
 	a, err := c.jobs.Import(ctx, c.importRequest(o))
-	if unimplemented(err) {
+	if rpc.Unimplemented(err) {
 		return out, fmt.Errorf("the leading node is of an older release, which imports no models: upgrade it: %w", tidemill.ErrInvalid)
 	}
 	if err != nil {
 		return out, rpc.Failed(jobs.VerbImport, err)
 	}
-	return out, read(a, &out)
+	return out, protomap.Read(a, &out)
 }
 
 // PreviewImport calls jobs.Service.PreviewImport on the leader.
@@ -147,13 +141,13 @@ func (c *Client) PreviewImport(ctx context.Context, o *jobs.Import, rowsOf strin
 	m := c.importRequest(o)
 	m.RowsOf, m.Check = rowsOf, nil
 	a, err := c.jobs.PreviewImport(ctx, m)
-	if unimplemented(err) {
+	if rpc.Unimplemented(err) {
 		return out, fmt.Errorf("the leading node is of an older release, which does not know these options of import: upgrade it: %w", tidemill.ErrInvalid)
 	}
 	if err != nil {
 		return out, rpc.Failed(jobs.VerbImport, err)
 	}
-	return out, read(a, &out)
+	return out, protomap.Read(a, &out)
 }
 
 func (c *Client) importRequest(o *jobs.Import) *trainerpb.ImportRequest {
@@ -166,7 +160,7 @@ func (c *Client) importRequest(o *jobs.Import) *trainerpb.ImportRequest {
 // List returns the status of all jobs, sorted by name.
 func (c *Client) List(ctx context.Context) ([]jobs.Status, error) {
 	var l list
-	err := call(ctx, c, c.jobs.List, &trainerpb.ListRequest{}, func(a *trainerpb.JobList) error { return read(a, &l) }, command{"", jobs.VerbJobs, nil, &l.Jobs})
+	err := call(ctx, c, c.jobs.List, &trainerpb.ListRequest{}, func(a *trainerpb.JobList) error { return protomap.Read(a, &l) }, command{"", jobs.VerbJobs, nil, &l.Jobs})
 	return l.Jobs, err
 }
 
@@ -178,7 +172,7 @@ func (c *Client) Get(ctx context.Context, job string) (jobs.Status, error) {
 // callForStatus makes a call whose response is a job's status.
 func callForStatus[Q any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*trainerpb.Job, error), m *Q, old command) (st jobs.Status, err error) {
 	old.answer = &st
-	err = call(ctx, c, f, m, func(a *trainerpb.Job) error { return read(a, &st) }, old)
+	err = call(ctx, c, f, m, func(a *trainerpb.Job) error { return protomap.Read(a, &st) }, old)
 	return st, err
 }
 
@@ -204,7 +198,7 @@ func (c *Client) Watch(ctx context.Context, job string, f func(jobs.Status) (eno
 			lastUpdate = time.Now()
 			wait.Reset()
 			var st jobs.Status
-			if err := read(m, &st); err != nil {
+			if err := protomap.Read(m, &st); err != nil {
 				return err
 			}
 			if enough, err := f(st); enough || err != nil {
@@ -214,7 +208,7 @@ func (c *Client) Watch(ctx context.Context, job string, f func(jobs.Status) (eno
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case unimplemented(err):
+		case rpc.Unimplemented(err):
 			return c.poll(ctx, job, f)
 		case errors.Is(err, io.EOF):
 			err = fmt.Errorf("the node closed the stream: %w", tidemill.ErrUnavailable)
@@ -259,7 +253,7 @@ func (c *Client) Spec(ctx context.Context, job string) (yaml string, err error) 
 // Events returns a job's event history, oldest first.
 func (c *Client) Events(ctx context.Context, job string) ([]jobrecord.Event, error) {
 	var l list
-	err := call(ctx, c, c.jobs.Events, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.EventList) error { return read(a, &l) }, command{job, jobs.VerbEvents, nil, &l.Events})
+	err := call(ctx, c, c.jobs.Events, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.EventList) error { return protomap.Read(a, &l) }, command{job, jobs.VerbEvents, nil, &l.Events})
 	return l.Events, err
 }
 
@@ -287,7 +281,7 @@ func (c *Client) Cancel(ctx context.Context, job string) (jobs.Status, error) {
 // Delete permanently removes an ended job, or a model with its versions. kind is jobs.DeletesJob or jobs.DeletesModel.
 // With dry, it only reports the data that it would remove.
 func (c *Client) Delete(ctx context.Context, kind, name string, dry bool) (d jobs.Deletion, err error) {
-	err = call(ctx, c, c.jobs.Delete, &trainerpb.DeleteOrder{Kind: kind, Name: name, Dry: dry, By: c.by}, func(a *trainerpb.Deletion) error { return read(a, &d) },
+	err = call(ctx, c, c.jobs.Delete, &trainerpb.DeleteOrder{Kind: kind, Name: name, Dry: dry, By: c.by}, func(a *trainerpb.Deletion) error { return protomap.Read(a, &d) },
 		command{name, jobs.VerbDelete, map[string]string{"kind": kind, "dry": strconv.FormatBool(dry)}, &d})
 	return d, err
 }
@@ -300,7 +294,7 @@ func (c *Client) Replay(ctx context.Context, job, reason string, most int) (st j
 		args["limit"] = strconv.Itoa(most)
 	}
 	err = call(ctx, c, c.jobs.Replay, &trainerpb.ReplayOrder{Job: job, By: c.by, Reason: reason, Limit: int64(most)}, func(a *trainerpb.Replayed) error {
-		return errors.Join(read(a, &st, "job"), read(a.GetJob(), &st.Status))
+		return errors.Join(protomap.Read(a, &st, "job"), protomap.Read(a.GetJob(), &st.Status))
 	}, command{job, jobs.VerbReplayDead, args, &st})
 	return st, err
 }
@@ -308,7 +302,7 @@ func (c *Client) Replay(ctx context.Context, job, reason string, most int) (st j
 // Savepoint takes a snapshot now and keeps it under label until it is deleted. If label is "", the name is snapshot-N.
 func (c *Client) Savepoint(ctx context.Context, job, label, why string) (st jobs.SavepointStatus, err error) {
 	err = call(ctx, c, c.jobs.Savepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label, Why: why}, func(a *trainerpb.Savepointed) error {
-		return errors.Join(read(a, &st, "job"), read(a.GetJob(), &st.Status))
+		return errors.Join(protomap.Read(a, &st, "job"), protomap.Read(a.GetJob(), &st.Status))
 	}, command{job, jobs.VerbSavepoint, map[string]string{"label": label, "why": why}, &st})
 	return st, err
 }
@@ -316,13 +310,13 @@ func (c *Client) Savepoint(ctx context.Context, job, label, why string) (st jobs
 // Savepoints lists a job's savepoints, oldest snapshot first.
 func (c *Client) Savepoints(ctx context.Context, job string) ([]snapshot.Savepoint, error) {
 	var l list
-	err := call(ctx, c, c.jobs.Savepoints, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.SavepointList) error { return read(a, &l) }, command{job, jobs.VerbSavepoints, nil, &l.Savepoints})
+	err := call(ctx, c, c.jobs.Savepoints, &trainerpb.JobRequest{Job: job}, func(a *trainerpb.SavepointList) error { return protomap.Read(a, &l) }, command{job, jobs.VerbSavepoints, nil, &l.Savepoints})
 	return l.Savepoints, err
 }
 
 // DeleteSavepoint deletes the savepoint with the given label, and returns it.
 func (c *Client) DeleteSavepoint(ctx context.Context, job, label string) (s snapshot.Savepoint, err error) {
-	err = call(ctx, c, c.jobs.DeleteSavepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label}, func(a *trainerpb.SavepointRecord) error { return read(a, &s) },
+	err = call(ctx, c, c.jobs.DeleteSavepoint, &trainerpb.SavepointOrder{Job: job, By: c.by, Label: label}, func(a *trainerpb.SavepointRecord) error { return protomap.Read(a, &s) },
 		command{job, jobs.VerbDeleteSavepoint, map[string]string{"label": label}, &s})
 	return s, err
 }
@@ -330,6 +324,6 @@ func (c *Client) DeleteSavepoint(ctx context.Context, job, label string) (s snap
 // Members lists the processes of the cluster, sorted by id.
 func (c *Client) Members(ctx context.Context) ([]wire.Session, error) {
 	var l list
-	err := call(ctx, c, c.jobs.Members, &trainerpb.MembersRequest{}, func(a *trainerpb.MemberList) error { return read(a, &l) }, command{"", jobs.VerbMembers, nil, &l.Members})
+	err := call(ctx, c, c.jobs.Members, &trainerpb.MembersRequest{}, func(a *trainerpb.MemberList) error { return protomap.Read(a, &l) }, command{"", jobs.VerbMembers, nil, &l.Members})
 	return l.Members, err
 }

@@ -10,12 +10,13 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/protomap"
+	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/upload"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -56,13 +57,6 @@ type grpcService struct {
 	Server
 }
 
-// relayed is the metadata key that marks a forwarded call. Such a call is never forwarded a second time.
-const relayed = "tidemill-relayed"
-
-func isRelayed(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, relayed)) > 0
-}
-
 // leader returns either the local service, if this trainer leads, or a client of the leader. If a forwarded call
 // reaches a non-leader, the leader has just changed, and the call fails instead of being forwarded again.
 func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Service, trainerpb.JobsClient, error) {
@@ -72,10 +66,10 @@ func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Servic
 		return ctx, nil, nil, err
 	case t != nil:
 		return ctx, t, nil, nil
-	case isRelayed(ctx):
+	case rpc.Relayed(ctx):
 		return ctx, nil, nil, fmt.Errorf("the leader has just changed: %w", tidemill.ErrNotReady)
 	}
-	return metadata.AppendToOutgoingContext(ctx, relayed, "1"), nil, trainerpb.NewJobsClient(conn), nil
+	return rpc.Relay(ctx), nil, trainerpb.NewJobsClient(conn), nil
 }
 
 // query runs a read-only call on the leader: locally through here, or remotely through there. If the leader is
@@ -89,7 +83,7 @@ func query[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(train
 		return here(t)
 	}
 	a, err := there(to, out, m)
-	if unimplemented(err) {
+	if rpc.Unimplemented(err) {
 		return nil, errOlder
 	}
 	if errors.Is(err, tidemill.ErrUnavailable) && ctx.Err() == nil {
@@ -116,7 +110,7 @@ func order[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there f
 	}
 	began := time.Now()
 	defer func() {
-		if s.Done != nil && !isRelayed(ctx) {
+		if s.Done != nil && !rpc.Relayed(ctx) {
 			s.Done(ctx, o, time.Since(began), err)
 		}
 	}()
@@ -127,22 +121,10 @@ func order[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there f
 	if t != nil {
 		return here(t)
 	}
-	if a, err = there(to, out, m); unimplemented(err) {
+	if a, err = there(to, out, m); rpc.Unimplemented(err) {
 		err = errOlder
 	}
 	return a, err
-}
-
-// toMessage converts the result of a service method to a protobuf message.
-func toMessage[A any, M interface {
-	*A
-	proto.Message
-}](v any, err error) (*A, error) {
-	if err != nil {
-		return nil, err
-	}
-	out := new(A)
-	return out, fill(M(out), v)
 }
 
 func checkJobName(name string) error { return snapshot.CheckName("job", name) }
@@ -170,16 +152,16 @@ func fillWithStatus[M interface {
 	proto.Message
 	GetJob() *trainerpb.Job
 }](m M, all any, st jobs.Status) (M, error) {
-	if err := fill(m.GetJob(), st); err != nil {
+	if err := protomap.Fill(m.GetJob(), st); err != nil {
 		return m, err
 	}
-	return m, fill(m, all, "job")
+	return m, protomap.Fill(m, all, "job")
 }
 
 // Import implements trainerpb.JobsServer.
 func (s *grpcService) Import(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.Imported, error) {
 	return order(ctx, s, Order{Verb: jobs.VerbImport, Name: m.GetModel(), By: m.GetBy()}, m, trainerpb.JobsClient.Import, func(svc *jobs.Service) (*trainerpb.Imported, error) {
-		return toMessage[trainerpb.Imported](svc.Import(ctx, importOf(m)))
+		return protomap.Message[trainerpb.Imported](svc.Import(ctx, importOf(m)))
 	})
 }
 
@@ -187,7 +169,7 @@ func (s *grpcService) Import(ctx context.Context, m *trainerpb.ImportRequest) (*
 func (s *grpcService) PreviewImport(ctx context.Context, m *trainerpb.ImportRequest) (*trainerpb.ImportPreview, error) {
 	return query(ctx, s, m, trainerpb.JobsClient.PreviewImport, func(svc *jobs.Service) (*trainerpb.ImportPreview, error) {
 		p, err := svc.PreviewImport(ctx, importOf(m), m.GetRowsOf())
-		out, err := toMessage[trainerpb.ImportPreview](jobs.ImportPreview{Topic: p.Topic, Joins: p.Joins}, err)
+		out, err := protomap.Message[trainerpb.ImportPreview](jobs.ImportPreview{Topic: p.Topic, Joins: p.Joins}, err)
 		if err == nil {
 			out.Rows = p.Rows
 		}
@@ -206,7 +188,7 @@ func importOf(m *trainerpb.ImportRequest) *jobs.Import {
 
 // Needs implements trainerpb.JobsServer. It needs no leader.
 func (s *grpcService) Needs(_ context.Context, m *trainerpb.NeedsRequest) (*trainerpb.Needed, error) {
-	return toMessage[trainerpb.Needed](jobs.NeedsOf(m.GetYaml(), m.GetFile()))
+	return protomap.Message[trainerpb.Needed](jobs.NeedsOf(m.GetYaml(), m.GetFile()))
 }
 
 // Upload implements trainerpb.JobsServer.
@@ -255,7 +237,7 @@ func forwardUpload(ctx context.Context, to trainerpb.JobsClient, first *trainerp
 		m = &trainerpb.GraphPiece{Data: data}
 	}
 	done, err := up.CloseAndRecv()
-	if unimplemented(err) {
+	if rpc.Unimplemented(err) {
 		return errOlder
 	}
 	if err != nil {
@@ -268,7 +250,7 @@ func forwardUpload(ctx context.Context, to trainerpb.JobsClient, first *trainerp
 func (s *grpcService) List(ctx context.Context, m *trainerpb.ListRequest) (*trainerpb.JobList, error) {
 	return query(ctx, s, m, trainerpb.JobsClient.List, func(t *jobs.Service) (*trainerpb.JobList, error) {
 		all, err := t.Statuses(ctx)
-		return toMessage[trainerpb.JobList](list{Jobs: all}, err)
+		return protomap.Message[trainerpb.JobList](list{Jobs: all}, err)
 	})
 }
 
@@ -286,7 +268,7 @@ func (s *grpcService) Get(ctx context.Context, m *trainerpb.JobRequest) (*traine
 		return nil, err
 	}
 	return query(ctx, s, m, trainerpb.JobsClient.Get, func(t *jobs.Service) (*trainerpb.Job, error) {
-		return toMessage[trainerpb.Job](t.Status(ctx, m.GetJob()))
+		return protomap.Message[trainerpb.Job](t.Status(ctx, m.GetJob()))
 	})
 }
 
@@ -302,7 +284,7 @@ func (s *grpcService) Watch(m *trainerpb.JobRequest, stream grpc.ServerStreaming
 	if t != nil {
 		return t.Watch(ctx, m.GetJob(), func(st *jobs.Status) error {
 			j := new(trainerpb.Job)
-			if err := fill(j, st); err != nil {
+			if err := protomap.Fill(j, st); err != nil {
 				return err
 			}
 			return stream.Send(j)
@@ -316,7 +298,7 @@ func (s *grpcService) Watch(m *trainerpb.JobRequest, stream grpc.ServerStreaming
 		}
 	}
 	switch {
-	case unimplemented(err):
+	case rpc.Unimplemented(err):
 		err = errOlder
 	case (errors.Is(err, io.EOF) || errors.Is(err, tidemill.ErrUnavailable)) && ctx.Err() == nil:
 		err = errLeaderUnreachable(err)
@@ -342,7 +324,7 @@ func (s *grpcService) Events(ctx context.Context, m *trainerpb.JobRequest) (*tra
 	}
 	events := func(t *jobs.Service) (*trainerpb.EventList, error) {
 		all, err := t.Events(ctx, m.GetJob())
-		return toMessage[trainerpb.EventList](list{Events: all}, err)
+		return protomap.Message[trainerpb.EventList](list{Events: all}, err)
 	}
 	a, err := query(ctx, s, m, trainerpb.JobsClient.Events, events)
 	if errors.Is(err, errOlder) && s.Own != nil {
@@ -359,7 +341,7 @@ func (s *grpcService) Pause(ctx context.Context, m *trainerpb.Order) (*trainerpb
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbPause, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Pause, func(t *jobs.Service) (*trainerpb.Job, error) {
-		return toMessage[trainerpb.Job](t.Pause(ctx, m.GetJob(), m.GetBy()))
+		return protomap.Message[trainerpb.Job](t.Pause(ctx, m.GetJob(), m.GetBy()))
 	})
 }
 
@@ -369,7 +351,7 @@ func (s *grpcService) Resume(ctx context.Context, m *trainerpb.ResumeOrder) (*tr
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbResume, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Resume, func(t *jobs.Service) (*trainerpb.Job, error) {
-		return toMessage[trainerpb.Job](t.Resume(ctx, m.GetJob(), m.GetMaxBadRows()))
+		return protomap.Message[trainerpb.Job](t.Resume(ctx, m.GetJob(), m.GetMaxBadRows()))
 	})
 }
 
@@ -383,7 +365,7 @@ func (s *grpcService) Stop(ctx context.Context, m *trainerpb.StopOrder) (*traine
 		verb = jobs.VerbCancel
 	}
 	return order(ctx, s, Order{Verb: verb, Name: m.GetJob(), By: m.GetBy()}, m, trainerpb.JobsClient.Stop, func(t *jobs.Service) (*trainerpb.Job, error) {
-		return toMessage[trainerpb.Job](t.End(ctx, m.GetJob(), m.GetBy(), m.GetCancel()))
+		return protomap.Message[trainerpb.Job](t.End(ctx, m.GetJob(), m.GetBy(), m.GetCancel()))
 	})
 }
 
@@ -393,7 +375,7 @@ func (s *grpcService) Delete(ctx context.Context, m *trainerpb.DeleteOrder) (*tr
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbDelete, Name: m.GetName(), By: m.GetBy()}, m, trainerpb.JobsClient.Delete, func(t *jobs.Service) (*trainerpb.Deletion, error) {
-		return toMessage[trainerpb.Deletion](t.Delete(ctx, m.GetKind(), m.GetName(), m.GetDry(), m.GetBy()))
+		return protomap.Message[trainerpb.Deletion](t.Delete(ctx, m.GetKind(), m.GetName(), m.GetDry(), m.GetBy()))
 	})
 }
 
@@ -436,7 +418,7 @@ func (s *grpcService) Savepoints(ctx context.Context, m *trainerpb.JobRequest) (
 	}
 	return query(ctx, s, m, trainerpb.JobsClient.Savepoints, func(t *jobs.Service) (*trainerpb.SavepointList, error) {
 		all, err := t.Savepoints(ctx, m.GetJob())
-		return toMessage[trainerpb.SavepointList](list{Savepoints: all}, err)
+		return protomap.Message[trainerpb.SavepointList](list{Savepoints: all}, err)
 	})
 }
 
@@ -446,7 +428,7 @@ func (s *grpcService) DeleteSavepoint(ctx context.Context, m *trainerpb.Savepoin
 		return nil, err
 	}
 	return order(ctx, s, Order{Verb: jobs.VerbDeleteSavepoint, Name: m.GetJob(), By: m.GetBy(), Why: m.GetWhy()}, m, trainerpb.JobsClient.DeleteSavepoint, func(t *jobs.Service) (*trainerpb.SavepointRecord, error) {
-		return toMessage[trainerpb.SavepointRecord](t.DeleteSavepoint(ctx, m.GetJob(), m.GetLabel()))
+		return protomap.Message[trainerpb.SavepointRecord](t.DeleteSavepoint(ctx, m.GetJob(), m.GetLabel()))
 	})
 }
 
@@ -454,6 +436,6 @@ func (s *grpcService) DeleteSavepoint(ctx context.Context, m *trainerpb.Savepoin
 func (s *grpcService) Members(ctx context.Context, m *trainerpb.MembersRequest) (*trainerpb.MemberList, error) {
 	return query(ctx, s, m, trainerpb.JobsClient.Members, func(t *jobs.Service) (*trainerpb.MemberList, error) {
 		all, err := t.Members(ctx)
-		return toMessage[trainerpb.MemberList](list{Members: all}, err)
+		return protomap.Message[trainerpb.MemberList](list{Members: all}, err)
 	})
 }

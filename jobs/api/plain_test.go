@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/protomap"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/warmstart"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -125,7 +126,7 @@ func TestMessagesSayAll(t *testing.T) {
 		for _, name := range missingFields(c.m.ProtoReflect().Descriptor(), o) {
 			t.Errorf("%s has no field in trainer.proto", name)
 		}
-		if err := fill(c.m, c.v); err != nil {
+		if err := protomap.Fill(c.m, c.v); err != nil {
 			t.Errorf("%T: %v", c.v, err)
 			continue
 		}
@@ -138,7 +139,7 @@ func TestMessagesSayAll(t *testing.T) {
 			t.Fatal(err)
 		}
 		back := reflect.New(v.Type())
-		if err := read(there, back.Interface()); err != nil {
+		if err := protomap.Read(there, back.Interface()); err != nil {
 			t.Errorf("%T: %v", c.v, err)
 		}
 		if !reflect.DeepEqual(back.Interface(), c.v) {
@@ -151,11 +152,11 @@ func TestMessagesSayAll(t *testing.T) {
 func TestEmptyAnswers(t *testing.T) {
 	var st jobs.Status
 	m := new(trainerpb.Job)
-	if err := fill(m, &st); err != nil {
+	if err := protomap.Fill(m, &st); err != nil {
 		t.Fatal(err)
 	}
 	var back jobs.Status
-	if err := read(m, &back); err != nil || !reflect.DeepEqual(st, back) {
+	if err := protomap.Read(m, &back); err != nil || !reflect.DeepEqual(st, back) {
 		t.Errorf("%+v, %v", back, err)
 	}
 }

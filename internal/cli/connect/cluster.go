@@ -3,13 +3,12 @@ package connect
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/jobs/api"
 	"github.com/tidemill/tidemill/judge"
@@ -18,11 +17,12 @@ import (
 
 // Cluster is a connection to one node, through which commands reach the whole cluster.
 type Cluster struct {
-	Conn  *grpc.ClientConn
-	Addr  string
-	cmd   link.Commander
-	Jobs  *api.Client   // use it through Call or CallJob
-	Judge judge.Service // use it through CallJudge
+	Conn    *grpc.ClientConn
+	Addr    string
+	cmd     link.Commander
+	Jobs    *api.Client     // use it through Call or CallJob
+	Judge   judge.Service   // use it through CallJudge
+	History history.Service // use it through Call or CallJob
 }
 
 // Connect returns a connection to the target's node. The caller closes it.
@@ -35,7 +35,8 @@ func (p *Target) Connect() (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{conn, addr, link.NewCommander(conn), api.NewClient(conn, Operator()), judge.NewClient(conn)}, nil
+	cmd := link.NewCommander(conn)
+	return &Cluster{conn, addr, cmd, api.NewClient(conn, Operator()), judge.NewClient(conn), history.NewClient(conn, cmd)}, nil
 }
 
 // Close closes the connection.
@@ -74,7 +75,7 @@ func Call[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T
 	return v, err
 }
 
-// CallJob is like Call for a method that takes a job's name.
+// CallJob is like Call for a method that takes the name of a job or model.
 func CallJob[T any](ctx context.Context, c *Cluster, job string, f func(ctx context.Context, job string) (T, error)) (T, error) {
 	return Call(ctx, c, func(ctx context.Context) (T, error) { return f(ctx, job) })
 }
@@ -85,9 +86,8 @@ func CallJudge[T any](ctx context.Context, c *Cluster, verb string, args map[str
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	v, err := WhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
-	var wire *rpc.Error
 	switch {
-	case errors.As(err, &wire) && wire.Code == codes.Unimplemented:
+	case rpc.Unimplemented(err):
 		err = c.Command(ctx, "", verb, args, &v)
 	case err != nil:
 		err = c.AddRemedy(ctx, err)

@@ -72,8 +72,8 @@ func mayChange(ctx context.Context, c *connect.Cluster, model string, champion i
 	}) {
 		return true
 	}
-	var all []wire.Contender
-	if err := c.Command(ctx, "", judge.VerbRivals, map[string]string{"model": model}, &all); err != nil && !errors.Is(err, tidemill.ErrNotFound) {
+	all, err := connect.CallJob(ctx, c, model, c.History.Rivals)
+	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {
 		return true
 	}
 	return slices.ContainsFunc(all, func(c wire.Contender) bool { return c.Kind == wire.ContenderRival })

@@ -2,7 +2,6 @@ package modelctl
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/cli/predict"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -59,7 +59,7 @@ func NewReport(ctx context.Context, o predict.Options, metrics replay.Options) (
 
 // modelHistory returns a model's history, and a sentence that names its champion.
 func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*history.Model, string, error) {
-	judged, err := history.Ask(ctx, commander{c}, model, nil)
+	judged, err := connect.Call(ctx, c, func(ctx context.Context) (*history.Judged, error) { return c.History.Judged(ctx, model, 0, 0) })
 	if err != nil {
 		return nil, "", err
 	}
@@ -81,22 +81,13 @@ func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*histo
 			serves = fmt.Sprintf("Version %d serves", j.Champion)
 		}
 		m.Now = jobs.Now(j)
-		m.Learned, err = history.AskLearned(ctx, commander{c}, j.Job)
+		m.Learned, err = connect.Call(ctx, c, func(ctx context.Context) (progress.Curve, error) { return history.AskLearned(ctx, c.History, j.Job) })
 		return m, serves, err
 	}
 	if len(m.Versions) == 0 {
 		return nil, "", fmt.Errorf("there is no model %q: %w", model, tidemill.ErrNotFound)
 	}
 	return m, "No job trains it", nil
-}
-
-// commander adapts a Cluster to the Command interface that package history uses.
-type commander struct{ c *connect.Cluster }
-
-func (a commander) Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error) {
-	var raw json.RawMessage
-	err := a.c.Command(ctx, job, verb, args, &raw)
-	return raw, err
 }
 
 // page returns the HTML report. rows names the file or topic of the evaluated rows.

@@ -106,7 +106,7 @@ func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 		defer p.evaluating.Unlock()
 		ctx, cancel := detach(r.Context(), evaluationTimeout)
 		defer cancel()
-		return history.AskEvaluation(ctx, p.cfg.Command, model)
+		return p.cfg.History.Curves(ctx, model)
 	})
 	if reason := notMeasured(err); reason != "" {
 		var figures []chart.Figure
@@ -144,8 +144,10 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (history.Matters, error) {
-		return fetch[history.Matters](r.Context(), p.cfg.Command, history.VerbMatters, map[string]string{"model": model})
+	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*history.Matters, error) {
+		ctx, cancel := detach(r.Context(), fetchTimeout)
+		defer cancel()
+		return p.cfg.History.Matters(ctx, model)
 	})
 	if reason := notMeasured(err); reason != "" {
 		writeFigures(w, r, emptyNote(reason), nil)
@@ -207,12 +209,12 @@ func (p *Page) history(ctx context.Context, model string) (*history.Model, error
 		if c.value != nil {
 			known = &c.value.Judged
 		}
-		return fetchHistory(ctx, p.cfg.Command, model, job, known)
+		return fetchHistory(ctx, p.cfg.History, model, job, known)
 	})
 }
 
 // fetchHistory fetches the entries that follow known, and adds the job's current state. job and known may be nil.
-func fetchHistory(ctx context.Context, c history.Asker, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
+func fetchHistory(ctx context.Context, c history.Service, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
 	ctx, cancel := detach(ctx, fetchTimeout)
 	defer cancel()
 	judged, err := history.Ask(ctx, c, model, known)

@@ -20,7 +20,7 @@ func TestTimeRange(t *testing.T) {
 	c := newCluster()
 	ago := func(d time.Duration) int64 { return time.Now().Add(-d).UnixMilli() }
 	c.judged.Versions = []history.Version{{Number: 3, Examples: 333, Made: ago(5 * time.Hour)}, {Number: 4, Examples: 777, Made: ago(30 * time.Minute)}}
-	p := New(Config{Command: c})
+	p := New(Config{Command: c, History: c})
 	for timeRange, want := range map[string][2]bool{"all": {true, true}, "6h": {true, true}, "1h": {false, true}, "5m": {false, false}} {
 		code, body := get(t, p, "/page/charts/clicks?range="+timeRange, nil)
 		got := [2]bool{strings.Contains(body, "<td>333<"), strings.Contains(body, "<td>777<")}
@@ -39,7 +39,7 @@ func TestTimeRange(t *testing.T) {
 func TestCurvesAreComputedOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the cache depends on the clock
 		c := newCluster()
-		p := New(Config{Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }})
+		p := New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }})
 		get(t, p, "/page/state", nil)
 		if len(c.calls) != 3 {
 			t.Errorf("the state needs the commands %v", c.calls)
@@ -55,7 +55,7 @@ func TestCurvesAreComputedOnRequest(t *testing.T) {
 				t.Errorf("%.300s", body)
 			}
 		}
-		if n := c.calls[history.VerbMatters+history.MeasureCurves+"clicks"]; n != 2 {
+		if n := c.calls["curves"+"clicks"]; n != 2 {
 			t.Errorf("%d evaluations, want 2", n)
 		}
 	})
@@ -82,7 +82,7 @@ func TestStateMarksPipes(t *testing.T) {
 	c := newCluster()
 	c.jobs = append(c.jobs, jobs.Status{Job: "ato.rows", Topic: "logins", State: tidemill.JobRunning, Pipe: &jobs.PipeStatus{Into: "ato.rows", Written: 7}})
 	var st State
-	get(t, New(Config{Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }}), "/page/state?form=", &st)
+	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }}), "/page/state?form=", &st)
 	if m := st.Models; len(m) != 2 || m[0].Pipe != nil || m[0].Version != 4 || m[1].Pipe == nil || m[1].Pipe.Written != 7 || m[1].Topic != "logins" {
 		t.Errorf("%+v", m)
 	}

@@ -28,6 +28,8 @@ type Config struct {
 	Node Node
 	// Command sends commands to the leading trainer.
 	Command link.Commander
+	// History provides the data of the charts, and the models' rivals.
+	History history.Service
 	// Serving is this node's prediction server, or nil if the node does not serve.
 	Serving *serving.Server
 	// Judging returns the status that a model's judge has published, or nil if the model is not being judged.
@@ -70,7 +72,7 @@ type Page struct {
 	versions    modelCaches[[]judge.VersionStatus]
 	histories   modelCaches[*history.Model]
 	evaluations modelCaches[*history.Evaluation]
-	importance  modelCaches[history.Matters]
+	importance  modelCaches[*history.Matters]
 
 	evaluating sync.Mutex // allows one evaluation at a time, because each loads a version in the judge
 

@@ -37,7 +37,7 @@ type cluster struct {
 }
 
 func (c *cluster) Command(_ context.Context, _, verb string, args map[string]string) ([]byte, error) {
-	c.calls[verb+args["measure"]+args["model"]]++
+	c.calls[verb+args["model"]]++
 	if c.err != nil {
 		return nil, c.err
 	}
@@ -48,22 +48,37 @@ func (c *cluster) Command(_ context.Context, _, verb string, args map[string]str
 		return json.Marshal(c.members)
 	case jobs.VerbVersions:
 		return json.Marshal(c.versions)
-	case jobs.VerbRivals:
-		return json.Marshal(c.contenders)
-	case history.VerbJudged:
-		return json.Marshal(c.judged)
-	case history.VerbMatters:
-		if args["measure"] == history.MeasureCurves {
-			if c.evaluation == nil {
-				return nil, tidemill.ErrNotFound
-			}
-			return json.Marshal(c.evaluation)
-		}
-		return json.Marshal(history.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}})
-	case history.VerbLearned:
-		return json.Marshal(progress.Curve{Windows: []progress.Window{{Until: 900, Loss: 0.31, Constant: 0.62}}})
 	}
 	return nil, fmt.Errorf("unexpected command %s", verb)
+}
+
+func (c *cluster) Rivals(_ context.Context, model string) ([]wire.Contender, error) {
+	c.calls[history.VerbRivals+model]++
+	return c.contenders, c.err
+}
+
+func (c *cluster) Judged(_ context.Context, model string, _, _ int64) (*history.Judged, error) {
+	c.calls[history.VerbJudged+model]++
+	judged := c.judged
+	return &judged, c.err
+}
+
+func (c *cluster) Learned(context.Context, string) (progress.Curve, error) {
+	c.calls[history.VerbLearned]++
+	return progress.Curve{Windows: []progress.Window{{Until: 900, Loss: 0.31, Constant: 0.62}}}, c.err
+}
+
+func (c *cluster) Matters(_ context.Context, model string) (*history.Matters, error) {
+	c.calls[history.VerbMatters+model]++
+	return &history.Matters{Version: 3, Importance: &attribution.Importance{Loss: "log_loss", Value: 0.4, Rows: 900, Columns: []attribution.Column{{Name: "city", Importance: 0.25}}}}, c.err
+}
+
+func (c *cluster) Curves(_ context.Context, model string) (*history.Evaluation, error) {
+	c.calls["curves"+model]++
+	if c.err == nil && c.evaluation == nil {
+		return nil, tidemill.ErrNotFound
+	}
+	return c.evaluation, c.err
 }
 
 func newCluster() *cluster {
@@ -107,7 +122,7 @@ func TestStateListsContenders(t *testing.T) {
 		{Model: "churn", Kind: wire.ContenderImport, Name: "churn.json", Version: 1, Serves: true},
 	}
 	var st State
-	get(t, New(Config{Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }}), "/page/state", &st)
+	get(t, New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }}), "/page/state", &st)
 	if len(st.Models) != 2 || len(st.Models[0].Contenders) != 1 || st.Models[0].Contenders[0].Recent.Loss != 0.25 || st.Models[1].Serves != "version 1" {
 		t.Errorf("%+v", st.Models)
 	}
@@ -116,7 +131,7 @@ func TestStateListsContenders(t *testing.T) {
 func TestStateListsJobsAndMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the cache depends on the clock
 		c := newCluster()
-		p := New(Config{Node: Node{ID: "n1"}, Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
+		p := New(Config{Node: Node{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true, Predictions: true} }})
 		var st State
 		for range 3 {
 			if code, body := get(t, p, "/page/state", &st); code != http.StatusOK {
@@ -147,7 +162,7 @@ func TestStateListsJobsAndMembers(t *testing.T) {
 // A client that may not list jobs does not see them on the page either.
 func TestStateKeepsToRights(t *testing.T) {
 	c := newCluster()
-	p := New(Config{Node: Node{ID: "n1"}, Command: c, Sees: func(*http.Request) Rights { return Rights{Predictions: true} }})
+	p := New(Config{Node: Node{ID: "n1"}, Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Predictions: true} }})
 	var st State
 	_, body := get(t, p, "/page/state", &st)
 	if strings.Contains(body, "clicks") || len(st.Members) != 0 || st.Limits == "" || len(c.calls) != 0 {
@@ -161,7 +176,7 @@ func TestStateKeepsToScope(t *testing.T) {
 	c.jobs = append(c.jobs, jobs.Status{Job: "shop", Model: "shop", State: tidemill.JobRunning})
 	c.contenders = []wire.Contender{{Model: "churn", Kind: wire.ContenderImport}}
 	rights := Rights{Jobs: true, Model: func(name string) bool { return name == "shop" }}
-	p := New(Config{Command: c, Sees: func(*http.Request) Rights { return rights }})
+	p := New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return rights }})
 	var st State
 	if _, body := get(t, p, "/page/state", &st); strings.Contains(body, "clicks") || strings.Contains(body, "churn") || len(st.Models) != 1 {
 		t.Errorf("a caller limited to shop gets %s", body)
@@ -175,7 +190,7 @@ func TestStateKeepsToScope(t *testing.T) {
 func TestUnreachableTrainerIsReported(t *testing.T) {
 	c := newCluster()
 	c.err = fmt.Errorf("dial 10.1.2.3:7947: %w", tidemill.ErrUnavailable)
-	p := New(Config{Command: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }})
+	p := New(Config{Command: c, History: c, Sees: func(*http.Request) Rights { return Rights{Jobs: true} }})
 	var st State
 	get(t, p, "/page/state", &st)
 	if len(st.Wrong) != 1 || strings.Contains(st.Wrong[0].What, "10.1") || !strings.Contains(st.Wrong[0].What, "does not answer") {
@@ -261,7 +276,7 @@ func TestCharts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the cache depends on the clock
 		c := newCluster()
 		c.judged = history.Judged{Model: "clicks", Versions: []history.Version{{Number: 4, Examples: 800, Made: 1e12}}}
-		p := New(Config{Command: c})
+		p := New(Config{Command: c, History: c})
 		for _, query := range []string{"", "?width=343&offset=60", "?width=-5&offset=99999999", "?width=x"} {
 			code, body := get(t, p, "/page/charts/clicks"+query, nil)
 			if code != http.StatusOK || !strings.Contains(body, "<td>4<td>0.2<td>0.31<td>0.6<") || !strings.Contains(body, "Now: 43.") {
@@ -287,7 +302,7 @@ func TestCharts(t *testing.T) {
 
 // The page loads no external resources.
 func TestPageStandsAlone(t *testing.T) {
-	p := New(Config{Command: newCluster(), Sees: func(*http.Request) Rights { return Rights{} }})
+	p := New(Config{Command: newCluster(), History: newCluster(), Sees: func(*http.Request) Rights { return Rights{} }})
 	_, index := get(t, p, "/", nil)
 	paths := []string{"/"}
 	for _, match := range regexp.MustCompile(`"(page/[^"]+)"`).FindAllStringSubmatch(index, -1) {

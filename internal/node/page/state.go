@@ -181,7 +181,9 @@ func (st *State) model(name string) *Model {
 // addContenders adds each model's contenders. It ignores errors, because state has already reported an unreachable trainer.
 func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
 	all, _ := p.contenders.get("", stateTTL, func() ([]wire.Contender, error) {
-		return fetch[[]wire.Contender](ctx, p.cfg.Command, jobs.VerbRivals, nil)
+		ctx, cancel := detach(ctx, fetchTimeout)
+		defer cancel()
+		return p.cfg.History.Rivals(ctx, "")
 	})
 	for _, c := range all {
 		if rights.hides(c.Model) {

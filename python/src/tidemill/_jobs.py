@@ -16,6 +16,7 @@ from typing import Any
 import grpc
 
 from . import _rpc
+from ._pb import history_pb2
 from ._pb import trainer_pb2 as pb
 from .errors import ConflictError, InvalidError, MissingError, NotReadyError, TidemillError, UnavailableError
 
@@ -43,6 +44,7 @@ DELETE = method("Delete", pb.DeleteOrder, pb.Deletion)
 SAVEPOINT = method("Savepoint", pb.SavepointOrder, pb.Savepointed)
 SAVEPOINTS = method("Savepoints", pb.JobRequest, pb.SavepointList)
 DELETE_SAVEPOINT = method("DeleteSavepoint", pb.SavepointOrder, pb.SavepointRecord)
+RIVALS = ("/tidemill.history.v1.History/Rivals", history_pb2.ModelRequest.SerializeToString, history_pb2.ContenderList.FromString)
 
 
 def plain(m: Any) -> dict[str, Any]:
@@ -96,6 +98,13 @@ class Jobs:
         flags = {"from": start_from, "until_end": str(until_end).lower(), "yes": str(yes).lower()}
         name = self.call(SUBMIT, request, "submit", yaml=yaml, file=file, graph=graph, rival_of=rival_of, **flags)["job"]
         return str(name["job"] if isinstance(name, dict) else name)
+
+    def rivals(self, model: str) -> list[dict[str, Any]]:
+        """Returns a model's contenders."""
+        try:
+            return list(plain(self.line().call(RIVALS, history_pb2.ModelRequest(model=model)))["contenders"])
+        except MissingError:  # the node may still have the Jobs service, so `old` stays unchanged
+            return list(self.command("rivals", model=model))
 
     def needs(self, yaml: str, file: str) -> dict[str, Any]:
         """Returns the files that a spec refers to, which must be uploaded with it."""

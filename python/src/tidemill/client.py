@@ -434,7 +434,7 @@ class Client:
     @limited
     def rivals(self, model: str, *, timeout: float | None = None) -> list[Contender]:
         """Returns a model's job, its rivals, its imports and its labelled versions, each with its quality on the newest rows."""
-        return [Contender.of(o) for o in self.command("rivals", model=model)]
+        return [Contender.of(o) for o in self._jobs.rivals(model)]
 
     @limited
     def explain(self, model: str, version: int | None = None, *, timeout: float | None = None) -> Explanation:

@@ -1,4 +1,4 @@
-package api
+package protomap
 
 import (
 	"bytes"
@@ -12,9 +12,21 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// fill sets each field of m to the JSON field of v with the same name, except for the fields named in without. JSON
-// fields that m lacks are dropped; a test checks that there are none.
-func fill(m proto.Message, v any, without ...string) error {
+// Message converts the result of a service method to a new message of type A. If err is not nil, it returns err.
+func Message[A any, M interface {
+	*A
+	proto.Message
+}](v any, err error) (*A, error) {
+	if err != nil {
+		return nil, err
+	}
+	out := new(A)
+	return out, Fill(M(out), v)
+}
+
+// Fill sets each field of m to the JSON field of v with the same name, except for the fields named in without. JSON
+// fields that m lacks are dropped, so each service needs a test that there are none.
+func Fill(m proto.Message, v any, without ...string) error {
 	data, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -32,6 +44,12 @@ func fill(m proto.Message, v any, without ...string) error {
 }
 
 func fillFrom(m protoreflect.Message, o any) error {
+	if f := itemsField(m); f != nil {
+		return fillField(m, f, o)
+	}
+	if choice := m.Descriptor().Oneofs().ByName("any"); choice != nil {
+		return fillAny(m, choice.Fields(), o)
+	}
 	fields, ok := o.(map[string]any)
 	if !ok {
 		return fmt.Errorf("cannot convert %v to a %s: %w", o, m.Descriptor().Name(), tidemill.ErrCorrupt)
@@ -44,6 +62,28 @@ func fillFrom(m protoreflect.Message, o any) error {
 		if err := fillField(m, f, v); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+	}
+	return nil
+}
+
+// fillAny stores v in the first of the fields that can hold it. It sets no field if v is null.
+func fillAny(m protoreflect.Message, fields protoreflect.FieldDescriptors, v any) error {
+	if v == nil {
+		return nil
+	}
+	_, isList := v.([]any)
+	for i := range fields.Len() {
+		if f := fields.Get(i); isList == (f.Message() != nil) && fillField(m, f, v) == nil {
+			return nil
+		}
+	}
+	return fmt.Errorf("cannot convert %v to a %s: %w", v, m.Descriptor().Name(), tidemill.ErrCorrupt)
+}
+
+// itemsField returns the only field of a message that corresponds to a JSON array, and nil for other messages.
+func itemsField(m protoreflect.Message) protoreflect.FieldDescriptor {
+	if fields := m.Descriptor().Fields(); fields.Len() == 1 {
+		return fields.ByName("items")
 	}
 	return nil
 }
@@ -125,9 +165,9 @@ func scalar(f protoreflect.FieldDescriptor, v any) (protoreflect.Value, error) {
 	return protoreflect.Value{}, fmt.Errorf("cannot store %v in a field of kind %v: %w", v, f.Kind(), tidemill.ErrCorrupt)
 }
 
-// read copies the fields of m into v, except for the fields named in without. v should be a zero value, because fields
+// Read copies the fields of m into v, except for the fields named in without. v should be a zero value, because fields
 // that m omits are left unchanged.
-func read(m proto.Message, v any, without ...string) error {
+func Read(m proto.Message, v any, without ...string) error {
 	o := plain(m.ProtoReflect())
 	for _, name := range without {
 		delete(o, name)
@@ -142,12 +182,28 @@ func read(m proto.Message, v any, without ...string) error {
 	return nil
 }
 
+// nested converts the message in a field to its JSON representation, which may be an array or a scalar.
+func nested(m protoreflect.Message) any {
+	o := plain(m)
+	if itemsField(m) != nil {
+		items, _ := o["items"].([]any)
+		return append([]any{}, items...) // an empty array is not null
+	}
+	if choice := m.Descriptor().Oneofs().ByName("any"); choice != nil {
+		if f := m.WhichOneof(choice); f != nil {
+			return o[string(f.Name())]
+		}
+		return nil
+	}
+	return o
+}
+
 // plain converts a message to its JSON representation, omitting zero fields.
 func plain(m protoreflect.Message) map[string]any {
 	o := map[string]any{}
 	one := func(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
 		if f.Message() != nil {
-			return plain(v.Message())
+			return nested(v.Message())
 		}
 		return v.Interface()
 	}
