@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -153,7 +154,11 @@ func (s *evaluator) pass(ctx context.Context, table *tableload.Table, periods []
 func servingPeriods(ctx context.Context, binary, dir, model string) (published, all []servingPeriod, err error) {
 	text, err := exec.CommandContext(ctx, binary, "versions", model, "--json", "--evidence", "--data-dir", dir).Output()
 	if err != nil {
-		return nil, nil, nil // the job has made no version
+		var failure struct{ Error, Kind string } // with --json, the command prints its error as an object
+		if json.Unmarshal(text, &failure) == nil && failure.Kind == "not_found" {
+			return nil, nil, nil // the job has made no version
+		}
+		return nil, nil, fmt.Errorf("tidemill versions %s: %w: %s", model, err, cmp.Or(failure.Error, string(text)))
 	}
 	for line := range bytes.Lines(text) {
 		var v struct {
