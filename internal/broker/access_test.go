@@ -130,7 +130,7 @@ func TestAccess(t *testing.T) {
 // TestAccessTLS connects to a server with a private CA, with and without a client certificate.
 func TestAccessTLS(t *testing.T) {
 	dir := t.TempDir()
-	if err := rpc.DevCA(dir, []string{"127.0.0.1"}); err != nil {
+	if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: dir, Hosts: []string{"127.0.0.1"}}); err != nil {
 		t.Fatal(err)
 	}
 	file := func(name string) string { return filepath.Join(dir, name) }

@@ -169,7 +169,7 @@ func call(t *testing.T, conn *grpc.ClientConn, method string) error {
 func TestWhoMayCallWhat(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	for _, d := range []string{dir, other} {
-		if err := rpc.DevCA(d, nil); err != nil {
+		if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: d}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -37,7 +37,7 @@ func streamAs(t *testing.T, url string, sec rpc.Security) (*nats.Conn, error) {
 // TestWhoMayWriteToTheStream checks the publish permission of each certificate role on each kind of subject.
 func TestWhoMayWriteToTheStream(t *testing.T) {
 	dir := t.TempDir()
-	if err := rpc.DevCA(dir, nil); err != nil {
+	if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: dir}); err != nil {
 		t.Fatal(err)
 	}
 	cfg := localConfig(t, RoleStream)
@@ -110,7 +110,7 @@ func TestWhoMayWriteToTheStream(t *testing.T) {
 func TestStreamTakesNewCertificates(t *testing.T) {
 	first, second, live := t.TempDir(), t.TempDir(), t.TempDir()
 	for _, d := range []string{first, second} {
-		if err := rpc.DevCA(d, nil); err != nil {
+		if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: d}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // from it.
 func TestAWorkerChangesNoTopic(t *testing.T) {
 	dir := t.TempDir()
-	if err := rpc.DevCA(dir, nil); err != nil {
+	if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: dir}); err != nil {
 		t.Fatal(err)
 	}
 	nodes := map[string]*Node{}

@@ -289,12 +289,6 @@ func (cfg CertConfig) issue(c Certificate, ca *x509.Certificate, caKey crypto.Si
 	return t.NotAfter.Truncate(time.Second), err
 }
 
-// DevCA creates the default set of MakeCerts in a directory that has no certificate authority yet.
-func DevCA(dir string, hosts []string) error {
-	_, err := MakeCerts(CertConfig{Dir: dir, Hosts: hosts})
-	return err
-}
-
 func serial() *big.Int {
 	var b [16]byte
 	rand.Read(b[:])         // rand.Read never fails

@@ -10,7 +10,7 @@
 // Invariant: everything is denied unless it is explicitly allowed. A server without an Authorize function refuses every
 // call, and [Security.CheckListen] refuses to listen beyond the machine without certificates or an explicit Insecure.
 //
-// A certificate lists its holder's roles as URIs in its subject alternative names: tidemill://role/<role>. [PeerRoles]
+// A certificate lists its holder's roles as URIs in its subject alternative names: tidemill://role/<role>. [StateRoles]
 // reads them, [Policy] checks them, and a client can require a role of the server that it dials. [MakeCerts] creates
 // such certificates for a private cluster. [Security.CheckOwn] reports at startup any problem for which peers would
 // later refuse a certificate.

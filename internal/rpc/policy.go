@@ -73,13 +73,7 @@ func permit(what string, allowed, roles []string) error {
 		what, strings.Join(allowed, ", "), strings.Join(roles, ", "), tidemill.ErrDenied)
 }
 
-// PeerRoles returns the roles in the verified certificate of the call's peer.
-func PeerRoles(ctx context.Context) []string {
-	roles, _ := peerRoles(ctx)
-	return roles
-}
-
-// peerRoles is like PeerRoles, and also reports whether the connection uses TLS.
+// peerRoles returns the roles in the verified certificate of the call's peer, and reports whether the connection uses TLS.
 func peerRoles(ctx context.Context) (roles []string, secure bool) {
 	state := PeerTLS(ctx)
 	if state == nil {

@@ -20,7 +20,7 @@ import (
 func devCA(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := DevCA(dir, []string{"ps1.example", "10.0.0.9"}); err != nil {
+	if _, err := MakeCerts(CertConfig{Dir: dir, Hosts: []string{"ps1.example", "10.0.0.9"}}); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -51,7 +51,8 @@ func serverCreds(t *testing.T, s Security, clients ClientCerts) credentials.Tran
 func TestMutualTLS(t *testing.T) {
 	dir, other := devCA(t), devCA(t)
 	service := &probe{check: func(ctx context.Context, _ string) error {
-		return fmt.Errorf("peer of %v: %w", PeerRoles(ctx), tidemill.ErrNotReady)
+		roles, _ := peerRoles(ctx)
+		return fmt.Errorf("peer of %v: %w", roles, tidemill.ErrNotReady)
 	}}
 	policy := Policy{Allow: map[string][]string{checkMethod: {"worker", "trainer"}}, Plain: true}
 	addr, _, _ := run(t, service, ServerConfig{Authorize: policy.Authorize, Credentials: serverCreds(t, certs(dir, "ps"), RequireClientCerts)})
@@ -215,9 +216,9 @@ func TestSecurityRefusals(t *testing.T) {
 	}
 }
 
-func TestDevCA(t *testing.T) {
+func TestDefaultCerts(t *testing.T) {
 	dir := devCA(t)
-	if err := DevCA(dir, nil); !errors.Is(err, tidemill.ErrExists) {
+	if _, err := MakeCerts(CertConfig{Dir: dir}); !errors.Is(err, tidemill.ErrExists) {
 		t.Errorf("a second time: %v", err)
 	}
 	for _, name := range append(Roles(), NodeCert, "ca") {

@@ -36,8 +36,6 @@ type disk struct {
 	slow    int64
 	lied    bool // true once data that was acknowledged as durable has been lost
 
-	by string // id of the member that is currently accessing the store
-
 	mu      sync.Mutex // guards the fields below, because package snapshot writes blobs from several goroutines
 	objects map[string]object
 	tries   map[string]uint64
@@ -96,9 +94,7 @@ func (w *World) do(n *node, f func(ctx context.Context, b *blob.Bucket) error, d
 	by, d := n.id(), w.disk
 	w.call(n, "store", "store", func(s *node, answer func(any, error)) {
 		w.on(s, s.incarnation, d.latency(), func() {
-			d.by = by
 			err := f(context.Background(), d.bucket)
-			d.by = ""
 			w.checks.stored(w, by)
 			answer(nil, err)
 		})

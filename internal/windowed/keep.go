@@ -123,19 +123,19 @@ func (m *measure) less(a, b uint64) bool {
 }
 
 // put adds row i to a tile in the measure's part of a page.
-func (m *measure) put(page []float32, tile int, r *raws, i int) bool {
+func (m *measure) put(page []float32, tile int, r *raws, i int) {
 	if r.null[i] && !m.nulls {
-		return true
+		return
 	}
 	if m.ordered {
 		putLatest(page, tile, r.bits[i], r.null[i], r.times[i])
-		return true
+		return
 	}
 	count := &page[tile]
 	if m.keep == keepDistinct {
 		insert(page[pageTiles+setWords*tile:][:setWords], r.bits[i])
 		*count = 1
-		return true
+		return
 	}
 	w := page[pageTiles+3*tile:][:3]
 	was, _ := keptOf(w)
@@ -144,7 +144,6 @@ func (m *measure) put(page []float32, tile int, r *raws, i int) bool {
 		putKept(w, bits, r.null[i])
 	}
 	*count = 1
-	return true
 }
 
 // kept is the result of one window for a measure that keeps values.

@@ -305,16 +305,16 @@ func elements(m *machine, x *tensor, f func(x float64) float64) (*tensor, error)
 	return nil, fmt.Errorf("it takes numbers, not %v", x.kind)
 }
 
-// activation builds an op that leaves non-negative numbers unchanged and applies f to the others. alpha and beta are
-// the defaults of the attributes of the same names.
-func activation(alpha, beta float64, f func(x, alpha, beta float64) float64) maker {
+// activation builds an op that leaves non-negative numbers unchanged and applies f to the others. alpha is the default
+// of the attribute of the same name.
+func activation(alpha float64, f func(x, alpha float64) float64) maker {
 	return maker{1, func(n *node, _ int64) (op, error) {
-		a, b := n.number("alpha", alpha), n.number("beta", beta)
+		a := n.number("alpha", alpha)
 		return unary(func(x float64) float64 {
 			if x >= 0 {
 				return x
 			}
-			return f(x, a, b)
+			return f(x, a)
 		}).make(n, 0)
 	}}
 }

@@ -43,8 +43,8 @@ func opsOf() map[string]map[string]maker {
 			"Reciprocal": unary(func(x float64) float64 { return 1 / x }), "Round": unary(math.RoundToEven), "Sigmoid": unary(sigmoid), "Sign": unary(sign), "Softplus": unary(softplus),
 			"Softsign": unary(func(x float64) float64 { return x / (1 + math.Abs(x)) }), "Sqrt": unary(math.Sqrt), "Tanh": unary(tanh),
 			"HardSwish": unary(func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }), "Mish": unary(func(x float64) float64 { return x * tanh(softplus(x)) }),
-			"Relu": plain(1, relu), "Gelu": {1, makeGelu}, "Elu": activation(1, 0, func(x, a, _ float64) float64 { return a * (kernel.Exp(x) - 1) }),
-			"Celu": activation(1, 0, func(x, a, _ float64) float64 { return a * (kernel.Exp(x/a) - 1) }), "LeakyRelu": activation(0.01, 0, func(x, a, _ float64) float64 { return a * x }),
+			"Relu": plain(1, relu), "Gelu": {1, makeGelu}, "Elu": activation(1, func(x, a float64) float64 { return a * (kernel.Exp(x) - 1) }),
+			"Celu": activation(1, func(x, a float64) float64 { return a * (kernel.Exp(x/a) - 1) }), "LeakyRelu": activation(0.01, func(x, a float64) float64 { return a * x }),
 			"Selu": {1, makeSelu}, "HardSigmoid": {1, makeHardSigmoid},
 
 			"MatMul": plain(2, matMul), "Gemm": {2, makeGemm}, "Softmax": {1, makeSoftmax(false)}, "LogSoftmax": {1, makeSoftmax(true)}, "ArgMax": {1, makeArgMax(1)}, "ArgMin": {1, makeArgMax(-1)},

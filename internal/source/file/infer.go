@@ -43,17 +43,17 @@ type evidence struct {
 	faults  int // number of infinities and spreadsheet errors, such as #DIV/0!
 	bools   int
 
-	numbers                         int // number of values that are numbers in any notation
-	floats                          int // count of numbers with a fraction or an exponent
-	point, comma                    int // counts of values that are numbers only with a decimal point, or only with a decimal comma
-	eitherPoint, eitherComma        int // counts of values such as 1.234 and 1,234, which are numbers with either decimal mark
-	money, percent, grouped, spaced int
-	codes, powers, huge, wide       int // counts of values that a numeric type would alter: 007, 10e1, beyond int64, beyond 2⁵³
-	times, dayFirst, monthFirst     int
-	eitherOrder                     int // number of dates that fit both orders, such as 01/02/2024
-	zoned                           int // number of times that state their offset from UTC
-	odd                             int // number of values that are not numbers, booleans or times
-	oddCodes                        int // number of odd values that contain digits and no space, such as 12A
+	numbers                     int // number of values that are numbers in any notation
+	floats                      int // count of numbers with a fraction or an exponent
+	point, comma                int // counts of values that are numbers only with a decimal point, or only with a decimal comma
+	eitherPoint, eitherComma    int // counts of values such as 1.234 and 1,234, which are numbers with either decimal mark
+	money, percent, spaced      int
+	codes, powers, huge, wide   int // counts of values that a numeric type would alter: 007, 10e1, beyond int64, beyond 2⁵³
+	times, dayFirst, monthFirst int
+	eitherOrder                 int // number of dates that fit both orders, such as 01/02/2024
+	zoned                       int // number of times that state their offset from UTC
+	odd                         int // number of values that are not numbers, booleans or times
+	oddCodes                    int // number of odd values that contain digits and no space, such as 12A
 
 	samples   []string
 	ambiguous string // the first value that can be read in two ways
@@ -209,7 +209,6 @@ func (e *evidence) number(b []byte) bool {
 	e.numbers++
 	e.money += one(fig.money)
 	e.percent += one(fig.percent)
-	e.grouped += one(fig.grouped)
 	e.spaced += one(fig.spaced)
 	e.powers += one(fig.power)
 	e.codes += one(codeLike(b))

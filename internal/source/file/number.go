@@ -14,7 +14,6 @@ var currencies = []string{"US$", "A$", "C$", "R$", "$", "€", "£", "¥", "₹"
 type notation struct {
 	money, percent bool
 	spaced         bool // digits are grouped by plain spaces, as in a telephone number
-	grouped        bool
 	power          bool // the form is digits, e, digits (such as 10e1), which could also be a code
 }
 
@@ -78,7 +77,7 @@ func plainNumber(dst, b []byte, mark byte) (out []byte, fig notation, ok bool) {
 		case group >= 0 && (group != 3 || pairs):
 			return dst, fig, false
 		}
-		by, group, fig.grouped = sep, 0, true
+		by, group = sep, 0
 		fig.spaced = sep == " "
 		i += len(sep)
 	}

@@ -108,7 +108,6 @@ func storable(t arrow.DataType) arrow.DataType {
 type sourceColumn struct {
 	at    int // index of the column in the file
 	field arrow.Field
-	from  arrow.DataType
 }
 
 // plainColumns chooses the output name and type of each column in schema. The warnings report renamed and omitted
@@ -133,7 +132,7 @@ func plainColumns(name string, schema *arrow.Schema, opts *Options) (cols []sour
 		if isDescribed && d.Type == nil {
 			continue
 		}
-		c := sourceColumn{at: i, from: f.Type, field: arrow.Field{Name: f.Name, Type: plainType(f.Type), Nullable: f.Nullable}}
+		c := sourceColumn{at: i, field: arrow.Field{Name: f.Name, Type: plainType(f.Type), Nullable: f.Nullable}}
 		given := opts.given(f.Name)
 		switch {
 		case given != nil && (arrow.TypeEqual(given, f.Type) || convertible(c.field.Type, given, isDescribed)):

@@ -34,7 +34,6 @@ type vwScanner struct {
 	seen    map[string]*vwColumn // counts collected by observe, keyed by namespace and feature
 	order   []string
 	spaces  map[string]int // number of rows in which each namespace occurred
-	rows    int
 }
 
 // vwColumn counts the occurrences of one feature in the sample.
@@ -166,7 +165,6 @@ func (s *vwScanner) observe(in *inference) *fault {
 		return bad
 	}
 	in.rows++
-	s.rows++
 	in.typed(in.column("label"), arrow.PrimitiveTypes.Float64)
 	if e.weighed {
 		in.typed(in.column("importance"), arrow.PrimitiveTypes.Float64)

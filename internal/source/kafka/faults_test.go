@@ -363,7 +363,7 @@ func TestSASL(t *testing.T) {
 func TestTLS(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	for _, d := range []string{dir, other} {
-		if err := rpc.DevCA(d, []string{"127.0.0.1"}); err != nil {
+		if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: d, Hosts: []string{"127.0.0.1"}}); err != nil {
 			t.Fatal(err)
 		}
 	}

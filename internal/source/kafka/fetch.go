@@ -46,7 +46,6 @@ const shortWait = 10 * time.Millisecond
 type fetched struct {
 	records []*kgo.Record
 	next    int64
-	end     int64 // end offset of the committed records (the last stable offset)
 }
 
 // fetch reads records from offset on, waiting up to f.wait for the first one. At the end of the log it returns no
@@ -133,7 +132,7 @@ func (f *fetcher) read(part *kmsg.FetchResponseTopicPartition, offset int64) (fe
 	if fp.Err != nil && next == offset {
 		return fetched{}, fmt.Errorf("topic %q partition %d offset %d: %w: %w", f.topic, f.p, offset, tidemill.ErrCorrupt, fp.Err)
 	}
-	return fetched{records: fp.Records, next: next, end: part.LastStableOffset}, nil
+	return fetched{records: fp.Records, next: next}, nil
 }
 
 // redpanda is the prefix of Redpanda's cluster ids.

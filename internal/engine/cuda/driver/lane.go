@@ -272,10 +272,8 @@ func (l *Lane) DropEvent(e Event) {
 	}
 }
 
-// Record records event e on stream s. The event completes when all earlier operations on s have completed. Wait makes a
-// stream wait for an event.
+// Record records event e on stream s. The event completes when all earlier operations on s have completed.
 func (l *Lane) Record(e Event, s Stream) { l.call(cuEventRecord, uint64(e), uint64(s)) }
-func (l *Lane) Wait(s Stream, e Event)   { l.call(cuStreamWaitEvent, uint64(s), uint64(e), 0) }
 
 // Sync waits until all operations queued on s have completed.
 func (l *Lane) Sync(s Stream) { l.call(cuStreamSynchronize, uint64(s)) }
@@ -291,13 +289,6 @@ func (l *Lane) Upload(to Memory, from *Pinned, offset, bytes int64, s Stream) {
 func (l *Lane) Download(to *Pinned, offset int64, from Memory, bytes int64, s Stream) {
 	if bytes > 0 {
 		l.call(cuMemcpyDtoHAsync, to.at+uint64(offset), uint64(from), uint64(bytes), uint64(s))
-	}
-}
-
-// Fill sets n 32-bit words of device memory to word.
-func (l *Lane) Fill(to Memory, word uint32, n int64, s Stream) {
-	if n > 0 {
-		l.call(cuMemsetD32Async, uint64(to), uint64(word), uint64(n), uint64(s))
 	}
 }
 
