@@ -43,11 +43,11 @@ type evidence struct {
 	faults  int // number of infinities and spreadsheet errors, such as #DIV/0!
 	bools   int
 
-	numbers                         int // number of values that are numbers in any notation
-	floats                          int // count of numbers with a fraction or an exponent
-	point, comma                    int // counts of values that parse only if the decimal mark is a point, and only if it is a comma
-	eitherPoint, eitherComma        int // counts of values such as 1.234 and 1,234, which are numbers with either decimal mark
-	money, percent, grouped, spaced int
+	numbers                  int // number of values that are numbers in any notation
+	floats                   int // count of numbers with a fraction or an exponent
+	point, comma             int // counts of values that parse only if the decimal mark is a point, and only if it is a comma
+	eitherPoint, eitherComma int // counts of values such as 1.234 and 1,234, which are numbers with either decimal mark
+	money, percent, spaced   int
 	// counts of values that a numeric type would alter: codes such as 007, forms such as 10e1, integers beyond int64,
 	// and integers beyond 2⁵³
 	codes, powers, huge, wide   int
@@ -211,7 +211,6 @@ func (e *evidence) number(b []byte) bool {
 	e.numbers++
 	e.money += one(fig.money)
 	e.percent += one(fig.percent)
-	e.grouped += one(fig.grouped)
 	e.spaced += one(fig.spaced)
 	e.powers += one(fig.power)
 	e.codes += one(codeLike(b))
