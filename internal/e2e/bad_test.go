@@ -126,7 +126,7 @@ func TestTooManyBadRowsPause(t *testing.T) {
 	fillBad(s, 1, n, labels, nil)
 	s.submit(parse(t, fmt.Appendf(nil, badJob, 4, most), nil))
 	st := s.reach("bad", tidemill.JobPaused)
-	for _, part := range []string{"12 rows were put aside (label: 12)", "max_bad_rows: 5", "offset 143 of partition 0", "topic bad.dead", "tidemill job bad resume", "replay-dead"} {
+	for _, part := range []string{"12 rows were put aside as bad (label: 12)", "max_bad_rows: 5", "offset 143 of partition 0", "topic bad.dead", "tidemill job bad resume", "replay-dead"} {
 		if !strings.Contains(st.Reason, part) {
 			t.Errorf("paused because: %s; it lacks %q", st.Reason, part)
 		}

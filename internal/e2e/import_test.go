@@ -142,7 +142,7 @@ func TestImport(t *testing.T) {
 		s.imports(strings.Split(name, "_")[0], name, o)
 	}
 	beside := s.imports("trained", "lightgbm_binary.txt", jobs.Import{})
-	if beside.Against == 0 || len(beside.Notes) != 2 || !strings.Contains(beside.Notes[0], "class 1 is taken for y = 1") || !strings.Contains(beside.Notes[1], "--check") {
+	if beside.Against == 0 || len(beside.Notes) != 2 || !strings.Contains(beside.Notes[0], "class 1 is taken to mean y = 1") || !strings.Contains(beside.Notes[1], "--check") {
 		t.Errorf("beside the job: %+v", beside)
 	}
 	s.until("the file is under test", func() bool { return len(s.contenders("trained")) == 2 })
