@@ -1,7 +1,7 @@
 package guide
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,293 +16,321 @@ import (
 	"time"
 )
 
-// This file types what pages tell a newcomer to type, word for word and one line after the other, on a machine that has Go and nothing
-// of Tidemill: a copy of the repository, an empty home, no terminal.
+// This file runs the steps of each page in order, in a fresh copy of the repository, with an empty home and no terminal.
+// The commands in testdata/PAGE.sh run first, and testdata/PAGE.py precedes each Python block.
 //
-// Blocks marked sh are typed. A block marked text after one is what its last line prints, as far as the page shows it: the lines come in
-// that order, numbers may differ, and … stands for anything. A line ends by itself with exit code 0, unless its comment says that it runs
-// until Ctrl-C, or it ends in &.
+//	TIDEMILL_TEST_PAGES    enables the test; with the value print, it logs all output
+//	TIDEMILL_TEST_PROGRAM  a program that replaces every compilation. Without it, README.md compiles its own, and the other pages share one
+//	TIDEMILL_TEST_PYTHON   a Python with the package tidemill, pandas, scikit-learn and LightGBM
+//	TIDEMILL_TEST_DATA     the directory of data that may not be redistributed; by default shared/data next to the repository
 
-// typed is a line to type.
-type typed struct {
-	line   string
-	prints []string
-}
-
-func (c *typed) stays() bool   { return strings.Contains(c.line, "until Ctrl-C") }
-func (c *typed) beside() bool  { return strings.HasSuffix(c.line, "&") }
-func (c *typed) submits() bool { return strings.Contains(c.line, "tidemill submit") }
-func (c *typed) asks() bool    { return strings.Contains(c.line, "tidemill predict") }
-
-// typedLines returns what a page has the reader type.
-func typedLines(page string) []typed {
-	var all []typed
-	marked := "" // the block that this line is in
-	for line := range strings.Lines(page) {
-		line = strings.TrimRight(line, "\n")
-		mark, fence := strings.CutPrefix(line, "```")
-		switch {
-		case fence && marked == "":
-			marked = mark + "."
-		case fence:
-			marked = ""
-		case marked == "sh." && line != "":
-			all = append(all, typed{line: line})
-		case marked == "text." && len(all) > 0:
-			all[len(all)-1].prints = append(all[len(all)-1].prints, line)
-		}
-	}
-	return all
-}
-
-var (
-	numbers = regexp.MustCompile(`[0-9][0-9.,]*`)
-	spaces  = regexp.MustCompile(`\s+`)
+const (
+	commandLimit  = 10 * time.Minute
+	answersWithin = 3 * time.Second // from a submit that returns at once to the answer of a predict that follows it
 )
 
-// like returns a pattern of lines that are as a page shows one.
-func like(line string) *regexp.Regexp {
-	p := regexp.QuoteMeta(strings.TrimSpace(line))
-	p = strings.ReplaceAll(p, `\.`, ".") // of numbers
-	p = numbers.ReplaceAllString(p, `[0-9.,]+`)
-	p = spaces.ReplaceAllString(strings.ReplaceAll(p, "…", `.*`), `\s+`)
-	return regexp.MustCompile(`^\s*` + p + `\s*$`)
-}
-
-// lacks returns the first line that a page shows and an output has not, or "".
-func lacks(shown []string, output string) string {
-	lines := strings.Split(output, "\n")
-	for _, want := range shown {
-		if want == "" {
-			continue
-		}
-		at, pattern := 0, like(want)
-		for at < len(lines) && !pattern.MatchString(lines[at]) {
-			at++
-		}
-		if at == len(lines) {
-			return want
-		}
-		lines = lines[at+1:]
-	}
-	return ""
-}
-
-func TestLines(t *testing.T) {
-	lines := typedLines("# A\n```sh\n./a b\n./c &\n```\n\n```text\nready: 12.5 s\n\n…, and 3 more\n```\n```\nno\n```\n```yaml\nmodel: m\n```\n")
-	if len(lines) != 2 || lines[0].line != "./a b" || lines[0].prints != nil || !lines[1].beside() || len(lines[1].prints) != 3 {
-		t.Fatalf("%+v", lines)
-	}
-	for output, want := range map[string]string{
-		"once\nready:   3 s\n\nthe first, and 1,200 more\nend": "", "ready: 3 s\n": "…, and 3 more", "ready: soon": "ready: 12.5 s", "x, and 3 more\n\nready: 1 s": "…, and 3 more",
-	} {
-		if got := lacks(lines[1].prints, output); got != want {
-			t.Errorf("%q lacks %q, want %q", output, got, want)
-		}
-	}
-}
-
-// machine is where a page is typed.
+// machine runs the steps of one page.
 type machine struct {
-	t    *testing.T
-	dir  string
-	env  []string
-	last int
+	t       *testing.T
+	name    string // of the page
+	dir     string
+	env     []string
+	program string          // replaces compilations, unless it is empty
+	node    *process        // started with &
+	models  map[string]bool // created by SQL blocks
+	count   int             // of commands so far
+	answer  time.Time       // the deadline of the next command, if it is a predict
 }
 
-// newMachine returns one with a copy of the repository in dir. Machines with the same dir compile once.
-func newMachine(t *testing.T, dir string) *machine {
+// newMachine copies the repository to dir. With a program, the examples are enough.
+func newMachine(t *testing.T, name, dir, program string) *machine {
 	t.Helper()
-	m := &machine{t: t, dir: dir}
-	if err := os.RemoveAll(dir); err != nil {
-		t.Fatal(err)
+	m := &machine{t: t, name: name, dir: dir, program: program, models: map[string]bool{}}
+	m.must(os.RemoveAll(dir))
+	list := []string{"-C", root, "ls-files", "-z", "--cached", "--others", "--exclude-standard"}
+	if program != "" {
+		list = append(list, "examples", "go.mod", "docs/guide/testdata")
 	}
-	files, err := exec.Command("git", "-C", "../..", "ls-files", "-z", "--cached", "--others", "--exclude-standard").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name := range strings.SplitSeq(strings.Trim(string(files), "\x00"), "\x00") {
-		data, err := os.ReadFile(filepath.Join("../..", name))
+	files, err := exec.Command("git", list...).Output()
+	m.must(err)
+	for file := range strings.SplitSeq(strings.Trim(string(files), "\x00"), "\x00") {
+		data, err := os.ReadFile(filepath.Join(root, file))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // deleted, and not committed yet
 		}
-		to := filepath.Join(m.dir, name)
-		if err == nil {
-			err = os.MkdirAll(filepath.Dir(to), 0o755)
-		}
-		if err == nil {
-			err = os.WriteFile(to, data, 0o644)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		m.must(err)
+		m.write(file, string(data))
 	}
+	if program != "" {
+		m.must(os.Symlink(program, filepath.Join(dir, "tidemill")))
+	}
+
 	for _, v := range os.Environ() {
-		if name, _, _ := strings.Cut(v, "="); !strings.HasPrefix(name, "TIDEMILL_") && name != "HOME" && name != "XDG_CONFIG_HOME" {
+		if !strings.HasPrefix(v, "TIDEMILL_") {
 			m.env = append(m.env, v)
 		}
 	}
-	home := t.TempDir()
-	m.env = append(m.env, "HOME="+home, "XDG_CONFIG_HOME="+filepath.Join(home, "config"))
+	home, path := t.TempDir(), dir+":"+os.Getenv("PATH")
+	if python := os.Getenv("TIDEMILL_TEST_PYTHON"); python != "" {
+		path = dir + ":" + filepath.Dir(python) + ":" + os.Getenv("PATH")
+	}
+	m.env = append(m.env, "HOME="+home, "XDG_CONFIG_HOME="+filepath.Join(home, "config"), "PATH="+path, "TIDEMILL_BINARY="+filepath.Join(dir, "tidemill"))
 	for _, name := range []string{"GOPATH", "GOMODCACHE", "GOCACHE"} {
 		value, err := exec.Command("go", "env", name).Output()
-		if err != nil {
-			t.Fatal(err)
-		}
+		m.must(err)
 		m.env = append(m.env, name+"="+strings.TrimSpace(string(value)))
 	}
 	return m
 }
 
-// running is a line that was typed.
-type running struct {
-	typed
-	m     *machine
-	out   string // file of what it prints
-	shell *exec.Cmd
-	ended chan error
-}
-
-// begin types a line. What a line with & starts has its process id in a file beside the output.
-func (m *machine) begin(c typed) *running {
+func (m *machine) must(err error) {
 	m.t.Helper()
-	m.last++
-	r := &running{typed: c, m: m, out: filepath.Join(filepath.Dir(m.dir), strconv.Itoa(m.last)), ended: make(chan error, 1)}
-	out, err := os.Create(r.out)
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	defer out.Close()
-	text := c.line
-	if c.beside() {
-		text += fmt.Sprintf("\necho $! >%s.pid\nwait $!", r.out)
-	}
-	r.shell = exec.Command("bash", "-c", text)
-	r.shell.Dir, r.shell.Env, r.shell.Stdout, r.shell.Stderr = m.dir, m.env, out, out
-	r.shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if err := r.shell.Start(); err != nil {
-		m.t.Fatal(err)
-	}
-	go func() { r.ended <- r.shell.Wait() }()
-	m.t.Cleanup(func() { _ = syscall.Kill(-r.shell.Process.Pid, syscall.SIGKILL) }) // whatever failed
-	return r
 }
 
-func (r *running) printed() string {
-	b, _ := os.ReadFile(r.out)
+func (m *machine) write(file, text string) {
+	m.t.Helper()
+	file = filepath.Join(m.dir, file)
+	m.must(os.MkdirAll(filepath.Dir(file), 0o755))
+	m.must(os.WriteFile(file, []byte(text), 0o644))
+}
+
+// setup returns the page's file in testdata that has an extension, or "".
+func (m *machine) setup(extension string) string {
+	m.t.Helper()
+	data, err := os.ReadFile(filepath.Join("testdata", m.name+extension))
+	if !errors.Is(err, fs.ErrNotExist) {
+		m.must(err)
+	}
+	return string(data)
+}
+
+// process is a command that was started.
+type process struct {
+	t     *testing.T
+	line  string
+	out   string // the file of its output
+	pid   int
+	ended chan error
+}
+
+func (m *machine) start(line string) *process {
+	m.t.Helper()
+	m.count++
+	p := &process{t: m.t, line: line, out: filepath.Join(filepath.Dir(m.dir), strconv.Itoa(m.count)), ended: make(chan error, 1)}
+	out, err := os.Create(p.out)
+	m.must(err)
+	defer out.Close()
+	shell := exec.Command("bash", "-c", line)
+	shell.Dir, shell.Env, shell.Stdout, shell.Stderr = m.dir, m.env, out, out
+	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	m.must(shell.Start())
+	p.pid = shell.Process.Pid
+	go func() { p.ended <- shell.Wait() }()
+	m.t.Cleanup(func() { _ = syscall.Kill(-p.pid, syscall.SIGKILL) }) // for commands that a failure left running
+	return p
+}
+
+func (p *process) printed() string {
+	b, _ := os.ReadFile(p.out)
 	return string(b)
 }
 
-// ends waits until the line's command has ended, well.
-func (r *running) ends(within time.Duration) {
-	r.m.t.Helper()
+// wait waits for the command to end with exit code 0.
+func (p *process) wait() {
 	select {
-	case err := <-r.ended:
+	case err := <-p.ended:
 		if err != nil {
-			r.m.t.Fatalf("%s\nended with %v:\n%s", r.line, err, r.printed())
+			p.t.Errorf("%s\nended with %v:\n%s", p.line, err, p.printed())
 		}
-	case <-time.After(within):
-		r.m.t.Fatalf("%s\nhas not ended after %v:\n%s", r.line, within, r.printed())
+	case <-time.After(commandLimit):
+		p.t.Fatalf("%s\nhas not ended after %v:\n%s", p.line, commandLimit, p.printed())
 	}
 }
 
-// shows waits until everything is printed that the page shows, and text.
-func (r *running) shows(text string) {
-	r.m.t.Helper()
+// waitFor waits until the command has printed a text, and is still running.
+func (p *process) waitFor(text string) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(5 * time.Minute); ; {
-		lack := lacks(r.prints, r.printed())
-		if lack == "" && strings.Contains(r.printed(), text) {
-			return
-		}
+	for limit := time.After(commandLimit); !strings.Contains(p.printed(), text); {
 		select {
-		case err := <-r.ended:
-			r.m.t.Fatalf("%s\nhas ended with %v, and was to go on:\n%s", r.line, err, r.printed())
+		case err := <-p.ended:
+			p.t.Fatalf("%s\nended with %v instead of serving:\n%s", p.line, err, p.printed())
+		case <-limit:
+			p.t.Fatalf("%s\ndoes not print %q:\n%s", p.line, text, p.printed())
 		case <-tick.C:
 		}
-		if time.Now().After(end) {
-			r.m.t.Fatalf("%s\ndoes not print %q %s:\n%s", r.line, lack, text, r.printed())
+	}
+}
+
+// stop signals the command's process group, as a shell does for Ctrl-C or kill.
+func (p *process) stop(s syscall.Signal) {
+	if err := syscall.Kill(-p.pid, s); err != nil {
+		p.t.Errorf("%s: %v", p.line, err)
+	}
+	p.wait()
+}
+
+func (m *machine) stopNode() {
+	if m.node != nil {
+		m.node.stop(syscall.SIGTERM)
+		m.node = nil
+	}
+}
+
+// run runs one command and returns its output. A node that is started with & replaces the previous one.
+func (m *machine) run(line string) string {
+	if strings.HasPrefix(line, "go test ./...") || strings.HasPrefix(line, "pip install ") {
+		m.t.Logf("not run, because the steps test and python of .ci/run do it: %s", line)
+		return ""
+	}
+	text := line
+	if m.program != "" {
+		text = strings.NewReplacer("go build ./cmd/tidemill", "true", "go run ./cmd/tidemill", "./tidemill").Replace(line)
+	}
+	began := time.Now()
+	var p *process
+	code, _, _ := strings.Cut(text, " # ")
+	switch code, background := strings.CutSuffix(strings.TrimSpace(code), "&"); {
+	case background:
+		m.stopNode()
+		p = m.start("exec " + code)
+		p.waitFor(" is ready")
+		m.node = p
+	case strings.Contains(line, "until Ctrl-C"):
+		p = m.start(text)
+		if strings.Contains(line, "tidemill serve ") {
+			p.waitFor(" serves: HTTP")
+		} else {
+			p.waitFor("until Ctrl-C")
+		}
+		p.stop(syscall.SIGINT)
+	default:
+		p = m.start(text)
+		p.wait()
+	}
+	m.t.Logf("%5.1f s  %s", time.Since(began).Seconds(), line)
+	if os.Getenv("TIDEMILL_TEST_PAGES") == "print" {
+		fmt.Print(p.printed())
+	}
+
+	if strings.Contains(line, "tidemill predict") && !m.answer.IsZero() && time.Now().After(m.answer) {
+		m.t.Errorf("the first prediction came %v after submit, want %v at most", time.Since(began), answersWithin)
+	}
+	m.answer = time.Time{}
+	if strings.Contains(line, "tidemill submit") && !strings.Contains(line, "--watch") {
+		m.answer = time.Now().Add(answersWithin)
+	}
+	return p.printed()
+}
+
+func (m *machine) script(text string) string {
+	var out strings.Builder
+	for _, line := range commands(text) {
+		out.WriteString(m.run(line))
+	}
+	return out.String()
+}
+
+var createModel = regexp.MustCompile(`CREATE MODEL (\w+)`)
+
+// statement runs a job to its end. It first deletes the model if an earlier statement of the page created it.
+func (m *machine) statement(text string) string {
+	if name := createModel.FindStringSubmatch(text); name != nil {
+		if m.models[name[1]] {
+			m.script(fmt.Sprintf("tidemill delete job %s --yes\ntidemill delete model %[1]s --yes", name[1]))
+		}
+		m.models[name[1]] = true
+	}
+	m.write("statement.sql", text)
+	return m.run("tidemill submit statement.sql --until-end --watch")
+}
+
+// need skips the rest of the page if Python or a data file is missing. It links a data file into the directory.
+func (m *machine) need(what string) {
+	if what == "python" {
+		if os.Getenv("TIDEMILL_TEST_PYTHON") == "" {
+			m.t.Skip("the rest of the page needs Python: set TIDEMILL_TEST_PYTHON")
+		}
+		return
+	}
+	file, err := filepath.Abs(filepath.Join(cmp.Or(os.Getenv("TIDEMILL_TEST_DATA"), root+"/../shared/data"), what))
+	m.must(err)
+	if _, err := os.Stat(file); err != nil {
+		m.t.Skipf("the rest of the page needs %s, which may not be redistributed: set TIDEMILL_TEST_DATA to its directory", what)
+	}
+	m.must(os.Symlink(file, filepath.Join(m.dir, what)))
+}
+
+// step runs a step and returns its output.
+func (m *machine) step(s step) string {
+	switch s.kind {
+	case "needs":
+		m.need(s.text)
+	case "file":
+		m.write(s.name, s.text)
+	case "sql":
+		return m.statement(s.text)
+	case "python":
+		m.need("python")
+		m.write("block.py", m.setup(".py")+s.text)
+		return m.run("python block.py")
+	default:
+		return m.script(s.text)
+	}
+	return ""
+}
+
+func (m *machine) compare(where string, blocks [][]string, output string) {
+	for _, shown := range blocks {
+		if missing := lacks(shown, output); len(missing) > 0 {
+			m.t.Errorf("%s: the output lacks\n%s\nIt is:\n%s", where, strings.Join(missing, "\n"), output)
 		}
 	}
 }
 
-// signal sends one to the command, as a shell does for Ctrl-C or kill.
-func (r *running) signal(s syscall.Signal) {
-	r.m.t.Helper()
-	pid := -r.shell.Process.Pid // and whatever it has started, but for what was started with &
-	if r.beside() {
-		text, err := os.ReadFile(r.out + ".pid")
-		if err != nil {
-			r.m.t.Fatal(err)
-		}
-		if pid, err = strconv.Atoi(string(bytes.TrimSpace(text))); err != nil {
-			r.m.t.Fatal(err)
-		}
-	}
-	if err := syscall.Kill(pid, s); err != nil {
-		r.m.t.Fatalf("%s: %v", r.line, err)
-	}
-}
-
-// answersWithin is how long after `submit` the first prediction may take that is asked for.
-const answersWithin = 3 * time.Second
-
-// What README.md and pages of the guide have a newcomer type works as they say.
+// The commands, statements and Python programs of README.md, the guide and the examples work, and print what the pages show.
 func TestPagesWordForWord(t *testing.T) {
 	if os.Getenv("TIDEMILL_TEST_PAGES") == "" {
 		t.Skip("takes minutes and the default ports: bash .ci/run guide")
 	}
-	dir := filepath.Join(t.TempDir(), "tidemill")
-	for _, page := range []string{"../../README.md", "first-job.md", "understand.md", "backtest.md"} {
-		t.Run(filepath.Base(page), func(t *testing.T) {
-			text, err := os.ReadFile(page)
-			if err != nil {
-				t.Fatal(err)
+	dir := filepath.Join(t.TempDir(), "tidemill") // the same for all pages, so that Go's build cache applies
+	given := os.Getenv("TIDEMILL_TEST_PROGRAM")
+	shared := given
+	if given == "" {
+		shared = filepath.Join(t.TempDir(), "tidemill")
+		if out, err := exec.Command("go", "build", "-C", root, "-o", shared, "./cmd/tidemill").CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+	}
+	for _, path := range pages(t) {
+		p, _ := parse(read(t, path)) // TestCommandsAreMarked reports the mistakes
+		if len(p.steps) == 0 && len(p.opens) == 0 {
+			continue
+		}
+		name := filepath.Base(strings.TrimSuffix(strings.TrimSuffix(path, "/README.md"), ".md"))
+		t.Run(name, func(t *testing.T) {
+			program := shared
+			if path == readme {
+				program = given
 			}
-			lines := typedLines(string(text))
-			if len(lines) < 3 {
-				t.Fatalf("the page has only %d lines to type", len(lines))
-			}
-			m := newMachine(t, dir)
-			var nodes []*running
-			var submitted time.Time
-			for _, c := range lines {
-				if strings.HasPrefix(c.line, "go test ./...") {
-					t.Logf("%s: left to the step test", c.line)
+			m := newMachine(t, name, dir, program)
+			defer m.stopNode()
+			m.script(m.setup(".sh"))
+			var all strings.Builder
+			for _, s := range p.steps {
+				where := fmt.Sprintf("%s:%d", path, s.line)
+				if s.skip != "" {
+					t.Logf("%s is not run: %s", where, s.skip)
 					continue
 				}
-				began := time.Now()
-				r := m.begin(c)
-				switch {
-				case c.beside():
-					r.shows("")
-					nodes = append(nodes, r)
-				case c.stays():
-					r.shows("until Ctrl-C")
-					r.signal(syscall.SIGINT)
-					r.ends(time.Minute)
-				default:
-					r.ends(10 * time.Minute)
-					if lack := lacks(c.prints, r.printed()); lack != "" {
-						t.Fatalf("%s\ndoes not print %q:\n%s", c.line, lack, r.printed())
-					}
-				}
-				t.Logf("%5.1f s  %s", time.Since(began).Seconds(), c.line)
-				switch {
-				case c.submits() && submitted.IsZero():
-					submitted = time.Now()
-				case c.asks() && !submitted.IsZero():
-					if took := time.Since(submitted); took > answersWithin {
-						t.Errorf("the first prediction came %v after submit, want %v at most", took, answersWithin)
-					}
-					submitted = time.Now().Add(time.Hour) // the first alone
-				}
+				output := m.step(s)
+				m.compare(where, s.shows, output)
+				all.WriteString(output)
 			}
-			for _, n := range nodes {
-				n.signal(syscall.SIGTERM)
-				n.ends(time.Minute)
-			}
+			m.compare(path, p.opens, all.String())
 		})
 	}
 }
