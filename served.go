@@ -57,7 +57,7 @@ func (s *ServedLoss) Basis() string {
 // String returns the figure as all commands print it.
 func (s *ServedLoss) String() string {
 	if s.Of == OfConstant {
-		return fmt.Sprintf("loss %.4g, the baseline's, %s; the job's versions have %.4g and do not serve", s.Loss, s.Basis(), s.VersionsLoss)
+		return fmt.Sprintf("loss %.4g %s; the baseline serves, and the job's versions would have had %.4g", s.Loss, s.Basis(), s.VersionsLoss)
 	}
 	return fmt.Sprintf("loss %.4g, baseline %.4g (ratio %.3f), %s", s.Loss, s.Baseline, s.Ratio(), s.Basis())
 }

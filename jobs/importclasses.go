@@ -166,7 +166,7 @@ func (c *candidate) positiveClass() (int, error) {
 	// scikit-learn's classifiers number the labels in sorted order, while users who encode labels by hand give 1 to the
 	// positive label.
 	c.assumedPositive = len(l.Positive) > 0 && (len(l.Negative) == 0 || slices.Contains(l.Positive, sortedClasses(slices.Concat(l.Positive, l.Negative))[0]))
-	c.note("the file's class names differ from the label's: its class %s is taken to mean %s = %s; --positive %s takes the other class", names[1], l.Column, evaluate.Positive(*l), names[0])
+	c.note("the file has only class numbers: its class %s is taken to mean %s = %s; --positive %s takes the other class", names[1], l.Column, evaluate.Positive(*l), names[0])
 	return 1, nil
 }
 

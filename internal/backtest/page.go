@@ -92,15 +92,15 @@ func (r *Result) Tables() []chart.Table {
 			c.Name, amount(c.Loss), ratio(c.Loss, all.Constant), ratio(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), chart.Count(r.Replays[k].TakeoverCount),
 		})
 		for _, d := range c.Differences {
-			differences.Rows = append(differences.Rows, []string{c.Name, d.Against, signed(d.Mean), d.interval(), d.Verdict()})
+			differences.Rows = append(differences.Rows, []string{c.Name, shownName(d.Against), signed(d.Mean), d.interval(), d.Verdict()})
 		}
 	}
 	losses.Rows = append(losses.Rows,
 		[]string{AgainstLastLabel, amount(all.LastLabel), ratio(all.LastLabel, all.Constant)},
-		[]string{AgainstConstant, amount(all.Constant), ratio(all.Constant, all.Constant)})
+		[]string{baselineName, amount(all.Constant), ratio(all.Constant, all.Constant)})
 	periods := chart.Table{
 		Title: "Loss by period of " + r.Period + " (± is the 95 % interval of the difference from the constant baseline)",
-		Head:  []string{"from", "rows", AgainstConstant, AgainstLastLabel},
+		Head:  []string{"from", "rows", baselineName, AgainstLastLabel},
 	}
 	for _, c := range all.Contenders {
 		periods.Head = append(periods.Head, c.Name)
@@ -136,10 +136,21 @@ func (r *Result) Page() *chart.Page {
 	return page
 }
 
+// baselineName is the name of the constant baseline in tables and charts. JSON calls it AgainstConstant.
+const baselineName = "baseline"
+
+// shownName returns the name under which tables show a predictor.
+func shownName(name string) string {
+	if name == AgainstConstant {
+		return baselineName
+	}
+	return name
+}
+
 // figure draws the loss of each predictor in each period. If the argument running is true, it draws the mean loss up to
 // each period instead.
 func (r *Result) figure(id, title, says string, running bool) chart.Figure {
-	lines := []chart.Line{constantAt: {Name: AgainstConstant, Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
+	lines := []chart.Line{constantAt: {Name: baselineName, Class: "constant"}, lastAt: {Name: AgainstLastLabel, Class: "last"}}
 	for k, c := range r.All.Contenders {
 		lines = append(lines, chart.Line{Name: c.Name, Class: chart.Series(k)})
 	}

@@ -33,10 +33,14 @@ type Item struct {
 }
 
 func (i Item) String() string {
-	if i.Why == "" {
-		return i.What + ": " + i.Action
+	action := i.Action
+	if action == Carried {
+		action = "carried over"
 	}
-	return i.What + ": " + i.Action + ", " + i.Why
+	if i.Why == "" {
+		return i.What + ": " + action
+	}
+	return i.What + ": " + action + ", " + i.Why
 }
 
 // Source is the snapshot that a job starts from.

@@ -82,7 +82,7 @@ func TestLine(t *testing.T) {
 		}
 	}
 	says(offered(t, l, 1))
-	if s := l.Standings(); len(s) != 1 || !strings.Contains(s[0].Reason, "0 labelled rows have arrived") {
+	if s := l.Standings(); len(s) != 1 || !strings.Contains(s[0].Reason, "0 labelled rows have been scored") {
 		t.Errorf("%+v", s)
 	}
 	says(rows(t, l, 99, 0.7, 0.4, 0)) // the version is far ahead, but too few rows have been scored

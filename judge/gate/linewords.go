@@ -112,7 +112,7 @@ func (l *Line) waitReason() string {
 	case s.Serves == byKept && l.incomparable:
 		return fmt.Sprintf("the serving version %d predicts another label or reads other columns, so the two cannot be compared", s.Kept)
 	case s.Judged < l.minJudged():
-		return fmt.Sprintf("%s labelled rows have arrived to test the job's versions on, and %s are needed", number(s.Judged), number(l.minJudged()))
+		return fmt.Sprintf("%s labelled rows have been scored, and %s are needed", number(s.Judged), number(l.minJudged()))
 	}
 	limit, than := l.limit(byNewest), l.name(s.Serves)
 	if s.Serves == byKept {

@@ -155,8 +155,8 @@ class ServedLoss:
         elif self.delay != "0":
             basis += f", at the label delay of {self.delay}"
         if self.source == "constant":
-            versions = f"the job's versions have loss {self.versions_loss or 0:.4g} and do not serve"
-            return f"loss {self.loss:.4g}, the baseline's, {basis}; {versions}"
+            versions = f"the job's versions would have had {self.versions_loss or 0:.4g}"
+            return f"loss {self.loss:.4g} {basis}; the baseline serves, and {versions}"
         return f"loss {self.loss:.4g}, baseline {self.baseline_loss:.4g} (ratio {self.ratio:.3f}), {basis}"
 
 
