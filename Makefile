@@ -1,4 +1,4 @@
-# make help lists what there is.
+# Run `make help` to list the targets.
 
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -8,9 +8,9 @@ PLATFORMS := linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 BIN := tidemill
 DIST := dist
 LDFLAGS := -s -w -X main.release=$(VERSION)
-# Object stores in clouds are in what others are given. Google's is called over HTTP, so its 148 packages for gRPC stay out.
+# Releases include the cloud object stores. Google Cloud Storage is called over HTTP, so its 148 gRPC packages are left out.
 RELEASE_TAGS := cloud,disable_grpc_modules
-# Empty, a build shares what `go build` and `go test` have compiled.
+# With TRIM empty, a build reuses the cached output of `go build` and `go test`.
 TRIM := -trimpath
 PYTHON ?= python3
 PKG ?= ./...
@@ -26,7 +26,7 @@ help: ## this list
 build: ## ./tidemill for this machine
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/tidemill
 
-# A file with the settings of cgo for TensorFlow. LIBTENSORFLOW=DIR names other libraries than those of the wheel.
+# Loads the cgo settings for TensorFlow from a generated file. LIBTENSORFLOW=DIR uses the libraries in DIR instead of the wheel's.
 TENSORFLOW = env="$$(go run ./internal/engine/tensorflow/setup)" && set -a && . "$$env" && set +a
 
 tensorflow: ## ./tidemill with the engine tensorflow; needs cc, and Python with pip to fetch the library
@@ -38,15 +38,15 @@ test-tensorflow: ## the tests of the engine tensorflow
 		&& go test -tags tensorflow ./internal/engine/tensorflow/... ./internal/model ./internal/scorer \
 		&& go test -tags tensorflow -run TensorFlow ./internal/e2e
 
-kernels: ## what GPUs run, compiled again after a change to internal/engine/cuda; needs Python with pip
+kernels: ## recompile the GPU kernels and the bridge after a change to internal/engine/cuda; needs Python with pip
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" \
 		&& "$$dir/bin/pip" install --quiet -r internal/engine/cuda/kernels/requirements.txt \
 		&& bash internal/engine/cuda/kernels/build.sh "$$dir/bin/python" && bash internal/engine/cuda/driver/bridge/build.sh "$$dir/bin/python"
 
-cuda-check: ## on a machine with an NVIDIA GPU: tests, sanitizer and speed there, in cuda-check.json
+cuda-check: ## run the tests, sanitizer and benchmarks on this machine's NVIDIA GPU, and write cuda-check.json
 	go run ./internal/engine/cuda/check
 
-cuda-check-bundle: ## dist/cuda-check: the same in a folder for a machine that has a GPU and no Go; run.sh starts it there
+cuda-check-bundle: ## dist/cuda-check: cuda-check as a folder for a machine that has a GPU but no Go; start it with run.sh
 	rm -rf $(DIST)/cuda-check && mkdir -p $(DIST)/cuda-check
 	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/check ./internal/engine/cuda/check
 	CGO_ENABLED=0 go test -c -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/cuda.test ./internal/engine/cuda
@@ -56,7 +56,7 @@ cuda-check-bundle: ## dist/cuda-check: the same in a folder for a machine that h
 test: ## all tests, or those of PKG=./ps
 	go test $(PKG)
 
-# A disk of 1 GB, filled for half an hour: FULL_SECONDS=60 is shorter, FULL_RATE=10MB leaves the machine to others.
+# full-disk fills a 1 GB disk for half an hour. FULL_SECONDS=60 shortens the run, and FULL_RATE=10MB limits the load on the machine.
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
@@ -64,16 +64,16 @@ FULL := full-go full-more full-python full-schedules full-mutants full-duckdb fu
 
 .PHONY: $(FULL)
 
-full: ## the long checks, one after the other, on a quiet machine; each target full-… runs one of them
+full: ## all long checks in sequence, for an idle machine; each full-… target runs one of them
 	$(MAKE) -j1 $(FULL)
 
 list-full:
 	@echo $(FULL)
 
-full-go: ## all Go tests at full size, with new seeds and the bounds on time
+full-go: ## all Go tests at full size, with new seeds and with timing checks
 	TIDEMILL_TEST_LONG=1 go test -count=1 -p 1 -timeout 2h $(PKG)
 
-full-more: ## the steps of .ci/run that do not fit into its hour
+full-more: ## the steps that .ci/run omits by default to finish within an hour
 	TIDEMILL_TEST_LONG=1 bash .ci/run more
 
 full-python: ## the Python tests with new seeds, among them random SQL statements compared with DuckDB
@@ -107,7 +107,7 @@ full-kubernetes: ## the Helm chart on a real API server, with its containers as 
 full-s3: ## the store's conformance suite, a backup and a restore on SeaweedFS; needs Linux and micromamba
 	bash deploy/check/full.sh s3
 
-full-shap: ## contributions beside those of the package shap, which pip fetches: 300 MB
+full-shap: ## feature contributions compared with the shap package, which pip fetches (300 MB)
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && go build -o "$$dir/tidemill" ./cmd/tidemill \
 		&& $(PYTHON) -m venv "$$dir/venv" && TIDEMILL_PROGRAM="$$dir/tidemill" "$$dir/venv/bin/pip" install --quiet shap './python[pandas,dev]' \
 		&& TIDEMILL_BINARY="$$dir/tidemill" "$$dir/venv/bin/pytest" -q -p no:cacheprovider python/tests/test_shap.py
@@ -122,10 +122,10 @@ race: ## all tests with the race detector, or those of PKG=./ps
 fuzz: ## every fuzz target for FUZZTIME=60s, or those of PKG=./ps
 	go run ./internal/fuzz -time $(FUZZTIME) $(PKG)
 
-lint: ## gofmt, vet and the linters of the checks that every change has to pass
+lint: ## gofmt, vet and the linters that every change must pass
 	bash .ci/run format vet lint
 
-# The linker drops debug information (-w), so the compiler need not write it. With GOGC=400 it takes a quarter less time.
+# The linker drops debug information (-w), so the compiler need not write it. GOGC=400 cuts the build time by a quarter.
 release: ## dist/tidemill-VERSION-OS-ARCH for linux and darwin, with checksums
 	rm -rf $(DIST) && mkdir -p $(DIST)
 	@for p in $(PLATFORMS); do \
@@ -142,5 +142,5 @@ wheels: release ## dist/tidemill-…-PLATFORM.whl, the Python package with the p
 	done
 	@ls $(DIST)/*.whl
 
-clean: ## remove what build and release made
+clean: ## remove the output of build and release
 	rm -rf $(BIN) $(DIST)

@@ -161,19 +161,19 @@ func TestLinkCarries(t *testing.T) {
 		worker, err := c.Connect(context.Background(), "w1")
 		check(t, err)
 		defer worker.Close()
-		desk := <-d.links
-		if desk.member != "w1" {
-			t.Errorf("member %q", desk.member)
+		trainerSide := <-d.links
+		if trainerSide.member != "w1" {
+			t.Errorf("member %q", trainerSide.member)
 		}
 		rapid.Check(t, func(r *rapid.T) {
 			for range rapid.IntRange(1, 4).Draw(r, "n") {
 				rep := anyReport(r)
 				check(t, worker.Send("job", &rep))
-				if got := <-desk.reports; got.job != "job" || !reflect.DeepEqual(got.report, rep) {
+				if got := <-trainerSide.reports; got.job != "job" || !reflect.DeepEqual(got.report, rep) {
 					r.Fatalf("report %+v arrived as %+v", rep, got)
 				}
 				g := anyGrant(r)
-				desk.grants <- g
+				trainerSide.grants <- g
 				if got, err := worker.Recv(); err != nil || !reflect.DeepEqual(got, g) {
 					r.Fatalf("grant %+v arrived as %+v, %v", g, got, err)
 				}
@@ -188,7 +188,7 @@ func TestManyTalkAtOnce(t *testing.T) {
 		worker, err := c.Connect(context.Background(), "w1")
 		check(t, err)
 		defer worker.Close()
-		desk := <-d.links
+		trainerSide := <-d.links
 		const loops, each = 8, 50
 		var wg sync.WaitGroup
 		for p := range loops {
@@ -203,7 +203,7 @@ func TestManyTalkAtOnce(t *testing.T) {
 		}
 		var next [loops]int64
 		for range loops * each {
-			got := (<-desk.reports).report
+			got := (<-trainerSide.reports).report
 			if got.Next != next[got.Partition] {
 				t.Fatalf("partition %d says %d, and %d is next", got.Partition, got.Next, next[got.Partition])
 			}
@@ -227,16 +227,16 @@ func TestLinkEnds(t *testing.T) {
 			"the trainer": func(_ wire.Link, d *fakeLink) { d.end() },
 			"the context": func(wire.Link, *fakeLink) { cancel() },
 		} {
-			worker, desk := connect(context.Background())
+			worker, trainerSide := connect(context.Background())
 			if name == "the context" {
 				worker.Close()
-				worker, desk = connect(ctx)
+				worker, trainerSide = connect(ctx)
 			}
-			end(worker, desk)
+			end(worker, trainerSide)
 			if g, err := worker.Recv(); !errors.Is(err, tidemill.ErrUnavailable) {
 				t.Errorf("%s ended the link, and Recv gives %v, %v", name, g, err)
 			}
-			<-desk.ctx.Done()
+			<-trainerSide.ctx.Done()
 			if err := worker.Send("job", &wire.Report{}); !errors.Is(err, tidemill.ErrUnavailable) {
 				t.Errorf("%s ended the link, and Send gives %v", name, err)
 			}

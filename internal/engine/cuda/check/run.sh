@@ -1,3 +1,4 @@
 #!/bin/sh
-# Checks the engine for GPUs on this machine, which needs NVIDIA's driver and no Go, and writes cuda-check.json here. Flags are those of check.
+# Checks the GPU engine on this machine, and writes cuda-check.json to this folder. It needs NVIDIA's driver, but not Go. Flags are passed to
+# the check program.
 cd "$(dirname "$0")" && exec ./check -tests "$PWD/cuda.test" "$@"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Compiles kernels.cu to PTX, which a driver compiles for its GPU. With --check the PTX is compared with the one that is here. The
-# compiler is the wheel nvidia-cuda-nvcc, with the headers of nvidia-cuda-runtime, in the versions of requirements.txt; it needs no GPU.
+# Compiles kernels.cu to PTX, which a driver compiles for its GPU. With --check, the output is compared with the committed PTX. The compiler
+# is the nvidia-cuda-nvcc wheel, with the headers of nvidia-cuda-runtime, in the versions of requirements.txt. It needs no GPU.
 #
 #   bash internal/engine/cuda/kernels/build.sh PYTHON [--check]
 set -euo pipefail
@@ -11,8 +11,8 @@ export PATH="$toolkit/bin:$PATH"
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 nvcc -ptx -arch=compute_80 kernels.cu -o "$tmp/all.ptx"
-# The compiler names its own release, and drivers before it would refuse what they can compile: nothing here is newer than
-# PTX 7.0, which the test with ptxas below checks.
+# The compiler writes its own PTX version, which older drivers would reject although they can compile the code. The kernels use nothing newer
+# than PTX 7.0; the ptxas test below checks that.
 sed -e 's/^\.version .*/.version 7.0/' -e '/^\/\//d' -e '/^[[:space:]]*$/d' "$tmp/all.ptx" >"$tmp/kernels.ptx"
 if [ "${2:-}" = --check ]; then
   gzip -dc kernels.ptx.gz | cmp - "$tmp/kernels.ptx"

@@ -1,4 +1,4 @@
-// What kernels.cu needs of a GPU that CUDA C has no word for. The stand-in (cudatest) has the same in C++.
+// GPU operations that kernels.cu needs and CUDA C does not provide. Each also has a C++ version for the stand-in driver (cudatest).
 #pragma once
 
 #ifndef TIDEMILL_STANDIN
@@ -8,7 +8,7 @@ extern __shared__ __align__(16) unsigned char shared_memory[];
 #define SHARED_MEMORY shared_memory
 #endif
 
-// tf32 rounds to the 10 bits that a tensor core keeps of a factor, ties away from 0.
+// tf32 rounds v to the 10 mantissa bits that a tensor core uses. Ties round away from zero.
 __device__ __forceinline__ float tf32(float v) {
 #ifndef TIDEMILL_STANDIN
 	uint32_t r;
@@ -20,7 +20,7 @@ __device__ __forceinline__ float tf32(float v) {
 #endif
 }
 
-// bf16 rounds two values to the nearest with 7 bits, and returns them in one word, the first one low.
+// bf16 rounds two values to the nearest bfloat16 (7 mantissa bits) and packs them into one word, with the first in the low half.
 __device__ __forceinline__ uint32_t bf16(float low, float high) {
 #ifndef TIDEMILL_STANDIN
 	uint32_t r;
@@ -57,8 +57,8 @@ __device__ __forceinline__ void mma_tf32(float *c, const float *a, const float *
 #endif
 }
 
-// mma_bf16 is the same of A [16 × 16] and B [16 × 8], whose words have two values of k each: with t' = 2t, 2t+1 a lane has
-// A[g][t'], A[g+8][t'], A[g][t'+8], A[g+8][t'+8]; B[t'][g], B[t'+8][g].
+// mma_bf16 is like mma_tf32 for A [16 × 16] and B [16 × 8]. Each word holds two values that are adjacent in k. With t' = 2t, 2t+1, a lane
+// holds A[g][t'], A[g+8][t'], A[g][t'+8], A[g+8][t'+8]; B[t'][g], B[t'+8][g].
 __device__ __forceinline__ void mma_bf16(float *c, const uint32_t *a, const uint32_t *b) {
 #ifndef TIDEMILL_STANDIN
 	asm("mma.sync.aligned.m16n8k16.row.col.f32.bf16.bf16.f32 {%0,%1,%2,%3}, {%4,%5,%6,%7}, {%8,%9}, {%0,%1,%2,%3};"

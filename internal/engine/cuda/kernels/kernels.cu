@@ -1,20 +1,18 @@
-// The engine's kernels. Each takes one struct of 8-byte words, which stepper.go fills in: pointers to device memory, whole
-// numbers, and doubles.
+// The engine's kernels. Each takes one struct of 8-byte words, which launch.go fills in: pointers to device memory, integers and doubles.
 //
-// Sums have an order that follows from the batch alone: no kernel adds floats atomically, and what several blocks sum, one
-// adds up. So a batch has the same bits whenever it is computed on a kind of GPU, and a row's scores do not depend on the
-// rows beside it.
+// The order of each sum depends only on the batch. No kernel adds floats atomically, and the partial sums of several blocks are added in a
+// fixed order. So a batch always gives the same bits on one kind of GPU, and a row's scores do not depend on the other rows.
 //
-// Letters: n examples, K outputs, F sparse fields, W numbers of an example, D factors of an output.
+// Notation: n examples, K outputs, F sparse fields, W dense numbers per example, D factors per output.
 
 #include "device.h"
 
 typedef long long whole;
 
-// positive is v where it is, and 0 where it is not. A NaN stays.
+// positive returns max(v, 0). It returns a NaN unchanged.
 __device__ __forceinline__ float positive(float v) { return v < 0 ? 0 : v; }
 
-// mix is tidemill.Mix, and keep engine.Keep.
+// mix matches tidemill.Mix, and keep matches engine.Keep.
 __device__ __forceinline__ uint64_t mix(uint64_t x) {
 	x ^= x >> 30;
 	x *= 0xbf58476d1ce4e5b9ull;
@@ -27,7 +25,7 @@ __device__ __forceinline__ bool keep(uint64_t key, whole layer, uint32_t unit, f
 	return (float)(u >> 40) / 16777216.0f >= rate;
 }
 
-// group is how many of threads, a power of two, are for columns that lie beside each other; the rest share the rows.
+// group returns the number of threads, a power of two, that work on adjacent columns. The groups of that size divide the rows.
 __device__ __forceinline__ int group(whole columns, int threads) {
 	int g = 1;
 	while (g < threads && g < columns)
@@ -35,7 +33,7 @@ __device__ __forceinline__ int group(whole columns, int threads) {
 	return g;
 }
 
-// fold sums v over the threads whose place in their group is the same. The sum is in the first group.
+// fold sums v over the threads that have the same position in their groups. The threads of the first group receive the sums.
 __device__ __forceinline__ float fold(float v, int threads, int group) {
 	const int few = 8;
 	float *part = (float *)SHARED_MEMORY;
@@ -58,24 +56,24 @@ __device__ __forceinline__ float fold(float v, int threads, int group) {
 	return v;
 }
 
-// Occurrences are the batch's ids: field f of example i has those from offsets[i*F+f] on, or without offsets exactly one.
+// Ids holds the batch's ids. The ids of field f of example i start at offsets[i*F+f]. If offsets is null, each field has exactly one id.
 struct Ids {
 	const int *offsets;
-	const float *values; // without them 1
-	const int *index;	 // row of each
+	const float *values; // value of each id; null means that all values are 1
+	const int *index;	 // parameter row of each id
 	whole fields;
 
 	__device__ __forceinline__ whole first(whole field) const { return offsets ? offsets[field] : field; }
 	__device__ __forceinline__ float value(whole j) const { return values ? values[j] : 1; }
 };
 
-// gather computes what an example's scores have of the linear part and the factorisation machine, and with them the
-// embeddings that a perceptron takes of the same factors: a row is read once. A block is an example.
+// gather computes the linear and factorisation machine terms of an example's scores. It also writes the perceptron's embeddings, which use the
+// same factors, so each row is read once. Each block handles one example.
 struct Gather {
 	Ids ids;
 	const float *rows, *numbers, *linear, *factors, *bias;
 	float *scores, *sums, *hidden; // [n × K], [n × K·D] and [n × in]
-	whole K, D, stride, W, in;	   // stride of a row, which begins with K linear weights
+	whole K, D, stride, W, in;	   // stride is the length of a row, which begins with K linear weights
 };
 
 extern "C" __global__ void __launch_bounds__(64) gather(Gather g) {
@@ -135,7 +133,7 @@ extern "C" __global__ void __launch_bounds__(64) gather(Gather g) {
 			pairs[at] = sum * sum - squares;
 		}
 		__syncthreads();
-		// The outputs that these columns belong to.
+		// Add the pairwise terms to the outputs that these columns belong to.
 		whole end = min(first + columns, width);
 		for (whole c = t; c < K; c += threads) {
 			float sum = 0;
@@ -150,12 +148,12 @@ extern "C" __global__ void __launch_bounds__(64) gather(Gather g) {
 			g.hidden[i * g.in + F * width + w] = x[w];
 }
 
-// embed writes the sum of each field's embeddings, and behind them the numbers, where it is asked to. A block is an example.
+// embed writes the sum of each field's embeddings, followed by the dense numbers if they are given. Each block handles one example.
 struct Embed {
 	Ids ids;
 	const float *rows, *numbers;
-	const int *fields; // those that are embedded
-	float *out;		   // of an example, from first on, in values apart
+	const int *fields; // indexes of the embedded fields
+	float *out;		   // the output of example i starts at out[i*in + first]
 	whole slots, D, stride, skip, W, in, first;
 };
 
@@ -175,16 +173,16 @@ extern "C" __global__ void __launch_bounds__(128) embed(Embed e) {
 			out[all + w] = e.numbers[i * e.W + w];
 }
 
-// Multiply is C = A·B of float32, with what a layer does to the product. A[i][p] is a[i*ai + p*ap], B[p][j] is b[p*bp + j*bj],
-// and C[i][j] is c[i*ldc + j]; one step of each is 1. Block z sums values z*chunk … of k, and has a C of its own.
+// Multiply describes the float32 product C = A·B and the layer operations applied to it. A[i][p] is a[i*ai + p*ap], B[p][j] is b[p*bp + j*bj],
+// and C[i][j] is c[i*ldc + j]. One stride of each matrix is 1. Block z sums the chunk of k that starts at z*chunk, and writes its own C.
 struct Multiply {
 	const float *a, *b;
 	float *c;
 	whole m, n, k, ai, ap, bp, bj, ldc, chunk, apart;
-	const float *bias;	  // [n], added
-	const float *base;	  // as C, added; may be C
-	const float *mask;	  // [m × n]: what is not positive there is 0 here, the rest scaled
-	const uint64_t *keys; // [m]: a share rate of what there is becomes 0, the rest is scaled
+	const float *bias;	  // [n]: added to each row of C
+	const float *base;	  // added to C; has the layout of C and may be C itself
+	const float *mask;	  // [m × n]: C is 0 where the mask is not positive, and scaled elsewhere
+	const uint64_t *keys; // [m]: dropout keys; the fraction rate of the values becomes 0, and the rest is scaled
 	whole ldmask, rectify, layer;
 	double rate, scale;
 };
@@ -206,14 +204,14 @@ __device__ __forceinline__ void finish(const Multiply &g, whole i, whole j, floa
 	*c = v;
 }
 
-// A block of 128 threads computes 64 × 64 values, 16 of k at a time. While these are multiplied the next ones are on their way.
+// A block of 128 threads computes 64 × 64 values, in steps of 16 along k. It loads the next tiles while it multiplies the current ones.
 enum { tile = 64, depth = 16, workers = 128, each = tile * depth / workers };
 enum { exact, tensor32, tensor16 };
 
-// Place is what a thread has of a tile of values that lie step apart in rows and across apart in k: threads beside each other
-// have values beside each other.
+// Place locates a thread's values in a tile. The tile's stride is step between rows, and across along k. Adjacent threads get values that are
+// adjacent in memory.
 struct Place {
-	int i, p, di, dp; // the first one, and how far the next ones are
+	int i, p, di, dp; // position of the first value, and distance to each next value
 	__device__ __forceinline__ explicit Place(bool across) {
 		int t = threadIdx.x;
 		i = across ? t / depth : t % tile, p = across ? t % depth : t / tile;
@@ -221,7 +219,7 @@ struct Place {
 	}
 };
 
-// fetch reads it from a tile that begins at i and p.
+// fetch reads the thread's values from the tile that begins at row i and position p along k.
 __device__ __forceinline__ void fetch(float *to, const float *from, whole i, whole p, whole step, whole across, whole length, whole end) {
 	Place at(across == 1);
 	i += at.i, p += at.p;
@@ -232,7 +230,7 @@ __device__ __forceinline__ void fetch(float *to, const float *from, whole i, who
 		to[r] = i < length && p < end ? *from : 0;
 }
 
-// A row of a tile in shared memory is longer than 64, by what keeps a warp's reads in different banks.
+// A tile's rows in shared memory are padded beyond 64 values, so that a warp's reads fall in different banks.
 template <int mode> struct Tile {
 	enum { row = tile + (mode == exact ? 4 : 8) };
 	float v[depth][row];
@@ -268,7 +266,7 @@ template <int mode> __device__ __forceinline__ void multiply(const Multiply &g) 
 		}
 		const Tile<mode> &x = a[now], &y = b[now];
 		if (mode == exact) {
-			// A thread has 8 rows and 4 columns, and nothing to do where the product has none of them.
+			// Each thread computes 8 rows by 4 columns, and skips the work if they are all outside the product.
 			int i = t / 16 * 8, j = t % 16 * 4;
 			if (i0 + i < g.m && j0 + j < g.n)
 #pragma unroll
@@ -285,7 +283,7 @@ template <int mode> __device__ __forceinline__ void multiply(const Multiply &g) 
 					sum[r] += u[r / 4] * v[r % 4];
 			}
 		} else {
-			// A warp has 32 × 32, two tiles of 16 rows by four of 8 columns.
+			// Each warp computes 32 × 32 values: two tiles of 16 rows by four tiles of 8 columns.
 			int i = warp / 2 * 32 + lane / 4, j = warp % 2 * 32 + lane / 4, s = lane % 4;
 #pragma unroll
 			for (int k = 0; k < depth; k += mode == tensor32 ? 8 : 16) {
@@ -336,7 +334,7 @@ extern "C" __global__ void __launch_bounds__(128) multiply_float32(Multiply g) {
 extern "C" __global__ void __launch_bounds__(128) multiply_tf32(Multiply g) { multiply<tensor32>(g); }
 extern "C" __global__ void __launch_bounds__(128) multiply_bfloat16(Multiply g) { multiply<tensor16>(g); }
 
-// total adds up what several blocks have summed: out[i] = Σ parts[p*apart + i].
+// total adds the partial sums of several blocks: out[i] = Σ parts[p*apart + i].
 struct Total {
 	const float *parts;
 	float *out;
@@ -353,11 +351,11 @@ extern "C" __global__ void __launch_bounds__(128) total(Total s) {
 	s.out[i] = sum;
 }
 
-// columns sums those of g [n × width], or of g ⊙ x, chunk rows in a block.
+// columns computes the column sums of g [n × width], or of g ⊙ x. Each block sums chunk rows.
 struct Columns {
 	const float *g, *x;
 	float *out; // [blocks × width]
-	whole n, width, stride, chunk; // stride of g
+	whole n, width, stride, chunk; // stride is the row stride of g
 };
 
 extern "C" __global__ void __launch_bounds__(128) columns(Columns s) {
@@ -371,8 +369,8 @@ extern "C" __global__ void __launch_bounds__(128) columns(Columns s) {
 		s.out[blockIdx.y * s.width + u] = sum;
 }
 
-// normalise brings each row of h to mean 0 and variance 1, kept in norm with 1/deviation in inv, and writes the rectified
-// gain·norm + shift back. A warp is a row.
+// normalise scales each row of h to mean 0 and variance 1. It stores the result in norm and 1/deviation in inv, and overwrites h with the
+// rectified gain·norm + shift. Each warp handles one row.
 struct Normalise {
 	float *h, *norm, *inv;
 	const float *gain, *shift;
@@ -389,7 +387,7 @@ __device__ __forceinline__ double warp_sum(double v) {
 
 extern "C" __global__ void __launch_bounds__(128) normalise(Normalise s) {
 	whole i = (whole)blockIdx.x * 4 + threadIdx.x / 32;
-	if (i >= s.n) // a whole warp
+	if (i >= s.n) // all threads of the warp return together
 		return;
 	int lane = threadIdx.x % 32;
 	float *h = s.h + i * s.width, *norm = s.norm + i * s.width;
@@ -412,7 +410,7 @@ extern "C" __global__ void __launch_bounds__(128) normalise(Normalise s) {
 	}
 }
 
-// normalise_back turns g, the gradient by gain·norm + shift, into that by what was normalised.
+// normalise_back converts g, the gradient with respect to gain·norm + shift, into the gradient with respect to normalise's input.
 struct NormaliseBack {
 	const float *g, *norm, *inv, *gain;
 	float *out;
@@ -437,8 +435,8 @@ extern "C" __global__ void __launch_bounds__(128) normalise_back(NormaliseBack s
 		s.out[i * s.width + u] = ((double)g[u] * s.gain[u] - sum - along * x[u]) * s.inv[i];
 }
 
-// interact writes what DLRM's top layers take in: the first vector where it is of numbers, then the products of all pairs.
-// A block is an example.
+// interact writes the input of DLRM's top layers: the first vector, if it comes from the dense numbers, and then the dot products of all pairs
+// of vectors. Each block handles one example.
 struct Interact {
 	const float *vectors; // [n × count × D]
 	float *out;			  // [n × width]
@@ -469,8 +467,8 @@ extern "C" __global__ void __launch_bounds__(128) interact(Interact s) {
 	}
 }
 
-// interact_back computes the gradients by the vectors from g, that by what interact wrote. Where the first vector came from
-// rectified layers, what it did not let through is 0.
+// interact_back computes the gradients of the vectors from g, the gradient of interact's output. If the first vector came from rectified
+// layers, its gradient is 0 wherever its value is not positive.
 struct InteractBack {
 	const float *g, *vectors;
 	float *out;
@@ -505,7 +503,7 @@ extern "C" __global__ void __launch_bounds__(128) cross(Cross s) {
 		s.out[i] = s.x0[i] * s.t[i] + s.x[i];
 }
 
-// cross_back writes dt = dx ⊙ x0 and adds dx ⊙ t to the gradient by x0. Without t it adds dx.
+// cross_back writes dt = dx ⊙ x0 and adds dx ⊙ t to the gradient of x0. If t is null, it adds dx.
 struct CrossBack {
 	const float *dx, *x0, *t;
 	float *dt, *dx0;
@@ -523,8 +521,8 @@ extern "C" __global__ void __launch_bounds__(128) cross_back(CrossBack s) {
 		s.dx0[i] += s.t ? g * s.t[i] : g;
 }
 
-// judge turns scores into predictions, and with labels into losses and the gradient of Σ wᵢ·lossᵢ / n by the scores.
-// A thread is an example.
+// judge converts scores to predictions. Given labels, it also computes the losses and the gradient of Σ wᵢ·lossᵢ / n with respect to the
+// scores. Each thread handles one example.
 struct Judge {
 	const float *scores, *labels, *weights;
 	float *predictions, *losses, *dscores;
@@ -579,14 +577,14 @@ extern "C" __global__ void __launch_bounds__(128) judge(Judge s) {
 	}
 }
 
-// Slope is what the gradient by a weight is made of, for a row of a table or a number: of the linear part Σ x·dz, of a
-// factorisation machine's factors v Σ x·dz·(S - x·v), and of embeddings Σ x·dh.
+// Slope holds the inputs for the weight gradients of a table row or a dense number. The gradient is Σ x·dz for the linear part, Σ x·dz·(S -
+// x·v) for a factorisation machine's factors v, and Σ x·dh for embeddings.
 struct Slope {
-	const float *dscores, *sums, *hidden; // [n × K], [n × K·D] or none, [n × in] or none
-	whole K, D, linear, in, first;		  // linear is K or 0, first where the embeddings begin
+	const float *dscores, *sums, *hidden; // [n × K], [n × K·D] or null, [n × in] or null
+	whole K, D, linear, in, first;		  // linear is K or 0; first is the offset of the embeddings in hidden
 };
 
-// One occurrence adds to the sums of a column q of the factors; the gradient is sum - v·own.
+// factor adds one occurrence to the sums for column q of the factors. The gradient is sum - v·own.
 __device__ __forceinline__ void factor(const Slope &s, whole i, whole slot, whole q, float x, float &sum, float &own) {
 	if (s.sums) {
 		float d = x * s.dscores[i * s.K + q / s.D];
@@ -597,15 +595,15 @@ __device__ __forceinline__ void factor(const Slope &s, whole i, whole slot, whol
 		sum += x * s.hidden[i * s.in + s.first + slot * s.K * s.D + q];
 }
 
-// rows computes the gradients by a table's rows. A block has a part of the ids that share one, in their order.
+// rows computes the gradients of a table's rows. Each block sums, in order, one Part: a range of the ids that share a row.
 struct Part {
-	int row, from, to; // of order
-	int part;		   // where its sum goes, or -1: it is the row's only one
+	int row, from, to; // from and to are indexes into order
+	int part;		   // index of the sum in partial, or -1 if this is the row's only part
 };
 struct Rows {
 	Ids ids;
 	Slope slope;
-	const int *order, *owner, *slots; // ids by row; of an id its example·F + field, without them its place; of a field its embedding
+	const int *order, *owner, *slots; // ids sorted by row; example·F + field of each id (null: the id's index); embedding slot of each field
 	const Part *parts;
 	const float *rows;
 	float *out, *partial;
@@ -650,9 +648,9 @@ extern "C" __global__ void __launch_bounds__(64, 24) rows(Rows r) {
 	}
 }
 
-// whole_rows adds up the parts of rows that have several. A block is such a row.
+// whole_rows adds the partial sums of rows that have several parts. Each block handles one such row.
 struct WholeRows {
-	const Part *parts; // from and to are of partial
+	const Part *parts; // from and to are indexes into partial
 	const float *partial;
 	float *out;
 	whole stride;
@@ -668,7 +666,7 @@ extern "C" __global__ void __launch_bounds__(64) whole_rows(WholeRows r) {
 	}
 }
 
-// numbers computes the gradients by the factors of the dense numbers. Block x is a number, y has chunk examples.
+// numbers computes the gradients of the dense numbers' factors. Block (x, y) handles number x for the y-th chunk of examples.
 struct Numbers {
 	Slope slope;
 	const float *numbers, *factors;
