@@ -89,6 +89,6 @@ func TestNotNumbersAreNoticed(t *testing.T) {
 				all = append(all, n)
 			}
 		}
-		return len(all) == 1 && all[0].Column == "share" && strings.Contains(all[0].What, "missing in 50 of 400 rows")
+		return len(all) == 1 && all[0].Column == "share" && strings.Contains(all[0].What, "missing in 50 of 400 sampled rows")
 	})
 }

@@ -228,20 +228,20 @@ func TestLongTexts(t *testing.T) {
 func TestWrongHistories(t *testing.T) {
 	type column = tidemill.MemorySpec
 	for want, change := range map[string]func(s *tidemill.Spec, m *column){
-		"has no length":               func(_ *tidemill.Spec, m *column) { m.N = 0 },
-		"513 values (write 1 to 512)": func(_ *tidemill.Spec, m *column) { m.N = 513 },
-		"write 1 to 1024":             func(_ *tidemill.Spec, m *column) { m.MaxBytes = 1025 },
-		"is larger than 32768 bytes":  func(_ *tidemill.Spec, m *column) { m.N, m.MaxBytes = 100, 1000 },
-		"max_bytes applies only to":   func(_ *tidemill.Spec, m *column) { m.Recent, m.MaxBytes = "cents", 8 },
-		"n applies only to recent":    func(_ *tidemill.Spec, m *column) { m.Recent, m.Lag = "", "card" },
-		"has no tiles":                func(_ *tidemill.Spec, m *column) { m.Tile = time.Minute },
-		"has no window in rows":       func(_ *tidemill.Spec, m *column) { m.Rows = 5 },
-		`"h" has no window`:           func(_ *tidemill.Spec, m *column) { m.Within = 0 },
-		"is a time and has no":        func(_ *tidemill.Spec, m *column) { m.Recent = "ts" },
-		"such as recent: item":        func(_ *tidemill.Spec, m *column) { m.Recent = "*" },
-		`did you mean "card"?`:        func(_ *tidemill.Spec, m *column) { m.Recent = "crd" },
-		"needs rules: 3":              func(s *tidemill.Spec, m *column) { s.Rules, m.Recent = 2, "fraud" },
-		"label.delay is in rows":      func(s *tidemill.Spec, m *column) { s.Label.Delay.Rows, m.Recent = 5, "cents * fraud" },
+		"has no length": func(_ *tidemill.Spec, m *column) { m.N = 0 },
+		"513 values is out of range (write 1 to 512)": func(_ *tidemill.Spec, m *column) { m.N = 513 },
+		"write 1 to 1024":            func(_ *tidemill.Spec, m *column) { m.MaxBytes = 1025 },
+		"is larger than 32768 bytes": func(_ *tidemill.Spec, m *column) { m.N, m.MaxBytes = 100, 1000 },
+		"max_bytes applies only to":  func(_ *tidemill.Spec, m *column) { m.Recent, m.MaxBytes = "cents", 8 },
+		"n applies only to recent":   func(_ *tidemill.Spec, m *column) { m.Recent, m.Lag = "", "card" },
+		"has no tiles":               func(_ *tidemill.Spec, m *column) { m.Tile = time.Minute },
+		"has no window in rows":      func(_ *tidemill.Spec, m *column) { m.Rows = 5 },
+		`"h" has no window`:          func(_ *tidemill.Spec, m *column) { m.Within = 0 },
+		"is a time and has no":       func(_ *tidemill.Spec, m *column) { m.Recent = "ts" },
+		"such as recent: item":       func(_ *tidemill.Spec, m *column) { m.Recent = "*" },
+		`did you mean "card"?`:       func(_ *tidemill.Spec, m *column) { m.Recent = "crd" },
+		"needs rules: 3":             func(s *tidemill.Spec, m *column) { s.Rules, m.Recent = 2, "fraud" },
+		"label.delay is in rows":     func(s *tidemill.Spec, m *column) { s.Label.Delay.Rows, m.Recent = 5, "cents * fraud" },
 	} {
 		s := job(column{Name: "h", Recent: "card", N: 5, Within: time.Hour})
 		s.Rules = tidemill.RulesLanes

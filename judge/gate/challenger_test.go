@@ -70,7 +70,7 @@ func TestChallengers(t *testing.T) {
 		if _, out := challenged(t, seed, 20_000, 0.1, 0.7); len(out) != 1 || out[0].Decision.Decision != tidemill.Rejected || out[0].Champion != nil {
 			t.Fatalf("seed %d: a worse one: %+v", seed, out)
 		}
-		if l, out := challenged(t, seed, 20_000, 0.4, 0.4); len(out) != 0 || !strings.Contains(l.Standings()[0].Reason, "20,000 rows") {
+		if l, out := challenged(t, seed, 20_000, 0.4, 0.4); len(out) != 0 || !strings.Contains(l.Standings()[0].Reason, "20,000 unseen rows") {
 			t.Fatalf("seed %d: an equal one: %+v", seed, out)
 		}
 	}
