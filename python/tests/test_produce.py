@@ -269,7 +269,7 @@ def test_the_id_of_a_text_is_not_another_input(client: tidemill.Client, topic: s
     t = opened(client, topic)
     n, body = encoded(table, 0)
     client._loop.run(t.append(0, n, body, "mine/0:rows", (1 << 27) + 5, 0, 5.0))
-    with pytest.raises(InvalidError, match="id .mine. belongs to a text file"):
+    with pytest.raises(InvalidError, match="id .mine. belongs to a text input"):
         client.produce(topic, table, id="mine")
 
 
