@@ -35,9 +35,9 @@ const (
 
 // step is a block of a page, or a comment that runs a command or states a need.
 type step struct {
-	kind  string // the block's language, or file, run or needs
+	kind  string // the block's language, or one of the markers "file", "run" and "needs"
 	text  string
-	name  string // of a file
+	name  string // name of the file that a file step writes
 	skip  string // the reason why the step cannot run
 	line  int
 	shows [][]string // the text blocks that follow
@@ -83,7 +83,7 @@ var (
 
 // parse returns the steps of a page, and its mistakes.
 func parse(text string) (p page, mistakes []string) {
-	var verb, argument string // of the comment on the next block
+	var verb, argument string // the test marker that applies to the next block
 	last := -1                // the step whose output a text block shows
 	lines := strings.Split(text, "\n")
 	for i := 0; i < len(lines); i++ {

@@ -32,13 +32,13 @@ const (
 // machine runs the steps of one page.
 type machine struct {
 	t       *testing.T
-	name    string // of the page
+	name    string // name of the page
 	dir     string
 	env     []string
-	program string          // replaces compilations, unless it is empty
-	node    *process        // started with &
-	models  map[string]bool // created by SQL blocks
-	count   int             // of commands so far
+	program string          // prebuilt program to use instead of compiling; empty to compile
+	node    *process        // the node that the page started in the background
+	models  map[string]bool // models that SQL blocks have created
+	count   int             // number of commands run so far
 	answer  time.Time       // the deadline of the next command, if it is a predict
 }
 
@@ -111,7 +111,7 @@ func (m *machine) setup(extension string) string {
 type process struct {
 	t     *testing.T
 	line  string
-	out   string // the file of its output
+	out   string // file that receives the output
 	pid   int
 	ended chan error
 }

@@ -57,7 +57,7 @@ func TestLeaseTimeIsTheClusters(t *testing.T) {
 		agree(stream, 0, 10)
 		agree(worker, 0, 10)
 		agree(worker, 3, 0)
-		member("a-1f") // this session belongs to an earlier process of the same node
+		member("a-1f") // a session lease of an earlier process of the same node
 		agree(outside, 20, 20)
 		member("a-b-2e")
 		agree(outside, 30, 0)
