@@ -231,7 +231,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 	for _, c := range b.cases(networkModels()[:3], defaultServers) {
 		rounds := int64(300)
 		if c.job.Model == tidemill.Auto {
-			rounds *= 2 // run more rounds, because those of architecture auto are small
+			rounds *= 2 // run more rounds, because the architecture auto has small rounds
 		}
 		rows := b.size(b.Rounds, rounds, 60) * int64(c.job.Round)
 		var names []string

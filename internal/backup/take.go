@@ -286,7 +286,7 @@ func (k *taker) list(ctx context.Context, prefix string, into map[string]Blob) e
 	return snapshot.StoreError("list", prefix, listErr())
 }
 
-// blobs copies those of the given blobs that the previous cut lacks. The result gone is true if any blob was deleted
+// blobs copies each given blob that the previous cut lacks. The result gone is true if any blob was deleted
 // after it was listed.
 func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err error) {
 	g, ctx := errgroup.WithContext(ctx)

@@ -29,7 +29,7 @@ import (
 // Config holds the settings of a demo run.
 type Config struct {
 	Workload Workload
-	Stream   *Stream // rows and job to replay; if nil, those of Workload are replayed
+	Stream   *Stream // rows and job to replay; if nil, Workload provides them
 	DataDir  string
 	Rows     int // number of rows to replay; 0 for all
 	Rate     int // rows per second; 0 for the workload's rate
