@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
-	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/source/rows"
@@ -54,49 +53,6 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("added windowed counts of earlier rows (%s), which lowered the loss by %.0f %%. Predictions count the rows that are in the topic at the time of the request, so append events as they happen",
 		strings.Join(names, " and "), 100*gain))
 	return nil
-}
-
-// firstRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
-// partition.
-func firstRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, n int64) (log []arrow.RecordBatch, err error) {
-	if merged.InTimeOrder(s) && info.Partitions > 1 {
-		return firstMergedRows(ctx, *s, topic, info, n)
-	}
-	most := 0
-	for p := range info.Partitions {
-		if info.Next[p]-info.First[p] > info.Next[most]-info.First[most] {
-			most = p
-		}
-	}
-	r, err := topic.Reader(ctx, most, info.First[most])
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	end, size := min(info.Next[most], info.First[most]+n), 0
-	for r.Position() < end && size < trialBytes {
-		b, err := r.Next(ctx, int(min(4096, end-r.Position())))
-		if err != nil {
-			return log, err
-		}
-		log, size = append(log, b.Rows), size+rows.Size(b.Rows)
-	}
-	return log, nil
-}
-
-// firstMergedRows returns the first n rows of a job's merged log.
-func firstMergedRows(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64) (log []arrow.RecordBatch, err error) {
-	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {
-		return nil, err
-	}
-	size := 0
-	err = merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
-		defer b.Rows.Release()
-		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, n)})
-		log, size = append(log, part.Rows), size+rows.Size(part.Rows)
-		return b.Range.Next < n && size < trialBytes, nil
-	})
-	return log, err
 }
 
 // keepFollowedKeys removes the keys that replicas could not count. This applies if replicas follow a topic other than

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/apache/arrow-go/v18/arrow"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/source/merged"
@@ -63,17 +61,8 @@ func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
 	if !hasTime(s) {
 		return nil
 	}
-	var sample []arrow.RecordBatch
-	defer func() { rows.ReleaseAll(sample) }()
-	probed, size := 0, 0
-	err := j.sample(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probed, size = probed+int(rec.NumRows()), size+rows.Size(rec) })
-	if err != nil || size == 0 {
-		return err
-	}
-	err = j.sample(ctx, s, min(rowsForTrial(s), trialBytes*int64(probed)/int64(size)), func(_ int, rec arrow.RecordBatch) {
-		rec.Retain()
-		sample = append(sample, rec)
-	})
+	sample, err := j.spreadRows(ctx, s)
+	defer rows.ReleaseAll(sample)
 	if err != nil {
 		return err
 	}

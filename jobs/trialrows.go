@@ -1,0 +1,124 @@
+package jobs
+
+import (
+	"context"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// trialBatch is the number of rows in each batch of a trialLog except the last.
+const trialBatch = 512
+
+// trialLog collects the rows of a trial in batches of equal length. A reader's batches depend on how the producer split
+// its writes. A trial's training steps and its limit in bytes follow the batches, so they would depend on that too.
+type trialLog struct {
+	batches []arrow.RecordBatch
+	size    int // bytes in batches
+	err     error
+
+	sources []arrow.RecordBatch // records that pending refers to
+	pending []rows.Ref          // rows of the next batch
+}
+
+// add appends the rows of rec, and reports whether the log has room for more. The caller still owns rec.
+func (l *trialLog) add(rec arrow.RecordBatch) bool {
+	for row := 0; row < int(rec.NumRows()) && l.open(); row++ {
+		if row == 0 || len(l.pending) == 0 {
+			rec.Retain()
+			l.sources = append(l.sources, rec)
+		}
+		l.pending = append(l.pending, rows.Ref{Batch: int32(len(l.sources) - 1), Row: int32(row)})
+		if len(l.pending) == trialBatch {
+			l.flush()
+		}
+	}
+	return l.open()
+}
+
+func (l *trialLog) open() bool { return l.err == nil && l.size < trialBytes }
+
+// flush makes a batch of the pending rows.
+func (l *trialLog) flush() {
+	if len(l.pending) == 0 {
+		return
+	}
+	var batch arrow.RecordBatch
+	if batch, l.err = rows.Gather(l.sources, l.pending, nil); l.err == nil {
+		l.batches, l.size = append(l.batches, batch), l.size+rows.Size(batch)
+	}
+	rows.ReleaseAll(l.sources)
+	l.sources, l.pending = l.sources[:0], l.pending[:0]
+}
+
+// end returns the batches. The caller releases them, also if there is an error. readErr is the error with which reading
+// ended, and takes precedence over the log's own.
+func (l *trialLog) end(readErr error) ([]arrow.RecordBatch, error) {
+	if l.flush(); readErr != nil {
+		return l.batches, readErr
+	}
+	return l.batches, l.err
+}
+
+// spreadRows returns rows for a trial from across the job's topic. If the rows are wide, it takes fewer from each place.
+func (j *newJob) spreadRows(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
+	var probe, log trialLog
+	batches, err := probe.end(j.sample(ctx, s, sampleRows, func(_ int, rec arrow.RecordBatch) { probe.add(rec) }))
+	var probed int64
+	for _, b := range batches {
+		probed += b.NumRows()
+	}
+	if rows.ReleaseAll(batches); err != nil || probed == 0 {
+		return nil, err
+	}
+	n := min(rowsForTrial(s), trialBytes*probed/int64(probe.size))
+	return log.end(j.sample(ctx, s, n, func(_ int, rec arrow.RecordBatch) { log.add(rec) }))
+}
+
+// firstRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
+// partition.
+func firstRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info source.Info, n int64) ([]arrow.RecordBatch, error) {
+	if merged.InTimeOrder(s) && info.Partitions > 1 {
+		return firstMergedRows(ctx, *s, topic, info, n)
+	}
+	most := 0
+	for p := range info.Partitions {
+		if info.Next[p]-info.First[p] > info.Next[most]-info.First[most] {
+			most = p
+		}
+	}
+	r, err := topic.Reader(ctx, most, info.First[most])
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	var log trialLog
+	for end := min(info.Next[most], info.First[most]+n); r.Position() < end && log.open(); {
+		b, err := r.Next(ctx, int(min(4096, end-r.Position())))
+		if err != nil {
+			return log.end(err)
+		}
+		log.add(b.Rows)
+		b.Rows.Release()
+	}
+	return log.end(nil)
+}
+
+// firstMergedRows returns the first n rows of a job's merged log.
+func firstMergedRows(ctx context.Context, s tidemill.Spec, topic source.Topic, info source.Info, n int64) (_ []arrow.RecordBatch, err error) {
+	if s.Train.OrderBy, err = merged.Column(ctx, &s, topic, info); err != nil {
+		return nil, err
+	}
+	var log trialLog
+	return log.end(merged.Scan(ctx, topic, info, &s, info.First, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
+		defer b.Rows.Release()
+		part := b.Slice(tidemill.Range{First: b.Range.First, Next: min(b.Range.Next, n)})
+		defer part.Rows.Release()
+		return log.add(part.Rows) && b.Range.Next < n, nil
+	}))
+}
