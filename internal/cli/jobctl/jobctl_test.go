@@ -83,7 +83,7 @@ func TestLifeOfAJob(t *testing.T) {
 	control(jobs.VerbFinish)
 	updates := 0
 	st, err := Watch(ctx, c, "m", func(jobs.Status) error { updates++; return nil }, func(jobs.Status, string) {})
-	if err != nil || st.State != tidemill.JobFinished || updates == 0 {
+	if err != nil || st.State != tidemill.JobFinished || st.Judging || updates == 0 {
 		t.Errorf("watch: %s after %d updates, %v", st.State, updates, err)
 	}
 	if _, err := wait(Condition{Champion: 1000}); err == nil || errors.Is(err, context.DeadlineExceeded) {

@@ -11,9 +11,9 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// Watch follows a job until it ends or ctx ends, and returns its last status. It calls update with every status. If the
-// job has a new reason for not making progress, it then calls the function trouble. Watch returns an error if the job
-// pauses or fails, but not when ctx ends.
+// Watch follows a job until it has ended and the gate has evaluated its last version, or until ctx ends. It returns the
+// last status, and calls update with every status. If the job has a new reason for not making progress, it then calls
+// the function trouble. Watch returns an error if the job pauses or fails, but not when ctx ends.
 func Watch(ctx context.Context, c *connect.Cluster, name string, update func(jobs.Status) error, trouble func(st jobs.Status, reason string)) (jobs.Status, error) {
 	var (
 		last     jobs.Status
@@ -30,7 +30,7 @@ func Watch(ctx context.Context, c *connect.Cluster, name string, update func(job
 		case st.State == tidemill.JobFailed:
 			return false, errors.New("the job failed: " + st.Reason)
 		case tidemill.JobOver(st.State):
-			return true, nil
+			return st.State != tidemill.JobFinished || !st.Judging || st.Trouble != "", nil
 		case reason != reported:
 			if reported = reason; reason != "" {
 				trouble(st, reason)
