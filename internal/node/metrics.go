@@ -273,7 +273,7 @@ func (k clusterCollector) Collect(c chan<- prometheus.Metric) {
 			roles[r]++
 		}
 	}
-	for _, r := range AllRoles() {
+	for _, r := range append(AllRoles(), RoleStore) {
 		c <- prometheus.MustNewConstMetric(clusterMembers, prometheus.GaugeValue, roles[r], r)
 	}
 	c <- prometheus.MustNewConstMetric(clusterView, prometheus.GaugeValue, float64(view.Sum32()))
