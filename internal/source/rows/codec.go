@@ -234,10 +234,11 @@ func EncodeWithin(limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byt
 		return tidemill.Invalid("%d rows take %d bytes, more than %d in one append", "split them", rec.NumRows(), size, limit)
 	}
 	// Size may overestimate, but never by this factor. Refuse a huge batch without encoding it first.
-	if size := Size(rec); size > 64*limit {
+	size := Size(rec)
+	if size > 64*limit {
 		return nil, tooLarge(size)
 	}
-	body, err := AppendEncoded(nil, rec, mem)
+	body, err := AppendEncoded(make([]byte, 0, min(size, limit)), rec, mem)
 	if err == nil && len(body) > limit {
 		return nil, tooLarge(len(body))
 	}

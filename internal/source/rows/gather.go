@@ -89,11 +89,12 @@ func (g *gatherer) column(from []arrow.Array, refs []Ref) (arrow.Array, error) {
 	case len(refs) == 0:
 		return array.NewSlice(from[0], 0, 0), nil
 	case typ.ID() == arrow.STRING || typ.ID() == arrow.BINARY:
-		offsets, text, err := g.texts(from, refs)
+		offsets, text, size, err := g.texts(from, refs)
 		if err != nil {
 			return nil, err
 		}
 		buffers = []*memory.Buffer{nil, g.buffer(offsets), g.buffer(text)}
+		buffers[2].ResizeNoShrink(size) // the buffer still frees all bytes that were allocated
 	case typ.ID() == arrow.BOOL:
 		buffers = []*memory.Buffer{nil, g.buffer(g.bits(from, 1, refs))}
 	case fixed && typ.ID() != arrow.DICTIONARY && w.BitWidth() > 0 && w.BitWidth()%8 == 0 && len(from[0].Data().Children()) == 0:
@@ -179,8 +180,9 @@ func gatherValues[T any](dst []byte, src [][]byte, refs []Ref) {
 	}
 }
 
-// texts gathers variable-length values, and returns their offset buffer and their data buffer.
-func (g *gatherer) texts(from []arrow.Array, refs []Ref) (offsets, text []byte, err error) {
+// texts gathers variable-length values. It returns their offset buffer, their data buffer, and the number of bytes of
+// the data buffer that are used.
+func (g *gatherer) texts(from []arrow.Array, refs []Ref) (offsets, text []byte, size int, err error) {
 	g.sources = g.sources[:0]
 	for _, a := range from {
 		data := a.Data()
@@ -188,7 +190,7 @@ func (g *gatherer) texts(from []arrow.Array, refs []Ref) (offsets, text []byte, 
 	}
 	const short = 16 // short values are copied with this fixed length, which is faster than a variable-length copy
 	offsets, text = g.mem.Allocate(4*(len(refs)+1)), g.mem.Allocate(short*len(refs))
-	ends, size := arrow.Int32Traits.CastFromBytes(offsets), 0
+	ends := arrow.Int32Traits.CastFromBytes(offsets)
 	ends[0], ends = 0, ends[1:len(refs)+1]
 	src := g.sources
 	for k, r := range refs {
@@ -199,7 +201,7 @@ func (g *gatherer) texts(from []arrow.Array, refs []Ref) (offsets, text []byte, 
 			*(*[short]byte)(unsafe.Pointer(&text[size])) = *(*[short]byte)(unsafe.Pointer(&s.text[lo]))
 		} else {
 			if size+n > math.MaxInt32 {
-				return nil, nil, fmt.Errorf("%d rows hold more than 2 GiB of text in one column: %w", len(refs), tidemill.ErrInvalid)
+				return nil, nil, 0, fmt.Errorf("%d rows hold more than 2 GiB of text in one column: %w", len(refs), tidemill.ErrInvalid)
 			}
 			if size+n > len(text) {
 				text = g.mem.Reallocate(2*(size+n), text)
@@ -209,7 +211,7 @@ func (g *gatherer) texts(from []arrow.Array, refs []Ref) (offsets, text []byte, 
 		size += n
 		ends[k] = int32(size)
 	}
-	return offsets, text[:size], nil
+	return offsets, text, size, nil
 }
 
 // gatherSlices gathers values of nested types by concatenating slices of consecutive rows.

@@ -135,6 +135,9 @@ func firstBadText(a arrow.Array) int {
 	}
 	switch a := a.(type) {
 	case *array.String:
+		if a.Len() > 0 && allUTF8(a.ValueBytes(), a.ValueOffsets()) {
+			return -1
+		}
 		return text(a.Len(), a.Value)
 	case *array.LargeString:
 		return text(a.Len(), a.Value)
@@ -163,6 +166,17 @@ func firstBadText(a arrow.Array) int {
 		}
 	}
 	return -1
+}
+
+// allUTF8 reports whether the values of a string array are all UTF-8, including the bytes of null values. It is faster
+// than checking each value. text holds the bytes from the first offset to the last.
+func allUTF8(text []byte, offsets []int32) bool {
+	for _, offset := range offsets {
+		if at := int(offset - offsets[0]); at < len(text) && !utf8.RuneStart(text[at]) {
+			return false
+		}
+	}
+	return utf8.Valid(text)
 }
 
 // badWithin reports whether values [lo, hi) of a have text that is not UTF-8.

@@ -78,9 +78,10 @@ func Open(name string, r io.ReaderAt, size int64, opts file.Options) (rows file.
 		}
 		b.schema = arrow.NewSchema(fields, nil)
 	}
-	rows, err = file.FromBatches(name, b, opts)
+	ahead := &readAhead{Batches: b}
+	rows, err = file.FromBatches(name, ahead, opts)
 	if err != nil {
-		b.Close()
+		ahead.Close()
 	}
 	return rows, err
 }
