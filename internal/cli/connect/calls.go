@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/judge"
 )
@@ -32,16 +31,14 @@ func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (e
 	}
 }
 
-// Submit starts a job.
+// Submit starts a job. It has no time limit: the trials of a job without features take longer on a busy node, and a
+// bounded job with a label join starts only after its pipe has written all rows.
 func (c *Cluster) Submit(ctx context.Context, job *jobs.Submission) (jobs.SubmitStatus, error) {
-	if sql.LabelsLater(job.YAML, job.File) { // no time limit, because a bounded job starts only after its pipe has written all rows
-		st, err := WhileNotReady(ctx, ReadyTimeout, func() (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
-		if err != nil {
-			err = c.AddRemedy(ctx, err)
-		}
-		return st, err
+	st, err := WhileNotReady(ctx, ReadyTimeout, func() (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
+	if err != nil {
+		err = c.AddRemedy(ctx, err)
 	}
-	return Call(ctx, c, func(ctx context.Context) (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
+	return st, err
 }
 
 // Versions lists a model's versions.
