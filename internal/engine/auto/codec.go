@@ -14,7 +14,9 @@ type codec struct {
 	data    []byte
 	writing bool
 	aged    bool // true if the format includes the renewal fields
-	err     error
+	// restarted is true if the format includes the restarts (restart.go). A writer sets it before it calls plan.begin.
+	restarted bool
+	err       error
 }
 
 func corrupt(what string) error { return fmt.Errorf("auto: %s: %w", what, tidemill.ErrCorrupt) }

@@ -24,9 +24,9 @@
 // effort.go, grow.go, boost.go), and identifies the active trees by a fingerprint (grown.go). A job that ends grows its
 // trees once more (final.go), and a long job drops pairs that do not help (prune.go).
 //
-// From edition 3 on, a rise of the loss makes a job adapt as quickly as a young one (renew.go), and the ensembles also
-// take earlier labels as inputs (earlier.go). A job with a label delay has no fast weights and only the served
-// ensemble, and its table rows hold back their newest labels (embargo.go, epochs.go).
+// From edition 3 on, a rise of the loss makes a job adapt as quickly as a young one (renew.go, restart.go), and the
+// ensembles also take earlier labels as inputs (earlier.go). A job with a label delay has no fast weights and only the
+// served ensemble, and its table rows hold back their newest labels (embargo.go, epochs.go).
 //
 // plan.go lays out a model. view.go defines the public part of the state, and learned.go the whole state. inputs.go
 // builds x, stepper.go computes a batch, and delta.go defines the update that a batch sends.

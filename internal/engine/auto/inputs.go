@@ -51,7 +51,7 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 			at := v.locate(j, in.Dense[i*p.numbers+j])
 			s.places[i*p.numbers+j] = at
 			s.codes[j] = uint64(at.code)
-			out.IDs = append(out.IDs, p.bucketIDs[j*codes+at.code])
+			out.IDs = append(out.IDs, p.bucketIDs[j*codes+at.code]^v.salt(j))
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
 		}
 		for g := range p.groups {
@@ -64,7 +64,10 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 			if s.isText != nil && s.isText[g] {
 				ids = ids[:min(len(ids), firstWords)]
 			}
-			out.IDs = append(out.IDs, ids...)
+			salt := v.salt(p.numbers + g)
+			for _, id := range ids {
+				out.IDs = append(out.IDs, id^salt)
+			}
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
 		}
 		for _, g := range p.treeGroups {
@@ -72,11 +75,11 @@ func (s *stepper) Derive(in *engine.Inputs) *engine.Inputs {
 			s.treeCodes = append(s.treeCodes, uint32(code>>32^code))
 		}
 		for _, c := range s.paired {
-			s.mixes[c] = p.pairHalf(c, s.codes[c])
+			s.mixes[c] = p.pairHalf(c, s.codes[c]) ^ v.salt(int(c))
 		}
-		for _, pair := range v.pairs[:v.chosen] {
+		for at, pair := range v.pairs[:v.chosen] {
 			if !dropped(pair) {
-				out.IDs = append(out.IDs, p.pairID(s.mixes[pair[0]], s.mixes[pair[1]]))
+				out.IDs = append(out.IDs, p.pairID(s.mixes[pair[0]], s.mixes[pair[1]]^v.salt(p.columns+at)))
 			}
 			out.Offsets = append(out.Offsets, int32(len(out.IDs)))
 		}

@@ -108,6 +108,7 @@ func (l *learned) walk(c *codec) {
 
 // Every encoded state and delta begins with one of these format numbers. Jobs with trees use the Grown formats, and
 // jobs with an embargo the Dated formats. A job that renews writes the Aged formats, and also reads the others.
+// From the first restart of a column or a pair on, it writes the Restarted formats.
 const (
 	formatState       = 1
 	formatDelta       = 2
@@ -120,6 +121,9 @@ const (
 	formatAgedState      = 8
 	formatAgedDatedState = 9
 	formatAgedRecent     = 10
+
+	formatRestartedState      = 11
+	formatRestartedDatedState = 12
 )
 
 // aged returns the variant of format that includes the renewal fields, or format itself if there is no such variant.
@@ -135,6 +139,19 @@ func aged(format uint64) uint64 {
 	return format
 }
 
+// restarted returns the variant of an Aged format that includes the restarts, or format itself if there is no
+// such variant.
+func restarted(format uint64) uint64 {
+	switch format {
+	case formatAgedState:
+		return formatRestartedState
+	case formatAgedDatedState:
+		return formatRestartedDatedState
+	}
+	return format
+}
+
+// begin reads or writes the format number, and records in c which optional fields follow.
 func (p *plan) begin(c *codec, format uint64) {
 	switch {
 	case format > formatDelta:
@@ -148,15 +165,19 @@ func (p *plan) begin(c *codec, format uint64) {
 		newest = aged(format)
 	}
 	is := newest
+	if c.restarted {
+		is = restarted(newest)
+	}
 	c.word(&is)
-	if c.aged = is != format; c.err == nil && is != format && is != newest {
+	c.aged, c.restarted = is != format, is != format && is != newest
+	if c.err == nil && c.restarted && is != restarted(newest) {
 		c.err = corrupt("the state has an unexpected format")
 	}
 }
 
 // AppendBinary implements engine.Learned.
 func (l *learned) AppendBinary(dst []byte) ([]byte, error) {
-	c := codec{data: dst, writing: true}
+	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
 	l.plan.begin(&c, formatState)
 	l.walk(&c)
 	return c.data, c.err
@@ -170,7 +191,7 @@ func (l *learned) Frozen() uint64 { return l.grown.number }
 
 // AppendPublicSince implements engine.Freezer.
 func (l *learned) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
-	c := codec{data: dst, writing: true}
+	c := codec{data: dst, writing: true, restarted: l.restarts != nil}
 	l.plan.begin(&c, formatState)
 	l.view.walk(&c, known)
 	return c.data, c.err
@@ -210,7 +231,8 @@ func loadLearned(p *plan, data []byte) (*learned, error) {
 	if len(data) >= 8 {
 		format = binary.LittleEndian.Uint64(data)
 	}
-	undated, dated := format == formatState || aged(format) == formatAgedState, aged(format) == formatAgedDatedState
+	newest := restarted(aged(format))
+	undated, dated := format == formatState || newest == formatRestartedState, newest == formatRestartedDatedState
 	if p.embargo() && undated || !p.embargo() && p.parts > boosted && dated {
 		was := *p
 		was.delay = tidemill.Delay{Forever: !p.embargo()}
@@ -318,6 +340,9 @@ func (l *learned) Merge(data []byte) error {
 	l.total += d.total
 	l.weight = l.total / float64(l.rows)
 	if l.next > 0 && l.rows >= l.next {
+		if l.gather > 0 {
+			l.restartColumns()
+		}
 		l.choosePairs()
 	}
 	if l.plan.embargo() {
@@ -578,6 +603,9 @@ func (l *learned) choosePairs() {
 			at++
 		}
 		l.pairs[at], kept[at] = w, true
+		if l.gather > 0 {
+			l.restart(l.plan.columns + at)
+		}
 		for k := range l.classes {
 			l.classes[k].pairs.resetInput(2+at, 0.1)
 		}

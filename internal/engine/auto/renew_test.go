@@ -3,6 +3,7 @@ package auto
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/tidemill/tidemill"
@@ -81,8 +82,8 @@ func (c change) stream(seed uint64, before, after int) *rows {
 
 // An old job adapts to drift about as fast as a young job. The long run uses a million rows and all kinds of drift.
 func TestOldJobAdapts(t *testing.T) {
-	age, kinds := 150_000, changes[:1]
-	if testrun.Slow(t, "it trains 250,000 rows"); testrun.Long() {
+	age, kinds := 150_000, []change{changes[0], changes[3]}
+	if testrun.Slow(t, "it trains 500,000 rows"); testrun.Long() {
 		age, kinds = 1_000_000, changes
 	}
 	for _, c := range kinds {
@@ -138,8 +139,8 @@ func TestRenewalsHaveABudget(t *testing.T) {
 	}
 }
 
-// A job that is restored repeatedly across a renewal ends with the same bits as an uninterrupted job. A job of edition
-// 2 is never renewed.
+// A job that is restored repeatedly across a renewal and a restart of columns ends with the same bits as an
+// uninterrupted job. A job of edition 2 is never renewed.
 func TestRestoredAcrossARenewal(t *testing.T) {
 	testrun.Slow(t, "it trains 150,000 rows")
 	r, delay := changes[0].stream(1, 36_000, 12_000), tidemill.Delay{Rows: 500}
@@ -167,6 +168,14 @@ func TestRestoredAcrossARenewal(t *testing.T) {
 	l, want := reload(g, g.m.plan)
 	if _, got := reload(restored, g.m.plan); l.born == 0 || !bytes.Equal(got, want) {
 		t.Errorf("born at row %d; the same state: %v", l.born, bytes.Equal(got, want))
+	}
+	// Only the three numbers that lost their effect, and the ids without any, may restart.
+	if len(l.restarts) == 0 || slices.Contains(l.restarts[:3], 0) || slices.Max(l.restarts[3:9]) > 0 {
+		t.Errorf("the columns restarted at rows %v", l.restarts)
+	}
+	// A warm start without the delay keeps the columns' ids.
+	if plain, _ := reload(g, delayedRig(t, tidemill.Delay{}, tidemill.Binary, r).m.plan); !slices.Equal(plain.restarts, l.restarts) {
+		t.Errorf("a warm start has the restarts %v instead of %v", plain.restarts, l.restarts)
 	}
 	// Edition 3 can load the state of edition 2, as it does in a warm start.
 	if l, _ := reload(older, delayedRig(t, tidemill.Delay{}, tidemill.Binary, r).m.plan); l.born != 0 || l.schedule.seen != int64(r.len()) {

@@ -157,10 +157,14 @@ func (s *stepper) addGains(k int, in *engine.Inputs) {
 	if len(gains) == 0 {
 		return
 	}
+	share := 1.0
+	if s.view.gather > 0 {
+		share = testedShare
+	}
 	for i := range in.N {
 		w, y := s.weights[i], p.target(in.Labels[i], k)-h.off
 		for j, t := range s.alone[i*p.columns : (i+1)*p.columns] {
-			if p.regression {
+			if t *= share; p.regression {
 				from := (y - h.prior) / h.sd
 				gains[j] += w * (from*from - (from-t)*(from-t))
 				continue

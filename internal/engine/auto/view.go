@@ -19,6 +19,9 @@ type view struct {
 	grown       grown
 	epoch       int64 // current epoch; used only with an embargo
 	gather      int64 // row count up to which batches report column gains after a renewal
+	// restarts holds the row count at which each column, and then each pair, last restarted, or 0. It is nil until the
+	// first restart (restart.go).
+	restarts []int64
 }
 
 // head holds the fitted weights and the label statistics of one class.
@@ -96,6 +99,7 @@ func (v *view) walk(c *codec, known uint64) {
 	if c.aged {
 		c.int64(&v.gather)
 	}
+	v.walkRestarts(c)
 	if v.plan.parts > boosted {
 		v.grown.walk(v.plan, c, known)
 	}
