@@ -107,7 +107,7 @@ func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 		return err
 	}
 	earlier, err := autospec.TryEarlier(ctx, s, j.info.Schema, log)
-	if err != nil || len(earlier.Columns) == 0 {
+	if err != nil || len(earlier.Columns) == 0 || !stated && earlier.Correlation > 0 { // the note below needs a measured gain
 		return err
 	}
 	if !stated {
@@ -122,7 +122,11 @@ func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 		names = append(names, m.Name)
 		s.Choice.Columns = append(s.Choice.Columns, tidemill.ColumnUse{Name: m.Name, As: tidemill.AsEarlier, Why: autospec.Describe(&m)})
 	}
-	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("the model reads earlier labels (%s), with which the loss was %.0f %% smaller. "+
-		"Requests get them from the topic, so append each labelled row within label.delay", strings.Join(names, ", "), 100*earlier.Gain))
+	why := fmt.Sprintf("with which the loss was %.0f %% smaller", 100*earlier.Gain)
+	if earlier.Correlation > 0 {
+		why = fmt.Sprintf("because a label has a correlation of %.2f with the newest known one", earlier.Correlation)
+	}
+	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("the model reads earlier labels (%s), %s. "+
+		"Requests get them from the topic, so append each labelled row within label.delay", strings.Join(names, ", "), why))
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -26,6 +27,9 @@ const (
 	// Each extra input raises the loss of a barely trained model, so a trial understates the gain. A gain of at least
 	// youngGain is therefore accepted at a lower number of standard errors (youngSure).
 	youngGain, youngSure = 0.05, 0.5
+	// On fewer than shortTrial rows, that cost can hide the whole gain. An endless job then gets the last labels if the
+	// label's correlation with the newest known one is at least minCorrelation.
+	shortTrial, minCorrelation = 8000, 0.3
 )
 
 // Earlier is a set of windowed aggregates over the labels of earlier rows.
@@ -33,6 +37,8 @@ type Earlier struct {
 	Columns []tidemill.MemorySpec
 	Time    string  // name of the event-time column; "" if all windows are measured in rows
 	Gain    float64 // share by which the aggregates lowered the loss
+	// Correlation is that of a label with the newest known one. It is 0 unless it is the reason for the aggregates.
+	Correlation float64
 }
 
 // With returns a copy of s with the windowed aggregates, and a feature for each.
@@ -74,8 +80,17 @@ func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log
 	if err != nil || len(sets) == 0 || rowsOf(log) < minEarlierRows {
 		return Earlier{}, err
 	}
+	var labels []float32
 	losses, err := inParallel(ctx, 2, func(ctx context.Context, i int) ([]float64, error) {
-		return Losses(ctx, []*tidemill.Spec{withDefaults(s), sets[0].With(s)}[i], schema, log)
+		if i == 1 {
+			return Losses(ctx, sets[0].With(s), schema, log)
+		}
+		l, err := runTrial(ctx, withDefaults(s), schema, log, math.MaxInt64)
+		if err != nil {
+			return nil, err
+		}
+		labels = l.labels
+		return l.losses, nil
 	})
 	if err != nil {
 		return Earlier{}, err
@@ -94,7 +109,32 @@ func TryEarlier(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log
 		}
 	}
 	chosen.Gain, _ = compare(losses[0], best)
+	endless, inRows := !s.Train.UntilEnd && s.Train.End == nil, sets[0].Time == ""
+	if len(chosen.Columns) == 0 && endless && inRows && len(labels) < shortTrial && s.Label.Type != tidemill.Multiclass {
+		if r := autocorrelation(labels, int(s.Label.Delay.Rows)+1); r >= minCorrelation {
+			chosen.Columns, chosen.Correlation = sets[0].Columns, r
+		}
+	}
 	return chosen, nil
+}
+
+// autocorrelation returns the correlation of each value with the one that is lag places before it. It returns 0 for
+// constant values.
+func autocorrelation(values []float32, lag int) float64 {
+	var mean, product, squares float64
+	for _, x := range values {
+		mean += float64(x) / float64(len(values))
+	}
+	for i, x := range values {
+		d := float64(x) - mean
+		if squares += d * d; i >= lag {
+			product += d * (float64(values[i-lag]) - mean)
+		}
+	}
+	if len(values) == 0 || slices.Min(values) == slices.Max(values) {
+		return 0
+	}
+	return product / squares
 }
 
 // labelWindows returns the sets of windows that are worth a trial: one over all rows, then one for each key.

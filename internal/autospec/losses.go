@@ -16,9 +16,12 @@ import (
 )
 
 const (
-	maxBatch = 128 // maximum number of rows in a batch
-	growth   = 32  // a batch grows by one row each time this many more rows are learned
-	maxPages = 1 << 20
+	// A trial predicts a span of rows, and then trains on it in batches. A span grows by one row for each spanGrowth rows
+	// that are learned, and a batch for each batchGrowth rows. Batches as long as the spans would make a young model
+	// erratic, and the trial's outcome a matter of chance.
+	spanGrowth, batchGrowth = 32, 256
+	maxSpan                 = 128
+	maxPages                = 1 << 20
 )
 
 // Losses trains on the rows of one partition in order, and returns each row's loss from a prediction made before the
@@ -30,6 +33,15 @@ func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []a
 // lossesUntil is like Losses, but training stops before row end, and the final model predicts the remaining rows. The
 // losses of the rows before end are NaN, unless end is math.MaxInt64.
 func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64) ([]float64, error) {
+	l, err := runTrial(ctx, s, schema, log, end)
+	if err != nil {
+		return nil, err
+	}
+	return l.losses, nil
+}
+
+// runTrial is like lossesUntil, but returns the learner, which holds the losses and the labels.
+func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64) (*learner, error) {
 	m, err := model.Compile(s, schema)
 	if err != nil {
 		return nil, err
@@ -44,24 +56,23 @@ func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, lo
 	if m.Memory != nil {
 		pages = m.Memory.Pages(maxPages)
 	}
-	var losses []float64
 	for _, rows := range log {
-		first := int64(len(losses))
+		first := int64(len(l.losses))
 		for range rows.NumRows() {
-			losses = append(losses, math.NaN())
+			l.losses = append(l.losses, math.NaN())
 		}
 		rows.Retain()
-		b := tidemill.Batch{Range: tidemill.Range{First: first, Next: int64(len(losses))}, Rows: rows}
+		b := tidemill.Batch{Range: tidemill.Range{First: first, Next: int64(len(l.losses))}, Rows: rows}
 		if m.Memory != nil {
 			if b, err = m.Memory.Follow(m.Plan, pages, b); err != nil {
 				return nil, err
 			}
 		}
-		if err := l.learn(ctx, b, losses); err != nil {
+		if err := l.learn(ctx, b); err != nil {
 			return nil, err
 		}
 	}
-	return losses, nil
+	return l, nil
 }
 
 // learner trains a model in this process, without a cluster.
@@ -74,6 +85,8 @@ type learner struct {
 	states  [][]float32 // optimizer state of each dense tensor
 	done    int         // number of rows processed so far
 	end     int64       // offset of the first row that is predicted but not learned
+	losses  []float64   // loss of each row, indexed by offset
+	labels  []float32   // labels of the learned rows, in order
 
 	work    *feature.Workspace
 	in      engine.Inputs
@@ -81,7 +94,6 @@ type learner struct {
 	scratch engine.Scratch
 	params  engine.Params
 	public  []byte
-	losses  []float32
 }
 
 // table holds parameter rows by id. Each row has its weights, followed by their optimizer state.
@@ -114,8 +126,8 @@ func newLearner(m *model.Model) (*learner, error) {
 	return l, nil
 }
 
-// learn trains on the rows of b and releases them. It writes each row's loss to losses, indexed by offset.
-func (l *learner) learn(ctx context.Context, b tidemill.Batch, losses []float64) error {
+// learn trains on the rows of b and releases them. It records their losses in l.losses.
+func (l *learner) learn(ctx context.Context, b tidemill.Batch) error {
 	defer b.Rows.Release()
 	bad := map[int]bool{}
 	out := l.m.Plan.Check(b.Rows, true)
@@ -134,28 +146,38 @@ func (l *learner) learn(ctx context.Context, b tidemill.Batch, losses []float64)
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		n := min(maxBatch, 1+l.done/growth, len(offsets)-from)
+		n := min(maxSpan, 1+l.done/spanGrowth, len(offsets)-from)
 		before, _ := slices.BinarySearch(offsets[from:], l.end)
 		if before > 0 {
 			n = min(n, before)
 		}
-		l.step.Final(n == before && (from+n < len(offsets) || b.Range.Next >= l.end))
-		part := rows.NewSlice(int64(from), int64(from+n))
-		got, err := l.batch(part, before > 0)
-		part.Release()
-		if err != nil {
-			return err
+		next := from + n
+		if before == 0 || l.end == math.MaxInt64 {
+			in, err := l.prepare(rows, from, next)
+			if err != nil {
+				return err
+			}
+			// Predict as a served version would. Progressive predictions also adapt to the most recent labels, which are
+			// not available to requests.
+			for i, x := range l.step.Evaluate(in, l.lookups, &l.params).Losses {
+				l.losses[offsets[from+i]] = float64(x)
+			}
 		}
-		for i, x := range got {
-			losses[offsets[from+i]] = float64(x)
+		last := n == before && (next < len(offsets) || b.Range.Next >= l.end)
+		for size := 1 + l.done/batchGrowth; before > 0 && from < next; from += size {
+			if err := l.train(rows, from, min(next, from+size), last && from+size >= next); err != nil {
+				return err
+			}
 		}
-		from, l.done = from+n, l.done+n
+		from, l.done = next, l.done+n
 	}
 	return nil
 }
 
-// batch predicts rows and returns the loss of each. If learn is set, it then trains on them.
-func (l *learner) batch(rows arrow.RecordBatch, learn bool) ([]float32, error) {
+// prepare returns the model's inputs for the rows [from, to) of all, and fills in l.lookups and l.params for them.
+func (l *learner) prepare(all arrow.RecordBatch, from, to int) (*engine.Inputs, error) {
+	rows := all.NewSlice(int64(from), int64(to))
+	defer rows.Release()
 	var err error
 	if trees, ok := l.learned.(engine.Freezer); ok {
 		l.public, err = trees.AppendPublicSince(l.public[:0], l.step.Frozen())
@@ -183,17 +205,20 @@ func (l *learner) batch(rows arrow.RecordBatch, learn bool) ([]float32, error) {
 	for t := range l.tables {
 		l.params.Rows[t] = l.tables[t].gather(l.params.Rows[t][:0], l.lookups[t].Unique)
 	}
-	// Predict as a served version would. Progressive predictions also adapt to the most recent labels, which are not
-	// available to requests.
-	if l.losses = l.losses[:0]; !learn || l.end == math.MaxInt64 {
-		l.losses = append(l.losses, l.step.Evaluate(in, l.lookups, &l.params).Losses...)
+	return in, nil
+}
+
+// train learns the rows [from, to) of all as one batch. final marks the last batch of the job.
+func (l *learner) train(all arrow.RecordBatch, from, to int, final bool) error {
+	l.step.Final(final)
+	in, err := l.prepare(all, from, to)
+	if err != nil {
+		return err
 	}
-	if !learn {
-		return l.losses, nil
-	}
+	l.labels = append(l.labels, in.Labels[:in.N]...)
 	res := l.step.Step(in, l.lookups, &l.params)
 	if err := l.step.Err(); err != nil {
-		return nil, err
+		return err
 	}
 	for t := range l.tables {
 		l.tables[t].apply(l.lookups[t].Unique, res.RowGrads[t])
@@ -201,7 +226,7 @@ func (l *learner) batch(rows arrow.RecordBatch, learn bool) ([]float32, error) {
 	for k, w := range l.dense {
 		l.m.Engine.(engine.Learner).TensorRule(k).Apply(w, l.states[k], res.DenseGrads[k], 1)
 	}
-	return l.losses, l.learned.Merge(res.Delta)
+	return l.learned.Merge(res.Delta)
 }
 
 // gather appends the weights of ids to dst. A new id starts with weights of 0.

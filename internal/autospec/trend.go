@@ -20,8 +20,8 @@ import (
 const (
 	minTrendRows = 1000
 	// The sample is split into trendParts parts. Each of the last two is predicted by a model trained on the rows
-	// before it. The trend must lower their total loss by the share trendGain, and must not raise either part's loss by
-	// more than trendHarm.
+	// before it. The trend must lower their total loss by the share trendGain. It must not raise the newest part's loss,
+	// nor the other's by more than trendHarm.
 	trendParts           = 5
 	trendGain, trendHarm = 0.01, 0.1
 )
@@ -74,7 +74,7 @@ func TryTrend(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, sampl
 			return nil, err
 		}
 		was, is := total(losses[0][from:to]), total(losses[1][from:to])
-		if is > (1+trendHarm)*was {
+		if is > (1+trendHarm)*was || to == n && is > was {
 			return nil, nil
 		}
 		without, with = without+was, with+is

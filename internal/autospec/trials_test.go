@@ -82,6 +82,19 @@ func TestEarlierLabelsAreChosenWhereTheyHelp(t *testing.T) {
 	}
 }
 
+// A trial on few rows shows no gain from a level that drifts slowly, because the young model follows it by itself. Only
+// an endless job grows old enough to need the earlier labels.
+func TestShortTrialsUseTheCorrelation(t *testing.T) {
+	for _, bounded := range []bool{false, true} {
+		s, log := readings(t, tidemill.Delay{Rows: 150}, wander(true, .997))
+		s.Train.UntilEnd = bounded
+		got, err := autospec.TryEarlier(t.Context(), s, sensors, log)
+		if err != nil || bounded != (len(got.Columns) == 0) || !bounded && got.Correlation < .3 {
+			t.Errorf("bounded %v: %+v, %v", bounded, got, err)
+		}
+	}
+}
+
 func TestTrendIsChosenWhereItHelps(t *testing.T) {
 	for name, c := range map[string]struct {
 		level func(*rand.Rand, int, int) float64
