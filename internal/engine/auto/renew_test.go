@@ -102,6 +102,25 @@ func TestOldJobAdapts(t *testing.T) {
 	}
 }
 
+// A pair has new ids also if it restarts at the same row as its second column.
+func TestRestartsAtOneRow(t *testing.T) {
+	r := changes[2].stream(1, 300, 0)
+	g := delayedRig(t, tidemill.Delay{}, tidemill.Binary, r)
+	g.learn(t, r, nil)
+	l, s := g.learned.(*learned), g.m.NewStepper().(*stepper)
+	s.view = l.view
+	firstPair := func() uint64 {
+		in := s.Derive(r.inputs(span(0, 1)))
+		return in.IDs[in.Offsets[l.plan.columns]]
+	}
+	was := firstPair()
+	l.restart(int(l.pairs[0][1]))
+	l.restart(l.plan.columns)
+	if firstPair() == was {
+		t.Error("the pair has its former id")
+	}
+}
+
 // The detector is silent on a steady loss, and fires within three blocks of a rise.
 func TestRise(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))

@@ -45,12 +45,13 @@ func (l *learned) restart(field int) {
 	l.restarts[field] = l.rows
 }
 
-// salt returns the value by which the ids of a field are changed. It is 0 for a field that has never restarted.
+// salt returns the value by which the ids of a field are changed. It is 0 for a field that has never restarted. It
+// depends on the field, so that the salts of a pair and of its column cannot cancel each other.
 func (v *view) salt(field int) uint64 {
 	if v.restarts == nil || v.restarts[field] == 0 {
 		return 0
 	}
-	return tidemill.Mix(uint64(v.restarts[field]))
+	return tidemill.Mix(uint64(v.restarts[field]) + uint64(field)*golden)
 }
 
 // walkRestarts reads or writes the rows at which the fields have restarted, if the format has them.
