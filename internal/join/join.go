@@ -50,6 +50,7 @@ type Join struct {
 	clock    int64 // current event time; for a bounded join, the time of the newest event or label
 	origin   int64 // event time at which the events begin; the constant farthest if it is unknown
 	horizon  int64 // labels from this time on may still be in transit
+	reached  int64 // latest event time at which the label topic is known to have been working
 	frequent bool  // frequent is true if labels arrive so often that an event waits until a label later than its window has been read.
 	silent   bool  // whether the label topic is currently in an outage
 
@@ -72,6 +73,7 @@ const patience = 3
 // A feed is a partition of the label topic.
 type feed struct {
 	time    int64           // median time of the last labels that were read
+	last    [2]int64        // times of the last two labels that were read
 	earlier [patience]int64 // this partition's median label time at each recent call to Advance, oldest first
 	idle    int             // number of calls to Advance since labels were last read
 }
@@ -80,7 +82,7 @@ type feed struct {
 func New(cfg Config) *Join {
 	return &Join{
 		Labels: Set{Within: cfg.Within, Function: cfg.Function}, cfg: cfg, line: newTimeline(cfg.Within, cfg.Silence),
-		clock: -farthest, origin: farthest, passed: -farthest,
+		clock: -farthest, origin: farthest, passed: -farthest, reached: -farthest,
 	}
 }
 
@@ -129,11 +131,17 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 		}
 	}
 	for len(j.feeds) <= p {
-		j.feeds = append(j.feeds, feed{time: -farthest, earlier: [patience]int64{-farthest, -farthest, -farthest}, idle: patience})
+		j.feeds = append(j.feeds, feed{
+			time: -farthest, last: [2]int64{-farthest, -farthest}, earlier: [patience]int64{-farthest, -farthest, -farthest}, idle: patience,
+		})
 	}
-	j.feeds[p].time, _ = Median(last)
+	f := &j.feeds[p]
+	f.time, _ = Median(last)
+	for _, t := range last {
+		f.last = [2]int64{f.last[1], t}
+	}
 	if j.advances > 0 {
-		j.feeds[p].idle = 0
+		f.idle = 0
 	}
 }
 
@@ -170,6 +178,7 @@ func (j *Join) Advance(now int64) {
 		f.idle++
 		f.earlier = [patience]int64(append(f.earlier[1:], f.time))
 	}
+	j.advanceReached()
 	j.forget()
 	j.line.advance(j.origin, j.clock)
 	j.silent = j.line.silent()
@@ -198,6 +207,18 @@ func (j *Join) advanceClock() {
 	}
 	if j.cfg.Bounded {
 		j.clock = clamp(j.newest.time(j.line.shortest * j.line.tick))
+	}
+}
+
+// advanceReached moves j.reached to the latest time that two labels at the ends of the partitions have reached. Labels
+// further back do not count: if their times are too late, they lie inside an outage that began after they were appended.
+func (j *Join) advanceReached() {
+	var last []int64
+	for i := range j.feeds {
+		last = append(last, j.feeds[i].last[:]...)
+	}
+	if last = sorted(last); len(last) > 1 {
+		j.reached = max(j.reached, min(last[len(last)-2], j.clock))
 	}
 }
 
@@ -248,12 +269,19 @@ func (j *Join) Verdict(t int64) Verdict {
 		return Outage
 	case j.cfg.Bounded:
 		return Write
-	case out && k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon): // the outage is over, and the missing labels have not arrived
+	case out && j.over(k): // the missing labels have not arrived
 		return Outage
 	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.undecided(first, last):
 		return Wait
 	}
 	return Write
+}
+
+// over reports whether the label topic has resumed after the outage in gap k, and its partitions have caught up. Many
+// labels after the gap prove this in any order, for example in an unsorted file.
+func (j *Join) over(k int) bool {
+	l := &j.line
+	return k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon) && (l.ticks[k] <= l.tickOf(j.reached) || l.n-k > fewLabels)
 }
 
 // Decide returns the verdicts on the next events of a partition. It stops before the first event that has to wait, or

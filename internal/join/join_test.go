@@ -117,6 +117,12 @@ func TestLengthOfGapThatIsDetected(t *testing.T) {
 
 func TestSilence(t *testing.T) {
 	labels := poisson(rand.New(rand.NewPCG(1, 0)), 6*hour, 60, nil)
+	after := func(t, n int64) (times []int64) {
+		for i := range n {
+			times = append(times, t+i*minute)
+		}
+		return times
+	}
 	for _, c := range []struct {
 		name    string
 		labels  []int64
@@ -128,6 +134,9 @@ func TestSilence(t *testing.T) {
 		{"frequent labels stop", labels, 0, 12 * hour, Wait, true},
 		{"a label from next year follows", append(slices.Clone(labels), 365*day), 0, 12 * hour, Wait, true},
 		{"a stray follows", append(slices.Clone(labels), 11*hour), 0, 12 * hour, Wait, true},
+		{"two earlier labels have times inside the outage", slices.Insert(slices.Clone(labels), 100, 10*hour, 11*hour), 0, 12 * hour, Wait, true},
+		{"one of these two is the last label", append(slices.Insert(slices.Clone(labels), 100, 10*hour), 11*hour), 0, 12 * hour, Wait, true},
+		{"labels resume in an unsorted file", append(after(10*hour, 120), labels...), 0, 12 * hour, Outage, false},
 		{"labels resume", append(slices.Clone(labels), 12*hour-2*minute, 12*hour-minute), 0, 12 * hour, Outage, false},
 		{"the statement allows the gap", labels, day, 12 * hour, Write, false},
 		{"the statement does not", []int64{hour}, 2 * hour, 12 * hour, Wait, true},
