@@ -30,7 +30,7 @@ type Reader struct {
 	keys  int // number of keys currently stored in maps to detect duplicates
 }
 
-// New returns a Reader of data, which it keeps.
+// New returns a Reader that reads from data. It does not copy data.
 func New(data []byte) Reader { return Reader{data: data} }
 
 // Fail returns an error with the message what and the Reader's current byte offset.
@@ -132,8 +132,8 @@ func (r *Reader) Object(field func(key string) error) error {
 	return nil
 }
 
-// Array reads an array and calls element for each element, which it must consume. It may also consume a run of
-// following elements; the index i does not count these.
+// Array reads an array and calls the function element for each element. That function must consume the element. It may
+// also consume the elements that follow, as AppendIntRun does; the index i does not count those.
 func (r *Reader) Array(element func(i int) error) error {
 	if r.Next() != '[' {
 		return r.Fail("an array is expected")

@@ -10,7 +10,7 @@ type Columns struct {
 	first   int // column at which the first vector starts
 }
 
-// eight describes the selection within eight adjacent columns.
+// An eight describes which of eight adjacent matrix columns, one SIMD vector's worth, are selected.
 type eight struct {
 	pick   [8]int32 // vector lane of each selected column, in order; unused entries are arbitrary
 	spread [8]int32 // each lane's position among the selected columns; negative if it is not selected

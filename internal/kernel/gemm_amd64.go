@@ -13,12 +13,13 @@ const (
 	packRows = 24
 )
 
-// tiling describes a level's micro-kernels. A tile has at most rows × width elements, and a vector has lanes elements.
+// A tiling describes the tiles of C that the micro-kernels of one instruction level compute. A tile has at most rows ×
+// width elements. The field lanes is the number of elements in a SIMD vector.
 type tiling struct {
 	level              Level
 	rows, width, lanes int
-	// tallest and wide are the maximum number of rows and the number of columns of an alternative tile shape, which is
-	// short and wide.
+	// An alternative tile shape is short and wide. The field tallest is its maximum number of rows, and the field wide
+	// its number of columns.
 	tallest, wide int
 
 	half  bool // true if A and B hold pairs of bfloat16
@@ -72,8 +73,8 @@ func (g *Gemm) turnedRow(c, a, b []float32, n, k int) {
 	}
 	g.a = grow(g.a, high*wide+wide+high)
 	block, last, end := g.a[:high*wide], g.a[high*wide:][:wide], g.a[high*wide+wide:][:high]
-	// each calls do for every block of rows from j on, with a pointer to the block's sums. The last block is shifted
-	// back so that it ends at B's last row.
+	// The function each calls do for every block of B's rows from row j on, with a pointer to the block's sums. The
+	// last block is shifted back so that it ends at B's last row.
 	each := func(j int, do func(j int, sums *float32)) {
 		for ; j+high <= n; j += high {
 			do(j, &c[j])
@@ -110,7 +111,7 @@ func (g *Gemm) turnedRow(c, a, b []float32, n, k int) {
 	}
 }
 
-// highest returns the number of rows in the first, and tallest, tile of rowTiles.
+// highest returns the number of rows in the tallest tile when rowTiles divides m rows. That tile is the first one.
 func (t tiling) highest(m int) int {
 	count := (m + t.rows - 1) / t.rows
 	return (m + count - 1) / count

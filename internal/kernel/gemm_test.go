@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// product describes one of NN, NT and TN, and how it indexes A and B.
+// A product describes one of the matrix products NN, NT and TN, and how that product indexes its operands A and B.
 type product struct {
 	name string
 	gemm func(g *Gemm, c, a, b []float32, m, n, k int)

@@ -2,7 +2,8 @@
 
 package kernel
 
-// normalsAt writes the leading numbers that fill whole vectors, and returns their count.
+// normalsAt is the vectorized part of Normals. It fills as many leading elements of dst as make up whole SIMD vectors,
+// and returns their count.
 func normalsAt(l Level, dst []float32, bits []uint64, scale float32) int {
 	done := 0
 	if n := len(dst) / 16; l == AVX512 && n > 0 {

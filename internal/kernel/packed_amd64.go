@@ -93,8 +93,8 @@ func (t tiling) rowOfTiles(c, a, b []float32, rows, n, k, ras, ldc, step int, en
 	kernel(&c[0], &a[0], &b[0], k, 4*ldc, panels, 4*step, mask, start, y, relu)
 }
 
-// rowOfColumns is like pass, for a column-major A and an unpacked B. At AVX2, the number of columns must be a multiple
-// of the tile width.
+// rowOfColumns runs the micro-kernels for one row of tiles, where A is column-major and B is not packed. At AVX2, the
+// number of columns must be a multiple of the tile width.
 func (t tiling) rowOfColumns(c, a, b []float32, s tile) {
 	panels := (s.n + t.width - 1) / t.width
 	if t.level == AVX2 {

@@ -70,7 +70,7 @@ func packRowsInto(level Level, panel, src []float32, count, rs, width int) {
 	w := level.width()
 	if level == AVX512 {
 		pack512(&panel[0], &src[0], count, 4*w, 4*rs, 1<<min(width, 16)-1, 1<<max(width-16, 0)-1)
-		if width <= 16 { // pack512 does not write the second vector of rows this narrow
+		if width <= 16 { // for rows this narrow, pack512 writes only the first of each row's two vectors
 			for r := range count {
 				clear(panel[r*w+16 : (r+1)*w])
 			}
@@ -128,14 +128,14 @@ func (p *Panels) turnPanels(b []float32) {
 	}
 }
 
-// tiling returns the tiling for products with p.
+// tiling returns the tile shape and micro-kernel options for matrix products whose right operand is p.
 func (p *Panels) tiling() tiling {
 	t := p.level.tiling()
 	t.half, t.flush = p.paired, t.level == AVX512 && p.precision == BFloat16 && !p.paired
 	return t
 }
 
-// passes runs the micro-kernels for one row of tiles over the panels b, starting at their row l.
+// passes runs the micro-kernels for one row of tiles. The right operand is the packed matrix b, from its row l on.
 func (t tiling) passes(c, a []float32, b *Panels, l int, s tile) {
 	s.ldb, s.step = t.width, b.units
 	t.pass(c, a, b.v[l*t.width:], s)

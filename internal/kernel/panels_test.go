@@ -36,7 +36,7 @@ func forms() []form {
 	return all
 }
 
-// sum computes one element in the documented order of summation, starting with s.
+// sum computes one element of a matrix product, starting with s and in the documented order of summation.
 func (f form) sum(s float32, k int, a, b func(l int) float32) float32 {
 	n := k
 	if f.precision == BFloat16 {
@@ -62,7 +62,7 @@ func (f form) sum(s float32, k int, a, b func(l int) float32) float32 {
 	return s
 }
 
-// checkPanels compares the three products bit for bit with their documented orders of summation.
+// checkPanels checks that Dense, Back and WeightGrad give the same bits as their documented orders of summation.
 func checkPanels(t interface{ Fatalf(string, ...any) }, f form, r *rand.Rand, m, n, k int) []func(*testing.T) {
 	g := NewGemm(f.level)
 	a, _ := guarded(r, m*k)

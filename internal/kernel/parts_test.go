@@ -106,7 +106,8 @@ func TestPartNN(t *testing.T) {
 	}
 }
 
-// ordered adds a product to c [m × n] in ascending order of l, with the level's rounding.
+// ordered is the reference matrix product. It adds A·B to c [m × n], summing in ascending order of the shared index and
+// rounding as the given instruction level does.
 func ordered(level Level, c []float32, m, n, k int, a, b func(i, j int) float32) {
 	for i := range m {
 		for j := range n {
@@ -123,7 +124,8 @@ func ordered(level Level, c []float32, m, n, k int, a, b func(i, j int) float32)
 	}
 }
 
-// BenchmarkParts uses the shapes of a folded first layer: strips of 64 units, 48 ids, and embeddings of length 16.
+// BenchmarkParts uses the shapes of a network's first layer when it is computed once per distinct id: 48 ids with
+// embeddings of length 16, and 64 of the layer's units at a time.
 func BenchmarkParts(b *testing.B) {
 	const ids, units, dim, width = 48, 64, 16, 256
 	r := rand.New(rand.NewPCG(5, 5))

@@ -23,7 +23,8 @@ type Line struct {
 	Rows [LineSlots]uint32
 }
 
-// Lines is an array of N lines that starts at First. Number is reserved for the caller.
+// Lines is an array of N cache lines of a hash index, starting at the address First. The field Number is reserved for
+// the caller.
 type Lines struct {
 	First     *Line
 	N, Number uint32
@@ -38,13 +39,13 @@ func TagOf(hash uint64) uint8 {
 // StartOf returns the index, among n lines, at which the lookup of a hash starts. It uses the hash's lower half.
 func StartOf(hash uint64, n int) int { return int(uint64(uint32(hash)) * uint64(n) >> 32) }
 
-// At returns the line at which the lookup of a hash starts.
+// At returns the cache line of the index at which the lookup of a hash starts.
 func (l *Lines) At(hash uint64) *Line {
 	return (*Line)(unsafe.Add(unsafe.Pointer(l.First), StartOf(hash, int(l.N))*LineBytes))
 }
 
-// ProbeLines finds the first line to search for each hash. The hash's lowest bits select an entry of dir, whose length
-// must be a power of two.
+// ProbeLines finds, for each hash, the cache line of the index at which its lookup starts. The hash's lowest bits
+// select an entry of the directory dir, whose length must be a power of two.
 func ProbeLines(lines []*Line, dir []Lines, hashes []uint64) {
 	checkLen("ProbeLines", len(lines), len(hashes))
 	if len(hashes) > 0 {
@@ -52,7 +53,8 @@ func ProbeLines(lines []*Line, dir []Lines, hashes []uint64) {
 	}
 }
 
-// ProbeRows finds, for each hash, the first row in its line with a matching tag, or -1.
+// ProbeRows searches the cache line lines[i] for the first slot with the tag of hashes[i]. It sets rows[i] to that
+// slot's row, or to -1 if no tag matches.
 func ProbeRows(rows []int32, lines []*Line, hashes []uint64) {
 	checkLen("ProbeRows", len(rows), len(hashes))
 	checkLen("ProbeRows", len(lines), len(hashes))

@@ -48,7 +48,8 @@ func (l Level) GatherRows(dst []float32, r Rows) {
 	}
 }
 
-// SumFactors applies AxpySquares to each row in turn. If dst is not nil, it also does the work of GatherRows.
+// SumFactors adds each scaled row of r to sum, and its element-wise square to squares, as AxpySquares does. If dst is
+// not nil, it also writes the scaled rows consecutively to dst.
 func (l Level) SumFactors(sum, squares, dst []float32, r Rows) {
 	r.check("SumFactors")
 	checkLen("SumFactors", len(sum), r.Dim)

@@ -64,7 +64,7 @@ func kernel512(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uin
 	}
 }
 
-// kernel512h is like kernel512, for k pairs of bfloat16 values.
+// kernel512h runs the AVX-512 micro-kernel for an mr × 16·nv tile, on operands that hold k pairs of bfloat16 values.
 func kernel512h(mr, nv int, c, a, b *float32, k, ldc, ras, cas, ldb int, mask uint32) {
 	switch nv<<4 | mr {
 	case 1<<4 | 1:

@@ -24,7 +24,7 @@ const (
 	FTRLUpdate // state z, n; hyper-parameters scale, Alpha, Beta, L1, L2, -L1
 )
 
-// groups holds the number of state values per weight for each update.
+// groups holds, for each kind of Update, the number of optimizer state values per weight.
 var groups = [...]int{SGDUpdate: 0, MomentumUpdate: 1, AdagradUpdate: 1, RMSPropUpdate: 1, AdamUpdate: 2, FTRLUpdate: 2}
 
 // Update applies the gradient g to the leading weights of w, and to the optimizer state s0 and s1 if the update has

@@ -29,7 +29,7 @@ func guarded(r *rand.Rand, n int) (v []float32, intact func(t *testing.T)) {
 	}
 }
 
-// near compares with a tolerance relative to the magnitudes that were summed.
+// near fails the test unless got is close to want. The tolerance is relative to the magnitudes that were summed.
 func near(t *testing.T, what string, got float32, want, magnitude float64) {
 	t.Helper()
 	if !(math.Abs(float64(got)-want) <= 1e-6*(magnitude+1e-30)) {

@@ -172,8 +172,8 @@ func (m *Mem) Close() error {
 	return nil
 }
 
-// usable returns an error if ctx has ended or the store is closed. The caller must hold m.mu, as for put, remove and
-// list.
+// usable returns an error if ctx has ended or the store is closed. The caller must hold m.mu, here and in the methods
+// put, remove and list.
 
 func (m *mem) usable(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
@@ -198,7 +198,7 @@ func (m *mem) put(key string, value []byte, ttl time.Duration) uint64 {
 		e.timer.Stop()
 	}
 	if ttl > 0 {
-		// expire checks the revision, so a timer that fires after an update does nothing.
+		// A timer that fires after the entry was updated does nothing, because m.expire checks the revision.
 		e.timer = time.AfterFunc(ttl, func() { m.expire(key, rev) })
 	}
 	m.notify(e.entry(key))

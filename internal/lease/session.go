@@ -26,8 +26,8 @@ type SessionConfig struct {
 	Logger *slog.Logger
 }
 
-// Session holds one lease, once. After the lease is lost, create a new Session, which gets a new epoch. All methods are
-// safe for concurrent use, but Run may be called only once.
+// A Session acquires and holds one lease, and cannot be reused. After the lease is lost, create a new Session, which
+// gets a new epoch. All methods are safe for concurrent use, but Run may be called only once.
 type Session struct {
 	store  Store
 	key    string

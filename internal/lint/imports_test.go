@@ -8,10 +8,11 @@ import (
 	"testing"
 )
 
-// roles lists the folders of the roles that have their own code.
+// roles lists the top-level folders that each implement one role of a node, such as the worker or the parameter server.
 var roles = []string{"ps", "worker", "trainer", "jobs", "judge", "pipe", "serving"}
 
-// joiners lists the folders that may import roles, because they connect the roles to each other.
+// joiners lists the folders that may import the packages of several roles (worker, trainer and so on), because their
+// code connects those roles.
 var joiners = []string{"cmd", "internal/cli", "bench", "internal/node", "internal/sim", "internal/demo", "internal/e2e", "internal/rebuild", "internal/backtest"}
 
 // roleOf returns the role that a folder belongs to, or "". The optimizers, the gate's rules and generated messages are
@@ -76,8 +77,8 @@ func TestPoliciesStandAlone(t *testing.T) {
 	}
 }
 
-// The root package holds the vocabulary, and every package imports it. It may import only a computational leaf package,
-// and must not start goroutines or do I/O.
+// The root package holds the shared types, and every package imports it. It may import only a leaf package that does
+// pure computation, and must not start goroutines or do I/O.
 func TestVocabularyStandsAlone(t *testing.T) {
 	_, all := sources(t)
 	forbidden := []string{"context", "io", "io/fs", "log", "log/slog", "net", "net/http", "os", "os/exec", "path/filepath", "sync", "sync/atomic"}
@@ -100,7 +101,7 @@ var heavy = []struct {
 	why       string
 }{
 	{"github.com/nats-io/nats-server", []string{"internal/broker"}, "one place starts, stops and repairs the embedded server"},
-	// internal/cli/connect only passes the connection that internal/broker dials on to internal/source/nats.
+	// internal/cli/connect may import NATS only to pass a connection from internal/broker to internal/source/nats.
 	{"github.com/nats-io/nats.go", []string{"internal/broker", "internal/source/nats", "internal/lease/natskv", "internal/node", "internal/backup", "internal/cli/connect"}, "another stream or lease store replaces packages, not code all over"},
 	{"github.com/twmb/franz-go", []string{"internal/source/kafka"}, "Kafka is one stream among others; who reads it does not know its client"},
 	{"github.com/hashicorp/memberlist", []string{"internal/cluster"}, "gossip never decides, so nobody else may ask it"},
@@ -176,8 +177,8 @@ var pure = []struct {
 	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", "."}},
 	// package time is used only for durations, not for the clock
 	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", "."}},
-	// The cores hold each role's protocol state, which only Step changes. Their unexported fields keep other packages
-	// from modifying it.
+	// Each role keeps its protocol state in a state machine, its core package, which only Step changes. The fields are
+	// unexported, so other packages cannot modify that state.
 	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/order", "internal/wire"}},
 	{"internal/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", "."}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/wire"}},

@@ -27,12 +27,12 @@ func pages(t *testing.T) []string {
 	return md
 }
 
-// prose returns a page's text without its code blocks and inline code.
+// prose returns the text of a Markdown file without its code blocks and inline code.
 func prose(b []byte) string {
 	return inline.ReplaceAllString(fence.ReplaceAllString(string(b), ""), "``")
 }
 
-// targets returns the relative link targets of a page.
+// targets returns the targets of the relative links in a Markdown file.
 func targets(b []byte) []string {
 	var out []string
 	for _, m := range link.FindAllStringSubmatch(prose(b), -1) {

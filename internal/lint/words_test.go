@@ -65,7 +65,8 @@ func proxyHosts() []string {
 
 func line(b []byte, at int) int { return 1 + strings.Count(string(b[:at]), "\n") }
 
-// people matches the masculine pronouns. Pages and comments must name the process or user that acts instead.
+// people is a pattern that matches the masculine pronouns. Documentation and comments must not use them, and instead
+// name the process or user that acts.
 var people = regexp.MustCompile(`(?i)\b(?:he|him|his|himself)\b`)
 
 func TestPagesAndCommentsNameWhoActs(t *testing.T) {

@@ -28,7 +28,7 @@ func Engines() []engine.Driver {
 // are ordered fastest first.
 func Profiles() []string { return append(cuda.Driver().Profiles, EngineProfiles()...) }
 
-// EngineProfiles is like Profiles, but omits GPU profiles and does not load the GPU driver.
+// EngineProfiles lists the numeric profiles that this process can offer without a GPU. It does not load the GPU driver.
 func EngineProfiles() []string {
 	var all []string
 	for _, name := range engine.Names() {

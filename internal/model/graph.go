@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// CompileIn is like CompileFor, but first reads the files that the spec refers to from the object store.
+// CompileIn compiles a spec with options, after reading the files that the spec refers to from the object store.
 func CompileIn(ctx context.Context, b *blob.Bucket, spec *tidemill.Spec, schema *arrow.Schema, o engine.Options) (*Model, error) {
 	if sum := spec.Architecture.Graph; sum != "" {
 		var err error
@@ -27,7 +27,7 @@ func CompileIn(ctx context.Context, b *blob.Bucket, spec *tidemill.Spec, schema 
 	return CompileFor(spec, schema, o)
 }
 
-// Keyed reports whether a step needs the examples' keys.
+// Keyed reports whether a training step needs a key for each example (engine.Inputs.Keys), as dropout does.
 func (m *Model) Keyed() bool {
 	if x, ok := m.Engine.(engine.Exported); ok {
 		return x.Keyed()
@@ -35,8 +35,8 @@ func (m *Model) Keyed() bool {
 	return m.Spec.Architecture.Dropout > 0
 }
 
-// TensorRule returns the update rule of a dense tensor: the learner's rule, the rule for a moving statistic, or
-// otherwise m.Dense.
+// TensorRule returns the update rule of a dense tensor. An engine that implements engine.Learner supplies its own rule.
+// A moving statistic of an exported graph is updated with its momentum. All other tensors use the optimizer m.Dense.
 func (m *Model) TensorRule(tensor int) optim.Rule {
 	if l := m.learner(); l != nil {
 		return l.TensorRule(tensor)

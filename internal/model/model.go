@@ -45,8 +45,9 @@ func (m *Model) Spare() (engine.Model, error) {
 	return m.spare()
 }
 
-// Learns reports whether the model has learned state besides its parameters. If so, its home shard keeps an
-// engine.Learned, and the transformation of rows depends on that state.
+// Learns reports whether the model has learned state besides its parameters, such as feature statistics. If so, one
+// shard of the job (the home shard) keeps that state as an engine.Learned, and the transformation of rows depends on
+// it.
 func (m *Model) Learns() bool { return m.learner() != nil || m.Plan.Learns() }
 
 // Solves reports whether the model's learned state belongs to its engine, rather than to its feature transforms.
@@ -228,7 +229,8 @@ func (m *Model) Decay() float64 {
 	return m.Spec.Optimizer.Average.Decay
 }
 
-// DecayAt returns the decay for a push of dense blocks, given the number of examples trained before that push.
+// DecayAt returns the decay of the weight averages for one update of the dense parameters. The argument is the number
+// of examples trained before that update.
 func (m *Model) DecayAt(before int64) float64 {
 	if m.Spec.Optimizer.Average == nil {
 		return 0

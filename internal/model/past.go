@@ -12,18 +12,20 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Past is the state of a job's windowed aggregates at a cut.
+// Past is the state of a job's windowed aggregates at one position in its topic.
 type Past struct {
 	Cut   tidemill.Cut
 	Pages []*windowed.Pages // one set of pages per partition, or a single set if the job reads a merged log
 }
 
-// mostPages is the maximum number of pages of each length that are kept per partition, if the job sets no limit.
+// mostPages limits the memory of windowed aggregates if the job sets no limit. It is the maximum number of pages
+// (blocks of one key's state) of each length that are kept per partition.
 const mostPages = 1 << 26
 
-// ReadPast reads a job's windowed aggregates from its newest snapshot that is not past the cut until and has all
-// aggregates of plan. (A resubmitted job may have different columns.) A nil until means no limit. ReadPast returns nil
-// if no such snapshot remains. merged selects the pages of the merged log instead of each partition's pages.
+// ReadPast reads a job's windowed aggregates from a snapshot. It uses the newest snapshot that has all aggregates of
+// plan, since a resubmitted job may have different columns. If the argument until is not nil, snapshots beyond those
+// offsets are ignored. ReadPast returns nil if no suitable snapshot remains. If merged is set, it reads the aggregates
+// over the merged log of all partitions, instead of those of each partition.
 func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Plan, merged bool, until tidemill.Cut) (*Past, error) {
 	if snapshot.CheckName("job", job) != nil {
 		return nil, nil

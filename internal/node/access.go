@@ -63,7 +63,8 @@ func (n *Node) authorize(s *serving.Server) func(context.Context, string) error 
 	}
 }
 
-// mayRoute is the HTTP counterpart of authorize. It also checks the model named in the path, and logs refusals.
+// mayRoute authorizes an HTTP request of a prediction protocol, by the access rules or by the client's certificate. It
+// also checks access to the model named in the path, and logs refusals.
 func (n *Node) mayRoute(r *http.Request, v serving.Verb) (err error) {
 	switch model := r.PathValue("model"); {
 	case n.access != nil:

@@ -28,8 +28,8 @@ var (
 	unreached  = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
 )
 
-// contenderLabels distinguish the contenders of a model. A single version is identified by its number, and a job's
-// newest versions by the job's name.
+// contenderLabels are the metric labels that distinguish the versions and jobs competing to serve a model. A single
+// version is identified by its number, and a job's newest versions by the job's name.
 var contenderLabels = []string{"model", "version", "trained_by"}
 
 // Describe implements prometheus.Collector.

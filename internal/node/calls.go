@@ -52,8 +52,8 @@ var (
 	operators = []string{rpc.RoleAdmin, RoleTrainer} // includes role trainer, because trainers forward calls to the leader
 	workers   = []string{RoleWorker}
 	trainers  = []string{RoleTrainer}
-	// visitors are the roles that may open the web page. With --open-predictions, all clients may use the routes that
-	// these roles may use.
+	// visitors are the certificate roles that may open the web page. With --open-predictions, every route that is open
+	// to these roles is open to all clients.
 	visitors = []string{RoleTrainer, rpc.RoleClient, rpc.RoleAdmin}
 )
 
@@ -126,8 +126,9 @@ var callTable = map[string]entry{
 	topicsAPI + "Describe":  {readOnly, "", operators, typed(func(s rights.Set, m namesTopic) error { return mayDescribe(s, m.GetTopic()) })},
 	topicsAPI + "LastKey":   {readOnly, "", admins, onTopic(rights.Produce)},
 
-	// Rights allow only the verbs that clients with rights have sent through Command. They use typed calls for the others.
-	// The list of verbs is closed: a new operation gets a typed call.
+	// The entries below are the verbs of the Command method. A caller that has only rights may use a verb only if
+	// clients with rights have ever sent it through Command. Such clients use dedicated gRPC methods for the other
+	// operations. No verb may be added: a new operation gets its own gRPC method.
 	verbKey + jobs.VerbSubmit:          {effect: changes},
 	verbKey + jobs.VerbImport:          {effect: changes},
 	verbKey + jobs.VerbUpload:          {effect: changes},

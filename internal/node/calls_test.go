@@ -81,7 +81,8 @@ func TestEveryCallHasAnEntry(t *testing.T) {
 	}
 }
 
-// Command has exactly these verbs. Released clients need all of them, and a new operation gets a typed call instead.
+// The gRPC method Command accepts exactly these verbs. Released clients need all of them, and a new operation gets its
+// own gRPC method instead of a verb.
 func TestCommandHasNoNewVerb(t *testing.T) {
 	want := strings.Fields(`cancel delete delete-savepoint events explain finish import job jobs judged label learned matters members needs
 		pause promote replay-dead resume rivals rollback savepoint savepoints spec submit upload versions`)

@@ -145,7 +145,7 @@ type Config struct {
 	// KeepPlacement turns off load-based shard moves while this node's trainer leads. By default, the hottest shards
 	// move off an overloaded parameter server.
 	KeepPlacement bool
-	// TryGraph is passed on as jobs.Config.TryGraph.
+	// TryGraph test-runs a job's graph in a separate process before this process loads it; see jobs.Config.TryGraph.
 	TryGraph func(ctx context.Context, s *tidemill.Spec, schema, graph []byte) error
 	Version  string
 	Logger   *slog.Logger
@@ -153,7 +153,7 @@ type Config struct {
 	Judge    judge.Events
 	Worker   worker.Events
 	Serving  serving.Events
-	// Optional callbacks that record each step of the roles' protocol cores.
+	// Optional callbacks that record each step of the state machines of the parameter server, trainer and worker.
 	RecordPS      func(job string, ev *pscore.Event, effects []pscore.Effect)
 	RecordTrainer func(job string, cfg trainercore.Config, ev *trainercore.Event, effects []trainercore.Effect)
 	RecordWorker  func(of string, cfg workercore.Config, ev *workercore.Event, effects []workercore.Effect)

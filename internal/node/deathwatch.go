@@ -83,7 +83,7 @@ func (v *deathWatch) run(ctx context.Context) error {
 	return nil
 }
 
-// member watches one member until it dies or ctx ends.
+// member monitors the cluster member m, and deletes its leases if it dies. It returns then, or when ctx ends.
 func (v *deathWatch) member(ctx context.Context, m wire.Session) {
 	for v.died(ctx, m) {
 		if v.evict(ctx, m.Member) {

@@ -174,8 +174,9 @@ func (s *diskMonitor) warn(ctx context.Context, st diskspace.State, plan diskspa
 	}
 }
 
-// due reports whether a level should be logged now. A level that persists is logged every warnEvery. A level that keeps
-// recurring is logged at most once a minute, so a lasting change is logged within a minute.
+// due reports whether the disk's fill level should be logged now. A level that persists is logged at the interval
+// warnEvery. A level that keeps recurring is logged at most once a minute, so a lasting change is logged within a
+// minute.
 func (s *diskMonitor) due(level diskspace.Level, now time.Time) bool {
 	quiet := now.Sub(s.warned[level])
 	if level == s.logged {

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// This file reads request messages for the table of calls and the audit log.
+// This file inspects gRPC requests, to find their entry in callTable and the names to write to the audit log.
 
 // entryOf returns the callTable entry for a gRPC request: the verb's entry for a known command, and otherwise the
 // method's entry.
@@ -37,7 +37,7 @@ type (
 	hasReason    interface{ GetReason() string }
 )
 
-// readFields copies the fields that have the same name in all request messages.
+// readFields fills the audit record from the request's common fields, such as the job, model, topic and version.
 func (r *auditRecord) readFields(request any) {
 	r.job = field(request, namesJob.GetJob)
 	r.model = cmp.Or(field(request, namesModel.GetModel), field(request, hasModelName.GetModelName))
@@ -59,7 +59,8 @@ func field[M any](m any, get func(M) string) string {
 	return ""
 }
 
-// readSubject completes the record for messages that name their verb or subject in another way. reply is nil if the call failed.
+// readSubject completes the audit record for requests whose action, job or model is not in one of the common fields.
+// reply is nil if the call failed.
 func (r *auditRecord) readSubject(request, reply any) {
 	switch m := request.(type) {
 	case *trainerpb.SubmitRequest:

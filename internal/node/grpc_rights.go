@@ -16,14 +16,14 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// need checks whether a set of rights allows one request message. The node that first receives a call checks the
-// rights, and then forwards the call with its own certificate.
+// A need is a function that checks whether a set of rights allows one request message. The node that first receives a
+// call checks the rights, and then forwards the call with its own certificate.
 type need func(s rights.Set, m any) error
 
 const roleAdmin = "the role " + rpc.RoleAdmin
 
-// filtered allows a call whatever the caller's rights, because limited.Reply removes the entries that the caller may
-// not see.
+// filtered is a rights check that allows every call. It is for calls that return a list, from which limited.Reply
+// removes the entries that the caller may not see.
 func filtered(rights.Set, any) error { return nil }
 
 func managesAnyJob(s rights.Set, _ any) error { return s.CheckAny(rights.Manage) }

@@ -36,11 +36,11 @@ type identity struct {
 	// Epoch is the highest lease epoch that this node has held. Recreated lease stores continue above it, regardless of
 	// the clock. It is stored only in data directories.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// Telling is set while the name is being written to the stream and the store, so that an interrupted node can
-	// finish the job.
+	// Telling is true while the cluster's name is being written to the stream and the store, so that an interrupted
+	// node can finish writing it.
 	Telling bool `json:"telling,omitempty"`
-	// Begins is set while the name is new and provisional. If another node writes its own name to the stream and the
-	// store first, that name wins.
+	// Begins is true while the cluster's name is new and provisional. If another node writes its own name to the stream
+	// and the store first, that name wins.
 	Begins bool `json:"begins,omitempty"`
 }
 
@@ -151,8 +151,9 @@ type volumes struct {
 	jobs               bool // whether the stream has any job records
 }
 
-// name returns the cluster that the volumes belong to, or an error if they disagree. anew is the value of --begin-anew.
-// fresh generates the name of a new cluster; otherwise name is a pure function.
+// name returns the name of the cluster that the data directory, stream and store belong to, or an error if they
+// disagree. The argument anew is the value of --begin-anew. The callback fresh generates the name of a new cluster;
+// apart from that call, the method is a pure function.
 func (v volumes) name(anew string, fresh func() string) (string, error) {
 	if anew != "" {
 		if v.stream != "" && v.stream != anew && v.jobs {
@@ -268,8 +269,8 @@ func (n *Node) tryIdentity(ctx context.Context) (raced bool, err error) {
 	return false, n.saveIdentity(identity{ID: id, Epoch: own.Epoch})
 }
 
-// joined returns the cluster name for a node that cannot create a cluster, or "" if the name is not known yet. held
-// reports whether the node accesses the store directly.
+// joined returns the cluster name for a node that cannot create a cluster, or "" if the name is not known yet. The
+// argument held is true if the node accesses the store directly.
 func (v volumes) joined(anew string, held bool) (string, error) {
 	switch {
 	case v.stream == "" && v.dir == "":

@@ -22,8 +22,8 @@ const (
 	// embeddedLease is the lease time of the node that embeds the lease store. The store stalls and dies with that node, so a shorter
 	// lease would never let another node take over sooner.
 	embeddedLease = time.Hour
-	// loneLease is the minimum lease time of the only member on an external stream. If that member dies, a node with
-	// another data directory waits this long.
+	// loneLease is the minimum lease time of a node that is its cluster's only member and uses an external stream. If
+	// that node dies, a replacement with another data directory has to wait this long.
 	loneLease = 15 * time.Second
 	// settleWithin is how long a node waits for another one that starts at the same time to store the same lease time.
 	settleWithin = 3 * time.Second
@@ -49,7 +49,7 @@ func (l *leaseTime) cluster() time.Duration {
 	return leaseTTL
 }
 
-// own returns the TTL of this node's next renewal.
+// own returns the TTL with which this node next renews its own leases.
 func (l *leaseTime) own() time.Duration {
 	switch {
 	case l.embedded:

@@ -112,8 +112,8 @@ func (n *Node) session(ctx context.Context, s *lease.Session, m tidemill.Member,
 	return err
 }
 
-// roles runs worker, ps and trainer as member m until ctx ends. Workers stop before the
-// parameter servers that they push to.
+// roles runs the worker, the parameter server and the trainer as cluster member m, until ctx ends. Workers stop before
+// the parameter servers that they push to.
 func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, started func()) error {
 	alive := s.Valid
 	if !n.cfg.has(RolePS) && !n.cfg.has(RoleWorker) && !n.cfg.has(RoleTrainer) { // Only the roles ps, worker and trainer need job records.

@@ -184,7 +184,7 @@ func (m *metrics) judgeEvents(e judge.Events, hint func(tidemill.Champion)) judg
 			decided(d)
 		}
 	}
-	var kinds sync.Map // the kind of each model's last champion record
+	var kinds sync.Map // maps each model to the Kind field of its last champion record
 	e.Champion = func(c tidemill.Champion) {
 		switches := m.switches.WithLabelValues(c.Model)
 		was, known := kinds.Swap(c.Model, c.Kind)

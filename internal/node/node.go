@@ -69,7 +69,7 @@ type Node struct {
 
 	broker        *broker.Broker // embedded NATS server; nil if the stream runs elsewhere
 	topics        *natsource.Stream
-	stream        source.Stream // the field topics, as a generic source.Stream
+	stream        source.Stream // the same stream as n.topics, behind the interface source.Stream
 	source        source.Stream // the stream plus the Kafka topics that jobs read
 	bucket        *blob.Bucket
 	newStreamConn func(ctx context.Context) (*nats.Conn, error) // opens an additional connection to the stream
@@ -93,7 +93,7 @@ type Node struct {
 	devices       devices
 	reach         reach
 	isolators     isolators
-	tables        snapshot.Cache            // the large tables that the roles share
+	tables        snapshot.Cache            // cache of large parameter tables, shared by this node's roles
 	psMemory      atomic.Pointer[wire.Room] // the parameter server's memory, as reported in the session lease
 	renewing      sync.Mutex                // held while the session lease gets a new value; guards leaver
 	leaver        string                    // member id under which this process has announced that it is leaving
@@ -369,8 +369,9 @@ func (n *Node) rpcHandlers() uint32 {
 	return 128
 }
 
-// clusterStreams is the number of calls that another node may have open. Each partition of a worker can have a push and a pull under
-// way, and a pull waits for pushes, so the limit must be far above twice the number of partitions.
+// clusterStreams is the number of concurrent gRPC calls that another node may have open. Each partition of a worker can
+// have a gradient push and a parameter pull under way, and a pull waits for pushes. The limit must therefore be far
+// above twice the number of partitions.
 const clusterStreams = 1 << 15
 
 // serveRPC starts the gRPC server for other nodes and for commands.
@@ -439,8 +440,8 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 	})
 }
 
-// renewLease writes the current state of this process to its session lease. Once it was called with leaves set, the
-// lease stays marked as leaving.
+// renewLease writes the current state of this process to its session lease. The argument leaves marks the member as
+// leaving the cluster, and later calls keep that mark.
 func (n *Node) renewLease(s *lease.Session, m tidemill.Member, leaves bool) error {
 	n.renewing.Lock()
 	defer n.renewing.Unlock()

@@ -34,7 +34,7 @@ const (
 	errNoStore  outageError = "the object store does not answer; start the node that hosts it again, or check that this machine can reach the service that --store names. Replicas keep serving predictions"
 )
 
-// attend implements rpc.ServerConfig.Attend. It applies failOnOutage to read-only methods.
+// attend implements rpc.ServerConfig.Attend. It makes read-only calls fail early if the stream or the store is down.
 func (n *Node) attend(ctx context.Context, method string, answer func(context.Context) (any, error)) (any, error) {
 	if callTable[method].effect != readOnly {
 		return answer(ctx)

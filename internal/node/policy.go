@@ -32,7 +32,8 @@ func protocols(s *serving.Server) []serving.Protocol {
 	return []serving.Protocol{s.Common(), oip.New(s), tfs.New(s), kserve.New(s), openapi.New(s)}
 }
 
-// clients returns the roles that may perform v on models. Probes are open to all, because they have no certificates.
+// clients returns the certificate roles that may perform the action v on models. Health probes are open to all, because
+// they have no certificates.
 func (n *Node) clients(v serving.Verb) []string {
 	if n.cfg.OpenPredictions || v == serving.Probe {
 		return []string{rpc.Anyone}

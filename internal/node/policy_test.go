@@ -23,7 +23,7 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// probes reports whether a gRPC method is a health probe, which is public like its HTTP counterpart.
+// probes reports whether a gRPC method is a health check. Health checks are public over gRPC, as they are over HTTP.
 func probes(method string) bool {
 	return strings.HasPrefix(method, "/grpc.health.v1.Health/") || slices.Contains([]string{"/inference.GRPCInferenceService/ServerLive", "/inference.GRPCInferenceService/ServerReady"}, method)
 }
@@ -79,7 +79,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 	}
 }
 
-// The test checks invariants that must hold for any version of the policy.
+// The test checks invariants that the authorization policy must keep however its rules change.
 func TestLawsOfThePolicy(t *testing.T) {
 	n := &Node{cfg: Config{Security: secured("x", "node")}}
 	between, predictions := n.policy().Allow, n.predictionPolicy().Allow

@@ -30,8 +30,8 @@ const (
 	// unreachedAfter is how long a connection must be down before its member counts as unreached. It exceeds the
 	// default lease time, so a dead member's lease expires first.
 	unreachedAfter = leaseTTL + time.Second
-	// storeUnreachedAfter is like unreachedAfter, for the node that hosts the store. It gives gossip time to drop a
-	// node that has died.
+	// storeUnreachedAfter is how long the connection to the object store's host must be down before that host counts as
+	// unreached. It gives gossip time to drop a node that has died.
 	storeUnreachedAfter = forgetsWithin
 	// reachedAfter is how long a connection must stay up before its member counts as reached again.
 	reachedAfter = 5 * time.Second
@@ -155,9 +155,9 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 	}
 }
 
-// wanted returns the members that m must reach: those named in its jobs' records, the store, the leader if m is a
-// replica, and every parameter server if m is the leader. The last are added because a record names a server only after
-// the leader has reached it to assign a shard.
+// wanted returns the members that m must be able to reach: those named in its jobs' records, and the store's host. A
+// serving replica must also reach the leader. The leader must reach every parameter server, because a job's record
+// names a server only after the leader has reached it to assign a shard.
 func (n *Node) wanted(ctx context.Context, m tidemill.Member, forJobs map[string]string) map[string]string {
 	out := maps.Clone(forJobs)
 	if t := n.local.trainer.Load(); t != nil {
@@ -167,8 +167,8 @@ func (n *Node) wanted(ctx context.Context, m tidemill.Member, forJobs map[string
 	if addr := n.storeAddress(); addr != "" {
 		out[wire.StoreNode] = addr
 	}
-	// A parameter server that reported the leader as unreached would lose its shards, although it only needs the leader
-	// to be able to call it.
+	// Skip this on a node that is also a parameter server. Reporting the leader as unreached would cost it its shards,
+	// although shards need only calls in the other direction, from the leader to the server.
 	if !n.cfg.has(RolePS) {
 		if leader := n.reach.leader(ctx, n.sessions, n.connected); leader != nil {
 			out[leader.ID] = leader.Addr

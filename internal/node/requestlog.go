@@ -54,7 +54,8 @@ func (n *Node) openRequestLog(ctx context.Context) (*requestLog, error) {
 		return nil, fmt.Errorf("the topic %q for requests: %w", n.cfg.RequestLog, err)
 	}
 	if errors.Is(unknown, tidemill.ErrNotFound) {
-		// No job may ever read the log, so let its rows be dropped when training data needs the space.
+		// It is possible that no job ever reads the request log, so let its rows be dropped when training data needs
+		// the space.
 		if err := n.topics.SetKeep(ctx, n.cfg.RequestLog, source.Keep{Room: true}); err != nil {
 			n.log.Warn("could not set the retention of the request log; it keeps all rows", "topic", n.cfg.RequestLog, "err", err)
 		}

@@ -71,7 +71,8 @@ func markRestore(dir string) error {
 	return nil
 }
 
-// FinishRestore replaces the mark of BeginRestore with the cluster's name. Leases begin above epoch.
+// FinishRestore writes the cluster's name to a restored data directory, in place of the mark that declares the restore
+// incomplete. Later leases get epochs above the given one.
 func FinishRestore(dir, cluster string, epoch uint64) error {
 	if err := writeIdentity(dir, identity{ID: cluster, Epoch: epoch}); err != nil {
 		return err

@@ -26,7 +26,7 @@ import (
 	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
-// everythingOn returns all rights to a pattern.
+// everythingOn returns a set of rights that allows every verb on the names that match pattern.
 func everythingOn(pattern string) (s rights.Set) {
 	for _, verb := range rights.Verbs() {
 		s = append(s, rights.Right{Verb: verb, Pattern: pattern})
@@ -61,7 +61,8 @@ func naming(t *testing.T, method, name string) proto.Message {
 	return m.Interface()
 }
 
-// Each method that rights can allow accepts the caller's own names, and refuses others.
+// A caller with rights to a name pattern may call a gRPC method for names that match the pattern, and for no others.
+// The test covers every method that rights can allow.
 func TestEveryNeedChecksItsName(t *testing.T) {
 	nameless := map[string]bool{"List": true, "Needs": true, "Upload": true}
 	for method, e := range callTable {
@@ -79,7 +80,8 @@ func TestEveryNeedChecksItsName(t *testing.T) {
 	}
 }
 
-// Each verb that rights can allow checks its name, and needs the right to manage if it changes state.
+// A caller with rights to a name pattern may send a command only for names that match the pattern. The right to view is
+// not enough for a command that changes state.
 func TestEveryVerbChecksItsName(t *testing.T) {
 	for _, verb := range append(verbs(t), "unknown") {
 		checkVerb := func(s rights.Set, name string) error {
@@ -98,7 +100,7 @@ func TestEveryVerbChecksItsName(t *testing.T) {
 	}
 }
 
-// A submission needs rights to everything that it touches.
+// Submitting a job requires rights to every topic, job and model that the submission uses.
 func TestRightsOfASubmission(t *testing.T) {
 	job := func(stream string) []byte {
 		return []byte("{model: shop-a, stream: {" + stream + "}, label: {column: y}}")

@@ -74,7 +74,8 @@ func (n *Node) listenGRPC(ctx context.Context, servers *errgroup.Group) error {
 	return nil
 }
 
-// listenHTTP is like listenGRPC, for the HTTP port. routes returns the handler, given the port's address.
+// listenHTTP opens the HTTP port, unless it is turned off. The server runs in the given errgroup until ctx ends. The
+// function routes returns the handler, given the port's address.
 func (n *Node) listenHTTP(ctx context.Context, servers *errgroup.Group, routes func(net.Addr) http.Handler) error {
 	if n.cfg.HTTP == "-" {
 		return nil

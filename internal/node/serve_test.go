@@ -74,10 +74,10 @@ func TestServingLeavesInOrder(t *testing.T) {
 		answer func() error
 	}{
 		{"http", func() bool {
-			code, err := status(web.Get(base + "health/ready")) //nolint:bodyclose // status closes it
+			code, err := status(web.Get(base + "health/ready")) //nolint:bodyclose // the helper status closes the body
 			return err == nil && code == http.StatusOK
 		}, func() error {
-			code, err := status(web.Post(base+"models/m/infer", "application/json", strings.NewReader(oneRow))) //nolint:bodyclose // status closes it
+			code, err := status(web.Post(base+"models/m/infer", "application/json", strings.NewReader(oneRow))) //nolint:bodyclose // the helper status closes the body
 			if err == nil && code != http.StatusOK {
 				err = fmt.Errorf("status %d", code)
 			}
@@ -121,7 +121,7 @@ func TestServingLeavesInOrder(t *testing.T) {
 	body, half := io.Pipe()
 	slow := make(chan error, 1)
 	go func() {
-		code, err := status(web.Post(base+"models/m/infer", "application/json", body)) //nolint:bodyclose // status closes it
+		code, err := status(web.Post(base+"models/m/infer", "application/json", body)) //nolint:bodyclose // the helper status closes the body
 		if err == nil && code != http.StatusOK {
 			err = fmt.Errorf("status %d", code)
 		}
@@ -186,7 +186,7 @@ func TestServeHTTPFinishes(t *testing.T) {
 	go func() { served <- serveHTTP(ctx, hs, lis, time.Minute) }()
 	answered := make(chan error, 1)
 	go func() {
-		resp, err := http.Get("http://" + lis.Addr().String()) //nolint:noctx // the server's end is what bounds it
+		resp, err := http.Get("http://" + lis.Addr().String()) //nolint:noctx // the request ends when the server stops
 		if err == nil {
 			err = resp.Body.Close()
 		}

@@ -23,8 +23,8 @@ type storeConn struct {
 
 	mu   sync.Mutex
 	last cluster.Member // most recent host of the store; guarded by mu
-	// members caches the members that host a store. The cache is valid until the channel below is closed. Guarded by
-	// mu.
+	// members caches the cluster members that host an object store. The cache is valid until the channel c.changed is
+	// closed. Guarded by mu.
 	members []cluster.Member
 	changed <-chan struct{} // closed when the cached members are out of date; guarded by mu
 }

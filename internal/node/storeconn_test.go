@@ -7,7 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cluster"
 )
 
-// A node uses the store of the stream host that it follows, and never the store of a copy.
+// A node uses the object store on the node whose stream it is connected to. It never uses the store of a node that runs
+// on a copy of that node's data directory.
 func TestNextCarrier(t *testing.T) {
 	stream := func(id, addr string) cluster.Member {
 		return cluster.Member{ID: id, Roles: []string{RoleStream}, Stream: addr}
@@ -30,7 +31,7 @@ func TestNextCarrier(t *testing.T) {
 	}
 }
 
-// The same few members contact a missing stream host, regardless of how many follow it.
+// When the stream's host is missing, the same few members try to contact it, however many members use its stream.
 func TestCallers(t *testing.T) {
 	members := []cluster.Member{{ID: "a-stream"}}
 	for i := range 9 {
@@ -43,7 +44,7 @@ func TestCallers(t *testing.T) {
 	}
 }
 
-// A node waits to be contacted only if other members can know its gossip address.
+// A starting node waits to be contacted by an existing cluster only if other members can know its gossip address.
 func TestMayBeSeed(t *testing.T) {
 	for _, c := range []struct {
 		cfg  Config

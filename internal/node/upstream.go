@@ -151,8 +151,8 @@ const (
 	calledWithin = 4 * callEvery
 )
 
-// isCaller reports whether member self should contact a missing stream host. The callers are the first few members, by
-// ID, that follow a stream.
+// isCaller reports whether the member with the ID self is one of those that try to contact a missing stream host. They
+// are the first few members, by ID, that use a stream on another node.
 func isCaller(members []cluster.Member, self string) bool {
 	before := 0
 	for _, m := range members {
@@ -247,7 +247,7 @@ func (n *Node) watchForRivalHost(ctx context.Context) error {
 	return nil
 }
 
-// upstream is the stream that this node follows.
+// upstream holds this node's connections to a stream that another node hosts, and the member that hosts it.
 type upstream struct {
 	mu    sync.Mutex
 	at    cluster.Member // the member that hosts the stream; guarded by mu

@@ -103,7 +103,7 @@ func (c *Client) Describe(ctx context.Context, model, version string) (Descripti
 // An Answer holds predictions and the version that made them.
 type Answer struct {
 	Version int64
-	// Cut is the cut that live updates have advanced the version to, as offsets by partition. It is "" if the version
+	// Cut holds the offset in each partition up to which live updates have trained the version. It is "" if the version
 	// has no live updates.
 	Cut         string
 	Predictions []float32 // predictions in row-major order, [rows × Outputs]
@@ -281,7 +281,8 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 	return req, nil
 }
 
-// Less returns the predictions minus the offset of the model's label, which is how the model computed them.
+// Less returns the predictions with offset subtracted. offset is the constant by which the model's label is shifted, so
+// the results are the values that the model itself computed.
 func (a Answer) Less(offset float64) []float32 {
 	if a.Wide == nil {
 		return a.Predictions

@@ -20,7 +20,7 @@ type Contributions struct {
 	// model. It is nil for regression, and if the replica runs an earlier release.
 	Classes []string
 	// Background names the rows that contributions are relative to: "recent" for a sample of recent rows, or "probes"
-	// for the version's probe rows.
+	// for the few sample rows that are stored with the version.
 	Background string
 }
 

@@ -1,7 +1,8 @@
-// Package order puts the partitions of a topic into one log, and shares that log among a job's lanes.
+// Package order merges the partitions of a topic into one log, and divides that log among a job's lanes. A lane is the
+// unit of training work that a worker owns.
 //
-// The position of an offset in the merged log is its rank. Every offset has a rank, also one that holds no row,
-// so the first n ranks are always the offsets below some cut of the topic.
+// The position of an offset in the merged log is its rank. Every offset has a rank, even one that holds no row. So the
+// first n ranks are always the offsets below some cut of the topic, that is, a prefix of each partition.
 //
 //   - [Merge] decides the order from the rows' times and stamps.
 //   - [Picks] records the order, and a [Span] is a part of it that can be read without any other.

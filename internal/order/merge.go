@@ -16,12 +16,13 @@ const NoTime = math.MinInt64
 // does not move the rows before it.
 const lookahead = 8
 
-// A Row holds the fields of a topic row that determine its rank.
+// A Row holds the fields of a topic row that determine its position in the merged log.
 type Row struct {
 	Offset int64
 	// Time is the event time. A row with NoTime directly follows the previous row of its partition.
 	Time int64
-	// Written and Index order the rows of equal Time: when the producer wrote the row, and its number in that write.
+	// The fields Written and Index are the row's stamp, which orders rows of equal Time. Written is when the producer
+	// wrote the row, and Index is the row's number within that write.
 	Written int64
 	Index   int32
 }
@@ -30,27 +31,29 @@ type Row struct {
 type MergeConfig struct {
 	// From is the first offset of each partition.
 	From tidemill.Cut
-	// Stops are cuts that the merged log passes through, in this order. A partition for which a stop has no entry waits
-	// for the next stop.
+	// Stops are positions in the topic, each with one offset per partition, that the merged log must pass through in
+	// this order. A partition for which a stop has no entry waits for the next stop.
 	Stops []tidemill.Cut
-	// Bounded ends the log at the last stop.
+	// Bounded is true if the merged log ends at the last entry of Stops.
 	Bounded bool
-	// Begin and Backlog are the cuts between which the topic held rows when the job was submitted.
-	// Rows between them that have neither a time nor a stamp are ordered by their position between the two.
+	// Begin and Backlog are the first and end offsets of the topic's partitions when the job was submitted. Rows in
+	// that range that have neither an event time nor a write time are ordered by their relative position within it.
 	Begin, Backlog tidemill.Cut
 }
 
-// A Merge orders the rows of several partitions. It repeatedly takes the first row of the partition where that row has the
-// smallest key, and never changes a partition's own order. The key is the row's time, then its stamp, its position, and its partition.
+// A Merge orders the rows of several partitions into one log. It repeatedly compares the first remaining row of each
+// partition and takes the smallest, so it never changes a partition's own order. Rows are compared by event time, then
+// by the producer's write order, then by relative position in their partition, and last by partition number.
 //
-// Up to the last stop the order depends on the log alone: not on how rows arrive in Add, and not on the cut of that order at which
-// the Merge began. A job that restarts from a snapshot therefore finds the same order again.
+// Up to the last of MergeConfig.Stops, the order depends only on the topic's contents. It does not depend on how rows
+// arrive in Add, or on the point in that order at which the Merge began. A job that restarts from a snapshot therefore
+// finds the same order again.
 type Merge struct {
 	parts   []partition
-	stops   []tidemill.Cut // stops that have not been reached yet
+	stops   []tidemill.Cut // the entries of MergeConfig.Stops that the merge has not reached yet
 	bounded bool
-	// even is true if the ranges over which the partitions measure positions end within one offset of each other. A
-	// row's position is then simply its offset.
+	// even is true if all partitions' ranges [from, to) end within one offset of each other. Ties between rows are then
+	// broken by their offsets, instead of by their relative positions in those ranges.
 	even     bool
 	heads    []int // a heap of the partitions that have a row to take
 	buffered int
@@ -58,7 +61,7 @@ type Merge struct {
 
 // partition is the state of one partition in a Merge.
 type partition struct {
-	rows []Row // rows that were added but have no rank yet
+	rows []Row // rows that were added but are not in the merged log yet
 	// These fields are exclusive upper bounds of offsets:
 	//   - next: the offsets that have a rank
 	//   - read: the offsets that were added to the Merge
@@ -98,36 +101,39 @@ func (m *Merge) Add(p int, rows []Row, read, end int64) {
 	m.buffered += len(rows)
 }
 
-// Release allows Take to continue until a partition's offsets below next have a rank. Rows that are not released get a
-// rank only if they come before a released row.
+// Release allows Take to merge the offsets of partition p below next. Rows that are not released are merged only if
+// they sort before a released row.
 func (m *Merge) Release(p int, next int64) { m.parts[p].released = max(m.parts[p].released, next) }
 
-// Buffered returns the number of rows that were added and have no rank yet.
+// Buffered returns the number of rows that were added and are not in the merged log yet.
 func (m *Merge) Buffered() int { return m.buffered }
 
 // Low reports whether so few rows of a partition are buffered that Take may soon have to wait for more.
 func (m *Merge) Low(p int) bool { return len(m.parts[p].rows) <= lookahead }
 
-// CaughtUp reports whether every released offset has a rank, and no partition is known to have offsets that were not added.
+// CaughtUp reports whether the merge has nothing left to do: every offset allowed by Release is in the merged log, and
+// no partition is known to have offsets that were not passed to Add.
 func (m *Merge) CaughtUp() bool {
 	return m.Done() || !slices.ContainsFunc(m.parts, func(q partition) bool { return q.owes() || q.read < min(q.end, q.limit) })
 }
 
-// Owes reports whether some released offset has no rank yet.
+// Owes reports whether some offset that Release has allowed is not in the merged log yet.
 func (m *Merge) Owes() bool {
 	return slices.ContainsFunc(m.parts, func(q partition) bool { return q.owes() })
 }
 
-// Done reports whether a bounded Merge has reached its last stop.
+// Done reports whether a bounded Merge has reached its end, the last entry of MergeConfig.Stops.
 func (m *Merge) Done() bool { return m.bounded && len(m.stops) == 0 }
 
-// owes reports whether the partition has released offsets without a rank before the next stop.
+// owes reports whether the partition has offsets below q.limit that were added and released, but are not merged yet.
 func (q *partition) owes() bool { return q.next < min(q.released, q.read, q.limit) }
 
-// starved reports whether the key of the partition's first row depends on rows that exist and were not added yet.
+// starved reports whether the partition needs more rows from Add before its first row can be ordered. The sort key of
+// that row depends on the rows that follow it.
 func (q *partition) starved() bool { return len(q.rows) <= lookahead && q.read < min(q.end, q.limit) }
 
-// passStops drops the stops that were reached, and sets each partition's limit. It reports whether it dropped any.
+// passStops removes the entries of m.stops that all partitions have reached, and sets each partition's limit to its
+// offset in the next entry. It reports whether it removed any.
 func (m *Merge) passStops() (passed bool) {
 	for ; len(m.stops) > 0; m.stops, passed = m.stops[1:], true {
 		reached := true
@@ -148,8 +154,8 @@ func (m *Merge) passStops() (passed bool) {
 	return passed
 }
 
-// measure starts new ranges for measuring positions, up to the known ends, once every partition has passed its current
-// range.
+// measure updates the offset range of each partition within which a row's relative position is computed. Once every
+// partition has passed its current range, the new ranges extend to the partitions' known ends.
 func (m *Merge) measure() {
 	passed := !slices.ContainsFunc(m.parts, func(q partition) bool { return q.next < q.to })
 	least, most := int64(math.MaxInt64), int64(0)
@@ -163,8 +169,8 @@ func (m *Merge) measure() {
 	m.even = most-least <= 1
 }
 
-// Take assigns ranks to the next offsets and appends their order to picks. The argument most is an approximate limit on
-// their number. Take stops earlier if it needs more rows of some partition, or if no released offset is left.
+// Take merges the next offsets and appends their order to picks. The argument most is an approximate limit on their
+// number. Take returns earlier if it needs more rows of some partition, or if it has merged all that Release allows.
 func (m *Merge) Take(picks Picks, most int64) (_ Picks, taken int64) {
 	w := pickWriter{picks: picks}
 	for again := true; again && w.taken < most; again = m.passStops() {
@@ -174,7 +180,7 @@ func (m *Merge) Take(picks Picks, most int64) (_ Picks, taken int64) {
 	return w.picks, w.taken
 }
 
-// take does the work of Take up to the next stop.
+// take implements Take for the offsets before the next entry of MergeConfig.Stops.
 func (m *Merge) take(w *pickWriter, most int64) {
 	m.measure()
 	m.heads = m.heads[:0]
@@ -216,7 +222,7 @@ func (m *Merge) take(w *pickWriter, most int64) {
 	if len(m.heads) > 0 {
 		return
 	}
-	for p := range m.parts { // rank the empty offsets that follow each partition's last row
+	for p := range m.parts { // merge the offsets without a row that follow each partition's last row
 		if q := &m.parts[p]; q.owes() {
 			next := min(q.read, q.limit)
 			w.add(p, next-q.next)
@@ -225,7 +231,7 @@ func (m *Merge) take(w *pickWriter, most int64) {
 	}
 }
 
-// setKey computes the key of a partition's first row. It reports false if there is no row before the next stop.
+// setKey computes the sort key of a partition's first row. It returns false if the partition has no row below q.limit.
 func (m *Merge) setKey(q *partition) bool {
 	if len(q.rows) == 0 || q.rows[0].Offset >= q.limit {
 		return false

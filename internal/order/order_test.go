@@ -17,7 +17,8 @@ type place struct {
 	offset    int64
 }
 
-// expand lists the offsets of picks that begin at a cut.
+// expand lists the partition and offset of each position in a merged order, given the offsets at which the order
+// begins.
 func expand(from tidemill.Cut, picks Picks) (out []place) {
 	at := from.Clone()
 	for p, n := range picks.All() {
@@ -46,7 +47,8 @@ func deal(partitions int, times ...int64) topic {
 	return t
 }
 
-// merge orders a backlog from a cut on. size chooses how many offsets are added and taken at a time, and next the partition.
+// merge merges the topic's rows, starting at the offsets in from. The callback size chooses how many offsets are added
+// and taken at a time, and the callback next chooses the partition to read.
 func (t topic) merge(from tidemill.Cut, stops []tidemill.Cut, size func() int64, next func() int) []place {
 	begin := make(tidemill.Cut, len(from))
 	m := NewMerge(MergeConfig{From: from, Stops: append(stops, t.end), Bounded: true, Begin: begin, Backlog: t.end}, t.end)
@@ -71,7 +73,8 @@ func (t topic) whole(stops ...tidemill.Cut) []place {
 	return t.merge(make(tidemill.Cut, len(t.end)), stops, func() int64 { return 1 << 20 }, func() int { return 0 })
 }
 
-// anyTopic draws a skewed topic with gaps, equal, missing and wrong times, and stamps on some rows.
+// anyTopic generates a random topic with partitions of unequal size and gaps in their offsets. Event times may be
+// equal, missing or wrong, and only some rows have a write time.
 func anyTopic(t *rapid.T) topic {
 	n := rapid.IntRange(1, 7).Draw(t, "partitions")
 	out := topic{make([][]Row, n), make(tidemill.Cut, n)}
@@ -248,7 +251,7 @@ func TestShortBatchesDoNotMoveLaterBoundaries(t *testing.T) {
 		spec := tidemill.TrainSpec{Batch: rapid.IntRange(1, 100).Draw(t, "batch"), Growth: rapid.IntRange(0, 300).Draw(t, "growth")}
 		spec.FirstBatch, spec.Rest = rapid.IntRange(0, spec.Batch).Draw(t, "first"), rapid.IntRange(0, spec.Batch).Draw(t, "rest")
 		rows := rapid.Int64Range(0, 1<<17).Draw(t, "rows")
-		var begin, size, count int64 // find the batch that would contain this row in a backlog
+		var begin, size, count int64 // find the batch that would contain this row if no batch were cut short
 		for ; begin+size <= rows; size, count = spec.BatchesAt(begin) {
 			begin += size
 		}

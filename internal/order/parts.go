@@ -2,22 +2,23 @@ package order
 
 import "github.com/tidemill/tidemill"
 
-// Parts maps a job's partitions to the parts of the training protocol. A part is the unit that a worker owns and that
-// parameter servers keep a ledger for.
+// Parts maps a job's partitions to its parts. A part is the unit of work in the training protocol: one worker owns it,
+// and parameter servers track which of its batches they have applied.
 //
-// Without lanes each partition is a part. With lanes the first parts are the lanes, which share all partitions of the
-// job's topic, and a lane's offsets count its own rows. Partitions of other topics, which hold replayed dead letters,
-// follow as parts of their own.
+// In a job without lanes, each partition is a part. Otherwise the first parts are the lanes, each of which trains a
+// share of the rows from all partitions of the job's topic. A lane's offsets count its own rows. Partitions of other
+// topics, which hold replayed dead letters, follow as parts of their own.
 type Parts struct {
 	Lanes int
 	// Topic maps each partition of the job's topic to the job's own number for that partition. It is nil if the job has
 	// no lanes.
 	Topic []int
-	// Others maps each part that follows the lanes to the job's number for the partition that the part reads.
+	// Others describes the parts that are not lanes. For each, in order, it holds the job's number for the partition
+	// that the part reads.
 	Others []int
 }
 
-// PartsOf returns the parts of a job in the generation of its assignment.
+// PartsOf returns the mapping between a job's partitions and its units of work (parts), as of the given assignment.
 func PartsOf(a *tidemill.Assignment) Parts {
 	s := Parts{Lanes: len(a.Lanes)}
 	for p := range max(len(a.Cut), len(a.Origins)) {
@@ -30,7 +31,8 @@ func PartsOf(a *tidemill.Assignment) Parts {
 	return s
 }
 
-// Partition returns the job's partition that a part reads, or -1 for a lane.
+// Partition returns the job's number for the partition that a part reads. It returns -1 if the part is a lane, which
+// reads from all partitions of the topic.
 func (s Parts) Partition(part int) int {
 	switch {
 	case s.Lanes == 0:
@@ -41,8 +43,8 @@ func (s Parts) Partition(part int) int {
 	return s.Others[part-s.Lanes]
 }
 
-// Offsets converts a cut indexed by part to a cut indexed by the job's partitions. topic is the topic's cut at the rank
-// that the lanes have reached.
+// Offsets converts a job's progress from one offset per part to one offset per partition of the job. A lane's offset
+// does not identify offsets in the topic, so the argument topic supplies those that the lanes have reached together.
 func (s Parts) Offsets(cut, topic tidemill.Cut) tidemill.Cut {
 	if s.Lanes == 0 {
 		return cut.Clone()
@@ -57,7 +59,7 @@ func (s Parts) Offsets(cut, topic tidemill.Cut) tidemill.Cut {
 	return out
 }
 
-// Start returns the cut at which the generation of an assignment begins, indexed by part.
+// Start returns, for each part of a job, the offset at which training starts under the given assignment.
 func Start(a *tidemill.Assignment) tidemill.Cut {
 	cut := a.Lanes.Clone()
 	for _, p := range PartsOf(a).Others {
@@ -66,7 +68,8 @@ func Start(a *tidemill.Assignment) tidemill.Cut {
 	return cut
 }
 
-// OfTopic converts a cut of the job to a cut indexed by the partitions of its topic.
+// OfTopic converts offsets that are indexed by the job's partition numbers to offsets indexed by the partitions of the
+// job's topic.
 func OfTopic(a *tidemill.Assignment, cut tidemill.Cut) tidemill.Cut {
 	return cut.OfTopic(a.Spec.Stream.Topic, a.Spec.Stream.Topic, a.Origins)
 }
@@ -77,8 +80,9 @@ func Merges(t *tidemill.TrainSpec, partitions int) bool {
 	return t.Lanes > 1 || t.Lanes == 1 && partitions > 1
 }
 
-// FirstLanes returns the offsets of a job's lanes when it begins to merge at the cut of its assignment, or nil if it does not merge.
-// The offsets of all lanes add up to the rank, and the first rank is the sum of the topic's offsets.
+// FirstLanes returns the initial offset of each lane, for a job that starts merging partitions at the offsets in its
+// assignment. It returns nil if the job does not merge. The lanes' offsets always add up to the position in the merged
+// log, which starts at the sum of the topic's offsets.
 func FirstLanes(a *tidemill.Assignment) tidemill.Cut {
 	topic := OfTopic(a, a.Cut)
 	if !Merges(&a.Spec.Train, len(topic)) {
@@ -89,15 +93,15 @@ func FirstLanes(a *tidemill.Assignment) tidemill.Cut {
 	return lanes
 }
 
-// FirstRank returns the rank of the first row that a job trains on. For a job that continues an earlier one, it is the
-// first row of that earlier job.
+// FirstRank returns the position in the merged log of the first row that a job trains on. For a job that continues an
+// earlier one, that is the first row of the earlier job.
 func FirstRank(a *tidemill.Assignment) int64 {
 	first := tidemill.Cut(a.Spec.Stream.Offsets).Clone()
 	copy(first, OfTopic(a, a.Spec.Train.Begun))
 	return first.Rows()
 }
 
-// EndRank returns the rank at which a bounded job ends.
+// EndRank returns the position in the merged log at which a bounded job ends.
 func EndRank(a *tidemill.Assignment) int64 { return OfTopic(a, a.Spec.Train.End).Rows() }
 
 // MergeOf returns the configuration for merging a job's topic, starting at the cut from.

@@ -6,8 +6,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// turnRows is the number of ranks after which rounds move to the next group of lanes, if they are too small to use all
-// lanes.
+// turnRows applies to training rounds that are too small to use all of a job's lanes. After this many rows, such rounds
+// move on to the next group of lanes.
 const turnRows = 4096
 
 // RoundRows returns the maximum number of rows in a round of a job with lanes.
@@ -18,14 +18,15 @@ func RoundRows(t *tidemill.TrainSpec) int64 {
 	return int64(t.Batch) * int64(max(1, t.Lanes))
 }
 
-// Rounds describes Count consecutive rounds of Rows ranks each. The lanes starting at FirstLane share each round: the
-// first lane gets the first Step(0) ranks, the second lane the next Step(1), and so on.
+// Rounds describes consecutive training rounds of equal size: Count rounds, each with Rows positions of the merged log.
+// The lanes starting at FirstLane share each round: the first lane gets the first Step(0) positions, the second lane
+// the next Step(1), and so on.
 type Rounds struct {
 	Rows, Count      int64
 	FirstLane, Lanes int
 }
 
-// Step returns the number of ranks that the i-th participating lane gets in each round.
+// Step returns the number of positions in the merged log that the i-th participating lane trains in each round.
 func (r Rounds) Step(i int) int64 {
 	n := int64(r.Lanes)
 	return (r.Rows + n - 1 - int64(i)) / n
@@ -39,8 +40,9 @@ func SizeAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	return BatchesAt(&whole, rows)
 }
 
-// BatchesAt is TrainSpec.BatchesAt for edition 3. After a short batch it returns the rest of the batch that was interrupted.
-// A pause in the stream therefore does not move the boundaries of later batches, which stay those of a backlog.
+// BatchesAt returns the size of the next batches after the given number of rows, and how many have that size, for a job
+// under edition 3 of the learning rules. Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
+// batch that was interrupted. Later batches therefore have the same boundaries whether or not the stream paused.
 func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	if rows < 0 {
 		return t.BatchesAt(rows)
@@ -57,9 +59,9 @@ func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	}
 }
 
-// Next returns a job's next rounds. The argument rows is the number of rows that the job has trained on, and available
-// is the number of further rows that have a rank. If too few rows are available for a full round, the result's Count is
-// 0, unless short is set, which allows one smaller round.
+// Next returns a job's next training rounds. The argument rows is the number of rows that the job has trained on, and
+// available is the number of further rows in the merged log. If too few rows are available for a full round, the
+// result's Count is 0, unless short is set, which allows one smaller round.
 //
 // A round gets only as many lanes as it needs, because each push has a fixed cost. The lanes' shares of a round depend
 // only on its size.
@@ -78,11 +80,13 @@ func Next(t *tidemill.TrainSpec, rows, available int64, short bool) Rounds {
 	return r
 }
 
-// A Share describes one lane's ranks in a span. Every is the number of ranks in a round. In each round the lane gets
-// Rows consecutive ranks, which start Skip ranks after the round's beginning.
+// A Share describes which positions of the merged log one lane trains in a series of equal rounds. The field Every is
+// the length of a round. In each round the lane gets Rows consecutive positions, which start Skip positions after the
+// round's beginning.
 type Share struct{ Skip, Rows, Every int64 }
 
-// ShareOf returns a lane's share of a run. lanes is the job's number of lanes; parts with a higher index are ignored.
+// ShareOf returns the positions that a lane trains in each round of run. The argument lanes is the job's number of
+// lanes; entries of run.Parts that are not lanes are ignored.
 func ShareOf(run *tidemill.Run, lane, lanes int) Share {
 	var s Share
 	for _, p := range run.Parts {
@@ -96,5 +100,5 @@ func ShareOf(run *tidemill.Run, lane, lanes int) Share {
 	return s
 }
 
-// Rank returns the rank of the share's i-th offset, counted from the beginning of the span.
+// Rank returns the position in the merged log of the lane's i-th row, counted from the beginning of the first round.
 func (s Share) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }

@@ -9,8 +9,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Picks is a sequence of entries that each take the next offsets of one partition. An entry is the varint 2·partition for one offset,
-// or the varint 2·partition + 1 followed by the number of offsets. Picks can be concatenated.
+// Picks encodes the order of a merged log. Each entry names a partition, and how many of its offsets come next. An
+// entry is the varint 2·partition for one offset, or the varint 2·partition + 1 followed by the number of offsets.
+// Picks can be concatenated.
 type Picks []byte
 
 // Append adds an entry of n offsets, n ≥ 1.
@@ -46,18 +47,21 @@ func (p Picks) All() iter.Seq2[int, int64] {
 	}
 }
 
-// A Span records the order of the ranks [Rank, Rank+Rows). Its slices are never changed.
+// A Span is a section of the merged log. It records the partition and offset at each of the positions [Rank,
+// Rank+Rows). Its slices are never changed.
 type Span struct {
 	Rank, Rows int64
-	// From is the cut at Rank, indexed by the topic's partitions. It has an entry for every partition in Picks.
+	// From holds the offset of each of the topic's partitions at the start of the span. It has an entry for every
+	// partition in Picks.
 	From  tidemill.Cut
 	Picks Picks
 }
 
-// End returns the rank after the span.
+// End returns the first position in the merged log after the span.
 func (s *Span) End() int64 { return s.Rank + s.Rows }
 
-// CutAt returns the cut at a rank. A rank outside the span counts as the nearer end.
+// CutAt returns the offset that each partition has reached at the given position of the merged log. A position outside
+// the span counts as the span's nearer end.
 func (s *Span) CutAt(rank int64) tidemill.Cut {
 	cut, left := s.From.Clone(), rank-s.Rank
 	for p, n := range s.Picks.All() {
@@ -70,7 +74,8 @@ func (s *Span) CutAt(rank int64) tidemill.Cut {
 	return cut
 }
 
-// Locate yields the partition and the offset of each of ranks, which ascend and lie in the span.
+// Locate yields the partition and the offset at each of the given positions of the merged log. The positions must be
+// ascending and lie in the span.
 func (s *Span) Locate(ranks []int64) iter.Seq2[int, int64] {
 	return func(yield func(int, int64) bool) {
 		at, rank := s.From.Clone(), s.Rank
@@ -138,19 +143,20 @@ type Queue struct {
 	taken      int64 // number of offsets of the first entry that were already handed out
 }
 
-// NewQueue returns an empty queue that begins at the given rank. at is the cut at that rank.
+// NewQueue returns an empty queue that begins at position rank of the merged log. The argument at holds each
+// partition's offset at that position.
 func NewQueue(rank int64, at tidemill.Cut) *Queue { return &Queue{rank: rank, at: at.Clone()} }
 
-// Rank returns the first rank that was not handed out.
+// Rank returns the position in the merged log of the front of the queue.
 func (q *Queue) Rank() int64 { return q.rank }
 
-// Cut returns the cut at Rank.
+// Cut returns each partition's offset at the front of the queue.
 func (q *Queue) Cut() tidemill.Cut { return q.at.Clone() }
 
-// Rows returns the number of ranks in the queue.
+// Rows returns the number of positions of the merged log that the queue holds.
 func (q *Queue) Rows() int64 { return q.rows }
 
-// Add appends picks, which name only partitions of the queue's cut. The queue keeps them.
+// Add appends picks to the queue, without copying them. They may name only partitions that have an entry in q.Cut().
 func (q *Queue) Add(picks Picks) {
 	for _, n := range picks.All() {
 		q.rows += n
@@ -160,8 +166,8 @@ func (q *Queue) Add(picks Picks) {
 	}
 }
 
-// Take removes the given number of ranks from the front of the queue and returns them as a span. The number must not
-// exceed q.Rows().
+// Take removes the given number of log positions from the front of the queue and returns them as a span. The number
+// must not exceed q.Rows().
 func (q *Queue) Take(rows int64) Span {
 	s := Span{Rank: q.rank, Rows: rows, From: q.at.Clone()}
 	q.rank, q.rows = q.rank+rows, q.rows-rows

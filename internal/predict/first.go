@@ -11,11 +11,12 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// probeRows is the number of probe rows that a version stores together with its predictions for them.
+// probeRows is the number of sample rows (probe rows) that a version stores together with its predictions for them.
 const probeRows = 16
 
-// FirstRows returns the encoded probe rows for a version. They are the first rows between two cuts that the topic still
-// holds and the model can use, reduced to the columns of a request. It returns nil if there are none.
+// FirstRows returns the encoded sample rows (probe rows) to store with a version. They are the first rows between the
+// two given positions that the topic still holds and the model can use, reduced to the columns of a request. It returns
+// nil if there are none.
 func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin, cut tidemill.Cut) ([]byte, error) {
 	topic, err := source.OpenSpec(ctx, stream, &m.Spec.Stream)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 // Parameters gives access to a model that is being trained in this process, in the form that a version would have.
 // ps.Inline implements it.
 type Parameters interface {
-	// Learned returns the public form of the learned state. The argument identifies the parts that the caller already
-	// has, and the result omits them.
+	// Learned returns the encoded state that the model has learned besides its parameters, such as feature statistics.
+	// The argument identifies the parts that the caller already has, and the result omits them.
 	Learned(known uint64) ([]byte, error)
 	// Rows copies the weights of ids in a table to dst [len(ids) × dim].
 	Rows(table int, dst []float32, ids []uint64)

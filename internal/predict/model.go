@@ -36,7 +36,7 @@ type Model struct {
 	names    colname.Set     // names of the topic's columns and of the job's computed columns
 	shared   []*sparse.Table // the layers that came from a snapshot.Cache
 	updates  []update        // live updates, oldest first; each adds one layer on top of every table
-	rootCut  tidemill.Cut    // cut that the tables reflect without the live updates
+	rootCut  tidemill.Cut    // topic offsets up to which the tables are trained, not counting live updates
 
 	allocator *snapshot.Beside   // allocator that owns this version's table memory
 	borrowed  []*snapshot.Beside // allocators of other versions whose memory the tables refer to; the first holds the lowest layer
@@ -51,8 +51,8 @@ const partWork = 1 << 28
 // Inconsistent files give tidemill.ErrCorrupt, and a spec that this build cannot run gives tidemill.ErrInvalid.
 func Load(f *snapshot.VersionFiles) (*Model, error) { return LoadIn(f, nil) }
 
-// LoadIn is like Load, but runs engines that could crash the process through isolator. The caller must close the Model.
-// With a nil isolator it is the same as Load.
+// LoadIn builds a Model from a version's files, and runs engines that could crash the process through isolator. The
+// caller must close the Model. With a nil isolator it is the same as Load.
 func LoadIn(f *snapshot.VersionFiles, isolator engine.Isolator) (*Model, error) {
 	return LoadOver(f, nil, isolator)
 }
@@ -61,8 +61,9 @@ func LoadIn(f *snapshot.VersionFiles, isolator engine.Isolator) (*Model, error) 
 // in another process.
 func (m *Model) Bears() bool { return len(m.tables) == len(m.compiled.Engine.Tables()) }
 
-// LoadOver is like LoadIn for files whose tables hold only the rows that differ from base. The new Model shares the
-// memory of base, unless the differences have grown large. base may be closed before the new Model.
+// LoadOver builds a Model from files whose tables hold only the rows that differ from base. It uses isolator as LoadIn
+// does. The new Model shares the memory of base, unless the differences have grown large. base may be closed before the
+// new Model.
 func LoadOver(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Model, error) {
 	m, err := load(f, base, isolator)
 	if err != nil {
@@ -296,7 +297,7 @@ func (m *Model) Finite() error {
 }
 
 func (m *Model) firstNonFinite(v []float32) int {
-	const chunk = 1 << 16 // number of values checked between two calls of Rest
+	const chunk = 1 << 16 // number of values to check before letting other goroutines run
 	for from := 0; from < len(v); from += chunk {
 		for i, x := range v[from:min(from+chunk, len(v))] {
 			if x-x != 0 { // x-x is non-zero only for NaN and Inf

@@ -33,12 +33,13 @@ type update struct {
 // bounds both the number of layers that a lookup visits and the number of times that a row is copied.
 const mergeRatio = 4
 
-// With returns a new Model that is m with delta d applied. d must follow the cut of m. The result shares the memory of
-// m, and m may be closed first. It has m's version number and the cut of d.
+// With returns a new Model that is m with the parameter changes in d applied. d must continue from the topic offsets
+// that m has reached. The result shares the memory of m, and m may be closed first. It has m's version number and the
+// offsets of d.
 //
-// stored is the newest stored version in memory, or nil. If m has reached the cut of stored, the result is layered on
-// stored and drops the updates that stored includes. Otherwise a model that is updated for a long time would keep an
-// old version alive, and grow.
+// The argument stored is the newest stored version in memory, or nil. If m has reached that version's offsets, the
+// result is layered on that version and drops the updates that it includes. Without this, a model that is updated for a
+// long time would keep an old version alive, and grow.
 func (m *Model) With(d *delta.Delta, stored *Model) (next *Model, err error) {
 	defer func() {
 		if err != nil {
@@ -84,7 +85,8 @@ func (m *Model) With(d *delta.Delta, stored *Model) (next *Model, err error) {
 	return next, nil
 }
 
-// overtakenBy reports whether stored can replace the layers below the updates of m.
+// overtakenBy reports whether the given stored version can become the new base for m's live updates. It must come from
+// the same training run, and lie between m's current base and m's latest update.
 func (m *Model) overtakenBy(stored *Model) bool {
 	return stored != nil && len(stored.updates) == 0 && len(stored.tables) == len(m.tables) &&
 		stored.version.Lineage == m.version.Lineage && stored.version.SpecHash == m.version.SpecHash &&

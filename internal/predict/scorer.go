@@ -50,8 +50,9 @@ func (s *Scorer) Predict(dst []float32, rows arrow.RecordBatch) ([]float32, erro
 	return s.PredictParts(dst, rows, nil)
 }
 
-// PredictParts is like Predict for callers that share a processor. It splits an expensive batch into parts, and between
-// two parts calls next with the number of rows just computed. An error from next stops it.
+// PredictParts predicts rows without occupying a shared processor for long. It splits an expensive batch into parts,
+// and between two parts calls the function next with the number of rows just computed. It stops if next returns an
+// error.
 func (s *Scorer) PredictParts(dst []float32, rows arrow.RecordBatch, next func(done int) error) ([]float32, error) {
 	if bad := s.m.compiled.Plan.Check(rows, false); bad != nil {
 		return dst, tidemill.Invalid("row %d, column %q: %s", "", bad[0].Row, bad[0].Column, bad[0].Reason)

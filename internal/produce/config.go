@@ -34,11 +34,11 @@ type Config struct {
 	// Set an ID to produce the same bytes again, or to resume a file that has grown. Stdin requires an ID. With an ID,
 	// the i-th file is identified as ID/i, so the files must keep their order.
 	ID string
-	// There is the number of leading input rows that the caller knows to be in the topic already, however they got
-	// there. They are skipped. It applies only to a topic with one partition.
+	// The field There is the number of leading input rows that the caller knows to be in the topic already, however
+	// they got there. They are skipped. It applies only to a topic with one partition.
 	There int64
-	// As names a file whose rows Stdin supplies in full, but in another order. A later run then treats that file as
-	// already produced.
+	// The field As names a file whose rows Stdin supplies in full, but in another order. A later run then treats that
+	// file as already produced.
 	As string
 	// Rate limits the rows per second; 0 means as fast as the stream accepts them.
 	Rate float64

@@ -25,9 +25,9 @@ type Feed struct {
 // NewFeed returns a feed into cfg.Topic. It also uses the partitions, key column and limits of cfg. The caller closes
 // the feed.
 //
-// id identifies the input and is the prefix of its append keys. A feed with the same id and rows resumes where an
-// earlier one ended. former is a second id under which the input may have been begun. Without an id the rows are
-// events, which are always appended.
+// id identifies the input and is the prefix of the idempotency keys of its appends. A Feed with the same id and rows
+// resumes where an earlier one ended. The argument former is a second id under which the input may have been begun.
+// Without an id the rows are treated as new events, and are always appended.
 func NewFeed(stream source.Stream, cfg Config, id, former string) (*Feed, error) {
 	// Reserve space for the rest of an append key: a slash, its number, the previous number, and the partition count.
 	const longest = source.MaxKeyLength - 100
@@ -89,8 +89,8 @@ func (f *Feed) find(ctx context.Context) error {
 	if begun || err != nil {
 		return err
 	}
-	// A text input has checksums of its records in its keys. A feed has no such checksums, so it cannot resume a text
-	// input.
+	// The append keys of a text input, such as a CSV file, contain checksums of its records. A Feed has no such
+	// checksums, so it cannot resume a text input.
 	if name, ok := strings.CutSuffix(f.id, "/0"); ok {
 		if begun, err = r.resume(ctx, f.id+":rows"); err != nil {
 			return err

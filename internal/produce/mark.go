@@ -30,7 +30,7 @@ func (r *runner) markOf(number int64) mark {
 	return mark{row: number, number: number}
 }
 
-// after returns the mark that follows row i of c.
+// after returns the progress mark of a partition that holds the input up to and including row i of chunk c.
 func (r *runner) after(c file.Chunk, i int) mark {
 	row := c.First + int64(i) + 1
 	if r.sums {
@@ -65,7 +65,8 @@ func (r *runner) find(ctx context.Context, rs file.Rows, opts file.Options) erro
 	}
 }
 
-// continues rereads the input file up to the marks in r.from, and reports whether its checksums match them.
+// continues reports whether the input file is the one that an earlier run began to append. It rereads the file as far
+// as that run got (r.from), and compares the checksums.
 func (r *runner) continues(opts file.Options) (bool, error) {
 	f, err := os.Open(r.in.name)
 	if err != nil {

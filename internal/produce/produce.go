@@ -267,8 +267,7 @@ func (r *runner) resume(ctx context.Context, prefix string) (begun bool, err err
 	return false, nil
 }
 
-// begun reads the input's mark in each of the first n partitions, and reports whether any of them holds rows of the
-// input.
+// begun reads how much of the input each of the first n partitions holds, and reports whether any of them holds some.
 func (r *runner) begun(ctx context.Context, n int) (begun bool, err error) {
 	r.from = make([]mark, n)
 	for p := range r.from {
@@ -317,8 +316,9 @@ func bounded[T any](ctx context.Context, timeout time.Duration, waiting func(), 
 	return got, err
 }
 
-// retrying is like bounded for read requests and topic creation, which time out sooner than appends. The stream may
-// only be restarting, so it retries f while the stream is unavailable, until Config.Timeout.
+// retrying calls f, a read request or a topic creation, with the limits of Config.Timeout and Config.Waiting. Such
+// requests time out sooner than appends, and the stream may only be restarting. So f is retried while the stream is
+// unavailable, until Config.Timeout.
 func retrying[T any](ctx context.Context, r *runner, f func(context.Context) (T, error)) (T, error) {
 	return bounded(ctx, r.cfg.Timeout, r.cfg.Waiting, func(ctx context.Context) (T, error) {
 		for {

@@ -77,7 +77,8 @@ func ids(t testing.TB, s source.Stream, topic string) [][]int64 {
 	return out
 }
 
-// once fails unless the partitions hold 0 … n-1, each once, in order within a partition.
+// once fails the test unless the partitions together hold each of the ids 0 … n-1 exactly once, in ascending order
+// within each partition.
 func once(t testing.TB, parts [][]int64, n int) {
 	t.Helper()
 	for p, got := range parts {

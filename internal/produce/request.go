@@ -25,7 +25,8 @@ type Request struct {
 	Body []byte // uncompressed text in the format that Config.Read names
 	// Key makes the request idempotent for as long as the stream remembers a source.RequestPrefix. With "" the rows are always appended.
 	Key string
-	// Decoding is called before Body is decoded, and may wait. The function that it returns is called afterwards. It may be nil.
+	// Decoding is an optional callback that runs before Body is decoded, and may block. The function that it returns is
+	// called after decoding.
 	Decoding func(context.Context) (done func(), err error)
 	// Hold is called with the size of each decoded part, in bytes. An error from it refuses the request. It may be nil.
 	Hold func(bytes int64) error

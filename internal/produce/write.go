@@ -202,8 +202,8 @@ func (w *writer) advance(p int, m mark, skipped int) {
 	w.r.res.Skipped += int64(skipped)
 }
 
-// overtaken records that another run has added the input to partition p up to m. It fails if that run's rows differ
-// from this one's.
+// overtaken records that a concurrent run has already appended the input to partition p, up to the mark m. It fails if
+// that run's rows differ from this one's.
 func (w *writer) overtaken(p int, m mark) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

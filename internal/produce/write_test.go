@@ -21,7 +21,7 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// numberedRows returns the rows [from, to) of numbered.
+// numberedRows returns the rows [from, to) of the test input, whose ids are their row numbers.
 func numberedRows(from, to int) arrow.RecordBatch {
 	b := array.NewRecordBuilder(memory.DefaultAllocator, numberedSchema)
 	defer b.Release()
@@ -100,7 +100,7 @@ func TestStampsRestoreOrder(t *testing.T) {
 	})
 }
 
-// produceRows produces the rows [from, to) of numbered as an input of the given kind.
+// produceRows produces the rows [from, to) of the test input, supplied as the given kind of input.
 func produceRows(t *testing.T, s source.Stream, cfg Config, kind string, from, to int) error {
 	text := "id,user,x\n" + strings.TrimPrefix(numbered(to), numbered(from))
 	switch kind {

@@ -36,7 +36,7 @@ type Sums struct {
 	Pos, Neg  []float64 // histograms of the score's logit for positive and negative examples; binary labels only
 }
 
-// State is the running total of a job, kept in its home shard.
+// State accumulates the progressive validation metrics of a job. One of the job's shards, the home shard, holds it.
 type State struct {
 	labelType string
 	width     int64

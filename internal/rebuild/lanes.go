@@ -14,12 +14,13 @@ import (
 
 // This file determines the offsets at which a replay starts and, for a job with lanes, the recorded order of its rows.
 
-// assignmentAt returns the assignment of a job at snapshot m, without owners.
+// assignmentAt returns a job's Assignment as of snapshot m. It has the spec and the offsets, but names no workers or
+// servers.
 func assignmentAt(m *snapshot.Manifest) *tidemill.Assignment {
 	return &tidemill.Assignment{Spec: m.Spec, Origins: m.Origins, Cut: m.Cut, Lanes: m.Lanes}
 }
 
-// begin returns the cut at which the path begins. It covers only the partitions that the job had at that time.
+// begin returns the offsets at which the replay begins. They cover only the partitions that the job had at that time.
 func (p *path) begin() tidemill.Cut {
 	if p.base != nil {
 		return p.base.Cut.Clone()
@@ -27,7 +28,7 @@ func (p *path) begin() tidemill.Cut {
 	return tidemill.Cut(p.last().Spec.Stream.Offsets).Clone()
 }
 
-// assignment returns the assignment of a job with lanes at the beginning of the path. It includes partitions that were
+// assignment returns the Assignment with which the replay of a job with lanes begins. It includes partitions that were
 // added later.
 func (p *path) assignment() *tidemill.Assignment {
 	a := assignmentAt(p.last())
@@ -47,7 +48,8 @@ func (p *path) assignment() *tidemill.Assignment {
 	return a
 }
 
-// offsets returns the offset from which to read each of the job's partitions, including those added along the path.
+// offsets returns the offset from which to read each of the job's partitions, including those that were added during
+// the replayed period.
 func (p *path) offsets() (tidemill.Cut, error) {
 	from, err := p.start()
 	if err == nil && len(p.last().Lanes) > 0 {
@@ -56,7 +58,8 @@ func (p *path) offsets() (tidemill.Cut, error) {
 	return from, err
 }
 
-// readOrder sets p.order, and checks that the order leads to the cut of each manifest.
+// readOrder loads the recorded order of the rows into p.order, and checks that this order leads to the offsets in each
+// snapshot's manifest.
 func (p *path) readOrder(ctx context.Context, b *blob.Bucket) error {
 	if len(p.last().Lanes) == 0 {
 		return nil

@@ -230,7 +230,7 @@ func findPath(ctx context.Context, b *blob.Bucket, last *snapshot.Manifest, sinc
 		if err != nil {
 			return nil, err
 		}
-		converted := parent.Parent == 0 && parent.Ancestor != nil // a converted snapshot is the job's beginning, so the search ends here
+		converted := parent.Parent == 0 && parent.Ancestor != nil // a snapshot converted from another one counts as the job's beginning
 		switch {
 		case since > parent.Number:
 			return nil, cannot("snapshot %d is not an ancestor of the version", since)
@@ -324,8 +324,8 @@ func describe(ctx context.Context, s source.Stream, spec *tidemill.StreamSpec, n
 	return topic.Info(ctx)
 }
 
-// start returns the cut from which to train, indexed by part (see order.Parts), with as many entries as the final cut.
-// It verifies that the schedule leads from there to the final cut without a gap.
+// start returns the offset from which to train each lane or partition (see order.Parts), with as many entries as the
+// last snapshot has. It verifies that the recorded schedule leads from there to that snapshot's offsets without a gap.
 func (p *path) start() (tidemill.Cut, error) {
 	from, round := p.begin(), int64(0)
 	if p.base != nil {
@@ -343,7 +343,7 @@ func (p *path) start() (tidemill.Cut, error) {
 			}
 			round += run.Rounds
 			for _, s := range run.Steps {
-				for s.Partition >= len(at) { // the partition was added along the path, and starts at its first step
+				for s.Partition >= len(at) { // a partition that was added later starts at its first recorded batch
 					from, at = append(from, s.First), append(at, s.First)
 				}
 				if s.First != at[s.Partition] || s.Next-s.First != s.Rows*run.Rounds {
@@ -472,8 +472,8 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 		}
 		f.Same = f.SHA256 == f.Rebuilt
 		if tolerance := predict.Tolerance(&files.Spec); !f.Same && f.Kind == snapshot.KindExpected && near(stored.Probes.Expected, files.Probes.Expected, tolerance) {
-			// The expected predictions are not trained state. The trainer computed them with its own machine's
-			// instruction set, so they may differ slightly.
+			// The expected predictions for the version's sample rows are not part of the trained state. The
+			// trainer computed them with its own machine's instruction set, so they may differ slightly.
 			f.Same, f.Note = true, fmt.Sprintf("predictions for the probe rows agree within %g", tolerance)
 		}
 		same = same && f.Same
@@ -494,8 +494,8 @@ func (r *Result) compare(ctx context.Context, cfg *Config, v tidemill.Version, m
 	return nil
 }
 
-// wholeBlobs returns the files of a stored version. For a thin version it returns the files of the equivalent full
-// version, because its layers depend on the versions before it.
+// wholeBlobs returns the files of a stored version. If the version was stored as differences from earlier versions, it
+// returns the files of the equivalent full version, because the differences depend on those versions.
 func wholeBlobs(ctx context.Context, cfg *Config, stored *snapshot.VersionFiles) ([]snapshot.Blob, error) {
 	m, err := snapshot.ReadVersionManifest(ctx, cfg.Store, stored.Version.Model, stored.Version.Number)
 	if err != nil {

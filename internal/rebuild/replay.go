@@ -125,10 +125,11 @@ func capture(ctx context.Context, server *ps.Server, last *snapshot.Manifest) (*
 	}
 }
 
-// replayer takes the place of the trainer. It grants the recorded runs, a few at a time.
+// A replayer takes the place of the trainer. It tells the worker to train the recorded runs (sequences of training
+// rounds), a few at a time.
 type replayer struct {
 	runs     []tidemill.Run
-	spans    []order.Span // row order of each run's lanes, indexed like runs
+	spans    []order.Span // for each entry of runs, its section of the merged log
 	lanes    int
 	end      tidemill.Cut
 	all      int64
@@ -174,11 +175,12 @@ func newReplayer(p *path, from tidemill.Cut, progress func(done, all int64)) *re
 	return c
 }
 
-// spanRows is the number of rows above which a run is split into several grants, because a lane holds all rows of a run
-// in memory.
+// spanRows is the number of rows above which a run of training rounds is split into smaller runs, because the worker
+// holds all rows of a run in memory.
 const spanRows = 1 << 13
 
-// add appends a run. If lanes take part in the run, their row order is taken from log.
+// add appends a recorded run of training rounds. If the run reads the merged log, the order of its rows is taken from
+// the argument log.
 func (c *replayer) add(run tidemill.Run, log *order.Queue) {
 	rows := order.ShareOf(&run, 0, c.lanes).Every
 	if rows == 0 {
@@ -194,7 +196,7 @@ func (c *replayer) add(run tidemill.Run, log *order.Queue) {
 	}
 }
 
-// floor returns the first rank of the oldest run that is not finished.
+// floor returns the position in the merged log at which the oldest unfinished run of training rounds begins.
 func (c *replayer) floor() int64 {
 	for ; c.finished < len(c.runs); c.finished++ {
 		run, span := &c.runs[c.finished], &c.spans[c.finished]
@@ -246,8 +248,8 @@ func (c *replayer) report(r *wire.Report) {
 	c.check()
 }
 
-// grantNext grants a partition its next runs. A lane gets no runs far beyond the oldest unfinished run, because their
-// rows would have to wait in memory.
+// grantNext lets the worker train the next runs of rounds for a partition or lane. A lane gets no runs far beyond the
+// oldest unfinished run, because their rows would have to wait in memory.
 func (c *replayer) grantNext(partition int) {
 	p := &c.parts[partition]
 	for p.joined && p.run < len(c.runs) && len(p.out) < maxOutstanding {

@@ -44,8 +44,9 @@ const ChampionFence = "fence"
 // ChampionGate is the kind of a champion record that the gate wrote because the version passed.
 const ChampionGate = "gate"
 
-// FencesAfterChampion returns the number of the first record after the champion's, which the next fence record stores
-// in its Since field. The argument is the record that LastChampion returned, and may be nil.
+// FencesAfterChampion returns the number of the record that follows the current champion's record. All records from
+// there on are fences, and the next fence stores this number in its Since field. The argument is the record that
+// LastChampion returned, and may be nil.
 func FencesAfterChampion(serves *tidemill.Champion) int64 {
 	if serves == nil {
 		return 1
@@ -108,8 +109,9 @@ func Serving(ctx context.Context, b *blob.Bucket, model string) (*tidemill.Champ
 	return ServingFrom(ctx, b, model, 0)
 }
 
-// ServingFrom is like Serving, but starts reading at champion record number seen instead of listing the whole chain.
-// The number is only a hint: the record may no longer exist, for example after the model was deleted or restored.
+// ServingFrom returns a model's current champion record. Unlike Serving, it starts reading at the given record number
+// instead of listing the whole chain. The number is only a hint: the record may no longer exist, for example after the
+// model was deleted or restored.
 func ServingFrom(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, error) {
 	c, err := Champions(b, model)
 	if err != nil {

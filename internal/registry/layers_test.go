@@ -12,7 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// storeThin stores a version whose manifest names layer files of the given size, which were written by the given versions.
+// storeThin stores a version whose tables consist of shared layer files of the given size. The argument writers lists
+// the versions that wrote those files.
 func storeThin(t *testing.T, b *blob.Bucket, number, bytes int64, writers ...int64) {
 	t.Helper()
 	m := snapshot.VersionManifest{Format: snapshot.ThinFormat, Version: version(number).Version, Tables: []tidemill.TableSpec{{Name: "wide", Dim: 1}}}

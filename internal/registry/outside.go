@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// This file is about versions from outside a model's job: imports, and copies of a rival's versions.
+// This file handles versions that a model's own job did not train: imported model files, and copies of the versions of
+// a competing (rival) job.
 
 // FollowedImports is how many of a model's newest imports keep their files and are scored on new rows.
 const FollowedImports = 4

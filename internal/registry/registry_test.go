@@ -111,7 +111,8 @@ func TestChampions(t *testing.T) {
 	}
 }
 
-// Imports that are followed or under test keep their files, and so does the job's newest version while a rival's copies serve.
+// Imported versions keep their files while the judge still scores or tests them. So does the newest version of the
+// model's own job, while versions copied from a rival job serve.
 func TestRetirableKeepsWhatIsScored(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
@@ -318,8 +319,8 @@ func TestListVersions(t *testing.T) {
 	}
 }
 
-// The hint affects how the chain is read, but never the result. It may be outdated, refer to a trimmed record, or come
-// from a deleted chain.
+// The record number passed to ServingFrom as a hint affects how the chain is read, but never the result. The hint may
+// be outdated, refer to a trimmed record, or come from a deleted chain.
 func TestServingFromAnyHint(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()

@@ -168,7 +168,8 @@ func Retirable(ctx context.Context, b *blob.Bucket, model string, keep, older in
 }
 
 // lastChampions returns the current champion and distinct previous champions, in the order in which they served. The
-// argument older limits the number of previous champions. It also returns the current champion's anchor.
+// argument older limits the number of previous champions. It also returns the current champion's anchor, the earlier
+// version to which the gate can roll back.
 func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int) (champions []int64, anchor int64, err error) {
 	chain, err := Champions(b, model)
 	if err != nil {
@@ -200,8 +201,8 @@ func lastChampions(ctx context.Context, b *blob.Bucket, model string, older int)
 	return champions, anchor, nil
 }
 
-// InPlay returns a model's active versions in ascending order: the champion, its anchor, and the later versions that
-// can still be published.
+// InPlay returns a model's active versions in ascending order: the champion, the version to which the gate can roll
+// back (the anchor), and the later versions that can still be published.
 func InPlay(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) {
 	chain, err := Champions(b, model)
 	if err != nil {
@@ -234,8 +235,9 @@ func InPlay(ctx context.Context, b *blob.Bucket, model string) ([]int64, error) 
 	return out, nil
 }
 
-// Undecided returns the newest version that awaits a decision, among those for which counts returns true, or 0 if there
-// is none. A version with the decision "published" counts as undecided until a champion record names it.
+// Undecided returns the newest version that awaits a decision, or 0 if there is none. It considers only versions that
+// the given predicate accepts. A version with the decision "published" is still undecided until a champion record names
+// it.
 func Undecided(ctx context.Context, b *blob.Bucket, model string, counts func(*tidemill.Version) bool) (int64, error) {
 	numbers, err := ListVersions(ctx, b, model)
 	if err != nil {

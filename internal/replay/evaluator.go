@@ -39,8 +39,8 @@ type Evaluation struct {
 	Label    string `json:"label"`
 	Positive string `json:"positive,omitempty"` // the class whose probability a binary model predicts
 	evaluate.Result
-	// LowThresholds extends Result.Thresholds below 0.1. Curve is a thinned curve, but Choices are computed on the full
-	// one.
+	// LowThresholds extends Result.Thresholds to thresholds below 0.1. Curve is reduced to about curvePoints points,
+	// but the thresholds in Choices are computed on the full curve.
 	LowThresholds []evaluate.Threshold `json:"low_thresholds,omitempty"`
 	Curve         evaluate.Curve       `json:"curve,omitempty"`
 	Choices       []evaluate.Choice    `json:"chosen_thresholds,omitempty"`
@@ -224,7 +224,7 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 	return err
 }
 
-// nearby returns the remedy for a column that the rows lack.
+// nearby returns the hint for an error message about a column name that is not in schema.
 func nearby(name string, schema *arrow.Schema) string {
 	var names []string
 	for _, f := range schema.Fields() {
@@ -351,7 +351,7 @@ func (e *Evaluator) group(batch arrow.RecordBatch) (err error) {
 	return nil
 }
 
-// bound formats the bound of a bin.
+// bound formats x, an edge of one of the bins by which rows are grouped.
 func (e *Evaluator) bound(x float64) string {
 	switch {
 	case e.byTime:

@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// A history fills windowed aggregates with the topic rows that precede a table.
+// A history warms up the windowed aggregates for a table of rows, such as a file, from the topic rows that precede it.
 //
 // Times alone cannot separate the topic's rows from the table's: many rows may share the time at which the table
 // begins, and a table may have late rows. So a row of the topic is also left out if the table has a row with the same
@@ -90,7 +90,7 @@ func (h *history) before(ctx context.Context, begin int64) (*windowed.Pages, err
 	if l == nil {
 		return r.newPages(h.plan), nil
 	}
-	// A window reaches back by its length and up to one tile more, and a tile is no longer than the window.
+	// A window can reach back by its length plus one time bucket, and a bucket is no longer than the window.
 	since := begin - (2*h.plan.Longest() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
 	start, err := h.seek(ctx, since)
 	if err != nil {

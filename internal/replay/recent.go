@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// Recent samples from at most recentRows rows. It uses fewer rows if these would hold more than recentValues values
-	// in total.
+	// The function Recent draws its sample from at most recentRows rows. It uses fewer rows if these would hold more
+	// than recentValues values in total.
 	recentRows, recentValues = 100_000, 8_000_000
 	// warmUpRows is the number of earlier rows that are read to fill the windowed aggregates if no snapshot provides
 	// them.
@@ -23,8 +23,8 @@ const (
 	SampleRows = 64
 )
 
-// RecentCut rounds a version's cut down by at most an eighth of the rows that Recent draws from. Consecutive versions of a running job
-// then have the same sample.
+// RecentCut rounds a version's topic offsets down, so that consecutive versions of a running job get the same sample
+// from Recent. The offsets move by at most an eighth of the rows that Recent draws from.
 func RecentCut(cut tidemill.Cut) tidemill.Cut {
 	out := cut.Clone()
 	for p, next := range cut {
@@ -62,9 +62,9 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 	err = r.Topic(ctx, l, l.back(from, warmUpRows), from, to, func(batch arrow.RecordBatch) error {
 		return without(batch, features.Check(batch, false), func(good arrow.RecordBatch) error {
 			var chosen []rows.Ref
-			for i := range int32(good.NumRows()) { //nolint:gosec // a batch has fewer
+			for i := range int32(good.NumRows()) { //nolint:gosec // a batch's row count fits an int32
 				if chance.Float64() < share {
-					refs = append(refs, rows.Ref{Batch: int32(len(kept)), Row: int32(len(chosen))}) //nolint:gosec // at most recentRows
+					refs = append(refs, rows.Ref{Batch: int32(len(kept)), Row: int32(len(chosen))}) //nolint:gosec // both counts are at most recentRows
 					chosen = append(chosen, rows.Ref{Row: i})
 				}
 			}
@@ -87,7 +87,7 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 	// spacing. The ranges are visited in bit-reversed order.
 	var sample []rows.Ref
 	for k := range uint64(SampleRows) {
-		stretch := int(bits.Reverse64(k) >> (64 - bits.Len(SampleRows-1))) //nolint:gosec // below SampleRows
+		stretch := int(bits.Reverse64(k) >> (64 - bits.Len(SampleRows-1))) //nolint:gosec // the result is below SampleRows
 		if lo, hi := stretch*len(refs)/SampleRows, (stretch+1)*len(refs)/SampleRows; hi > lo {
 			sample = append(sample, refs[lo+chance.IntN(hi-lo)])
 		}
@@ -95,8 +95,8 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 	return rows.Gather(kept, sample, nil)
 }
 
-// back returns the cut that lies about n rows before the given cut. Each partition moves back by the same fraction of
-// its rows.
+// back returns the offsets that lie about n rows before the given ones. Each partition moves back by the same fraction
+// of its rows.
 func (l *Log) back(from tidemill.Cut, n int64) tidemill.Cut {
 	held := from.Rows() - l.Info.First.Rows()
 	if held <= n {

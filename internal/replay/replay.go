@@ -46,8 +46,8 @@ func (r *Replay) note(format string, args ...any) {
 	}
 }
 
-// defaultPages limits the windowed aggregates of a job without train.max_rows to about a gigabyte for each kind of
-// page.
+// defaultPages is the limit on pages, the blocks that store windowed aggregates, for a job without train.max_rows. It
+// allows about a gigabyte for each kind of page.
 const defaultPages = 4 << 20
 
 func (r *Replay) newPages(plan *windowed.Plan) *windowed.Pages {
@@ -114,7 +114,7 @@ func (f filter) skips(rows arrow.RecordBatch, counts *Skipped) ([]feature.BadRow
 	return bad, nil
 }
 
-// then returns a Visitor that passes the rows that f keeps on to next.
+// then returns a Visitor that applies the filter f, and passes the remaining rows to next.
 func (f filter) then(counts *Skipped, next Visitor) Visitor {
 	return func(rows arrow.RecordBatch) error {
 		bad, err := f.skips(rows, counts)
@@ -135,7 +135,7 @@ func (r *Replay) withoutRepeats(next Visitor) Visitor {
 	}
 }
 
-// without calls f with the rows that are not bad, unless none is left.
+// without removes the rows listed in bad, and calls f with the rest. It does not call f if no row is left.
 func without(rows arrow.RecordBatch, bad []feature.BadRow, f Visitor) error {
 	if len(bad) == int(rows.NumRows()) {
 		return nil

@@ -50,9 +50,9 @@ func (r *Replay) Rows(ctx context.Context, t Table, f Visitor) error {
 	return r.table(ctx, t, false, r.withoutRepeats(f))
 }
 
-// AllRows is like Rows, but is meant for predictions and skips no row. A row that the job would leave out gets the
-// aggregates that a request would get at that point, and does not count in the aggregates of other rows. A table
-// without times is an error.
+// AllRows replays every row of a table with its windowed aggregates, for predictions. Unlike Rows, it skips no row. A
+// row that the job would leave out gets the aggregates that a request would get at that point, and does not count in
+// the aggregates of other rows. A table without times is an error.
 func (r *Replay) AllRows(ctx context.Context, t Table, f Visitor) error {
 	return r.table(ctx, t, true, f)
 }
@@ -218,7 +218,7 @@ func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Ski
 		return tidemill.Invalid("column %q holds no times", "write them as 2026-01-31T12:00:00Z", w.plan.TimeFields()[0].Name)
 	}
 	for i, ms := range times {
-		e := event{row: len(w.events), input: rows.Ref{Batch: int32(len(w.inputs) - 1), Row: int32(i)}, time: ms} //nolint:gosec // memory holds fewer
+		e := event{row: len(w.events), input: rows.Ref{Batch: int32(len(w.inputs) - 1), Row: int32(i)}, time: ms} //nolint:gosec // counts of rows in memory fit an int32
 		if e.skipped = len(bad) > 0 && bad[0].Row == i; e.skipped {
 			bad = bad[1:]
 		} else {
@@ -275,7 +275,7 @@ func (w *tableWindows) compute(ctx context.Context, pages *windowed.Pages, all b
 		}
 		refs := make([]rows.Ref, len(events))
 		for i, e := range events {
-			refs[i], w.places[e.row] = e.input, rows.Ref{Batch: int32(len(w.made)), Row: int32(i)} //nolint:gosec // memory holds fewer
+			refs[i], w.places[e.row] = e.input, rows.Ref{Batch: int32(len(w.made)), Row: int32(i)} //nolint:gosec // counts of rows in memory fit an int32
 		}
 		input, err := rows.Gather(w.inputs, refs, nil)
 		if err != nil {

@@ -29,7 +29,8 @@ func Do(ctx context.Context, log *slog.Logger, what string, f func() error) erro
 	}
 }
 
-// Read is like Do for an f that reads something. It also treats tidemill.ErrNotFound as permanent.
+// Read repeats f, a read operation, with back-off until it succeeds, fails permanently, or ctx ends. Unlike Do, it
+// treats tidemill.ErrNotFound as permanent.
 func Read(ctx context.Context, log *slog.Logger, what string, f func() error) error {
 	var gone error
 	err := Do(ctx, log, what, func() error {

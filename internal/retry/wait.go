@@ -31,5 +31,5 @@ func (b *Backoff) Wait(ctx context.Context) bool {
 	return Sleep(ctx, d)
 }
 
-// Reset makes the next wait last First again.
+// Reset restarts the back-off, so that the next wait has the initial length b.First.
 func (b *Backoff) Reset() { b.next = 0 }

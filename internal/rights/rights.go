@@ -100,7 +100,8 @@ func (s Set) Check(verb, name string) error {
 	return s.Lacks(fmt.Sprintf("the right %s:%.200s", verb, name))
 }
 
-// CheckAny is like Check for a request that names no topic or model. Any right with the verb is enough.
+// CheckAny returns nil if s has any right with the given verb, whatever its pattern. It is for requests that name no
+// topic or model.
 func (s Set) CheckAny(verb string) error {
 	if slices.ContainsFunc(s, func(r Right) bool { return r.Verb == verb }) {
 		return nil

@@ -25,8 +25,8 @@ const waitTimeout = 30 * time.Second
 // TTL is the TTL of the suite's expiring stores. It is the shortest that all implementations support.
 const TTL = time.Second
 
-// Run runs the suite. The function in wraps each test: pass synctest.Test for a purely in-process store, and nil
-// otherwise.
+// Run runs the conformance suite. The last argument is a function that wraps each test: pass synctest.Test for a purely
+// in-process store, and nil otherwise.
 func Run(t *testing.T, open Open, in func(*testing.T, func(*testing.T))) {
 	if in == nil {
 		in = func(t *testing.T, f func(*testing.T)) { f(t) }

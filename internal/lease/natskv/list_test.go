@@ -59,7 +59,7 @@ func TestListMissesNothing(t *testing.T) {
 	renewing.Wait()
 }
 
-// silentOnce leaves the first request for a bucket unanswered.
+// silentOnce is a JetStream client whose first lookup of a bucket blocks until its context ends.
 type silentOnce struct {
 	jetstream.JetStream
 	asked bool

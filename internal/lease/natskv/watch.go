@@ -46,8 +46,8 @@ func (s *Store) Watch(ctx context.Context, prefix string) (<-chan lease.Entry, e
 	return w.out, nil
 }
 
-// watch combines any number of replays into one consistent sequence of entries. It tracks the revisions that it has
-// delivered, skips unchanged entries, and reports missing ones as deleted.
+// A watch combines successive subscriptions, each of which replays the bucket, into one consistent sequence of entries.
+// It tracks the revisions that it has delivered, skips unchanged entries, and reports missing ones as deleted.
 type watch struct {
 	store  *Store
 	prefix string
@@ -76,8 +76,9 @@ func (w *watch) run(ctx context.Context) {
 	}
 }
 
-// follow delivers one replay and the changes after it. It returns when it may have missed changes: after a
-// reconnection, if the bucket was recreated, or if the subscription ended. It reports whether the replay was completed.
+// follow subscribes to the bucket, and delivers its current entries and then their changes. It returns when it may have
+// missed changes: after a reconnection, if the bucket was recreated, or if the subscription ended. It reports whether
+// all the current entries were delivered.
 func (w *watch) follow(ctx context.Context, status <-chan nats.Status) bool {
 	incarnation, err := w.store.Incarnation(ctx)
 	if err != nil {

@@ -51,7 +51,7 @@ func New(tb testing.TB, yaml string, schema *arrow.Schema) *Pass {
 	return p
 }
 
-// Make is like New, but returns an error instead of failing a test.
+// Make compiles the job in yaml for rows of a schema. Unlike New, it returns an error instead of failing a test.
 func Make(yaml string, schema *arrow.Schema) (*Pass, error) {
 	doc, err := spec.Parse([]byte(yaml), "job.yaml")
 	if err != nil {
@@ -60,7 +60,7 @@ func Make(yaml string, schema *arrow.Schema) (*Pass, error) {
 	return Of(doc, schema)
 }
 
-// Of is like Make, but takes a parsed and completed job.
+// Of returns a Pass that trains a job on rows of a schema. The job must already be parsed and completed.
 func Of(doc *spec.Document, schema *arrow.Schema) (*Pass, error) {
 	if err := doc.Check(schema); err != nil {
 		return nil, err

@@ -213,7 +213,8 @@ func (p *Page) history(ctx context.Context, model string) (*history.Model, error
 	})
 }
 
-// fetchHistory fetches the entries that follow known, and adds the job's current state. job and known may be nil.
+// fetchHistory fetches the entries of a model's history that are newer than those in the argument known, and adds the
+// job's current state. Both job and known may be nil.
 func fetchHistory(ctx context.Context, c history.Service, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
 	ctx, cancel := detach(ctx, fetchTimeout)
 	defer cancel()

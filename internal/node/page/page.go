@@ -28,7 +28,7 @@ type Config struct {
 	Node Node
 	// Command sends commands to the leading trainer.
 	Command link.Commander
-	// History provides the data of the charts, and the models' rivals.
+	// History provides the data of the charts, and the jobs and versions that compete to serve each model.
 	History history.Service
 	// Serving is this node's prediction server, or nil if the node does not serve.
 	Serving *serving.Server

@@ -114,7 +114,7 @@ func get(t *testing.T, p *Page, path string, into any) (code int, body string) {
 	return w.Code, body
 }
 
-// Contenders are listed with their model, even if the model has no job.
+// The page lists the jobs and versions that compete to serve a model, even if that model has no job of its own.
 func TestStateListsContenders(t *testing.T) {
 	c := newCluster()
 	c.contenders = []wire.Contender{

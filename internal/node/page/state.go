@@ -41,13 +41,15 @@ type Model struct {
 	Pipe *Pipe `json:"pipe,omitempty"`
 	// Key changes whenever the model's versions or the decisions on them may have changed.
 	Key string `json:"key"`
-	// JobState is the job's state, and State the same with details. Reason explains a pause or a failure.
+	// JobState is the job's state. The field State is the same state with details added. Reason explains a pause or a
+	// failure.
 	JobState string `json:"job_state,omitempty"`
 	State    string `json:"state,omitempty"`
 	Reason   string `json:"reason,omitempty"`
 	// Served is the mean loss of the served predictions, next to that of the constant baseline.
 	Served *Served `json:"served,omitempty"`
-	// Live is the champion's loss on the newest rows. Learns is the progressive validation loss of the model in training.
+	// The field Live is the champion's loss on the newest rows. The field Learns is the progressive validation loss of
+	// the model in training.
 	Live     *Losses `json:"live,omitempty"`
 	Learns   *Losses `json:"learns,omitempty"`
 	Examples int64   `json:"examples,omitempty"`
@@ -55,13 +57,14 @@ type Model struct {
 	// CatchesUp is the estimated number of seconds until the backlog is trained. It is 0 if unknown, and -1 if the backlog is growing.
 	CatchesUp float64  `json:"catches_up,omitempty"`
 	Waits     []string `json:"waits,omitempty"`
-	// Made is the creation time of the version that this node serves. Knows is the event time up to which that version
-	// was trained on all events. Both are Unix milliseconds.
+	// The field Made is the creation time of the version that this node serves. The field Knows is the event time up to
+	// which that version was trained on all events. Both are Unix milliseconds.
 	Made    int64  `json:"made,omitempty"`
 	Knows   int64  `json:"knows,omitempty"`
 	Traffic *Rates `json:"traffic,omitempty"`
 	Try     *Form  `json:"try,omitempty"`
-	// Contenders lists the model's rivals, imports and labelled versions, and its own job for comparison.
+	// Contenders lists the alternatives to the champion: rival jobs, imported versions and labelled versions. It
+	// includes the model's own job for comparison.
 	Contenders []wire.Contender `json:"contenders,omitempty"`
 }
 
