@@ -22,7 +22,8 @@ var (
 	}, "|") + `)($|\n|[:;.] | \(|\))`)
 	// endsInName matches a clause whose last word is the name or number of an object.
 	endsInName = regexp.MustCompile(`^\S+( \S+)?$|["\d]$|\b(model|job|topic|blob|file|key|bucket|lease) \S+$`)
-	// verb matches the words that make a clause a statement.
+	// verb matches words, such as "is" or "cannot", which show that a message states a problem instead of only naming
+	// an object.
 	verb = regexp.MustCompile(`\b(is|are|was|were|has|have|had|no|not|cannot|could|does|did|needs?|lacks|but)\b|;`)
 	// damage matches a message that already reports damaged data.
 	damage = regexp.MustCompile(`damaged|corrupt|checksum|cannot be|;`)
@@ -46,7 +47,8 @@ func WithoutKind(message string) string {
 	}
 }
 
-// replacement returns the text that takes the place of ": kind" after before. hasCause reports whether another error follows.
+// replacement returns the text to substitute for an error kind's suffix, such as ": not found", in a message. The first
+// argument is the message up to that suffix. hasCause reports whether another error follows.
 func replacement(before, kind string, hasCause bool) string {
 	before = quoted.ReplaceAllString(before[strings.LastIndexByte(before, '\n')+1:], `""`)
 	clause := before

@@ -120,7 +120,7 @@ func classMetrics(confusion [][]float64, class int) (precision, recall, f1 *floa
 func (s *Sheet) ranked(output int) []int32 {
 	order := make([]int32, len(s.labels))
 	for i := range order {
-		order[i] = int32(i) //nolint:gosec // memory holds fewer rows
+		order[i] = int32(i) //nolint:gosec // the rows are in memory, so their number fits an int32
 	}
 	slices.SortFunc(order, func(a, b int32) int {
 		x, y := s.predictions[int(a)*s.outputs+output], s.predictions[int(b)*s.outputs+output]
@@ -135,7 +135,8 @@ func (s *Sheet) ranked(output int) []int32 {
 	return order
 }
 
-// area returns the area under the ROC curve of an output against the rows of a class, and the average precision.
+// area returns the ROC AUC and the average precision of one model output, with the rows of the given class as
+// positives. The row indexes in order must be sorted by descending prediction.
 func (s *Sheet) area(order []int32, output int, class float64) (auc, precision *float64) {
 	var ranking metric.Ranking
 	for i := 0; i < len(order); {

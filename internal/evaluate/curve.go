@@ -57,8 +57,8 @@ func (s *Sheet) Curve() Curve {
 }
 
 // Thin reduces c to roughly the given number of points, including the first and the last. It keeps a point whenever the
-// recall, the false positive rate and the logarithm of the share have moved far enough. This preserves detail at the
-// few highest probabilities of a rare class.
+// sum of recall, false positive rate and scaled logarithm of the flagged share has grown enough. The logarithm
+// preserves detail at the few highest probabilities of a rare class.
 func (c Curve) Thin(most int) Curve {
 	if len(c) <= most {
 		return c

@@ -45,7 +45,7 @@ func (g *Grouping) Add(text string, number float64) {
 		if g.index == nil {
 			g.index = map[string]int32{}
 		}
-		at = int32(len(g.values)) //nolint:gosec // memory holds fewer rows
+		at = int32(len(g.values)) //nolint:gosec // the values are in memory, so their number fits an int32
 		g.index[text], g.values = at, append(g.values, text)
 	}
 	g.rows, g.numbers = append(g.rows, at), append(g.numbers, number)
@@ -113,7 +113,8 @@ func (g *Grouping) AUC(s *Sheet) (out GroupAUC) {
 	return out
 }
 
-// binned implements Groups for numbers. Equal numbers share a bin, and the later bins share the remaining rows evenly.
+// binned splits the rows of s into bins by their numeric value, and returns a Group for each bin. Equal numbers go to
+// the same bin, and the remaining rows are divided evenly among the later bins.
 func (g *Grouping) binned(s *Sheet, sorted []float64, bins int, format func(float64) string) []Group {
 	var groups []Group
 	for rest := sorted; len(rest) > 0; {

@@ -52,13 +52,13 @@ func First(ctx context.Context, topic source.Topic, info source.Info, clock *fea
 	return cut, nil
 }
 
-// newerPerOlder is the exchange rate of Split: to move one more older row before its cut, it accepts up to this many
-// newer rows before the cut as well.
+// newerPerOlder limits how far Split advances a partition's offset to get past rows that are too old: it skips fewer
+// than this many newer rows for each older row.
 const newerPerOlder = 100
 
-// Split returns a cut after which the rows have an event time at or after the given time. Up to 1 % of these rows may
-// be older, so that one wrong timestamp cannot move the cut to the topic's end. strays is the number of such older
-// rows.
+// Split returns a cut, that is, an offset for each partition, after which the rows have an event time at or after the
+// given time. Up to 1 % of these rows may be older, so that one wrong timestamp cannot move the cut to the topic's end.
+// strays is the number of such older rows.
 func Split(ctx context.Context, topic source.Topic, info source.Info, clock *feature.Clock, at time.Time) (cut tidemill.Cut, strays int64, err error) {
 	cut = info.First.Clone()
 	for p := range cut {

@@ -56,7 +56,8 @@ func resolve(ctx context.Context, b *blob.Bucket, model, label string) (int64, e
 	}
 }
 
-// DropProbes removes the probe rows from a manifest, so that Write leaves them out.
+// DropProbes removes the probe rows and their expected predictions from a manifest, so that Write leaves them out.
+// Probe rows are sample rows that serving uses to verify a version after loading it.
 func DropProbes(m *snapshot.VersionManifest) {
 	m.Blobs = slices.DeleteFunc(m.Blobs, func(b snapshot.Blob) bool { return b.Kind == snapshot.KindProbes || b.Kind == snapshot.KindExpected })
 }

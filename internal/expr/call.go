@@ -6,7 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/zone"
 )
 
-// clipped formats the beginning of a node lazily, only when a message needs it.
+// clipped is a fmt.Stringer that prints an expression, shortened for an error message. It defers the formatting until a
+// message needs it.
 type clipped struct{ n *Node }
 
 func (c clipped) String() string { return clip(c.n.String()) }

@@ -46,7 +46,7 @@ func (f *files) fit(v value, categories []string) trained.Fit {
 }
 
 // codes returns a function that writes each value's index among the categories to Values.Numbers, or NaN if there is no
-// match. If the flag former is set, categories are matched without trimming spaces or units.
+// match. The last argument selects the matching of earlier releases, which does not trim spaces or units.
 func codes(categories []string, v value, former bool) func(e *Evaluator, to *trained.Values) {
 	trim, bare := strings.TrimSpace, numeral
 	if former {

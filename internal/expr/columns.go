@@ -27,8 +27,8 @@ type Columns struct {
 	where    *Program // the job's filter; nil if all rows are used
 	computed []computedColumn
 	index    map[string]int // for each name, the index of the first computed column that has it
-	// shared caches recent results for all Makers if an expression is slow. If it is nil, each Maker computes its own
-	// results.
+	// shared caches the computed columns of recent batches for all of the job's Makers. It is set only if an expression
+	// is slow; if it is nil, each Maker computes its own results.
 	shared *shared
 }
 
@@ -240,7 +240,7 @@ type Maker struct {
 	rows     arrow.RecordBatch // the batch for which the cached view was computed
 	view     *view
 	from, to *arrow.Schema
-	part     *Columns // the computed columns whose inputs are present in the schema Maker.from
+	part     *Columns // the subset of the computed columns that can be computed from the cached batch schema, Maker.from
 	places   []int    // for each column of Maker.part, the index of its evaluator
 }
 

@@ -33,7 +33,8 @@ type value struct {
 	places int // number of decimal places, for a decimal
 }
 
-// register allocates a register and returns its index. fill fills a constant register, and is nil for any other.
+// register allocates a register and returns its index. For a constant register, the argument is the function that
+// writes the constant; for any other register it is nil.
 func (b *builder) register(fill func(v *vector, n int)) int {
 	b.p.fixed = append(b.p.fixed, fill)
 	return len(b.p.fixed) - 1

@@ -46,7 +46,8 @@ func (p *Program) registers() int { return len(p.fixed) - len(p.inputs) }
 // blockRows returns the number of rows per block for programs with the given total number of registers.
 func blockRows(registers int) int { return max(minBlockRows, blockValues/max(1, registers)) }
 
-// reserve accounts for text that a step is about to make. If it returns false, the step must return: the block is abandoned.
+// reserve charges the bytes of text that a step is about to produce to the current block of rows. It returns false if
+// the block exceeds its limit. The step must then return, and the block is abandoned.
 func (e *Evaluator) reserve(bytes int) bool {
 	e.text += bytes
 	return e.text <= blockText
@@ -96,7 +97,8 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 	return &e.result, nil
 }
 
-// runBlock computes all registers for rows [from, to) of the inputs. It returns false if these need more than blockText.
+// runBlock computes all registers for rows [from, to) of the inputs. It returns false if these rows produce more than
+// blockText bytes of text.
 func (e *Evaluator) runBlock(from, to int) bool {
 	e.n, e.text = to-from, 0
 	for i, in := range e.p.inputs {

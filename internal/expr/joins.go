@@ -14,8 +14,8 @@ import (
 type Join struct {
 	Input  string `json:"input"` // name of the input; "" if the file does not name it
 	Column string `json:"column"`
-	// Categorical is true if the file lists the input's values. Values then counts the sampled rows that have a value in the column, and
-	// Unknown those whose value is not listed.
+	// Categorical is true if the model file lists the input's categories. In that case, Join.Values counts the sampled
+	// rows that have a value in the column, and Join.Unknown counts the rows whose value is not among the categories.
 	Categorical bool  `json:"categorical,omitempty"`
 	Values      int64 `json:"values,omitempty"`
 	Unknown     int64 `json:"unknown,omitempty"`
@@ -81,8 +81,8 @@ func (f *files) join(s *tidemill.Spec, sample arrow.RecordBatch, file string, co
 	return out, err
 }
 
-// describe adds the description of a model input to f.joins. It returns a wrapper around the function take that also
-// counts the values that match no category.
+// describe adds the description of a model input to f.joins. The last argument is the function that reads the input's
+// values. describe returns it wrapped, so that it also counts the values that match no category.
 func (f *files) describe(in *trained.Input, v value, take func(*Evaluator, *trained.Values)) func(*Evaluator, *trained.Values) {
 	at, known := len(*f.joins), slices.Concat(in.Categories, in.Encoded)
 	if *f.joins = append(*f.joins, Join{Input: in.Name, Column: v.n.Name, Categorical: len(known) > 0}); len(known) == 0 {

@@ -113,5 +113,5 @@ func roundPlaces(has, n int) func(float64) float64 {
 // wholeAway rounds to the nearest integer, with halves away from 0. Casts from decimals and text round this way.
 func wholeAway(v float64) (int64, bool) { return wholeOf(math.Round(v)) }
 
-// textOfFloat is like textOf, for a 32-bit number.
+// textOfFloat formats v with the fewest digits that identify it as a float32.
 func textOfFloat(v float64) string { return formatFloat(v, 32) }

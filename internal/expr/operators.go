@@ -87,7 +87,7 @@ func (b *builder) alike(n *Node, x, y value, comparing bool) (value, value) {
 		return x, b.cast(y.n, y, x.typ)
 	}
 	if y.typ == VarChar && x.typ != VarChar && x.n.Op != OpText {
-		x, y = y, x // from here on, x is the text value
+		x, y = y, x // swap the operands, so that x is the one of type text
 	}
 	remedy := fmt.Sprintf("write CAST(%s AS %s)", clip(x.n.String()), y.typ)
 	switch {

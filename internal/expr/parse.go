@@ -280,7 +280,7 @@ func (p *Parser) zone(form string) string {
 	return t.Text
 }
 
-// is parses the rest of IS NULL or IS NOT NULL.
+// is parses the remainder of an IS NULL or IS NOT NULL test, after the keyword IS.
 func (p *Parser) is(left *Node, at int) *Node {
 	op := OpIsNull
 	if p.Accept("NOT") {
@@ -297,7 +297,7 @@ func (p *Parser) is(left *Node, at int) *Node {
 	return nil
 }
 
-// in reads the list after IN.
+// in parses the list of values that follows the keyword IN.
 func (p *Parser) in(left *Node, at int) *Node {
 	if !p.Accept("(") {
 		fail(p.Peek().At, "write x IN (1, 2)", "IN takes a list in brackets")
@@ -492,7 +492,7 @@ func (p *Parser) substring() []*Node {
 	return args
 }
 
-// cases reads both forms of CASE.
+// cases parses a CASE expression, in the form CASE WHEN … or CASE x WHEN ….
 func (p *Parser) cases(t Token) *Node {
 	const form = "write CASE WHEN amount > 100 THEN 'high' ELSE 'low' END"
 	n := p.node(OpCase, t.At, "")

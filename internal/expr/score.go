@@ -22,9 +22,11 @@ type files struct {
 	sums   map[string]string // SHA-256 of each file, keyed by file name
 	except []string          // columns that are never matched to inputs by position: label, weight and time
 	label  []string          // the label's positive values
-	former bool              // true to read model files as releases with older rules did
+	former bool              // true to interpret model files as earlier releases did, for jobs and imports that they created
 	facts  tidemill.ImportSpec
-	joins  *[]Join           // if not nil, SCORE appends a description of each input, and errors name the flags of import
+	// set while an import is checked; SCORE then describes each input here, and errors refer to the import command's
+	// flags
+	joins  *[]Join
 	sample arrow.RecordBatch // sample of the topic's rows, set by FindCategorical; otherwise nil
 }
 
@@ -140,7 +142,8 @@ func (b *builder) score(n *Node) value {
 	}
 	var values []value
 	if len(args) > 0 {
-		// accept omitted trailing columns, which no tree reads
+		// The call may list only the inputs that earlier releases knew. No tree reads the trailing inputs that it
+		// omits.
 		if f := m.Former(); f != nil && len(args) < len(m.Inputs) && len(args) == len(f.Inputs) {
 			m = f
 		}

@@ -87,7 +87,8 @@ func likeStep(x, y, to int) step {
 	}
 }
 
-// likeSteps is the number of comparisons that like may make per byte of its arguments.
+// likeSteps limits the cost of matching a LIKE pattern: it is the number of comparisons allowed per byte of text and
+// pattern.
 const likeSteps = 256
 
 // like reports whether s matches a LIKE pattern, in which % matches any characters and _ matches one. ok is false if it

@@ -94,7 +94,8 @@ func unary[X, Z any](e *Evaluator, x, to int, ofX func(*vector) *[]X, ofZ func(*
 	return *ofX(v), resize(ofZ(z), e.n), z.null
 }
 
-// binary is like unary, for two operands. A result is null if either operand is null.
+// binary prepares a step with two operands. It returns the values of the operand registers x and y, and the values and
+// null flags of the destination register. A result is null if either operand is null.
 func binary[X, Z any](e *Evaluator, x, y, to int, ofX func(*vector) *[]X, ofZ func(*vector) *[]Z) ([]X, []X, []Z, []uint8) {
 	v, w, z := &e.regs[x], &e.regs[y], &e.regs[to]
 	null := resize(&z.null, e.n)
@@ -386,12 +387,14 @@ func among[T comparable](x, to int, set map[T]bool, of func(*vector) *[]T) step 
 	}
 }
 
-// choose returns a step that takes a in rows where cond is true, and b in all others.
+// choose returns a step that copies register a in the rows where register cond is true, and register b in all other
+// rows.
 func choose(cond, a, b, to int, t Type) step {
 	return pick(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[cond].null[i] == 0 && e.regs[cond].bits[i] == 1 })
 }
 
-// coalesce returns a step that takes a in rows where it is not null, and b in all others.
+// coalesce returns a step that copies register a in the rows where that register is not null, and register b in all
+// other rows.
 func coalesce(a, b, to int, t Type) step {
 	return pick(a, b, to, t, func(e *Evaluator, i int) bool { return e.regs[a].null[i] == 0 })
 }

@@ -82,9 +82,9 @@ type Port struct {
 	Outside string // address that other processes dial
 }
 
-// insideIP is the IP address on which processes listen. A port's outside address has another IP, so both addresses can
-// use the same port number. Only this package uses insideIP, so that number is free there, unless it belongs to a port
-// that has moved.
+// insideIP is the IP address on which processes listen. Their peers dial the proxy at another IP address, so a process
+// and its proxy can use the same port number. Only this package uses insideIP, so the proxy's number is free there,
+// unless a process kept that number when Move gave it a new proxy port.
 var insideIP = net.IPv4(127, 0, 77, 1)
 
 // insideFree returns an error if a process listens on a port number at insideIP.
@@ -400,8 +400,9 @@ func (w *wire) cost() time.Duration {
 	return sum
 }
 
-// open waits until bytes can pass in the requested directions. The first argument requests the direction from the
-// connection's opener to the host, and the second the reverse. It returns false if the network is closed.
+// open waits until no fault blocks the connection in the requested directions. The first argument requests the
+// direction from the dialing host to the listening host, and the second the reverse. It returns false if the network is
+// closed.
 func (w *wire) open(there, back bool) bool {
 	n := w.n
 	if n.perfect() {

@@ -40,7 +40,8 @@ func (p *Plan) attend(s *tidemill.Spec, byName map[string]int) {
 	}
 }
 
-// attention checks the feature that a list attends to.
+// attention validates a feature's multi_hot.attend setting. The setting must name a feature with one category per row,
+// and the architecture must have embeddings.
 func (c *checker) attention(path string, f *tidemill.FeatureSpec, roles map[string]role, names []string) {
 	if f.MultiHot == nil || f.MultiHot.Attend == "" {
 		return
@@ -66,7 +67,8 @@ type idSpace struct {
 	buckets uint64
 }
 
-// sharedIDs checks the features that set the ids key, and the features whose name another feature uses as its ids.
+// sharedIDs validates the features that share embeddings: those with an "ids" setting in the spec, and those that such
+// a setting names.
 func (c *checker) sharedIDs(roles map[string]role) {
 	shared := map[string]bool{}
 	for i := range c.s.Features {

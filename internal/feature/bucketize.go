@@ -55,7 +55,7 @@ func quantileEdges(sample, weights []float64, q int) []float64 {
 	for i := 1; i < q; i++ {
 		e := at(i)
 		if e == last {
-			// One value fills more than a bucket: end its bucket right above it.
+			// One value is frequent enough to fill more than a bucket, so put the next edge just above that value.
 			above, _ := slices.BinarySearchFunc(sample, last, func(v, last float64) int {
 				if v <= last {
 					return -1
@@ -117,8 +117,8 @@ func bucketIDs(dst []uint64, seed uint64, n int) []uint64 {
 	return dst
 }
 
-// bucketize writes ids[k] to dst for each value of x, where k is the number of edges ≤ the value. A NaN gets the id
-// null.
+// bucketize writes the bucket id of each value of x to dst. That is ids[k], where k is the number of edges ≤ the value.
+// A NaN gets the id for missing values, which is the last argument.
 func bucketize(dst []uint64, x, edges []float64, ids []uint64, null uint64) {
 	dst = dst[:len(x)]
 	for i, v := range x {

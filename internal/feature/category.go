@@ -19,7 +19,7 @@ type category struct {
 	// composed enables Unicode normalization (NFC), so that an accented letter equals the letter followed by a
 	// combining accent, as macOS writes it.
 	composed bool
-	empty    uint64 // id of the empty text, if the field treats it as a missing value as files do; otherwise 0
+	empty    uint64 // id of the empty text if the field treats it as a missing value; otherwise 0
 }
 
 func newCategory(seed uint64) category {
@@ -56,12 +56,12 @@ func hashFloats[T ~float32 | ~float64](dst []uint64, seed uint64, src []T) {
 	}
 }
 
-// raw writes the raw ids of arr[lo:lo+len(dst)].
+// raw hashes the values arr[lo:lo+len(dst)] to ids in dst, without applying hash buckets or a vocabulary.
 func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) error {
 	hi := lo + len(dst)
 	switch a := arr.(type) {
 	case *array.String:
-		// The most common layout has its own loop.
+		// Plain string arrays are the most common layout, so they have a fast path.
 		if len(dst) == 0 {
 			return nil
 		}
@@ -126,8 +126,8 @@ func (c *category) raw(dst []uint64, w *Workspace, arr arrow.Array, lo int) erro
 	return nil
 }
 
-// emptyIsMissing makes the field treat an empty text as null, as files do. A missing value then means the same in a
-// stream, a request and a file. It does nothing if the vocabulary lists the empty text.
+// emptyIsMissing makes the field treat an empty text as null, as an empty cell of a file is. A missing value then means
+// the same in a stream, a request and a file. It does nothing if the vocabulary lists the empty text.
 func (f *field) emptyIsMissing() {
 	if f.role == roleBucket || f.role == roleCross || f.role == roleConstant || f.part != "" {
 		return
@@ -189,7 +189,7 @@ func (c *category) rawDictionary(dst []uint64, w *Workspace, a *array.Dictionary
 	return nil
 }
 
-// final turns raw ids into final ones in place.
+// final converts hashed values to table keys in place, by applying the field's hash buckets or vocabulary.
 func (c *category) final(ids []uint64, st *State) {
 	switch {
 	case c.buckets > 0:

@@ -20,7 +20,9 @@ type BadRow struct {
 	Row    int // index of the row in its batch
 	Column string
 	Reason string
-	Cause  string // tidemill.BadValue, BadLabel, BadWeight or BadTime, or a cause for which tidemill.PassedOver is true
+	// tidemill.BadValue, BadLabel, BadWeight or BadTime, or the cause for skipping a valid row (see
+	// tidemill.PassedOver)
+	Cause string
 }
 
 // Check returns the rows that cannot be used, in increasing order, each with the first reason found. If all rows are
@@ -194,7 +196,8 @@ func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []
 			} else if p.label.numeric() {
 				reason = fmt.Sprintf("label %s is not a finite 32-bit number", value(arr, i))
 			} else if p.label.open != nil {
-				if v, ok := p.label.newClass(arr, i, w.elems[i]); ok { // w.elems still holds the labels' raw ids, which label.read put there
+				// w.elems still holds the hashes of the labels, from the call to label.read
+				if v, ok := p.label.newClass(arr, i, w.elems[i]); ok {
 					reason = classes.Reason(p.label.open, v)
 				}
 			}

@@ -29,7 +29,8 @@ func (p *Plan) version() byte {
 const (
 	formFull   = 0 // the complete state
 	formPublic = 1 // only the state that Sparse and Numeric need
-	formMoving = 2 // like formPublic, but without the frozen parts that the reader already has
+	// the state that Sparse and Numeric need, without the frozen edges and vocabularies that the reader already has
+	formMoving = 2
 	formDelta  = 3 // one batch's contribution to the state
 )
 
@@ -110,9 +111,9 @@ func (s *State) AppendPublic(dst []byte) ([]byte, error) {
 	return s.append(dst, formPublic), nil
 }
 
-// AppendPublicSince is like AppendPublic, but omits the edges and vocabularies that the reader already has. The
-// argument known is the result of Frozen for the reader's state. What remains is 24 bytes per standardized column. Only
-// ReadState into that reader's state accepts the result.
+// AppendPublicSince appends the state that Sparse and Numeric need, but omits the frozen edges and vocabularies if the
+// receiver already has them. What remains is 24 bytes per standardized column. The argument known is the result of
+// State.Frozen at the receiver. The output can be decoded only by ReadState, into the receiver's state.
 func (s *State) AppendPublicSince(dst []byte, known uint64) ([]byte, error) {
 	if known == 0 || known != s.Frozen() {
 		return s.AppendPublic(dst)
@@ -194,9 +195,8 @@ func (p *Plan) LoadState(data []byte) (*State, error) {
 	return s, nil
 }
 
-// ReadState is like LoadState, but decodes into st and reuses its memory. Unlike LoadState, it also accepts the output
-// of AppendPublicSince. If the plan learns nothing, empty data is valid. After an error, st is reset to its initial
-// state.
+// ReadState decodes the output of AppendBinary, AppendPublic or AppendPublicSince into st, reusing its memory. If the
+// plan learns nothing, empty data is valid. After an error, st is reset to its initial state.
 func (p *Plan) ReadState(st *State, data []byte) error {
 	if st.plan.fingerprint != p.fingerprint {
 		return tidemill.Invalid("a transform state of another plan", "make one with this plan's NewState")
@@ -254,7 +254,7 @@ func (s *State) readQuantile(r *reader, form byte, i int) error {
 			return r.err
 		}
 		if q.frozen && q.equal(raw) {
-			return nil // the edges are unchanged, as is usual on a pull
+			return nil // the edges are unchanged, as is usual when a worker pulls the state again
 		}
 		edges := q.edges[:0]
 		for k := range n {

@@ -98,7 +98,7 @@ func nulls(arr arrow.Array) ([]byte, int) {
 // fillNulls overwrites with v each element of dst whose row is null in arr.
 func fillNulls[T any](dst []T, arr arrow.Array, v T) { fillNullsFrom(dst, arr, 0, v) }
 
-// fillNullsFrom is like fillNulls, for the elements of arr that start at index lo. It visits only the nulls.
+// fillNullsFrom sets dst[i] to v wherever element lo+i of arr is null. It visits only the nulls.
 func fillNullsFrom[T any](dst []T, arr arrow.Array, lo int, v T) {
 	bitmap, first := nulls(arr)
 	if bitmap == nil {

@@ -3,8 +3,8 @@ package feature
 // maxCross bounds the ids that a cross of lists yields for one row.
 const maxCross = 256
 
-// cross writes the ordered combinations of the parts' ids to out. The first part varies
-// slowest; a row keeps its first maxCross combinations.
+// cross computes a feature cross. For each row, it writes one id to out for each combination of the crossed fields'
+// ids. The first field varies slowest, and a row keeps only its first maxCross combinations.
 func cross(out *fieldIDs, w *Workspace, seed uint64, n int, parts []int) {
 	single := true
 	for _, p := range parts {

@@ -8,9 +8,9 @@ import (
 )
 
 // AppendDelta appends to dst the contribution of rows to the learned state: the moments of standardized columns, and
-// values for edges and vocabularies that are not frozen yet. Freezing is permanent, so it omits values for anything
-// that was frozen in the state last passed with w to Sparse or Numeric. If the plan learns nothing, it appends nothing.
-// The rows must have passed Check.
+// sample values for the bucket edges and vocabularies that are still being learned. It omits the samples for those that
+// were already frozen when workspace w was last used with Sparse or Numeric, because freezing is permanent. If the plan
+// learns nothing, it appends nothing. The rows must have passed Check.
 func (p *Plan) AppendDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]byte, error) {
 	if p.starts {
 		if err := p.Labels(&w.labelled, rows); err != nil {
@@ -20,8 +20,9 @@ func (p *Plan) AppendDelta(dst []byte, w *Workspace, rows arrow.RecordBatch) ([]
 	return p.AppendDeltaOf(dst, w, rows, &w.labelled)
 }
 
-// AppendDeltaOf is like AppendDelta, but takes the labels from Inputs that Labels has filled. rows is unused and may be
-// nil unless p.Transforms is true.
+// AppendDeltaOf appends a batch's contribution to the learned state, as AppendDelta does, but reuses the labels and
+// weights that Plan.Labels has written to the given Inputs. rows may be nil if no transform learns (see
+// Plan.Transforms).
 func (p *Plan) AppendDeltaOf(dst []byte, w *Workspace, rows arrow.RecordBatch, in *engine.Inputs) ([]byte, error) {
 	if !p.Learns() {
 		return dst, nil

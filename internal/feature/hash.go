@@ -36,13 +36,14 @@ func hashText(seed uint64, b []byte) uint64 { return xxh3.HashSeed(b, seed) }
 // special returns the id of a special value, such as null, under seed. tag identifies the value.
 func special(seed, tag uint64) uint64 { return tidemill.Mix(tidemill.Mix(seed^tag) + tag) }
 
-// reduce maps h evenly to [0, n) and back to an id under seed.
+// reduce maps the hash h evenly to one of n buckets, and returns that bucket's id under seed.
 func reduce(seed, h, n uint64) uint64 {
 	k, _ := bits.Mul64(h, n)
 	return hashNumber(seed, k)
 }
 
-// crossStep folds the id of the next part into h; the order of parts matters.
+// crossStep mixes the id of the next crossed field into h, the hash of a feature cross. The order of the fields
+// matters.
 func crossStep(h, id uint64) uint64 { return tidemill.Mix(h*golden + id) }
 
 // canonUint and canonFloat give the canonical form of a number: equal values have equal

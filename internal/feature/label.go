@@ -27,8 +27,8 @@ type label struct {
 	rest   float32   // numeric label of all unlisted values; NaN if they are invalid
 	other  string    // description of an unlisted value, for error messages
 	skip   bool      // true if rows without a label are skipped
-	// The field open is the label's spec if the job can add classes, and otherwise nil. If it is set, typ is the type
-	// of the label column.
+	// If the job can add classes while it runs, label.open is the label's spec and label.typ is the type of its column.
+	// Otherwise label.open is nil.
 	open *tidemill.LabelSpec
 	typ  arrow.DataType
 }
@@ -227,8 +227,8 @@ func (l *label) none(arr arrow.Array, i int) bool {
 	return !valid(bitmap, off, i) || tidemill.NoLabel(arr.ValueStr(i))
 }
 
-// newClass returns the value in row i of arr, and whether it can be added as a class. The caller passes the value's raw
-// id, and has checked that it is not a known class.
+// newClass returns the label in row i of arr, and whether it can be added as a class. The caller passes the label's
+// hash, and has checked that it is not a known class.
 func (l *label) newClass(arr arrow.Array, i int, id uint64) (string, bool) {
 	v := textAt(arr, i)
 	listed, ok := labelID(v, l.seed, l.typ)

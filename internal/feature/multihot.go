@@ -55,7 +55,7 @@ func listsOf(arr arrow.Array) (lists, bool) {
 	return l, true
 }
 
-// at returns the child range of row i.
+// at returns the range of row i's elements in the list column's child array.
 func (l *lists) at(i int) (lo, hi int) {
 	i += l.off
 	switch {
@@ -253,8 +253,8 @@ func (m *multi) add(ids []uint64, start int, id uint64) []uint64 {
 	return append(ids, id)
 }
 
-// final turns raw ids into final ids. Unless m.repeats is set, it removes the duplicates that this creates within a
-// row.
+// final converts hashed values to table keys, by applying the field's hash buckets or vocabulary. That can create
+// duplicates within a row, which it removes unless m.repeats is set.
 func (m *multi) final(f *fieldIDs, st *State) {
 	if m.direct() {
 		return

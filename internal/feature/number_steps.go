@@ -22,8 +22,8 @@ type numberStep struct {
 	make func(f *tidemill.FeatureSpec) func(x []float64)
 	// bounded is set if the step maps every finite value into the range of a float32.
 	bounded bool
-	// legacy is set for steps that predate this list. The fingerprint of learned state includes them in a different
-	// position.
+	// legacy is set for the oldest steps. The fingerprint of learned state hashes their settings at a different
+	// position than those of other steps, so that stored fingerprints stay valid.
 	legacy bool
 }
 

@@ -219,7 +219,8 @@ func (p *Plan) add(schema *arrow.Schema, f *tidemill.FeatureSpec, byName map[str
 		}
 		return
 	case roleBucket:
-		fd.category = newCategory(fd.seed) // a bucketized field needs a category only for its null and unknown ids
+		// a bucketized field uses this only for the ids of nulls and of values whose buckets are not learned yet
+		fd.category = newCategory(fd.seed)
 		fd.number = newNumber(f, fd.col)
 		if f.Standardize != nil {
 			p.standardize(&fd.number, f.Name)

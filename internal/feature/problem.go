@@ -55,8 +55,8 @@ func Defaults(f *tidemill.FeatureSpec) {
 	}
 }
 
-// Complete fills in the defaults that depend on column types: from tidemill.RulesStart on, a number is standardized
-// unless it is Raw. It does nothing if schema is nil.
+// Complete fills in the defaults that depend on column types. If the spec's rules edition is tidemill.RulesStart or
+// later, numeric features are standardized unless they set Raw. Complete does nothing if schema is nil.
 func Complete(s *tidemill.Spec, schema *arrow.Schema) {
 	if !starts(s) || schema == nil {
 		return

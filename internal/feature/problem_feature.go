@@ -11,7 +11,8 @@ import (
 
 func finite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 
-// feature checks one feature by itself and against its column, and returns its role.
+// feature validates one feature's settings, and checks that they suit its column. It returns the kind of model input
+// that the feature becomes.
 func (c *checker) feature(path string, f *tidemill.FeatureSpec) role {
 	if f.Cross != nil {
 		c.cross(path, f)
@@ -96,7 +97,8 @@ func (c *checker) cross(path string, f *tidemill.FeatureSpec) {
 	}
 }
 
-// part checks the keys part and zone of a feature.
+// part validates a feature's settings "part" and "zone", which extract a part of a time, such as the hour, in a time
+// zone.
 func (c *checker) part(path string, f *tidemill.FeatureSpec, cl class) {
 	at, parts := path+".part", []string{tidemill.PartHour, tidemill.PartWeekday, tidemill.PartWeek, tidemill.PartMonth}
 	switch {

@@ -57,7 +57,8 @@ func Text(t arrow.DataType) bool { return classOf(t) == classText }
 // UTF8 reports whether values of a type are UTF-8 text, as opposed to arbitrary bytes.
 func UTF8(t arrow.DataType) bool { return isUTF8(t) }
 
-// ColumnTimes is like Plan.Times for a single column. Times without a zone are taken as UTC.
+// ColumnTimes returns the times in arr as Unix milliseconds, with NoTime for a null or unparsable value. Times without
+// a zone are taken as UTC.
 func ColumnTimes(dst []int64, arr arrow.Array) []int64 { return timesOf(dst, arr, nil) }
 
 // FillNulls overwrites with v each element of dst whose row is null in arr.

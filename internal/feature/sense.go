@@ -66,8 +66,8 @@ func (a Sense) Differs(b Sense) string {
 	return fmt.Sprintf("%s before, %s now", list(was), list(is))
 }
 
-// RetiredSense returns the Sense of a feature from an earlier spec. Older records include the window in means, so it
-// removes that entry.
+// RetiredSense builds the Sense of a feature of an earlier spec from its stored name and Sense.Means. Older records
+// list the feature's windowed aggregate among those entries, so RetiredSense removes it.
 func RetiredSense(name string, means []string) Sense {
 	return Sense{Name: name, Means: slices.DeleteFunc(slices.Clone(means), func(m string) bool {
 		return strings.Contains(m, " within ") && (strings.HasPrefix(m, "count of ") || strings.HasPrefix(m, "sum of ") || strings.HasPrefix(m, "mean of "))
@@ -140,7 +140,7 @@ var classNames = map[class]string{
 	classInt: "numbers", classFloat: "numbers", classBool: "booleans", classTime: "times", classText: "text", classList: "lists", classVector: "lists",
 }
 
-// senseOf is the sense of a feature that reads a column of class c.
+// senseOf returns the Sense of feature f, given the class c of its column's type.
 func senseOf(f *tidemill.FeatureSpec, c class, dense bool) Sense {
 	s := Sense{Name: f.Name, Dense: dense, Means: []string{fmt.Sprintf("column %s of %s", f.Column, classNames[c])}}
 	add := func(format string, args ...any) { s.Means = append(s.Means, fmt.Sprintf(format, args...)) }
@@ -225,7 +225,7 @@ func (p *Plan) CarryState(from *State, same func(name string) bool) (*State, []s
 			names = append(names, name)
 		}
 	}
-	// copying by position is safe, because new classes come last and have no rows yet
+	// The label's class counts can be copied by position, because new classes come last and have no rows yet.
 	if p.starts && old.starts && len(to.labels.counts) >= len(from.labels.counts) {
 		to.labels.moments = from.labels.moments
 		copy(to.labels.counts, from.labels.counts)

@@ -201,7 +201,7 @@ func tooMany(n int) error {
 	return tidemill.Invalid("a batch of %d rows has more than %d ids", "use smaller batches", n, math.MaxInt32)
 }
 
-// interleave lays out fields of one id per row.
+// interleave copies the ids of all sparse fields to in.IDs, row by row. Every field must have exactly one id per row.
 func (w *Workspace) interleave(in *engine.Inputs) error {
 	total := in.N * in.Fields
 	if total > math.MaxInt32 {
@@ -237,7 +237,8 @@ func scatter(dst, src []uint64, stride int) {
 	}
 }
 
-// compress lays out fields of any number of ids per row.
+// compress copies the ids of all sparse fields to in.IDs, row by row, and records their ranges in in.Offsets. A field
+// may have any number of ids per row.
 func (w *Workspace) compress(in *engine.Inputs) error {
 	total := 0
 	for f := range w.fields {
@@ -261,15 +262,15 @@ func (w *Workspace) compress(in *engine.Inputs) error {
 	return nil
 }
 
-// Numeric fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets in. It may use
-// a newer state than Sparse did, namely the state that came with the pull. st is only read, and may be nil if the plan
-// learns nothing.
+// Numeric fills in.Dense with the dense numbers of rows, [N × Width]. Call it after Sparse, which resets the Inputs. st
+// may be newer than the state that Sparse used, because a worker receives a new state when it pulls parameters. st is
+// only read, and may be nil if the plan learns nothing.
 func (p *Plan) Numeric(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State) error {
 	return p.NumericBut(w, in, rows, st, nil)
 }
 
-// NumericBut is like Numeric, but skips some dense numbers. Their indexes are in the argument late, as returned by
-// LateNumbers. The batch may lack their columns.
+// NumericBut fills in.Dense as Numeric does, but skips the dense numbers whose indexes are in the last argument, a
+// result of LateNumbers. The batch may lack their columns.
 func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.bind(p, rows)
 	if err != nil {
@@ -291,7 +292,7 @@ func (p *Plan) NumericBut(w *Workspace, in *engine.Inputs, rows arrow.RecordBatc
 	return nil
 }
 
-// Late fills in the numbers that NumericBut has left out.
+// Late computes the dense numbers that an earlier call to NumericBut skipped, and writes them to in.Dense.
 func (p *Plan) Late(w *Workspace, in *engine.Inputs, rows arrow.RecordBatch, st *State, late []int) error {
 	rows, err := w.bind(p, rows)
 	if err != nil {

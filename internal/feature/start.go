@@ -30,8 +30,8 @@ func (l *labels) merge(b *labels) {
 	}
 }
 
-// starts reports whether a model of s is initialized from label statistics and standardizes its numbers. A graph has
-// its own initialization, and architecture auto does both itself.
+// starts reports whether a model of s is initialized from label statistics and has its numeric features standardized by
+// default. Two architectures are exempt: "graph" has its own initialization, and "auto" does both things itself.
 func starts(s *tidemill.Spec) bool {
 	return s.Rules >= tidemill.RulesStart && s.Architecture.Kind != tidemill.Graph && s.Architecture.Kind != tidemill.Auto
 }
@@ -86,7 +86,8 @@ func (r *reader) labels(counts []float64) labels {
 	return l
 }
 
-// Start fills in.Start from the label statistics in st. Numeric does so too.
+// Start copies the label statistics in st to in.Start, from which the engine derives the model's initial scores.
+// Plan.Numeric calls it too.
 func (p *Plan) Start(in *engine.Inputs, st *State) {
 	if !p.starts || st == nil {
 		in.Start = engine.Start{}

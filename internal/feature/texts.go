@@ -44,7 +44,7 @@ func composed(text []byte) []byte {
 	return norm.NFC.Bytes(text)
 }
 
-// text is the raw id of a text.
+// text hashes a text value to its id, after Unicode normalization if the field enables it.
 func (c *category) text(text []byte) uint64 {
 	if c.composed {
 		text = composed(text)

@@ -11,8 +11,8 @@ import (
 // Earlier releases guessed some facts about a file's inputs and outputs. Their jobs and imports must keep giving the
 // same answers, so each reader also builds the model as those releases interpreted it.
 
-// Former returns the model in its legacy interpretation. Jobs from before tidemill.RulesLanes use it, as do imports
-// without a tidemill.ImportSpec.
+// Former returns the model as earlier releases interpreted its file. Jobs whose rules edition predates
+// tidemill.RulesLanes use that interpretation, as do imports without a tidemill.ImportSpec.
 func (m *Model) Former() *Model { return m.former }
 
 // keepFormer saves a copy of m as its legacy interpretation and returns the copy. In the copy, inputs whose name is
@@ -62,8 +62,8 @@ func (m *Model) assignFormerly(infos []string) {
 	m.lists = nil
 }
 
-// settleFormerly assigns the category lists that assignFormerly left open to the inputs that are text columns in the
-// topic.
+// settleFormerly completes the legacy interpretation of a LightGBM model. It assigns the category lists that are still
+// unassigned, in order, to the candidate inputs that have categorical splits or are text columns in the topic.
 func (m *Model) settleFormerly(text func(i int) bool) (*Model, error) {
 	var at []int
 	for _, i := range m.open {

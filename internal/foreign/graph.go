@@ -57,7 +57,8 @@ type pipeline struct {
 	trees computer
 }
 
-// followedBy completes m as a pipeline of the graph g and the tree model in file.
+// followedBy makes m a two-stage model: the ONNX graph g preprocesses the columns, and the LightGBM or XGBoost model in
+// file predicts from the graph's outputs.
 func (m *Model) followedBy(g *onnx.Graph, file string) (*Model, error) {
 	if !isLightGBM([]byte(file)) && file[0] != '{' {
 		return nil, fmt.Errorf("%s does not hold a LightGBM or XGBoost model", treesKey)

@@ -11,8 +11,9 @@ import (
 // They need not be the columns with categorical splits: an ordered category is split like a number, and a column of
 // integers can be split by category.
 
-// Fit describes how a topic's column matches a category list. Can is true if the column may have been a category with
-// these values. Must is true if it must have been some category, as a text column must.
+// Fit describes how a topic's column matches one of a LightGBM file's category lists. Can is true if the column may
+// have been a pandas categorical with these values in training. Must is true if it was certainly categorical, as any
+// text column was.
 type Fit struct{ Can, Must bool }
 
 // ErrLists means that the category lists of a LightGBM file cannot be matched to its columns unambiguously.
@@ -82,8 +83,8 @@ func (m *Model) assign(fit func(i int, categories []string) Fit) (*Model, error)
 	return &s, nil
 }
 
-// evidence returns a function that reports whether the training values of input i could be the codes of n categories,
-// and how well they fit.
+// evidence returns a function that rates input i as the owner of a list of n categories. The function returns a score
+// for the match, and whether the input's training values can be codes of n categories at all.
 func (m *Model) evidence(i int) func(n int) (gain int, possible bool) {
 	if i >= len(m.ranges) || m.ranges[i] == "none" {
 		return func(int) (int, bool) { return 0, true }

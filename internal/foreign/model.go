@@ -44,7 +44,8 @@ type Input struct {
 	Categories  []string
 	// Encoded lists the category values that the model encodes itself. Such an input takes the value, not a code.
 	Encoded []string
-	// Uncoded is true if the model was trained on categories whose values the file may have lost.
+	// Uncoded is true for a categorical input of an XGBoost file that stores no category values, so that the mapping
+	// from values to codes is unknown.
 	Uncoded bool
 }
 
@@ -59,7 +60,8 @@ type Model struct {
 	Outputs int // number of values predicted per row
 	// Scale is the scale of the output if the model predicts a Number.
 	Scale Scale
-	// MayLackLink is true if the format does not record the loss, so that a Number may be a logarithm.
+	// MayLackLink is true if the file format does not record the training loss. A log link may then be missing, so that
+	// the model outputs the logarithm of the prediction.
 	MayLackLink bool
 	// OneVersusRest is true if the probabilities of the classes need not add up to 1.
 	OneVersusRest bool
@@ -73,7 +75,7 @@ type Model struct {
 	ranges []string // value range of each input, from LightGBM's feature_infos
 
 	compute computer
-	// lists holds LightGBM's category lists that are not yet assigned to columns. The field open holds the indexes of
+	// Model.lists holds LightGBM's category lists that are not yet assigned to columns. Model.open holds the indexes of
 	// the inputs to which a list may be assigned.
 	lists [][]string
 	open  []int

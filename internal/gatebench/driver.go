@@ -5,11 +5,13 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// driver feeds a gate.Line as the judge does, from one partition.
+// driver passes versions and their per-row losses to a gate.Line, as the judge does in a cluster. It simulates a topic
+// with one partition.
 type driver struct {
 	*gate.Line
 	rows gate.Answered // buffered rows that the next flush passes to the gate
-	// withdrawals counts how often the baseline replaced the champion, and rollbacks counts how often the anchor did.
+	// withdrawals counts how often the baseline replaced the champion. rollbacks counts how often the anchor, the older
+	// version to which the gate rolls back, replaced it.
 	withdrawals, rollbacks int
 	err                    error // first error that the gate returned
 }
@@ -36,13 +38,15 @@ func (d *driver) step(e gate.Event) {
 	}
 }
 
-// offer submits a version that passes all integrity checks to the gate. The last argument becomes gate.Offer.Worse.
+// offer submits a version to the gate, with all integrity checks marked as passed. The last argument holds the
+// version's excess loss over its predecessor on each of the newest rows.
 func (d *driver) offer(version int64, worse []float64) {
 	fine := gate.FindingOf(nil)
 	d.step(gate.Offer{Version: version, Cut: tidemill.Cut{0}, Last: true, Worse: worse, Mechanics: gate.Mechanics{Integrity: fine, Finite: fine, Loads: fine, ParityRows: 1}})
 }
 
-// add buffers a row's label and its losses. The anchor's loss is ignored while there is no anchor.
+// add buffers a row's label and its losses. The loss of the anchor, the gate's rollback target, is ignored while there
+// is no anchor.
 func (d *driver) add(label, baseline, newest, anchor float64) {
 	r := &d.rows
 	r.Labels, r.Prior = append(r.Labels, float32(label)), append(r.Prior, float32(baseline))

@@ -15,7 +15,7 @@ import (
 type Case struct {
 	Stream string `json:"stream"`
 	Every  int    `json:"every"` // number of rows between two versions
-	Lag    int    `json:"lag"`   // number of rows from a version's cut until it can serve
+	Lag    int    `json:"lag"`   // number of rows that arrive between a version's last training row and the moment it can serve
 	// Served is the loss of the served predictions divided by the baseline's loss. Ungated is the same ratio if the
 	// newest version always serves.
 	Served  float64 `json:"served"`
@@ -24,7 +24,7 @@ type Case struct {
 	WorstNats float64 `json:"worst_nats"`
 }
 
-// Paces is the number of cases per stream.
+// Paces is the number of combinations of version interval and serving delay with which each stream is replayed.
 const Paces = 8
 
 // paces lists the values of Case.Every and Case.Lag for each case of a stream.
@@ -75,8 +75,8 @@ type optimizer struct {
 	rate    float64
 }
 
-// bestOptimizer returns the optimizer whose versions have the lowest loss on the stream. For a fast stream it returns the one that is best
-// on the very next row, whose versions go stale quickly.
+// bestOptimizer returns the optimizer whose versions have the lowest loss on the stream. If s.fast is set, it instead
+// returns the optimizer with the lowest progressive validation loss, whose versions go stale quickly.
 func (s *stream) bestOptimizer() (best optimizer) {
 	least := math.Inf(1)
 	for _, o := range []optimizer{{true, 0.02}, {true, 0.05}, {true, 0.1}, {true, 0.2}, {true, 0.5}, {false, 0.002}, {false, 0.01}, {false, 0.03}, {false, 0.1}, {false, 0.3}, {false, 0.8}} {
@@ -177,7 +177,8 @@ func (t *training) ungated(lag int) (sum float64) {
 	return sum
 }
 
-// worse compares a version with the newest one on the rows from first up to next, as the judge does.
+// worse returns a version's excess loss over the gate's newest version, row by row, as the judge computes it. It uses
+// up to 5,000 rows from the end of the range [first, next).
 func (t *training) worse(d *driver, version int64, first, next int) (out []float64) {
 	from := next
 	for events := 0; from > first && next-from < 5000 && (next-from < 500 || events < 20); {

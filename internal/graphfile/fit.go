@@ -116,7 +116,8 @@ func (f *File) Fit(spec *tidemill.Spec, shape engine.Shape) (*Binding, error) {
 	return b, nil
 }
 
-// sharesIDs returns an error if features have the same ids, and the graph looks them up in different tables.
+// sharesIDs returns an error if the spec makes two features share embeddings, but the graph looks them up in different
+// tables.
 func (b *Binding) sharesIDs(features []tidemill.FeatureSpec, shape engine.Shape) error {
 	first := map[string]int{} // first field that uses each id space, by the id space's name
 	for i := range features {

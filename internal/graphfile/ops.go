@@ -28,8 +28,8 @@ type signature struct {
 
 // An arg describes an input or output of an op. Its type is either fixed or read from an attribute of the op.
 //
-// The three string fields are attribute names, or empty. The attribute named by attr holds the type. The attribute
-// named by list holds several types, one per tensor. The attribute named by number holds the number of tensors.
+// The three string fields name attributes of the op, or are empty. arg.attr names the attribute that holds the type.
+// arg.list names one that holds a list of types, one per tensor. arg.number names one that holds the number of tensors.
 type arg struct {
 	fixed  uint64
 	attr   string

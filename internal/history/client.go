@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Commander sends a verb through the trainer's Command RPC, and returns the JSON reply.
+// Commander sends a named command (a verb) through the trainer's generic Command RPC, and returns the JSON reply.
 type Commander interface {
 	Command(ctx context.Context, job, verb string, args map[string]string) ([]byte, error)
 }
@@ -67,7 +67,7 @@ func (c *client) Matters(ctx context.Context, model string) (*Matters, error) {
 	return out, read(VerbMatters, m, err, out)
 }
 
-// Curves implements Service. It has no equivalent verb.
+// Curves implements Service. Unlike the other methods, it cannot fall back to the Command RPC on an older node.
 func (c *client) Curves(ctx context.Context, model string) (*Evaluation, error) {
 	e := new(Evaluation)
 	m, err := c.typed.Curves(ctx, &historypb.ModelRequest{Model: model})

@@ -4,6 +4,6 @@
 // All of it comes from records that the gate and the parameter servers keep anyway, so no process
 // has to monitor a model for it.
 //
-// [Service] also measures a recent version on request, and lists a model's rivals. grpc.go serves it,
-// and client.go calls it.
+// [Service] also evaluates a recent version on request, and lists the versions and jobs that compete to serve a model.
+// grpc.go has its gRPC server, and client.go its client.
 package history

@@ -14,7 +14,8 @@ import (
 
 // Service reports on the quality of models. A node implements it in process, and NewClient over gRPC.
 type Service interface {
-	// Judged returns a model's history after the given version and champion record. With zeros it returns all of it.
+	// Judged returns a model's versions, gate decisions and champion changes, starting after the given version number
+	// and champion record number. If both numbers are 0, it returns the whole history.
 	Judged(ctx context.Context, model string, versionsAfter, changesAfter int64) (*Judged, error)
 	// Learned returns a job's progressive validation curve.
 	Learned(ctx context.Context, job string) (progress.Curve, error)
@@ -23,7 +24,8 @@ type Service interface {
 	Matters(ctx context.Context, model string) (*Matters, error)
 	// Curves evaluates a recent version. It returns tidemill.ErrNotFound if no version has enough unseen rows.
 	Curves(ctx context.Context, model string) (*Evaluation, error)
-	// Rivals lists a model's contenders, or those of all models if model is "".
+	// Rivals lists the versions and jobs that are compared on a model's newest rows. If model is "", it lists those of
+	// all models.
 	Rivals(ctx context.Context, model string) ([]wire.Contender, error)
 }
 

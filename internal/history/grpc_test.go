@@ -50,7 +50,8 @@ func fill(v reflect.Value, n *int) {
 	}
 }
 
-// fixed answers the typed calls and the verbs with its fields. Judged also echoes its arguments.
+// fixed is a stub that answers both the Service methods and the older Command RPC with the values of its fields. Its
+// Judged method also echoes its arguments.
 type fixed struct {
 	History    Judged
 	Curve      progress.Curve
@@ -97,8 +98,8 @@ func dial(t *testing.T, s Service) *grpc.ClientConn {
 	return conn
 }
 
-// Every field reaches the client, both through the typed calls and through the verbs of an older node. A field that is
-// added to a reply must also be added to history.proto.
+// Every field of a reply reaches the client, both through the History service and through the Command RPC of an older
+// node. A field that is added to a reply must also be added to history.proto.
 func TestClientGetsEveryField(t *testing.T) {
 	f := new(fixed)
 	fill(reflect.ValueOf(f).Elem(), new(int))

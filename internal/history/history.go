@@ -9,12 +9,13 @@ import (
 	"github.com/tidemill/tidemill/internal/progress"
 )
 
-// Verbs of the trainer's Command that are equivalent to the methods of Service. Only older clients and nodes need them.
+// Command names (verbs) for the trainer's Command RPC that are equivalent to the methods of Service. Only older clients
+// and nodes need them.
 const (
-	VerbJudged  = "judged"  // takes model, versions_after and changes_after; returns a Judged
+	VerbJudged  = "judged"  // takes the arguments model, versions_after and changes_after; the reply has type Judged
 	VerbLearned = "learned" // returns a job's progress.Curve
-	VerbMatters = "matters" // takes model; returns a Matters
-	VerbRivals  = "rivals"  // takes model; returns a list of wire.Contender
+	VerbMatters = "matters" // takes the argument model; the reply has type Matters
+	VerbRivals  = "rivals"  // takes the argument model; the reply is a list of wire.Contender
 )
 
 // Limits on the length of a history. The newest entries are kept; the records of older ones are eventually merged or deleted.
@@ -72,7 +73,8 @@ type Version struct {
 	Made      int64 `json:"made_ms"`      // creation time, in Unix milliseconds
 	Watermark int64 `json:"watermark_ms"` // the version was trained on all events up to this time; 0 if rows have no event time
 	Missed    int64 `json:"missed"`       // number of untrained rows in the topic when the version became ready
-	// Outside is set for imports and for copies of a rival's version. Their Examples do not count rows of the model's own job.
+	// Outside is true if the version was imported, or copied from a competing job. Its Examples field then does not
+	// count rows of the model's own job.
 	Outside bool `json:"outside,omitempty"`
 }
 
@@ -99,7 +101,8 @@ type Change struct {
 	Why     string `json:"why"`
 }
 
-// CheckServed is the name of the check, in a decision's evidence, that holds the values of a Served.
+// CheckServed is the name of the check, in the evidence of a gate decision, that holds the champion's losses since the
+// previous decision.
 const CheckServed = "served"
 
 // Matters is the permutation importance of a version's columns, measured on rows that it was not trained on.
@@ -108,7 +111,8 @@ type Matters struct {
 	*attribution.Importance
 }
 
-// Ask fetches a model's Judged. If known is not nil, it fetches only the newer entries and merges them with known.
+// Ask fetches a model's history of versions, gate decisions and champion changes. If the caller passes the history that
+// it already has, Ask fetches only the newer entries and merges the two.
 func Ask(ctx context.Context, s Service, model string, known *Judged) (*Judged, error) {
 	var versionsAfter, changesAfter int64
 	if known != nil {
@@ -130,7 +134,7 @@ func Ask(ctx context.Context, s Service, model string, known *Judged) (*Judged, 
 
 const refetchedVersions = 10
 
-// prepend merges the earlier entries of known into j.
+// prepend merges the entries of a previously fetched history into j, which holds the newer entries.
 func (j *Judged) prepend(known *Judged) {
 	j.Versions = join(known.Versions, j.Versions, MostVersions, func(v Version) int64 { return v.Number })
 	j.Changes = join(known.Changes, j.Changes, MostChanges, func(c Change) int64 { return c.Seq })

@@ -97,13 +97,14 @@ func (b *steadyBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Read returns a request's body, decompressed, and counts it in held. It refuses a body of more than limit bytes.
+// Read returns a request's body, decompressed, and charges its size to the given Account. It refuses a body of more
+// than limit bytes.
 func Read(w http.ResponseWriter, r *http.Request, limit int64, held *Account) ([]byte, error) {
 	if r.ContentLength > limit {
 		return nil, ErrTooLarge
 	}
 	setDeadline := http.NewResponseController(w).SetReadDeadline
-	defer setDeadline(time.Time{}) //nolint:errcheck // where it is not supported there was none
+	defer setDeadline(time.Time{}) //nolint:errcheck // if deadlines are unsupported, there is none to clear
 	var in io.Reader = &steadyBody{Reader: http.MaxBytesReader(w, r.Body, limit), setDeadline: setDeadline, start: time.Now()}
 	encoding := strings.ToLower(strings.TrimSpace(strings.Join(r.Header.Values("Content-Encoding"), ",")))
 	switch encoding {

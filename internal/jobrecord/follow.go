@@ -12,9 +12,9 @@ import (
 
 // Follow decodes the job records that a watch delivers, and sends each to all channels, until the watch or ctx ends.
 //
-// Unless all is set, it skips a job's records until one of them names member. In a large cluster most jobs run on other
-// nodes, and decoding their records would cost nodes × jobs. A parameter server needs all records, because it is asked
-// to adopt a shard before the record names it.
+// Unless the flag all is set, Follow skips a job's records until one of them mentions the given member. In a large
+// cluster most jobs run on other nodes, and decoding every record on every node would be expensive. A parameter server
+// needs all records, because it is asked to adopt a shard before the record mentions it.
 func Follow(ctx context.Context, entries <-chan lease.Entry, member string, all bool, log *slog.Logger, to ...chan<- tidemill.Assignment) {
 	name := []byte(member) // Member ids are valid in lease keys, so they contain no character that JSON would escape.
 	named := map[string]bool{}

@@ -5,13 +5,15 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// A job keeps the formats that it started with. Its edition of the rules determines them, with one exception: windowed
-// sums became fractional within edition 1. The record's Program field distinguishes the two kinds of job. A new field
-// would not work, because a binary built from commit abc007f refuses to run a job whose record has an unknown field.
+// A job keeps the storage formats that it started with. Its rules edition (Spec.Rules) determines them, with one
+// exception: within edition 1, older jobs round windowed sums to whole numbers and newer jobs do not. The record's
+// Program field distinguishes the two kinds of job. A new field would not work, because a binary built from commit
+// abc007f refuses to run a job whose record has an unknown field.
 
 // Values of tidemill.Assignment.Program. Binaries from commit fa0ba31 and older write 0, and drop unknown fields.
 const (
-	// FirstProgram marks a job that keeps the formats of the binaries that write Program 0.
+	// FirstProgram marks a job that keeps the storage formats of the oldest binaries, which write 0 to
+	// Assignment.Program.
 	FirstProgram = 1
 	// Program marks a job that does not keep the formats of older binaries.
 	Program = 2
@@ -32,9 +34,9 @@ func WholeSums(a *tidemill.Assignment) bool {
 	return true
 }
 
-// ProgramFrom returns the Program of a job that continues from snapshot m, given the value in its record. m is nil if
-// the job has no snapshot. A snapshot with windows takes precedence, because an older binary may have rewritten the
-// record.
+// ProgramFrom returns the value of Assignment.Program, which selects storage formats, for a job that continues from
+// snapshot m. The first argument is the value in the job's record. m is nil if the job has no snapshot. The format of a
+// snapshot with windowed aggregates takes precedence, because an older binary may have rewritten the record.
 func ProgramFrom(recorded int, m *snapshot.Manifest) int {
 	switch {
 	case m == nil || m.Format < snapshot.WholeSumsFormat:
@@ -45,7 +47,8 @@ func ProgramFrom(recorded int, m *snapshot.Manifest) int {
 	return Program
 }
 
-// Program returns the Program of a new job whose snapshots the oldest members must be able to read.
+// Program returns the value of Assignment.Program for a new job. It selects storage formats that the cluster's oldest
+// members can read.
 func (o Oldest) Program() int {
 	if len(o.Members) > 0 && o.Rules < tidemill.RulesTrees {
 		return FirstProgram

@@ -85,7 +85,7 @@ func Names(ctx context.Context, records lease.Store) ([]string, error) {
 	return names, err
 }
 
-// Delete removes a job's record and the copy made by KeepWhole.
+// Delete removes a job's record, and the backup copy that KeepWhole stores for clusters with older binaries.
 func Delete(ctx context.Context, records lease.Store, job string) error {
 	for _, key := range []string{wire.JobPrefix + job, wholePrefix + job} {
 		e, err := records.Get(ctx, key)

@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Roster is the set of members, kept up to date from a watch of their leases. Judges and pipes use it to share work
-// among the trainer nodes. It is not safe for concurrent use.
+// Roster is the set of cluster members, kept up to date from a watch of their leases. Judges and pipes (jobs that fill
+// a topic instead of training a model) use it to share work among the trainer nodes. It is not safe for concurrent use.
 type Roster map[string]wire.Session
 
 // Set applies an entry of the watch. A member whose lease cannot be decoded still counts as alive.

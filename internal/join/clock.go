@@ -19,8 +19,9 @@ const (
 	// farthest limits all times in computations, so that no sum or difference overflows. It is about a million years.
 	farthest = 1 << 55
 
-	// ClockRows is the number of rows whose median gives the event time at a position in a partition. It is small
-	// because, in a topic with little traffic, half of these rows are old.
+	// ClockRows is the number of consecutive rows whose median time is taken as the event time at a position in a
+	// partition. It is small because the median lags by half that many rows, which is a long time in a topic with
+	// little traffic.
 	ClockRows = 15
 	// Lookahead is the number of following rows that are examined to decide whether a row's time is wrong.
 	Lookahead = 32

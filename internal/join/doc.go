@@ -1,16 +1,18 @@
-// Package join labels events with the rows of another topic: those with the event's key, from the event's time until a window later.
-// It does no I/O and has no clock of its own. Times are Unix milliseconds.
+// Package join labels events with the rows of another topic. An event's labels are the rows that have the event's key
+// and a time within a window that starts at the event. The package does no I/O and has no clock of its own. Times are
+// Unix milliseconds.
 //
 // Invariant: an event is labelled only if its window is over and no outage of the label topic touches the window. Any other event
 // waits or is left out, so a missing label does not become a negative one. A single wrong time, in either topic, neither stops the
 // join nor hides an outage.
 //
-// A pipe repeats these steps. A backtest needs only a Reader and a Set.
+// A pipe, which writes the labelled events to a topic, repeats the following steps. A backtest needs only a Reader and
+// a Set.
 //
 //	j.AddTail(p, times)       // the times of the last events of each partition
 //	j.AddLabels(p, labels)    // then the label topic, up to its end
 //	j.Advance(now)
-//	j.Decide(p, times, …)     // for events that were in the topic before AddTail
+//	j.Decide(p, times, …)     // only for events that were in the topic before the call to AddTail
 //	j.Labels.Of(key, time)
 //
 // The files:

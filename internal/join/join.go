@@ -145,8 +145,8 @@ func (j *Join) AddLabels(p int, labels []Label, now int64) {
 	}
 }
 
-// limit returns the time above which a row's time counts as wrong in a bounded join. It allows for all events being
-// ahead of the wall clock.
+// limit returns the latest plausible row time for a join of bounded input; later times count as wrong. That is a day
+// after the wall clock, or after the median time of a partition's last events if that is later.
 func (j *Join) limit(now int64) int64 {
 	for i := range j.sources {
 		if t, n := Median(j.sources[i].added); n > 2 {
@@ -210,8 +210,9 @@ func (j *Join) advanceClock() {
 	}
 }
 
-// advanceReached moves j.reached to the latest time that two labels at the ends of the partitions have reached. Labels
-// further back do not count: if their times are too late, they lie inside an outage that began after they were appended.
+// advanceReached updates j.reached, the latest time at which the label topic is known to have worked. It takes the
+// second latest time among the last two labels of each partition, so that one wrong time has no effect. Earlier labels
+// are ignored: if their times are too late, they can fall inside an outage that began after they were appended.
 func (j *Join) advanceReached() {
 	var last []int64
 	for i := range j.feeds {
@@ -222,7 +223,8 @@ func (j *Join) advanceReached() {
 	}
 }
 
-// forget drops the labels that no event needs. It keeps them for one more window, for events that are later than Slack allows.
+// forget drops the labels that no event needs any more. It keeps labels for one extra window, for events that arrive
+// later than Config.Slack allows.
 func (j *Join) forget() {
 	t := j.clock
 	for i := range j.sources {
@@ -240,7 +242,8 @@ func (j *Join) forget() {
 	j.line.forget(t)
 }
 
-// Verdict returns the verdict on an event with time t, without regard to the events around it. It never returns Ahead.
+// Verdict returns the verdict on an event with time t. It does not compare t with the times of neighbouring events, so
+// it never returns the verdict Ahead.
 func (j *Join) Verdict(t int64) Verdict {
 	if j.advances == 0 {
 		return Wait
@@ -260,7 +263,8 @@ func (j *Join) Verdict(t int64) Verdict {
 	if j.Labels.lost(t) {
 		return Late
 	}
-	// Include one more gap on each side, because the label next to the window may be a stray one within an outage.
+	// Look for an outage in the gaps between labels that overlap the event's window, and in one more gap on each side.
+	// The label next to the window may be a stray one in the middle of an outage.
 	l := &j.line
 	first, last := l.gapAt(l.tickOf(t)-1)-1, l.gapAt(l.tickOf(end))+1
 	k, out := l.firstOutage(first, last, l.tickOf(t))
@@ -269,7 +273,7 @@ func (j *Join) Verdict(t int64) Verdict {
 		return Outage
 	case j.cfg.Bounded:
 		return Write
-	case out && j.over(k): // the missing labels have not arrived
+	case out && j.over(k): // the outage has ended, and its labels have not arrived
 		return Outage
 	case out, end >= j.horizon, last >= l.n && (j.frequent || j.silent), l.undecided(first, last):
 		return Wait
@@ -277,8 +281,8 @@ func (j *Join) Verdict(t int64) Verdict {
 	return Write
 }
 
-// over reports whether the label topic has resumed after the outage in gap k, and its partitions have caught up. Many
-// labels after the gap prove this in any order, for example in an unsorted file.
+// over reports whether the label topic has resumed after the outage in gap k, and its partitions have caught up. More
+// than fewLabels labels after the gap count as a resumption even if they are not in time order, as in an unsorted file.
 func (j *Join) over(k int) bool {
 	l := &j.line
 	return k+1 < l.n && l.ticks[k] < l.tickOf(j.horizon) && (l.ticks[k] <= l.tickOf(j.reached) || l.n-k > fewLabels)
@@ -318,8 +322,9 @@ func (j *Join) ahead(s *source, t int64, following []int64) bool {
 	if outlier(t, following, j.cfg.Slack+tolerance) {
 		return true
 	}
-	// Times that lack their time zone may all be hours ahead of the wall clock. The partition's tail reveals that
-	// offset, except after a pause in the topic.
+	// Times that were written without their time zone may all be hours ahead of the wall clock. So t is also compared
+	// with the times of the partition's last events, which have the same offset. These are out of date after a pause in
+	// the topic, so the tolerance is a day while few events follow.
 	if tolerance = min(tolerance, hour); len(following) < ClockRows {
 		tolerance = day
 	}

@@ -104,7 +104,8 @@ func (s *Set) Of(key uint64, t int64) float64 {
 // a sixteenth of the window.
 func (s *Set) Forget(t int64) { s.forget(t, math.MinInt64) }
 
-// forget is like Forget, but its count of unused labels omits the labels up to the time given as the second argument.
+// forget drops the labels before time t, and counts the unused ones whose time is after the second argument. It does
+// nothing until t has advanced by a sixteenth of the window.
 func (s *Set) forget(t, uncounted int64) {
 	if s.hasForgot && t < s.forgotten+s.Within/16 {
 		return

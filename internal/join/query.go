@@ -13,7 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// A Function combines the labels in the window of an event. Its text is stored in the record of a pipe.
+// A Function is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
+// the job that runs the join.
 type Function string
 
 // The functions. All but Exists, First and Last ignore null values.

@@ -10,14 +10,16 @@ import (
 const (
 	// A gap up to a 24th of the window, or up to 10 seconds, is never an outage.
 	shortestShare, shortestGap = 24, 10 * second
-	// resolution is the number of ticks in the shortest gap that can be an outage.
+	// resolution sets the length of a tick, the timeline's unit of time: the shortest gap between labels that can be an
+	// outage has this many ticks.
 	resolution = 24
 	// fewLabels is the minimum number of gaps from which a topic's label rate counts as known.
 	fewLabels = 20
-	// surroundings sets the period with which a gap is compared. The period extends this many times the gap's length on
-	// each side of the gap.
+	// surroundings sets the period over which the label rate around a gap is measured. The period extends this many
+	// times the gap's length on each side of the gap.
 	surroundings = 16
-	// An outage must be outageFactor times as long as the gaps that cover at least a quarter of the surrounding period.
+	// A gap between labels is an outage only if labels are much more frequent around it. At least a quarter of the
+	// surrounding period must consist of gaps that are outageFactor or more times shorter.
 	outageFactor = 20
 	// An outage must also be neighbourFactor times as long as the median of the 15 neighbouring gaps on each side.
 	neighbours, neighbourFactor = 15, 15
@@ -26,12 +28,13 @@ const (
 	// fewLabelsSilence is the shortest silence that holds events back while the label rate is unknown.
 	fewLabelsSilence = day
 
-	// history is how far back the timeline reaches before the waiting events. Regardless of that duration, the timeline
-	// keeps at least minKept and at most maxKept ticks from before these events.
+	// history is how long before the earliest waiting event the timeline still remembers label times. Regardless of
+	// that duration, it keeps at least minKept and at most maxKept entries from before that event.
 	history, minKept, maxKept = 15 * day, 256, 1 << 20
 )
 
-// A timeline records when the label topic had rows. Its unit is the tick, so its size does not grow with the rate of labels.
+// A timeline records when the label topic had rows. It rounds times down to fixed intervals, called ticks, so its size
+// does not grow with the rate of labels.
 //
 // Gap k lies between ticks[k-1] and ticks[k]. Gap 0 begins with the first event, and gap n ends at the present.
 type timeline struct {
@@ -46,8 +49,8 @@ type timeline struct {
 	n          int   // number of entries of the ticks slice that are not in the future
 	long       []gap // the gaps, among those numbered 1 to n, that are long enough to be outages
 
-	// These fields cache results for gap 0, which precedes the first label. They hold its longest length that was found
-	// plausible, and its shortest length that was found to be an outage.
+	// These fields cache the outage test for gap 0, the time between the first event and the first label. They hold the
+	// longest length of that gap that was found normal, and the shortest that was found to be an outage.
 	plausibleStart, lateStart int64
 }
 
@@ -118,7 +121,8 @@ func (l *timeline) gapAt(tick int64) int {
 	return k
 }
 
-// firstOutage returns the first outage among the gaps lo to hi. Gap 0 begins at the tick since, if that precedes the first event.
+// firstOutage returns the number of the first gap between labels, from lo to hi, that is an outage. Gap 0, which
+// precedes the first label, begins at the first event or at the tick in the last argument, whichever is earlier.
 func (l *timeline) firstOutage(lo, hi int, since int64) (k int, found bool) {
 	if lo <= 0 && l.startsLate(min(l.begin, since)) {
 		return 0, true
@@ -136,7 +140,8 @@ func (l *timeline) firstOutage(lo, hi int, since int64) (k int, found bool) {
 	return 0, false
 }
 
-// startsLate reports whether gap 0 is an outage if it begins at the tick from.
+// startsLate reports whether the time from the given tick to the first label is long enough to be an outage. If there
+// is no label yet, it measures up to the present.
 func (l *timeline) startsLate(from int64) bool {
 	to := l.end
 	if l.n > 0 {
@@ -239,8 +244,9 @@ func (l *timeline) recurs(from, to int64) bool {
 	return votes >= 2
 }
 
-// undecided reports whether one of the gaps lo to hi has only just ended, and the labels since then are frequent enough
-// that it may still prove to be an outage. A topic that starts late has no earlier rate to compare with.
+// undecided reports whether it is too early to tell if one of the gaps lo to hi was an outage. That is the case if the
+// gap has only just ended, and labels have been frequent since then. A topic that starts late has no earlier label rate
+// to compare with.
 func (l *timeline) undecided(lo, hi int) bool {
 	for k := max(lo, 0, l.n-fewLabels-1); !l.fixed && k <= min(hi, l.n-1); k++ {
 		length := l.ticks[k] - l.begin

@@ -13,19 +13,20 @@ type section struct {
 type batch struct {
 	numbers, values, offsets, owner section
 	labels, weights, keys           section
-	// sections that hold the list of embedded fields and each field's position in it (stepper.fields and stepper.slots)
+	// The sections fields and slots upload stepper.fields, which lists the embedded fields, and stepper.slots, which
+	// maps each field to its position in that list.
 	slots, fields section
 	tables        []table
 	single        bool // true if each field of each example has exactly one id
 	end           int64
 }
 
-// table is the layout of one table's data in a batch. The batch's ids are grouped by table row. The section order lists
-// their positions in that grouping. The section parts divides that list into ranges that each belong to one row. The
-// section wholes lists the rows that have several parts.
+// table locates one embedding table's data in the upload buffer. For the backward pass, the batch's ids are grouped by
+// table row. table.order lists the ids' positions in the batch, row by row. table.parts divides that list into ranges
+// that each belong to one row. table.wholes lists the rows that have several such ranges.
 type table struct {
 	rows, index, order, parts, wholes section
-	starts                            []int32 // for each table row, the position in the section order at which its ids begin
+	starts                            []int32 // for each table row, the position in table.order at which the row's ids begin
 	counts                            struct{ parts, wholes, partial int }
 }
 
@@ -111,8 +112,8 @@ func (x *table) count(starts, index []int32, rows int) []int32 {
 	return starts
 }
 
-// group writes the sections order, parts and wholes. On entry, x.starts holds the rows' start positions shifted by one
-// index; on return, x.starts[r] is the start of row r.
+// group groups the batch's ids by table row, and writes the result to the upload buffer (x.order, x.parts and
+// x.wholes). On entry, x.starts[r+1] is the position at which the ids of row r begin; on return, x.starts[r] is.
 func (x *table) group(memory []byte, index []int32) {
 	order := as[int32](x.order.of(memory))
 	next := x.starts[1:]

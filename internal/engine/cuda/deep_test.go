@@ -13,7 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// A batch of a very deep model needs more driver calls than a lane can queue at once.
+// A batch of a very deep model is computed correctly, although it needs more driver calls than one driver thread can
+// queue at once.
 func TestDeepModels(t *testing.T) {
 	cudatest.Use(t)
 	hidden := func(n int) []int { return slices.Repeat([]int{8}, n) }

@@ -45,7 +45,7 @@ func describe(d *driver.Driver, number int) string {
 	return fmt.Sprintf("%s:%d %s, %.1f GB", Name, number, g.Name, float64(g.Memory)/1e9)
 }
 
-// Again searches for GPUs again if none were found or they were lost, and reports whether any are available.
+// Again repeats the search for GPUs if none were found or the driver was lost. It reports whether a GPU is available.
 func Again() bool {
 	local.resetIfFailed()
 	return Driver().Err == nil

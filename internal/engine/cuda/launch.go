@@ -181,7 +181,8 @@ func (l *launcher) forward(dropping bool) {
 		l.n, p.Outputs, units, epilogue{base: uint64(l.base.at)})
 }
 
-// finalScores returns the address of the complete scores, which the kernel named judge converts to predictions.
+// finalScores returns the device address of the complete scores, including the hidden layers' contribution if there is
+// one. The predictions are computed from these scores.
 func (l *launcher) finalScores() driver.Memory {
 	if l.m.plan.Deep == nil {
 		return l.base.at
@@ -381,8 +382,9 @@ func (l *launcher) deepBackward(dz, numbersAt matrix) {
 // positive, and applies the dropout scale.
 func (l *launcher) masked(out matrix) epilogue { return epilogue{mask: out, layer: 1} }
 
-// backwardLayers computes the gradients of a stack of ReLU layers. g is the gradient of the last layer's output,
-// already masked. The flag asked also requests the gradient of the input. The flag dropping applies the dropout scale.
+// backwardLayers computes the gradients of a stack of ReLU layers. g is the gradient of the last layer's output, with
+// the ReLU mask already applied. If the argument asked is true, the gradient of the stack's input is computed too. If
+// dropping is true, the gradients are multiplied by the dropout scale.
 func (l *launcher) backwardLayers(x *layers, all []engine.Layer, input, g matrix, asked, dropping bool) {
 	for k := len(all) - 1; k >= 0; k-- {
 		layer := all[k]
@@ -415,8 +417,8 @@ func (l *launcher) backwardLayers(x *layers, all []engine.Layer, input, g matrix
 	}
 }
 
-// crossBack computes the gradients of the cross layers. If the flag asked is set, it adds the gradient of their input
-// to that of the deep part's input.
+// crossBack computes the gradients of DCN's cross layers. These layers read the same input as the hidden layers. If the
+// argument asked is true, crossBack also adds their share to the gradient of that input.
 func (l *launcher) crossBack(c *engine.Cross, dz matrix, in int, asked bool) {
 	k, n := l.m.plan.Outputs, len(c.Layers)
 	x0, dx, dt := rowsOf(l.deep.acts[0].at, in), rowsOf(l.crossDX.at, in), rowsOf(l.crossDT.at, in)

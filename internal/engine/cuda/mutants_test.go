@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// The tests of the PTX fail when two operands of one instruction are swapped. The long run has a mutant of every kernel.
+// This mutation test swaps two operands of one PTX instruction, and checks that the engine's tests then fail. With
+// TIDEMILL_TEST_LONG set, it mutates every kernel.
 func TestSwappedOperandsAreCaught(t *testing.T) {
 	if os.Getenv(cudatest.PTXEnvironment) != "1" {
 		t.Skip("needs " + cudatest.PTXEnvironment + "=1, which bash .ci/run cuda sets")

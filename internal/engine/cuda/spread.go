@@ -7,8 +7,8 @@ import (
 )
 
 // spread is a Stepper that has one stepper on each of several GPUs. Each batch goes to the GPU with the fewest batches
-// in progress, which balances the load across lanes and jobs. Switching GPUs costs no extra transfer, because the dense
-// parameters change with each round anyway.
+// in progress, which balances the load of all jobs in the process. Switching GPUs costs no extra transfer, because each
+// training round changes the dense parameters, so they must be uploaded anyway.
 type spread struct {
 	steppers []*stepper
 	last     *stepper // stepper that computed the last batch

@@ -155,7 +155,7 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 }
 
 // run computes a batch's predictions, its losses if evaluate is true, and its gradients if learn is true. It leaves
-// them in s.down, in that order.
+// these results, in that order, in the download buffer s.down.
 func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params, evaluate, learn bool) error {
 	plan := s.m.plan
 	s.b.layOut(s, in, look, p, evaluate, learn)

@@ -16,8 +16,8 @@ type buffer struct {
 	size int64
 }
 
-// workspace holds a stepper's driver resources: its lane, stream and buffers. It is freed after the stepper has been
-// garbage-collected.
+// workspace holds a stepper's driver resources: its thread in the driver's process, its CUDA stream and its buffers. It
+// is freed after the stepper has been garbage-collected.
 type workspace struct {
 	gpu    *gpu
 	lane   *driver.Lane
@@ -59,7 +59,7 @@ func newLayers(n int) layers {
 	return layers{make([]buffer, n+1), make([]buffer, n+1), make([]buffer, n), make([]buffer, n), make([]buffer, n)}
 }
 
-// open acquires a lane and a stream on the GPU with the given number.
+// open acquires a driver thread and a CUDA stream on the GPU with the given number.
 func (d *workspace) open(number int) error {
 	g, err := local.gpu(number)
 	if err != nil {
@@ -78,14 +78,15 @@ func (d *workspace) open(number int) error {
 	return nil
 }
 
-// need requests that r holds the given number of floats. The next call of grow allocates the memory.
+// need records that buffer r must have room for the given number of floats. The next call of workspace.grow allocates
+// the memory.
 func (d *workspace) need(r *buffer, floats int) {
 	if bytes := 4 * int64(max(1, floats)); bytes > r.size {
 		d.growing = append(d.growing, growing{r, bytes + bytes/4})
 	}
 }
 
-// grow reallocates the buffers that are smaller than the sizes requested with the method need.
+// grow reallocates the device buffers that are smaller than the sizes requested through workspace.need.
 func (d *workspace) grow() error {
 	if len(d.growing) == 0 {
 		return nil

@@ -38,7 +38,7 @@ func (x *subject) layout(t *testing.T) {
 	}
 }
 
-// agreement compares a step with the reference.
+// agreement checks that the results of a training step match those of the float64 reference implementation.
 func (x *subject) agreement(t *testing.T, seed uint64) {
 	b := x.batch(t, seed, 10)
 	switch seed { // also test empty Weights and Values, which mean that all are 1
@@ -209,7 +209,8 @@ func (x *subject) weights(t *testing.T) {
 	}
 }
 
-// empty checks an empty batch that follows a non-empty one.
+// empty checks that an empty batch gives no predictions and only zero gradients, even on a stepper that has just
+// computed a non-empty batch.
 func (x *subject) empty(t *testing.T) {
 	st := x.m.NewStepper()
 	x.step(st, x.batch(t, 1, 7))

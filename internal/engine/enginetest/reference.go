@@ -42,7 +42,7 @@ func widen(s []float32) []float64 {
 	return w
 }
 
-// row returns the row of the named table that occurrence j uses.
+// row returns the embedding row that the batch's j-th id selects in the named table.
 func (r *reference) row(table string, j int32) []float64 {
 	for t := range r.tables {
 		if spec := &r.tables[t]; spec.Name == table {
@@ -196,7 +196,8 @@ func (r *reference) pairs(z []float64, i int) {
 	}
 }
 
-// sum returns Σⱼ xⱼ·r[skip:skip+dim] of a field.
+// sum pools field f of example i. It returns Σⱼ xⱼ·r[skip:skip+dim] over the field's ids, where xⱼ is an id's value and
+// r its row in the named table.
 func (r *reference) sum(i, f int, table string, skip, dim int) []float64 {
 	sum := make([]float64, dim)
 	r.occurrences(i, f, table, func(row []float64, x float64) {
@@ -212,7 +213,8 @@ func (r *reference) numbers(i int) []float64 {
 	return widen(r.in.Dense[i*r.in.Width : (i+1)*r.in.Width])
 }
 
-// embedded returns the input of a perceptron over embeddings and numbers.
+// embedded returns the perceptron's input for example i: the pooled embedding of each selected field, followed by the
+// dense numbers.
 func (r *reference) embedded(i int, table string, skip, dim int, uses func(f int) bool) []float64 {
 	var h []float64
 	for f := range r.in.Fields {

@@ -133,7 +133,8 @@ func cases() []testCase {
 	for _, k := range kinds {
 		for i, h := range k.heads {
 			for j, sh := range shapes {
-				if !testrun.Long() && i%len(shapes) != j { // the short run rotates through the shapes, one per loss
+				// by default each loss is tested with only one feature shape, in rotation
+				if !testrun.Long() && i%len(shapes) != j {
 					continue
 				}
 				shape := sh.Shape

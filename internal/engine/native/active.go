@@ -13,13 +13,13 @@ import (
 // activeUnits lists the units of a layer that are not skipped, and holds their compacted outputs.
 type activeUnits struct {
 	units []int32        // indexes of the active units, in ascending order
-	of    kernel.Columns // the active units as a kernel column selection
+	of    kernel.Columns // the active units in the form that the kernels use to select matrix columns
 	acts  []float32      // outputs of the active units, [B × units]
 	sums  []float32      // each unit's sum of non-negative outputs over the block, [Out]; later reused as scratch
 }
 
-// choose selects the units of acts[l] whose sum over the n examples is not 0. It adds inactive units until their number
-// fills whole panels.
+// choose selects the active units of layer output acts[l]: those whose sum over the n examples is not 0. It pads the
+// list with inactive units to a multiple of the matrix kernels' panel width, 16 or 32.
 func (s *stack) choose(l, n int) {
 	panel := 16
 	if s.level == kernel.AVX512 {
@@ -58,7 +58,8 @@ func (s *stack) prunes() bool {
 	return s.foldedForward
 }
 
-// units returns the number of values per example in outputs(l) and in grads[l].
+// units returns the width of activation l in the backward pass, which is also the width of its gradient. If inactive
+// units are skipped, only the active ones count.
 func (s *stack) units(l int) int {
 	switch {
 	case l == 0:
@@ -77,14 +78,14 @@ func (s *stack) outputs(l int) []float32 {
 	return s.acts[l]
 }
 
-// compact copies a span's outputs of the active units out of acts[l].
+// compact copies the active units' outputs for the examples in sp from acts[l] to a matrix without the inactive units.
 func (s *stack) compact(l int, sp span) {
 	v := &s.active[l]
 	s.level.PickColumns(sp.rows(v.acts, len(v.units)), sp.rows(s.acts[l], len(v.sums)), &v.of)
 }
 
-// chooseFirst selects the first layer's active units for a block of n examples. If the stack prunes, the units' sums
-// must already be computed; otherwise all units are selected.
+// chooseFirst selects the first layer's active units for a block of n examples. If inactive units are skipped, each
+// unit's sum of outputs must already be computed. Otherwise all units are selected.
 func (s *stack) chooseFirst(n int) {
 	v := &s.active[1]
 	if !s.pruned {

@@ -5,9 +5,10 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// attentive implements engine.Attention by wrapping a stepper that has no attention. In the inner stepper's batch, each
-// attended field and each strength field has one computed row per example, and the tables hold only that batch's rows.
-// The gradients of the computed rows are then backpropagated to the original rows.
+// attentive implements engine.Attention by wrapping an inner stepper that has no attention. It rewrites the caller's
+// (outer) batch into an inner batch, whose tables hold only the rows that this batch uses. There, each attended field
+// and each match-strength field has one precomputed row per example. The gradients of these rows are then
+// backpropagated to the original rows.
 type attentive struct {
 	inner *stepper
 	plan  *engine.Plan
@@ -40,8 +41,9 @@ type attentive struct {
 	res engine.Result
 }
 
-// innerTable maps the rows of an outer table to the rows of the inner table. The inner table has the pooled row and the strength row for each
-// example and attended field, and then the other fields' rows.
+// innerTable maps the rows of a caller's (outer) table to those of the inner table, which the wrapped stepper reads.
+// The inner table begins with two rows for each example and attended field: the pooled history and its match strength.
+// The rows of the other fields follow.
 type innerTable struct {
 	place  []int32 // inner row of each outer row, or 0 if it has none
 	copied []int32 // outer rows that have an inner row, in the order of the inner rows
@@ -137,8 +139,8 @@ func (s *attentive) histories(ln *lane, lo, hi int, f func(*lane, history)) {
 	}
 }
 
-// layInputs copies the inputs, with a single id in each field that attention replaces. The ids' values are not set,
-// because the inner stepper uses only their number.
+// layInputs copies the caller's inputs for the wrapped stepper, with a single id in each field that attention replaces.
+// The ids themselves are left unset, because the wrapped stepper only counts them.
 func (s *attentive) layInputs(in *engine.Inputs) {
 	ids, values, offsets := s.in.IDs, s.in.Values[:0], append(s.in.Offsets[:0], 0)
 	n, at := int32(0), 0
@@ -208,7 +210,7 @@ func (s *attentive) layTable(t int, in *engine.Inputs, look *engine.Lookup, rows
 
 func rowOf(rows []float32, row int32, dim int) []float32 { return rows[int(row)*dim:][:dim] }
 
-// history locates one attended field of one example in the outer batch.
+// history locates the list of ids that one example has in one attended field, within the caller's batch.
 type history struct {
 	k                int   // index of the attended field in Shape.Attended
 	slot             int32 // index of this history's match strength; its rows in the inner table are 2·slot and 2·slot+1

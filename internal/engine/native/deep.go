@@ -25,7 +25,7 @@ func (s *stepper) deepBackward(ln *lane, sp span, d *engine.Deep) {
 	units, head := s.deep.units(last), s.p.Dense[d.Head]
 	if s.deep.pruned {
 		head = s.deep.head
-		for l := 2; l <= last; l++ { // the forward pass has already compacted the first layer
+		for l := 2; l <= last; l++ { // layer 1 is omitted, because the forward pass has already removed its inactive units
 			s.deep.compact(l, sp)
 		}
 	}
@@ -82,8 +82,8 @@ func (s *stepper) gather(sp span, dst []float32, stride, from int, c columns) {
 	}
 }
 
-// fieldRows returns the rows in v of example e's ids. ok is false unless every field has exactly one id and c covers
-// all fields.
+// fieldRows returns the table rows that example e's ids select in v, restricted to the columns c. ok is false unless
+// every field has exactly one id and c covers all fields.
 func (s *stepper) fieldRows(e int, c columns, v []float32) (r kernel.Rows, ok bool) {
 	if !s.single || len(c.fields) != s.in.Fields || len(v) == 0 {
 		return r, false

@@ -5,15 +5,16 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// If a folded first layer embeds the factors of a factorisation machine, the machine is also computed per id. Let w be
-// an id's linear weight, v its factors, and S[f] = Σⱼ vⱼ[f] over an example's ids. fmForward's logit is then Σⱼ tⱼ + ½
-// Σ_f S[f]², where t = w - ½ Σ_f v[f]².
+// This file computes a factorisation machine once per distinct id. That is done if the first layer is computed per id
+// too (fold.go), and uses the machine's factors as its embeddings. Let w be an id's linear weight, v its factors, and
+// S[f] = Σⱼ vⱼ[f] over an example's ids. The logit is then Σⱼ tⱼ + ½ Σ_f S[f]², where t = w - ½ Σ_f v[f]².
 //
 // With D = Σ dz and G = Σ dz·S over the examples that have the id, the gradients are dw = D and dv = G - D·v. Dense
 // numbers x differ per example, so they use matrix products: they add Σ x·v to S, and Σ x·w - ½ Σ_f (x·v[f])² to the
 // logit.
 
-// sumFactors computes S for the block's examples, and the terms of their logits that depend on a single id or number.
+// sumFactors computes each example's sum of FM factors, S, for the current block. It also computes the terms of the
+// logits that depend on a single id or dense number.
 func (s *stepper) sumFactors(ln *lane, fm *engine.FM) {
 	n, k, w := s.block.n(), s.plan.Outputs, s.in.Width
 	width := k * fm.Dim
@@ -59,7 +60,8 @@ func (s *stepper) addFactors(sp span, fm *engine.FM) {
 	}
 }
 
-// scaleFactors turns a span's S into dz·S.
+// scaleFactors multiplies the sums of FM factors, S, by the gradient dz of the corresponding score, for the examples in
+// sp.
 func (s *stepper) scaleFactors(sp span, fm *engine.FM) {
 	sums := sp.rows(s.sums, s.plan.Outputs*fm.Dim)
 	for i, d := range sp.all(s.dscores, s.plan.Outputs) {

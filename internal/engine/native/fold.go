@@ -12,7 +12,8 @@ import (
 // backward pass first sums G = Σ g over the examples that have the id. It then multiplies once per id: dW += eᵀ·G and
 // de = G·Wᵀ. Likewise, the forward pass computes e·W once per id, and each example sums the products of its ids.
 //
-// Tasks process one strip of units at a time, so that the strip's data stays in the cache for all fields.
+// Tasks process the layer's units in strips of stripUnits adjacent units, so that a strip's data stays in the cache for
+// all fields.
 
 const (
 	stripUnits = 64
@@ -23,7 +24,8 @@ const (
 	sharedFields = 4
 )
 
-// foldedField holds the buffers for folding one embedded field.
+// foldedField holds one embedded field's buffers for folding, that is, for computing the first layer once per distinct
+// id.
 type foldedField struct {
 	transposed kernel.Panels // the field's rows of the weight, transposed and packed, [units × Dim]
 	// ids groups the current block's examples by their id in this field. The next fields hold data for each distinct
@@ -33,14 +35,14 @@ type foldedField struct {
 	embeddings []float32 // embedding of each distinct id, [distinct × Dim]
 	grads      []float32 // embedding gradients [distinct × Dim], followed by those from the factorisation machine, if any
 	weight     []float32 // gradient of the field's rows of the weight, [Dim × units], stored strip by strip
-	// For a factorisation machine, terms holds each id's contribution to a logit, and slopes the negated gradient of
-	// its linear weight.
-	terms, slopes []float32 // terms and slopes each have K values per distinct id
+	// For a factorisation machine, the slice terms holds each id's contribution to a logit, and the slice slopes holds
+	// the negated gradient of the id's linear weight.
+	terms, slopes []float32 // both have one value per distinct id and model output
 }
 
-// folds reports whether the first layer is folded for this batch. That requires ids that repeat often enough for
-// folding to pay off, and embeddings that are plain table rows. A folded layer multiplies in float32, regardless of the
-// model's precision.
+// folds reports whether the first layer is folded for this batch, that is, computed once per distinct id. That requires
+// ids that repeat often enough for folding to pay off, and embeddings that are plain table rows. A folded layer
+// multiplies in float32, regardless of the model's precision.
 func (s *stepper) folds() bool {
 	d := s.plan.Deep
 	if d == nil || d.Table < 0 || s.plan.Cross != nil {
@@ -52,7 +54,7 @@ func (s *stepper) folds() bool {
 	return 2*len(s.look[d.Table].Unique) <= s.in.N*len(d.Fields)
 }
 
-// planFolds adds the tasks of a folded first layer.
+// planFolds adds the tasks that compute the first layer once per distinct id.
 func (s *stepper) planFolds(d *engine.Deep) {
 	layer, width := d.Layers[0], s.plan.Shape.Width
 	s.folded = make([]foldedField, len(d.Fields))
@@ -102,8 +104,8 @@ func (s *stepper) planFolds(d *engine.Deep) {
 	})
 }
 
-// fold prepares the folded first layer for the current block. If the forward pass is folded too, it computes the
-// layer's product.
+// fold finds the current block's distinct ids and the first layer's active units, and packs the weights for them. If
+// the forward pass is computed per distinct id too, fold also computes the first layer's matrix product.
 func (s *stepper) fold(alone bool) {
 	s.runner.run(len(s.folded), alone, s.doDistinct)
 	if s.deep.foldedForward {
@@ -188,8 +190,9 @@ func (s *stepper) multiplyStrip(ln *lane, d *engine.Deep, unit int) {
 	}
 }
 
-// foldStrip processes one field and one strip of active units. It computes the weight's gradient, and the strip's
-// contribution to the embedding gradients. Sums run in order of examples, then of distinct ids.
+// foldStrip backpropagates through the first layer for one field and one strip (a group of adjacent active units). It
+// computes the weight's gradient, and the strip's contribution to the embedding gradients. Sums run in order of
+// examples, then of distinct ids.
 func (s *stepper) foldStrip(ln *lane, d *engine.Deep, at, unit int) {
 	f, n := &s.folded[at], s.deep.strips[unit/stripUnits].Len()
 	ids, weight := len(f.rows), f.weight[d.Dim*unit:][:d.Dim*n]
@@ -219,7 +222,8 @@ func (s *stepper) strip(unit int) []float32 {
 	return s.strips[unit*n:][:min(stripUnits, len(s.deep.active[1].units)-unit)*n]
 }
 
-// putStrips copies g, a span's gradients of the first layer's product, into the strips.
+// putStrips copies g, the gradients of the first layer's product for the examples in sp, to a buffer that is laid out
+// in strips of stripUnits columns.
 func (s *stepper) putStrips(sp span, g []float32) {
 	units := len(s.deep.active[1].units)
 	for unit := 0; unit < units; unit += stripUnits {
@@ -231,7 +235,8 @@ func (s *stepper) putStrips(sp span, g []float32) {
 	}
 }
 
-// unfold adds the strips' results to the gradients of the weight and of the table's rows.
+// unfold adds the first layer's gradients, which were computed per distinct id, to the gradients of the layer's weight
+// and of the embedding table's rows.
 func (s *stepper) unfold(d *engine.Deep, alone bool) {
 	rows := 0
 	for i := range s.folded {
@@ -242,8 +247,9 @@ func (s *stepper) unfold(d *engine.Deep, alone bool) {
 	s.runner.run(len(s.folded), alone || !apart, s.doUnfold)
 }
 
-// unfoldField does the work of unfold for one field. One goroutine handles all strips of a field, because SpreadColumns
-// writes whole SIMD vectors, and adjacent strips can share a vector.
+// unfoldField adds one field's per-id gradients to the gradients of the weight and of the table's rows. One goroutine
+// handles all the field's strips of units, because SpreadColumns writes whole SIMD vectors, and adjacent strips can
+// share a vector.
 func (s *stepper) unfoldField(d *engine.Deep, at int) {
 	f, layer := &s.folded[at], d.Layers[0]
 	weight := s.res.DenseGrads[layer.Weight][at*d.Dim*layer.Out : (at+1)*d.Dim*layer.Out]

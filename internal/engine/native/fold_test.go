@@ -12,7 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// compileDeep is like compileAt, with a first layer that is several strips wide.
+// compileDeep compiles architecture a with a first layer of 150 units, which is wide enough to be processed in several
+// strips.
 func compileDeep(t *testing.T, a tidemill.Architecture, fields, width int, level kernel.Level) engine.Model {
 	t.Helper()
 	shape := engine.Shape{Fields: fields, Width: width, IsCross: make([]bool, fields), FieldNames: make([]string, fields), Outputs: 1}
@@ -28,8 +29,8 @@ func compileDeep(t *testing.T, a tidemill.Architecture, fields, width int, level
 	return m
 }
 
-// A folded first layer gives the same results as an unfolded one. Batches with explicit values are never folded, so the
-// same batch with values of 1 is the reference.
+// Computing the first layer per distinct id (folding) gives the same results as computing it per example. Batches with
+// explicit values are never folded, so the same batch with values of 1 is the reference.
 func TestFolded(t *testing.T) {
 	for _, level := range kernel.Levels() {
 		for _, a := range []tidemill.Architecture{
@@ -78,7 +79,8 @@ func TestFolded(t *testing.T) {
 						length, distance = length+float64(v)*float64(v), distance+d*d
 					}
 					ok := differ <= 2e-6*most
-					if a.Precision == tidemill.BFloat16 { // only the unfolded layer uses bfloat16, so a few ReLU units switch differently
+					// only the per-example reference multiplies in bfloat16, so a few ReLU units switch differently
+					if a.Precision == tidemill.BFloat16 {
 						ok = distance <= 0.15*0.15*length
 					}
 					if !ok {
@@ -98,7 +100,8 @@ func TestFolded(t *testing.T) {
 	}
 }
 
-// The order of a batch's distinct ids depends on the sharding, and must not change any bit of a folded gradient.
+// The order of a batch's distinct ids depends on the sharding. It must not change any bit of the gradients that are
+// computed per distinct id.
 func TestFoldsIgnoreShards(t *testing.T) {
 	const n, fields, width = 300, 4, 2
 	for _, level := range kernel.Levels() {

@@ -111,7 +111,7 @@ func TestRowsAreIndependent(t *testing.T) {
 		for _, kind := range kinds {
 			rowsAreIndependent(t, tidemill.Architecture{Kind: kind}, level)
 		}
-		// These architectures have products with a single column.
+		// These architectures have matrix products with a single column, which take a separate code path.
 		rowsAreIndependent(t, tidemill.Architecture{Kind: tidemill.MLP, Hidden: []int{1, 3}}, level)
 		rowsAreIndependent(t, tidemill.Architecture{Kind: tidemill.DCN, Rank: 1}, level)
 		rowsAreIndependent(t, tidemill.Architecture{Kind: tidemill.DLRM, Dim: 1}, level)

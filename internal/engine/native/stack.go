@@ -9,12 +9,15 @@ import (
 
 // stack is a sequence of ReLU layers. It keeps the activations of a block of B examples for the backward pass.
 type stack struct {
-	layers        []engine.Layer
-	level         kernel.Level
-	precision     kernel.Precision
-	folding       bool // true if the first layer is folded in this batch, so that fold.go computes the gradients of its weight and its input
-	foldedForward bool // true if folding also puts the first layer's product and bias in acts[1]; acts[0] is then unused
-	pruned        bool // true if folding also applies the first ReLU, and gradients cover only the active units
+	layers    []engine.Layer
+	level     kernel.Level
+	precision kernel.Precision
+	// true if this batch's gradients of the first layer's weight and input are computed per distinct id (fold.go)
+	folding bool
+	// true if the first layer's product and bias are also computed per distinct id, into acts[1]; acts[0] is then
+	// unused
+	foldedForward bool
+	pruned        bool // true if the per-id code also applies the first ReLU, and gradients cover only the active units
 
 	acts  [][]float32 // activations: the input [B × In], then each layer's output [B × Out]
 	grads [][]float32 // gradients of the activations; the backward pass turns each layer's entry into the gradient of its matrix product
@@ -27,10 +30,10 @@ type stack struct {
 	// packed gradients [B × Out] of each layer, which are the right operand in computing the gradient of its weight
 	packed []kernel.Panels
 
-	// The following fields are used only after a folded first layer (active.go).
+	// The following fields are used only if the first layer is computed per distinct id; see active.go.
 	active []activeUnits    // active units, indexed like acts; entry 0 is unused
 	strips []kernel.Columns // the first layer's active units, in strips of stripUnits
-	head   []float32        // rows of the head for the last layer's active units, [units × K]
+	head   []float32        // rows of the output layer's weight for the last hidden layer's active units, [units × K]
 	dense  [][]float32      // gradient of each layer's W, restricted to the active units
 }
 
@@ -204,7 +207,7 @@ func (s *stack) forward(st *stepper, ln *lane, sp span, drop float32) {
 
 // times adds a·W to c for an unpacked W [k × n]. It sums in the same order as Gemm.Dense.
 func (ln *lane) times(c, a, w []float32, m, n, k int) {
-	if n == 1 { // for a single column, NN would sum in a different order
+	if n == 1 { // for a single column, Gemm.NN would sum in a different order than Gemm.Dense
 		ln.gemm.NT(c, a, w, m, n, k)
 		return
 	}

@@ -5,14 +5,15 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// Sizes for splitting a batch. Only the block size of a folded layer (fold.go) affects the bits of results. Otherwise a
-// row's results are independent of other rows, and sums over examples continue from one block to the next.
+// Sizes for splitting a batch. Only foldedRows, the block size when the first layer is computed per distinct id
+// (fold.go), affects the bits of results. Otherwise a row's results are independent of other rows, and sums over
+// examples continue from one block to the next.
 const (
 	// blockRows is the number of examples in a block. A block completes its forward and backward pass before the next
 	// begins, so that its activations stay in the cache.
 	blockRows = 512
-	// foldedRows is the block size with a folded layer. It is larger, because ids repeat more often among more
-	// examples.
+	// foldedRows is the number of examples in a block when the first layer is computed per distinct id. It exceeds
+	// blockRows, because ids repeat more often among more examples.
 	foldedRows = 8192
 	// chunkRows is the number of a block's rows that one task computes. It is even, so that no pair of examples spans
 	// two chunks.
@@ -75,14 +76,14 @@ type stepper struct {
 	vectors  []float32
 	dvectors []float32
 	cross    *crossState
-	folded   []foldedField // folding buffers of each embedded field
+	folded   []foldedField // each embedded field's buffers for computing the first layer per distinct id
 	strips   []float32     // gradients of the first layer's product, [B × units], stored strip by strip
 
 	dropped []float32 // predictions of the forward pass with dropout, [N × K]
 	unused  []float32 // losses of the forward pass with dropout, [N]
 
 	layouts  []func(*lane) // tasks that pack the weights and clear the gradients
-	products []func(*lane) // tasks that compute a folded layer's product for a block
+	products []func(*lane) // tasks that compute the first layer's product per distinct id, for one block
 	grads    []func(*lane) // tasks that add a block's parameter gradients
 	// Task functions, created once to avoid allocations.
 	doLayout, doDistinct, doProducts, doPackFirst, doChunk, doPackRest, doBackward, doGrad, doUnfold func(*lane, int)
@@ -139,7 +140,8 @@ func (s *stepper) compute(in *engine.Inputs, look []engine.Lookup, p *engine.Par
 	return r
 }
 
-// run computes a batch according to the fields evaluate, learn and dst.
+// run computes a batch's predictions into s.dst, its losses if s.evaluate is true, and its gradients if s.learn is
+// true.
 func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params) {
 	s.in, s.look, s.p = in, look, p
 	k := s.plan.Outputs
@@ -159,7 +161,7 @@ func (s *stepper) run(in *engine.Inputs, look []engine.Lookup, p *engine.Params)
 		rows = min(in.N, foldedRows)
 	}
 	if len(in.Values) == 0 {
-		most := rows // folding needs up to one entry per row of a block
+		most := rows // the per-id first layer needs a value of 1 for each row of a block
 		for i := range in.N {
 			lo, hi := in.Span(i)
 			most = max(most, int(hi-lo))

@@ -17,7 +17,7 @@ import (
 // kinds lists the architectures for which this package can build a graph.
 var kinds = []string{tidemill.Linear, tidemill.Logistic, tidemill.Softmax, tidemill.FM, tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DCN}
 
-// none marks a feed that a graph does not have.
+// none is the index that stands for a feed (an input placeholder) that the graph does not have.
 const none = -1
 
 // model implements engine.Model for the architectures of engine.Plan. A feed is identified by its index in feeds. N is
@@ -41,7 +41,8 @@ type model struct {
 	tensors []int // feed of each dense tensor in the plan
 
 	predict, evaluate, step program
-	// The field by lists the feeds whose gradients a training step fetches, after the predictions and losses.
+	// model.by lists the feeds whose gradients a training step fetches. These gradients follow the predictions and
+	// losses among the fetches.
 	by []int
 	// total is the index, among the fetches of a training step, of FM's Σⱼ xⱼ·v over ids and dense numbers, [N, K·Dim].
 	// The gradients of a row's factors are computed from that sum and the gradient of the linear part's feed.
@@ -167,7 +168,8 @@ func (b *builder) predictFrom(forward []int, predictions, losses tf.Output) {
 	b.evaluate = program{feeds: slices.Concat(forward, []int{b.label}), fetches: []tf.Output{predictions, losses}}
 }
 
-// lookups adds the feeds of a linear part.
+// lookups adds the input placeholders of the model's linear part: one for the summed weights of the ids, and one for
+// the dense numbers. A negative argument omits its placeholder.
 func (b *builder) lookups(table, dense int) {
 	if table >= 0 {
 		b.linear = b.feed(-1, int64(b.plan.Outputs))

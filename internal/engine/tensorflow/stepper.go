@@ -131,7 +131,7 @@ func oneHot(dst, labels []float32, k int) {
 	}
 }
 
-// keep fills the feeds of the dropout masks.
+// keep computes each hidden layer's dropout mask from the examples' keys, and feeds it to the graph.
 func (s *stepper) keep(in *engine.Inputs) {
 	for l, f := range s.m.masks {
 		d := s.m.plan.Deep

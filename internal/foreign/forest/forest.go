@@ -16,19 +16,20 @@ type Forest struct {
 
 type tree struct {
 	root int32
-	// quick is true if all nodes are of kind quick. Such a tree is traversed for several rows at a time.
+	// quick is true if every node of the tree can be evaluated without branching. Such a tree is traversed for several
+	// rows at a time.
 	quick bool
-	// If every leaf has one weight and all leaves add to the same output, single is the index of that output, and each
-	// leaf stores its weight in its split field. Otherwise single is -1.
+	// tree.single is the index of the only output to which the tree adds, if every leaf has one weight for that same
+	// output. Each leaf then stores its weight in node.split. Otherwise tree.single is -1.
 	single int32
 }
 
 // A node leads to next[0] if its test is true, to next[1] if it is false, and to next[2] or next[3] if the value is
 // missing. A leaf always leads to itself.
 //
-// A node of kind quick is evaluated without branching. It tests x ≤ split. If among is 1, split is infinite and the
-// node tests whether the integer part of x is in the set Forest.words[set:set+words]. The field kind identifies the
-// other tests.
+// A node whose kind is the constant quick is evaluated without branching. It normally tests x ≤ node.split. If
+// node.among is 1, node.split is infinite, and the node tests whether the integer part of x is in the bitmap
+// Forest.words[set:set+words]. Other values of node.kind select other tests.
 type node struct {
 	split  float64
 	column int32
@@ -188,8 +189,8 @@ func (f *Forest) add(single int32, sums []float64, at int32) {
 	}
 }
 
-// walk4 returns the leaves that four rows reach in a quick tree. The four traversals are independent, so the CPU can
-// overlap them.
+// walk4 returns the leaves that four rows reach in a tree whose nodes can all be evaluated without branching. The four
+// traversals are independent, so the CPU can overlap them.
 func (f *Forest) walk4(root int32, x []float64, width int) [4]int32 {
 	nodes, words := f.nodes, f.words
 	x0, x1, x2, x3 := x[:width], x[width:][:width], x[2*width:][:width], x[3*width:][:width]
@@ -203,7 +204,8 @@ func (f *Forest) walk4(root int32, x []float64, width int) [4]int32 {
 	}
 }
 
-// after returns the node to which a quick node sends row x.
+// after returns the index of the node that row x visits after n. It does not branch on the row's value, and requires
+// n.kind == quick.
 func (n *node) after(x []float64, words []uint64) int32 {
 	v := x[n.column]
 	more, missing := uint8(0), uint8(0)
@@ -213,7 +215,8 @@ func (n *node) after(x []float64, words []uint64) int32 {
 	if v != v {
 		missing = 1
 	}
-	k := uint64(int64(v)) // A NaN value converts to an arbitrary integer, but the result does not depend on k in that case.
+	// NaN converts to an arbitrary integer, which is harmless: a missing value takes the same path for any k.
+	k := uint64(int64(v))
 	word := words[uint64(n.set)+min(k/64, uint64(n.words))]
 	return n.next[(more+missing+n.among&^uint8(word>>(k&63)))&3]
 }
@@ -234,7 +237,7 @@ func (f *Forest) walk(at int32, x []float64) int32 {
 	}
 }
 
-// other returns the index in n.next that value v selects, for a node that is not of kind quick.
+// other returns the index in n.next that value v selects, for the tests that the branch-free path does not handle.
 func (f *Forest) other(n *node, v float64) int {
 	yes := false
 	switch {

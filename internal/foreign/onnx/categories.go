@@ -13,7 +13,8 @@ const firstMarker = 1 << 23 // marker values are small enough to be exact in flo
 func (markers) Numbers(i int) []float64 { return []float64{float64(firstMarker + i)} }
 func (markers) Texts(i int) []string    { return []string{strconv.Itoa(firstMarker + i)} }
 
-// findCategories gives each input that reaches an encoder unchanged the categories of that encoder.
+// findCategories finds the inputs that the graph passes unchanged to a OneHotEncoder or LabelEncoder, and sets their
+// Categories to the values that the encoder knows.
 func (g *Graph) findCategories() {
 	m := newMachine()
 	m.trace = func(n *node, in []*tensor) {
@@ -29,7 +30,8 @@ func (g *Graph) findCategories() {
 			return
 		}
 		for _, text := range textsOf(in[0]) {
-			// A text imputer is exported as an encoder of one value, so only the longest list is kept.
+			// An imputer of text is also exported as an encoder, with one value. So ignore encoders of one value, and
+			// keep the longest list found for each input.
 			if i, _ := strconv.Atoi(text); i >= firstMarker && i < firstMarker+len(g.Inputs) && len(known) > max(1, len(g.Inputs[i-firstMarker].Categories)) {
 				g.Inputs[i-firstMarker].Categories = known
 			}

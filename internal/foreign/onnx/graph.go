@@ -27,10 +27,11 @@ type Graph struct {
 	// Probabilities is true if the outputs are class probabilities. Classes holds the class names if the file has them.
 	Probabilities bool
 	Classes       []string
-	// Unbounded is true if the outputs for some trial row are not a probability distribution, regardless of
-	// Probabilities.
+	// Unbounded is true if the outputs were not a probability distribution for one of the synthetic rows that Read
+	// tests. It is independent of Graph.Probabilities.
 	Unbounded bool
-	// Network is true if the graph is neither from scikit-learn nor ends in an op of ai.onnx.ml.
+	// Network is true if the graph is taken to be a neural network: it is not from scikit-learn, and does not end in an
+	// op of ai.onnx.ml.
 	Network bool
 	// Unsupported names an attribute or mode that the graph ignores. Callers refuse such a file, unless an earlier release accepted it.
 	Unsupported error

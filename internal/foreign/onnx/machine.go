@@ -64,7 +64,7 @@ func (m *machine) growArena() {
 // An op computes a node's outputs. The function that built the op has already read the node's attributes.
 type op func(m *machine, in []*tensor) ([]*tensor, error)
 
-// one adapts a function with a single output to an op.
+// one wraps a function that returns a single tensor as an op, which returns a list of tensors.
 func one(f func(m *machine, in []*tensor) (*tensor, error)) op {
 	return func(m *machine, in []*tensor) ([]*tensor, error) {
 		t, err := f(m, in)

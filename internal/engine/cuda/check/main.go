@@ -168,7 +168,8 @@ func (s skipped) Error() string { return string(s) }
 // command runs a program with the real GPU enabled. If the program fails, the error includes the end of its output.
 func command(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env = append(os.Environ(), cudatest.RealEnvironment+"=1", "TIDEMILL_TEST_LONG=1") // the long run includes all test cases
+	// TIDEMILL_TEST_LONG enables all test cases
+	cmd.Env = append(os.Environ(), cudatest.RealEnvironment+"=1", "TIDEMILL_TEST_LONG=1")
 	if sources := filepath.Join("internal", "engine", "cuda"); filepath.Base(name) != "go" {
 		if _, err := os.Stat(sources); err == nil {
 			cmd.Dir = sources

@@ -23,7 +23,8 @@ import (
 //go:embed standin
 var source embed.FS
 
-// built holds the paths of the stand-in's library and, if it needs one, of the AddressSanitizer runtime.
+// built holds the paths of the stand-in GPU driver's library and, if that library needs it, of the AddressSanitizer
+// runtime.
 type built struct{ library, sanitizer string }
 
 // build compiles the stand-in driver. The error wraps errors.ErrUnsupported if this machine cannot build it.
@@ -49,7 +50,8 @@ var build = sync.OnceValues(func() (built, error) {
 	return fromPTX(ptx)
 })
 
-// fromSource builds the stand-in with kernels.cu, and with AddressSanitizer if the compiler has it.
+// fromSource builds the stand-in GPU driver from the kernels' source, kernels.cu. It uses AddressSanitizer if the
+// compiler has it.
 func fromSource() (b built, err error) {
 	args := []string{"-O2", "-g1", "-shared"}
 	// If the compiler lacks libasan.so, it prints the bare name instead of a path.

@@ -56,7 +56,8 @@ var (
 	memoryOpcode    = regexp.MustCompile(`^(ld|st)\.(param|global|shared)(\.v4)?\.[fsu](32|64)$`)
 )
 
-// translate returns C++ for a part of a module, which begins at line first.
+// translate converts a part of a PTX module to C++. The second argument is the number of the part's first line in the
+// module.
 func translate(ptx string, first int) (string, error) {
 	var b strings.Builder
 	b.WriteString("#include \"ptx.h\"\n")

@@ -23,7 +23,7 @@ import (
 // sharedSize is the size of the memory that both processes map. Pages use no physical memory until they are written.
 const sharedSize = 16 << 30
 
-// bridge is the process that calls the library.
+// bridge is the child process that loads NVIDIA's driver library and calls it on this program's behalf.
 type bridge struct {
 	cmd    *exec.Cmd
 	stdin  io.Closer
@@ -170,7 +170,7 @@ func (b *bridge) take(n int64) (int64, error) {
 	return at, nil
 }
 
-// give frees a block that take reserved.
+// give frees a block of shared memory that bridge.take reserved.
 func (b *bridge) give(at, n int64) {
 	n = sizeOf(n)
 	b.mu.Lock()

@@ -37,7 +37,7 @@ type Driver struct {
 	addresses [functions]uint64
 
 	mu       sync.Mutex // guards the fields below, and all calls on the control lane
-	control  *Lane      // lane without a device context, used for setup calls
+	control  *Lane      // driver thread without a device context, used for setup calls
 	contexts map[int]uint64
 	lost     error
 }

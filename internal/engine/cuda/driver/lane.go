@@ -43,13 +43,14 @@ type Lane struct {
 	queued  []function // function of each queued call
 	used    int        // number of argument words in use
 	results []pendingResult
-	// The fields failed and broken hold errors from calls that ran before Do because the queue was full. No further
-	// calls are queued after an error.
+	// A full queue is executed early, before Do is called. The next two fields keep an error from such a run for Do to
+	// return. No further calls are queued after an error.
 	failed *Error
 	broken error
 }
 
-// pendingResult names the destination to which Do copies a slot's value.
+// pendingResult pairs a word of shared memory, to which a queued call writes its result, with the variable to which Do
+// copies that result.
 type pendingResult struct {
 	to   *uint64
 	slot slot
@@ -106,7 +107,7 @@ func (l *Lane) slot() slot {
 	return s
 }
 
-// call queues a call whose result must be 0.
+// call queues a call of the driver function f. Any result other than 0 (CUDA_SUCCESS) counts as an error.
 func (l *Lane) call(f function, arguments ...uint64) {
 	if len(l.queued) == mostCalls {
 		l.perform()
@@ -123,7 +124,8 @@ func (l *Lane) call(f function, arguments ...uint64) {
 // Do executes the queued calls, and stops at the first that fails.
 func (l *Lane) Do() error { return l.classify(l.do()) }
 
-// do is like Do, but returns the errors without classifying them.
+// do executes the queued calls and delivers their results. It returns the driver library's error, not yet classified,
+// and any error in communicating with the bridge process.
 func (l *Lane) do() (*Error, error) {
 	l.perform()
 	l.deliver()
@@ -190,7 +192,8 @@ func (l *Lane) run(function uint64, arguments ...uint64) (uint64, error) {
 	return c.result, err
 }
 
-// plain is like run, for functions of the C library. It marks the Driver as lost if the call cannot be made.
+// plain calls a function of the C library by its address, and returns its result. It marks the Driver as lost if the
+// call cannot be made.
 func (l *Lane) plain(function uint64, arguments ...uint64) (uint64, error) {
 	result, err := l.run(function, arguments...)
 	if err != nil {
@@ -231,7 +234,8 @@ func (l *Lane) readText() string {
 	return string(l.chars)
 }
 
-// result returns the address of a new slot, whose value the next Do copies to *to.
+// result reserves a word of shared memory for a call's result, and returns its address. The next Do copies the word's
+// value to *to.
 func (l *Lane) result(to *uint64) uint64 {
 	s := l.slot()
 	l.results = append(l.results, pendingResult{to, s})

@@ -39,8 +39,9 @@ const (
 	TensorCores = 80
 )
 
-// For returns the PTX to load on a GPU of a compute capability. Below TensorCores it lacks the kernels that use tensor cores, and the
-// hints for more blocks per multiprocessor than such a GPU can hold. All other instructions are the same.
+// For returns the PTX to load on a GPU with the given compute capability. For a GPU without suitable tensor cores
+// (below TensorCores), the PTX omits the kernels that use them. It also omits the occupancy hints, which ask for more
+// blocks per multiprocessor than such a GPU can hold. All other instructions are the same.
 func For(capability int) ([]byte, error) {
 	ptx, err := PTX()
 	if err != nil || capability >= TensorCores {
