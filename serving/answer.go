@@ -69,8 +69,8 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	return a, nil
 }
 
-// compute decodes the inputs and predicts, which is the expensive part of a request. It always removes t from the
-// queue.
+// compute decodes the inputs and predicts, which is the expensive part of a request. It always removes the request's
+// entry t from the queue.
 func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t *turn) (values []float32, err error) {
 	whole, now := false, time.Now()
 	defer func() { t.leave(whole) }()
@@ -121,8 +121,9 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 	return values, err
 }
 
-// arrange matches the inputs to the version's columns. For each column, the result place holds 1 plus the index of its
-// input, or 0 if it has no input. n is the number of rows; each input must have either n rows or a single row.
+// arrange matches a request's inputs to the version's columns. It returns a slice that holds, for each column, 1 plus
+// the index of its input, or 0 if it has no input. It also returns the number of rows n; each input must have either n
+// rows or a single row.
 func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 	if len(inputs) > maxInputs {
 		return nil, 0, tidemill.Invalid("%d inputs", "at most 4096", len(inputs))
@@ -137,7 +138,7 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 		}
 		if c < 0 {
 			if v.model.InStream(name) {
-				continue // ignore this topic column: another version may use it, and clients outlive versions
+				continue // ignore a topic column that this version does not read: clients may send it for another version
 			}
 			return nil, 0, v.unknownInput(inputs[i].Name)
 		}

@@ -24,7 +24,7 @@ const (
 // Sources of background rows, as Made.Background names them.
 const (
 	backgroundRecent = "recent" // a sample of the topic's newest rows before the version's cut
-	backgroundProbes = "probes" // the version's probe rows, if the topic cannot be read
+	backgroundProbes = "probes" // the sample rows stored with the version (its probe rows), used if the topic cannot be read
 )
 
 // background is a sample of rows with the columns that predictions need. Its rows are in Go's heap, and are never released.

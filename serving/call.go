@@ -49,7 +49,7 @@ type Answer struct {
 	Rows    int
 	Outputs int
 	Values  []float32 // predictions, to which Offset has not been added
-	Offset  float64   // offset of the label; if it is not 0, clients get Wide instead of Values
+	Offset  float64   // constant to add to each prediction; if it is not 0, clients get the result of Answer.Wide instead of Values
 	Classes []string  // class labels; see Description.Classes
 	Made    []Made    // the extra outputs that Call.Made requested
 	// MemoryThrough is the append time of the newest row that the windowed aggregates include. It is zero if the model
@@ -164,7 +164,8 @@ func (v *version) freshness() (created, watermark time.Time) {
 	return made.Created, watermark
 }
 
-// expectedLag returns how far the watermark of a job is behind the present when the job has trained on every row that can have a label.
+// expectedLag returns how far a job's watermark trails the present even if the job is caught up, that is, has trained
+// on every row whose label can have arrived.
 func expectedLag(s *tidemill.Spec) time.Duration {
 	switch {
 	case s.Rules < tidemill.RulesLanes:
@@ -266,7 +267,7 @@ func (s *Server) Known(ctx context.Context, v Verb, model string) error {
 	return err
 }
 
-// Refused counts a request for model that failed before it became a Call.
+// Refused records in the metrics a request that failed before its protocol could convert it to a Call.
 func (s *Server) Refused(model, protocol string, start time.Time, err error) {
 	end := s.cfg.Now()
 	if m := s.model(model); m != nil {

@@ -52,8 +52,8 @@ func (v *version) predictionCount(c *Call, rows int) (int, error) {
 	return rows * each, nil
 }
 
-// explained returns only the columns of rows that predictions need, converted to the types used for all requests. The
-// caller releases the result.
+// explained prepares rows for computing contributions. It keeps only the columns that predictions need, and converts
+// them to the types to which requests are decoded. The caller releases the result.
 func (v *version) explained(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	var fields []arrow.Field
 	var columns []arrow.Array

@@ -8,8 +8,8 @@ type Core struct {
 	applied int64 // sequence number of the champion record in effect
 }
 
-// Next takes the last champion record that is not a fence, or nil if there is none. It returns the version to load and
-// serve, or false if nothing changes.
+// Next decides which version to serve, given the last champion record that names a version (a fence record names none).
+// rec is nil if there is no such record. Next returns the version to load and serve, or false if nothing changes.
 func (c *Core) Next(rec *tidemill.Champion) (version int64, ok bool) {
 	if rec == nil || rec.Seq <= c.applied {
 		return 0, false

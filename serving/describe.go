@@ -74,8 +74,8 @@ func (s *Server) Describe(ctx context.Context, model, version string) (*Descript
 	return s.describe(ctx, Describe, model, version)
 }
 
-// Consult is like Describe, but is also allowed for callers that may only predict, because they need to know the
-// inputs.
+// Consult returns the inputs, outputs and other metadata of one version of a model. Unlike Server.Describe, it is also
+// allowed for callers that may only predict, because they need to know the inputs.
 func (s *Server) Consult(ctx context.Context, model, version string) (*Description, error) {
 	return s.describe(ctx, Consult, model, version)
 }

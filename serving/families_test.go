@@ -107,13 +107,13 @@ func open(t *testing.T, cfg serving.Config) *endpoint {
 	return e
 }
 
-// publish makes version n serve.
+// publish stores version n and makes it the serving version.
 func (e *endpoint) publish(n int64) {
 	e.t.Helper()
 	e.put(predicttest.Files(e.t, "m", n))
 }
 
-// put makes a version of model m serve.
+// put stores the given files as a version of model m, and makes it the serving version.
 func (e *endpoint) put(files *snapshot.VersionFiles) {
 	e.t.Helper()
 	n := files.Version.Number
@@ -144,7 +144,7 @@ func (e *endpoint) put(files *snapshot.VersionFiles) {
 // row is a valid request row. Some tests add further columns.
 var row = map[string]any{"price": 0.5, "count": 3, "city": "Oslo", "flag": true}
 
-// with returns a copy of row with one more column.
+// with returns a copy of the valid test row, extended by the named column.
 func with(name string) map[string]any {
 	all := map[string]any{}
 	for k, v := range row {

@@ -21,8 +21,9 @@ import (
 const (
 	followAgain = 200 * time.Millisecond // retry delay after a gap or a lost connection
 	followRest  = 30 * time.Second       // retry delay if no job trains the model
-	// deltasLast is how long a replica answers with deltas after it lost their source. A replica that starts in that time cannot get them,
-	// so all replicas then return to the stored version. It is long enough for another trainer to take over.
+	// deltasLast is how long a replica keeps serving with live updates (deltas) after it has lost their source. It then
+	// returns to the stored version, to agree with newly started replicas, which cannot get these updates. The time is
+	// long enough for another trainer to take over.
 	deltasLast = 10 * time.Second
 )
 
@@ -124,7 +125,7 @@ func (s *Server) expire(m *served) {
 	}
 }
 
-// updated reports whether the champion answers with deltas.
+// updated reports whether live updates (deltas) have been applied to the serving version.
 func (m *served) updated() bool {
 	v := m.champion.Load()
 	return v != nil && v.generation != 0
@@ -225,8 +226,9 @@ func (m *served) setUpdated(v *version) {
 	}
 }
 
-// advance makes v the stored version underneath the live updates, which must already include v's training. It takes
-// over the caller's reference, and returns the number of the previous stored version.
+// advance replaces the stored version on which the live updates are based with v. The updates must already include all
+// rows that v was trained on. advance takes over the caller's reference to v, and returns the number of the previous
+// stored version.
 func (m *served) advance(v *version) (before int64) {
 	m.mu.Lock()
 	old := m.base

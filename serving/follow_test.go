@@ -25,7 +25,7 @@ func followedFiles(t testing.TB, n int64) *snapshot.VersionFiles {
 	return predicttest.Make(t, spec, n)
 }
 
-// deltaTo returns a delta that advances version from, or any later state, to version n.
+// deltaTo returns a delta that leads to version n. It applies to the version given first, and to any later state.
 func deltaTo(t testing.TB, from, n int64) *delta.Delta {
 	f := followedFiles(t, n)
 	d := &delta.Delta{Facts: delta.Facts{Lineage: "1", Generation: 1, From: tidemill.Cut{100 * from}, Cut: f.Version.Cut, Made: time.Now().UnixMilli()}, Transforms: f.Transforms, Expected: f.Probes.Expected}

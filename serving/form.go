@@ -45,7 +45,7 @@ type form struct {
 	anew   bool              // each request needs a new batch, because computed columns are cached with their batch
 }
 
-// cells holds the buffers of one column of a form.
+// cells holds the buffers of one column of a reusable request batch (type form).
 type cells struct {
 	column  *column
 	lo, hi  int64 // value range of an integer column
@@ -87,11 +87,12 @@ func (f *form) make(i, size int) {
 	f.batch = nil
 }
 
-// fill copies a request into the form and returns the batch. place is the result of arrange. It returns nil if the
-// request is unusual or invalid, in which case decode must handle it.
+// fill copies a request's inputs into the reusable batch, and returns the batch. The argument place maps columns to
+// inputs, as version.arrange returns it. fill returns nil if the request is unusual or invalid; version.decode must
+// then handle it.
 func (f *form) fill(inputs []Input, place []int) arrow.RecordBatch {
 	for i, p := range place {
-		if p == 0 { // omitted columns are rare, so leave them to decode
+		if p == 0 { // omitted columns are rare, so leave them to the general path, version.decode
 			return nil
 		}
 		in, c := &inputs[p-1], &f.cells[i]
@@ -115,7 +116,8 @@ func (f *form) fill(inputs []Input, place []int) arrow.RecordBatch {
 	return f.batch
 }
 
-// texts copies length-prefixed BYTES elements. It returns false if raw is malformed.
+// texts copies the length-prefixed strings of a BYTES tensor into the column. It returns false if the bytes are
+// malformed.
 func (c *cells) texts(raw []byte) bool {
 	at := 0
 	for i := range c.offsets[1:] {
@@ -133,7 +135,8 @@ func (c *cells) texts(raw []byte) bool {
 	return len(raw) == 0
 }
 
-// numbers copies fixed-size elements. It returns false if raw is malformed or has values that need further checks.
+// numbers copies the fixed-size elements of a binary tensor into the column. It returns false if the bytes are
+// malformed or have values that need further checks.
 func (c *cells) numbers(raw []byte, rows int) bool {
 	switch c.column.elem.ID() {
 	case arrow.BOOL:

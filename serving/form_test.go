@@ -11,7 +11,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// If a form accepts a request, its batch equals the result of decode, regardless of the form's previous contents.
+// If the reusable batch (form) accepts a request, it equals the batch that version.decode builds, whatever request it
+// held before.
 func TestFormIsDecode(t *testing.T) {
 	v := &version{rows: 100}
 	var fields []arrow.Field

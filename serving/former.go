@@ -9,12 +9,12 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// former is the progress of loading the earlier champions after a replica starts. With them, a new replica answers
-// requests for the versions in serve.keep as a long-running replica does.
+// former tracks the loading of a model's earlier champions after a replica starts. Once they are loaded, the replica
+// answers for the same versions as a long-running one; the spec's serve.keep sets their number.
 type former struct {
 	next   int64 // sequence number of the next champion record to read; 0 if none is left
 	began  bool
-	missed int64 // number of an anchor version that failed to load
+	missed int64 // number of the rollback target (the anchor version) if it failed to load
 }
 
 // maxFormerRecords is the number of champion records that one search for a former champion reads at most.

@@ -14,9 +14,9 @@ import (
 
 // This file keeps versions loaded for clients that need one version for many requests.
 
-// holdPrefix before the name of a version asks the replica to hold that version as it was stored. Further requests for hold:NUMBER
-// reach it, even after other versions have replaced it. A number may name any version whose files are in the store. A constant is held
-// under the number 0.
+// holdPrefix is the prefix of a version name that asks the replica to keep that version loaded, without live updates.
+// Further requests for hold:NUMBER reach it, even after other versions have replaced it. A number may name any version
+// whose files are in the store. The constant baseline is held under the number 0.
 const holdPrefix = "hold:"
 
 const (
@@ -38,8 +38,9 @@ type loadRequest struct {
 	done   chan error // receives the result of the load; capacity 1
 }
 
-// namedFor is like Server.named for a request that names a version. A replica normally discovers a model when the model
-// gets a champion. A request to hold a stored version of an unknown model triggers the discovery at once.
+// namedFor returns the served model for a request that names a version, if the caller is authorized. A replica normally
+// discovers a model when the model gets a champion. A request to hold a stored version of an unknown model triggers the
+// discovery at once, and fails with ErrNotReady.
 func (s *Server) namedFor(ctx context.Context, verb Verb, model, version string) (*served, error) {
 	m, err := s.named(ctx, verb, model)
 	digits, holds := strings.CutPrefix(version, holdPrefix)
@@ -105,7 +106,7 @@ func (s *Server) acquire(ctx context.Context, m *served, name string) (*version,
 	}
 }
 
-// loadHeld serves a loadRequest.
+// loadHeld loads a version that a client has asked to hold, and keeps it loaded.
 func (s *Server) loadHeld(ctx context.Context, m *served, number int64) error {
 	if v := m.renewHeld(number, s.cfg.Now()); v != nil { // an earlier request has loaded it
 		v.release()

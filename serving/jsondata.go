@@ -52,7 +52,7 @@ func decodeText(t *Input, d datatype, words bool) (*Values, error) {
 	return &p.v, p.End()
 }
 
-// elements reads nested arrays into values.
+// elements is a parser that reads the nested JSON arrays of a tensor into a flat list of values.
 type elements struct {
 	jsonread.Reader
 	input *Input

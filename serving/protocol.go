@@ -58,8 +58,8 @@ type Route struct {
 	Handle http.HandlerFunc
 }
 
-// may returns an error unless the caller is authorized for the verb v on a model. The empty model name means the server
-// itself.
+// may checks authorization. It returns an error unless the caller has the access v to a model. The empty model name
+// means the server itself.
 func (s *Server) may(ctx context.Context, v Verb, model string) error {
 	if s.cfg.May == nil {
 		return nil

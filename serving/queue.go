@@ -78,10 +78,10 @@ func (q *queue) deadline(ctx context.Context) (at float64, waitOnly bool) {
 // maxWaitKey is the context key for the longest time that a request without a deadline waits in the queue.
 type maxWaitKey struct{}
 
-// A request is admitted only if it would meet its deadline even after waiting waitMargin times as long as expected. The
-// factor rises to queuedWaitMargin once the queue has been non-empty for some time, which the constant standing gives
-// in seconds. A client that is refused at once can still try another replica, and a permanent queue adds latency
-// without adding throughput.
+// A request is admitted only if it would meet its deadline even after waiting waitMargin times as long as expected. A
+// client that is refused at once can still try another replica. Once the queue has been non-empty for too long (the
+// constant standing, in seconds), the factor rises to queuedWaitMargin, because a permanent queue adds latency without
+// adding throughput.
 const (
 	waitMargin       = 1.5
 	standing         = 0.2
@@ -164,7 +164,7 @@ func (t *turn) wait(ctx context.Context) error {
 		q.mu.Lock()
 		if t.at >= 0 {
 			heap.Remove(&q.waiting, t.at)
-		} else if <-t.ready == nil { // t was started at the same moment, so give its slot back
+		} else if <-t.ready == nil { // the request got a slot just as it was cancelled, so give the slot back
 			q.end(t)
 			q.dispatch()
 		}
@@ -174,8 +174,9 @@ func (t *turn) wait(ctx context.Context) error {
 	return err
 }
 
-// next records that some rows of t were computed and that more follow. It yields to waiting requests with a higher
-// priority. It fails if the client has disconnected or the deadline cannot be met; t has then left the queue.
+// next is called between two parts of a large request. It records the computed rows, and yields to waiting requests
+// with a higher priority. It fails if the client has disconnected or the deadline cannot be met; the request has then
+// left the queue.
 func (t *turn) next(ctx context.Context, rows int) error {
 	q := t.q
 	q.mu.Lock()
@@ -195,8 +196,8 @@ func (t *turn) next(ctx context.Context, rows int) error {
 	return t.wait(ctx)
 }
 
-// leave removes t from the queue. whole is true if all its rows were computed. After next has failed, leave does
-// nothing.
+// leave removes the request from the queue. Its argument is true if all the request's rows were computed. If turn.next
+// has failed, the request has already left, and leave does nothing.
 func (t *turn) leave(whole bool) {
 	q := t.q
 	if q == nil {
@@ -290,10 +291,10 @@ func (q *queue) shed(now float64) {
 // crowded estimates whether a new request would miss its deadline. It uses only the client and the mean cost, not the
 // request's contents, because under overload even reading the refused requests would take too long.
 //
-// The time needed to read other requests is counted only if bodies are waiting to be decoded, or for a gRPC request
-// with a real deadline. Slow clients can inflate that time, and so must not cause the refusal of requests that only
-// limit their wait. Over HTTP, reading is slow only while bodies wait, so an older measurement would refuse requests to
-// an idle server.
+// The estimate includes the time to read other requests in two cases only: if bodies are waiting to be decoded, and for
+// a gRPC request with a deadline. Slow clients can inflate that time, so it must not cause the refusal of requests that
+// have only a queue timeout. Over HTTP, reading is slow only while bodies wait; at other times an outdated measurement
+// would make an idle server refuse requests.
 func (q *queue) crowded(ctx context.Context, client any, http, decoding bool) bool {
 	deadline, waitOnly := q.deadline(ctx)
 	q.mu.Lock()

@@ -166,7 +166,8 @@ func TestLagRefuses(t *testing.T) {
 	})
 }
 
-// A large request yields to small ones between its parts, and ends there if its client disconnects.
+// A large request is computed in parts. Between two parts it yields to small requests, and stops if its client has
+// disconnected.
 func TestQueueParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(1, time.Now)

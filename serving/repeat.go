@@ -11,7 +11,7 @@ import (
 // An input with one row is used for all rows of its request. A client that ranks many candidates therefore sends the
 // user's columns only once.
 
-// countRepeats adds to grown the memory needed to repeat the single-row inputs.
+// countRepeats charges the request's memory account with the bytes needed to repeat its single-row inputs for all rows.
 func countRepeats(inputs []Input, place []int, rows int, grown *Growth) error {
 	for _, p := range place {
 		if p == 0 || inputs[p-1].Shape[0] == int64(rows) {

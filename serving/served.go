@@ -196,8 +196,8 @@ func (v *version) keep() int {
 	return 2
 }
 
-// champion is the built-in label of the serving version as it was stored, and previous is the label of its predecessor.
-// A request that names no version may also get live updates, under the champion's number.
+// The built-in label "champion" names the serving version as it was stored, and "previous" names its predecessor. A
+// request that names no version may also get live updates, under the champion's number.
 const champion, previous = "champion", "previous"
 
 // acquire pins the version that a request names: "champion", "previous", a label, a number, or "" for the champion with
@@ -245,8 +245,8 @@ func (m *served) acquire(name string) (*version, error) {
 // startWait is how long a request waits for a version that a starting replica may be about to load.
 const startWait = time.Second
 
-// acquireFor is acquire for a request. While the model is still starting, it waits instead of reporting that a version
-// or label does not exist.
+// acquireFor pins the version that a request names. Unlike served.acquire, it waits while the model is still starting,
+// instead of reporting that a version or label does not exist.
 func (m *served) acquireFor(ctx context.Context, name string) (*version, error) {
 	v, err := m.acquire(name)
 	if err == nil || errors.Is(err, tidemill.ErrNotReady) {
@@ -289,7 +289,7 @@ func (m *served) versions() []int64 {
 // has reports whether a version is in memory.
 func (m *served) has(number int64) bool { return slices.Contains(m.versions(), number) }
 
-// find returns the kept version with this number, or nil.
+// find returns the former champion with this number if it is still loaded, or nil.
 func (m *served) find(number int64) *version {
 	m.mu.Lock()
 	defer m.mu.Unlock()

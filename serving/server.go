@@ -57,8 +57,8 @@ type Config struct {
 	QueueTimeout time.Duration
 	// Isolator runs engines that could crash the process. If it is nil, all engines run in this process.
 	Isolator engine.Isolator
-	// Tables is a cache that shares the tables of thin versions with the other roles of the process. If it is nil, the
-	// tables are shared only within the server.
+	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
+	// process can use the same copy. If it is nil, these tables are shared only within the server.
 	Tables *snapshot.Cache
 	// Version is the version of the build, for server metadata.
 	Version string
@@ -120,8 +120,8 @@ type Server struct {
 	// standalone is set by NewStandalone: the server has one version, and follows neither store nor topic.
 	standalone bool
 
-	// mu guards models, scanned and ready. Models are never removed, and ready never returns to false; see also
-	// leaving.
+	// mu guards the fields models, scanned and ready. Models are never removed. Server.ready never returns to false; a
+	// shutdown sets Server.leaving instead.
 	mu      sync.RWMutex
 	models  map[string]*served
 	scanned bool

@@ -77,8 +77,8 @@ func datatypeOf(name string) (datatype, error) {
 	return d, nil
 }
 
-// DatatypeRange returns the value range of an integer datatype. whole is false for UINT64 and for non-integer
-// datatypes. An unknown name is ErrInvalid.
+// DatatypeRange returns the value range of an integer datatype. The boolean is false for UINT64 and for non-integer
+// datatypes. An unknown name gives ErrInvalid.
 func DatatypeRange(name string) (lo, hi int64, whole bool, err error) {
 	d, err := datatypeOf(name)
 	return d.min, d.max, d.kind == kindInt, err

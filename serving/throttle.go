@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// Background work runs for workSlice, and then sleeps restFor times as long. A request that arrives in the meantime
-// waits for one slice at most.
+// Background work runs in slices of the duration workSlice. After each slice it sleeps for the slice's duration
+// multiplied by restFor. A request that arrives in the meantime waits for one slice at most.
 //
 // A low-priority thread would be simpler but worse. The Go runtime waits for every thread when a garbage collection
 // starts or ends, however long other processes keep that thread from running.

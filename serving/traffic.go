@@ -22,8 +22,8 @@ type Traffic struct {
 	Cancelled int64 // requests cancelled by the client
 	Rows      int64 // number of predicted rows
 	Last      time.Time
-	// Took is the total time of the answered requests, of which Queued was spent waiting and Computed computing. Lost
-	// is the total time of all other requests.
+	// Took is the total duration of the answered requests. Queued is the part of it spent waiting, and Computed the
+	// part spent computing. Lost is the total duration of all other requests.
 	Took, Queued, Computed, Lost time.Duration
 	// Latency is a histogram of the answered requests' durations. The first bucket ends at FirstLatency, each further
 	// one ends at twice the previous bound, and the last is unbounded.

@@ -66,7 +66,8 @@ func (c *column) otherUnit(x int64) bool {
 }
 
 // isDayNumber reports whether x is more likely a spreadsheet's day number, counted from 1900, than a time in the
-// column's unit. In that unit it would be in the first tenth of a second of 1970, or an event date after 2070.
+// column's unit. Read in the column's unit, such a number would lie in the first tenth of a second of 1970 or, if the
+// unit is days, be an event date after 2070.
 func (c *column) isDayNumber(x int64) bool {
 	const year1927, year2000, year2119 = 10_000, 36_526, 80_000
 	if c.unit() == "days" {

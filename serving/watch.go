@@ -158,8 +158,8 @@ func (s *Server) idle() time.Duration {
 }
 
 // catchUp reads the last champion record and serves its version, skipping any records in between. If the last record is
-// damaged, it applies the one before and still returns the error. placed is true if the caller already holds a load
-// slot.
+// damaged, it applies the one before and still returns the error. The boolean argument is true if the caller already
+// holds one of the slots that limit concurrent loads.
 func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, core *Core, placed bool) error {
 	_, rec, damage := registry.LastChampion(ctx, chain)
 	if err := s.sameHistory(ctx, m, rec); err != nil {

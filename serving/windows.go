@@ -34,11 +34,11 @@ type windowState struct {
 	log      *slog.Logger
 	store    *blob.Bucket
 	src      source.Stream
-	// labels is a second window state, for the aggregates over the label. It is set if this state follows a topic
-	// without labels (stream.follow), and it follows the job's own topic.
+	// The field labels holds a second window state, for the aggregates over the label. It is set if the main state
+	// reads a topic without labels (stream.follow). The second state reads the job's own topic.
 	labels *windowState
 
-	mu    sync.RWMutex // guards pages; requests take the read lock
+	mu    sync.RWMutex // guards the stored state of the aggregates; requests take the read lock
 	pages []*windowed.Pages
 
 	next         tidemill.Cut // next offsets to read; owned by the goroutine that follows the topic
@@ -197,7 +197,8 @@ var (
 	errGrown = errors.New("the topic has new partitions")
 )
 
-// merges reports whether the job reads its topic as one log. It then has one set of pages for all partitions.
+// merges reports whether the job merges its topic's partitions into one log. The aggregates then have one state for all
+// partitions.
 func (f *windowState) merges() bool { return f.spec.Train.Lanes > 0 }
 
 // read adds the topic's rows to the window state until an error occurs.
@@ -317,7 +318,7 @@ type piece struct {
 // mergeConfig returns the configuration for merging the partitions, starting at f.next.
 func (f *windowState) mergeConfig(info *source.Info) merged.Config {
 	s := *f.spec
-	if s.Stream.Follow != "" { // these cuts refer to the job's own topic, not to the followed one
+	if s.Stream.Follow != "" { // the spec's start offsets and backlog refer to the job's own topic, not to the one in stream.follow
 		s.Stream.Offsets, s.Train.Backlog = nil, nil
 	}
 	s.Train.Linger = 0 // rows should reach the aggregates without delay

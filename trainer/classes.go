@@ -18,11 +18,13 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// This file adds classes to a running job (docs/design/rows.md#new-classes). A snapshot that lacks rows of a new class is not committed.
-// The job rewinds instead, and its last snapshot is converted for the longer list.
+// This file adds classes to a running classifier (docs/design/rows.md#new-classes). If rows were skipped because their
+// label is a new class, the snapshot that omits them is not committed. The job rewinds instead, and its last snapshot
+// is converted to the longer list of classes.
 
-// addsClasses checks whether bad, the bad rows of snapshot m, reveal new classes. If so it starts a rewind and returns
-// true, and m must not be committed. Otherwise it records in m the label values that need more rows to become classes.
+// addsClasses checks whether the labels of the rows that snapshot m has skipped reveal new classes. If so it starts a
+// rewind and returns true, and m must not be committed. Otherwise it records in m the label values that need more rows
+// to become classes.
 func (r *run) addsClasses(ctx context.Context, m *snapshot.Manifest, bad []snapshot.BadRow) bool {
 	label := &m.Spec.Label
 	if label.MaxClasses == 0 {
@@ -64,9 +66,9 @@ func (r *run) use(ctx context.Context, s *tidemill.Spec) error {
 }
 
 // matchClasses makes the classes of the run's model agree with m, the snapshot that the job rewinds to. If m lacks the
-// model's last classes, it commits a conversion of m under name, and returns tidemill.ErrExists so that the chain is
-// read again. If the classes differ in another way, those of m win: an earlier trainer converted the snapshot, but
-// failed before it wrote the job's record.
+// model's newest classes, it converts m, commits the result under the given name, and returns tidemill.ErrExists so
+// that the snapshot chain is read again. If the classes differ in another way, those of m win: an earlier trainer
+// converted the snapshot, but failed before it wrote the job's record.
 func (r *run) matchClasses(ctx context.Context, m *snapshot.Manifest, name snapshot.PartName) error {
 	to := r.model.Load()
 	if m == nil || r.spec.Label.MaxClasses == 0 || slices.Equal(m.Spec.Label.Classes, to.Spec.Label.Classes) {

@@ -31,7 +31,7 @@ type cleaner struct {
 	offering map[int64]bool
 
 	large  atomic.Bool  // the job has had a version of at least snapshot.LargeTables bytes
-	shared atomic.Int64 // number of the version whose layers the next version will share; 0 if there is none
+	shared atomic.Int64 // number of the version whose table files the next version will reuse; 0 if there is none
 
 	// The following fields belong to the goroutine that executes cleaner.run.
 	files      *registry.Files
@@ -49,7 +49,7 @@ func newCleaner(r *run) (*cleaner, error) {
 	}, err
 }
 
-// offer protects a snapshot that may become a version.
+// offer protects snapshot n from deletion, because it may become a version.
 func (k *cleaner) offer(n int64) {
 	k.mu.Lock()
 	k.offering[n] = true
@@ -171,7 +171,8 @@ func (k *cleaner) needed(ctx context.Context) (map[int64]bool, error) {
 	return out, nil
 }
 
-// snapshotsInUse returns the snapshots of the job's versions that serve, are the anchor, or can still be published.
+// snapshotsInUse returns the snapshots of those versions of the job that are serving, are the gate's rollback target
+// (the anchor), or can still be published.
 func (k *cleaner) snapshotsInUse(ctx context.Context) ([]int64, error) {
 	b, model := k.r.t.cfg.Bucket, k.r.spec.Model
 	versions, err := registry.InPlay(ctx, b, model)
@@ -205,8 +206,9 @@ func (k *cleaner) snapshotsInUse(ctx context.Context) ([]int64, error) {
 	return out, err
 }
 
-// mostRecords is the maximum number of snapshot records that are kept for the sake of an anchor, which may be days old.
-// Beyond that the anchor can no longer be rebuilt from the topic, but its files stay.
+// mostRecords is the maximum number of snapshot records that are kept so that the gate's rollback target (the anchor
+// version) can be rebuilt from the topic. That version may be days old. Beyond the limit it can no longer be rebuilt,
+// but its files stay.
 const mostRecords = 1000
 
 // retire removes the files of versions that are no longer retained. It retains fewer if they are large, or if the store's disk is nearly full.
@@ -216,7 +218,7 @@ func (k *cleaner) retire(ctx context.Context, keep int) (err error) {
 	if crowded {
 		most = keep
 	}
-	// Small versions cannot reach the limit on bytes, and have no layers.
+	// Small versions cannot reach the limit on bytes, and share no table files (layers).
 	large := k.r.spec.Rules >= tidemill.RulesLanes && k.large.Load()
 	if large {
 		if most, err = k.files.Fitting(ctx, most); err != nil {
@@ -236,7 +238,7 @@ func (k *cleaner) retire(ctx context.Context, keep int) (err error) {
 			return err
 		}
 	}
-	if large || len(gone) > 0 { // an earlier job may have left layers
+	if large || len(gone) > 0 { // an earlier job may have left table files that versions shared (layers)
 		if err := k.files.CollectLayers(ctx); err != nil {
 			return err
 		}

@@ -52,7 +52,7 @@ func TestOldVersionsMakeRoom(t *testing.T) {
 	}
 }
 
-// The snapshot records since the anchor are kept, but only up to a limit.
+// The snapshot records since the gate's rollback target (the anchor version) are kept, but only up to a limit.
 func TestRecordsOfSnapshotsGo(t *testing.T) {
 	for _, test := range []struct {
 		newest, serves int64

@@ -93,7 +93,7 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 		return m, nil
 	}
 	m.BadRows, m.BadCounts = home.Bad, home.BadCounts
-	if len(m.BadRows) > maxDead { // truncate the manifest's list; the home shard keeps the full list
+	if len(m.BadRows) > maxDead { // truncate the manifest's list of bad rows; a parameter server keeps the full list
 		m.BadRows = m.BadRows[:maxDead]
 	}
 	m.WatermarkMS = r.watermark(&a, home.EventMax, e.Offsets)
@@ -109,10 +109,10 @@ func (r *run) manifest(e *core.Effect) (*snapshot.Manifest, []snapshot.BadRow) {
 	return m, home.Bad
 }
 
-// watermark returns the event time up to which all events lie before cut, or 0 if that is unknown. newest holds the
-// newest event time of each lane or partition.
+// watermark returns an event time such that all earlier events lie before the given cut, or 0 if it is unknown. The
+// slice holds the newest trained event time of each partition, or of each lane (a share of the merged partitions).
 func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut) (at int64) {
-	// lanes train rows in time order, so the newest event time of any lane determines the watermark
+	// the partitions are merged in time order, so the newest event time of any lane determines the watermark
 	if lanes := min(len(a.Lanes), len(newest)); lanes > 0 {
 		return max(0, slices.Max(newest[:lanes])-r.spec.Time.MaxOutOfOrder.Milliseconds())
 	}
@@ -158,7 +158,8 @@ func (r *run) setParent(m *snapshot.Manifest) {
 func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span, took, stall time.Duration) {
 	m.Format, m.Parent = r.format(), r.parent.Load()
 	err := retry.Do(ctx, r.log, "commit a snapshot", func() error {
-		// The order of the rows is stored only at staleness 0, because other versions cannot be rebuilt from it.
+		// The order of the rows serves to rebuild a version from the topic. That is possible only at staleness 0, so
+		// the order is not stored otherwise.
 		if span.Rows > 0 && m.Order == nil && r.spec.Train.Staleness == 0 {
 			if err := snapshot.WriteOrder(ctx, r.t.cfg.Bucket, m, span); err != nil {
 				return err

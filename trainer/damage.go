@@ -13,9 +13,9 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// damage holds back a report of a damaged snapshot until recovery advice is available, and reports whether it did.
-// Finding an intact snapshot reads much data, so the queue does it once for all reports that arrive meanwhile. Some of
-// them may be out of date by then.
+// damage delays a report of a damaged snapshot until recovery advice is available, and returns true if it did. The
+// advice names an intact snapshot. Finding one reads much data, so one background search serves all reports that arrive
+// meanwhile. Some of the reports may be out of date when the search ends.
 func (r *run) damage(ctx context.Context, ev *core.Event) bool {
 	if ev.Kind != core.ReportIn || !strings.Contains(ev.Report.Fault, tidemill.ErrCorrupt.Error()) {
 		return false

@@ -78,7 +78,7 @@ func (d *deadLetters) waiting() (rows int, trouble string) {
 	return rows, d.trouble
 }
 
-// needs lowers cut, in each partition, to the first row that still has to be appended.
+// needs lowers each offset of the given cut to the partition's first bad row that is not in the dead-letter topic yet.
 func (d *deadLetters) needs(cut tidemill.Cut) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -161,7 +161,8 @@ func (d *deadLetters) reached(m *snapshot.Manifest) tidemill.Cut {
 func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 	own := m.BadRows
 	if a := m.Ancestor; a != nil && len(a.Lines) > 0 {
-		// Bad rows from before this lineage began are dead letters of the previous lineage.
+		// Bad rows from before the job's current lineage (its history of snapshots) began are dead letters of the
+		// previous lineage.
 		before := a.Lines[len(a.Lines)-1].Cut
 		own = slices.DeleteFunc(slices.Clone(own), func(b snapshot.BadRow) bool { return before.Covers(b.Partition, b.Offset) })
 	}

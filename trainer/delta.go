@@ -42,7 +42,7 @@ const (
 // errNoDeltas means that the job's parameters change in a way that deltas cannot express.
 var errNoDeltas = errors.New("the job's deltas would be as large as its versions")
 
-// followDeltas requests deltas while the model has followers, as often as their cost and the job's spec allow.
+// followDeltas requests deltas while they have a receiver, as often as their cost and the job's spec allow.
 func (r *run) followDeltas(ctx context.Context) {
 	receiver := r.t.cfg.Deltas
 	if receiver == nil {

@@ -25,7 +25,8 @@ func (r *run) format() int {
 	return snapshot.Format
 }
 
-// ignoreWholeSums reports whether one of the workers writes fractional sums for every job, as the programs of edition 2 do.
+// ignoreWholeSums reports whether one of the workers never rounds windowed sums, whatever the job's record says. That
+// is true of releases whose newest learning rules are edition 2.
 func (m *members) ignoreWholeSums(workers []tidemill.Owner) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

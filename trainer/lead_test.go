@@ -311,7 +311,7 @@ func TestRenewedLeasesAreNoNews(t *testing.T) {
 	}
 }
 
-// Jobs with the same need share one pool, until a member comes, goes or changes.
+// Jobs that require the same capabilities share one pool of eligible members, until a member joins, leaves or changes.
 func TestPoolsAreShared(t *testing.T) {
 	m := New(Config{Logger: slog.New(slog.DiscardHandler)}).members
 	set := func(id string, leaving bool) {
@@ -373,8 +373,8 @@ func TestSuccessor(t *testing.T) {
 	}
 }
 
-// An older release does not refuse a job of a newer edition, but would train it by the old rules. So it must get no
-// such job.
+// A member of an older release would not refuse a job with a newer edition of the learning rules, but train it by the
+// old rules. The trainer must therefore assign it no such job.
 func TestOlderMembersGetNoJobOfANewerEdition(t *testing.T) {
 	m := &members{log: slog.New(slog.DiscardHandler), all: map[string]wire.Session{}}
 	for id, rules := range map[string]int{"old": tidemill.RulesTrees, "new": tidemill.RulesLanes} {

@@ -6,9 +6,9 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// Rest takes a snapshot of every job that this trainer leads and grants no further work, so that the next leader
-// resumes where this one stopped. It returns when the snapshots are committed or cannot be, or when ctx ends. The
-// caller then ends Run. Rest does nothing if this trainer does not lead.
+// Rest prepares this trainer to stop. It takes a snapshot of every job that the trainer leads and grants no further
+// work, so that the next leader resumes where this one stopped. It returns when the snapshots are committed or cannot
+// be, or when ctx ends. The caller then ends Run. Rest does nothing if this trainer does not lead.
 func (t *Trainer) Rest(ctx context.Context) {
 	for _, r := range t.snapshotRuns() {
 		r.post(ctx.Done(), core.Event{Kind: core.Rest})

@@ -44,7 +44,8 @@ func unfinished(ctx context.Context, b *blob.Bucket, a *tidemill.Assignment) (le
 	return left, err
 }
 
-// judged reports whether all versions of a lineage exist and have their decisions. last is the lineage's last snapshot.
+// judged reports whether a job has made all its versions, and the judge has decided on each. It considers the job's
+// history (lineage) that ends with the given snapshot.
 func judged(ctx context.Context, b *blob.Bucket, model string, last *snapshot.Manifest) (bool, error) {
 	numbers, err := registry.ListVersions(ctx, b, model)
 	if err != nil || len(numbers) == 0 {

@@ -24,7 +24,7 @@ type members struct {
 
 	mu    sync.Mutex
 	all   map[string]wire.Session // each member's session, by ID; guarded by mu
-	rules map[string]int          // the newest edition that each member supports, by ID; guarded by mu
+	rules map[string]int          // the newest edition of the learning rules that each member supports, by ID; guarded by mu
 	// each member's newest lease, by ID; changes of its memory figures do not count as member changes; guarded by mu
 	leases map[string]wire.Lease
 	pools  map[need]*pool // cache of the computed pools, cleared when the member list changes; guarded by mu
@@ -84,7 +84,8 @@ func (m *members) get(id string) (tidemill.Member, bool) {
 	return s.Member, ok
 }
 
-// readThin reports whether every member that loads versions can read thin ones.
+// readThin reports whether every member that loads versions can read thin versions, which share table files with their
+// predecessors.
 func (m *members) readThin() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -108,8 +109,8 @@ func (m *members) memoryFor(id, job string) (int64, bool) {
 	return r.Free + r.Tables[job], true
 }
 
-// pool lists the members that may own the partitions and shards of jobs with the same need. These jobs share it, so it
-// must not be modified.
+// pool lists the members that may own a job's partitions and shards. Jobs that require the same capabilities share one
+// pool, so it must not be modified.
 type pool struct {
 	workers  map[string]int // number of slots, by worker ID
 	ps       []string       // IDs of the parameter servers, sorted
@@ -221,7 +222,7 @@ func (m *members) servers() map[string]string {
 	return out
 }
 
-// blocked adds the members' addresses to pairs that cannot reach each other.
+// blocked returns the given pairs of members that cannot reach each other, with their addresses added.
 func (m *members) blocked(links []core.Link) []wire.Blocked {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -91,9 +91,9 @@ func (r *run) notice(ctx context.Context) {
 	}
 }
 
-// newest samples the newest rows of the partitions that have grown beyond the cut seen. The first call also samples the
-// oldest rows, and adds them to the census past. The counter odd receives the computed values that are NaN in any of
-// these rows.
+// newest returns column statistics for the newest rows of each partition that has grown beyond the given cut. The first
+// call also samples the oldest rows, and adds them to the statistics in the argument past. The last argument counts the
+// computed values that are NaN in any of these rows.
 func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.Census, odd *notNumbers) (*columnstats.Census, tidemill.Cut, error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
@@ -191,7 +191,8 @@ func (o *notNumbers) notices() (all []wire.Notice) {
 	return all
 }
 
-// count adds the rows [from, to) of a partition to the census c, and counts their computed values that are NaN.
+// count adds the rows [from, to) of a partition to the column statistics c, and counts their computed values that are
+// NaN.
 func (r *run) count(ctx context.Context, topic source.Topic, p int, from, to int64, c *columnstats.Census, odd *notNumbers) error {
 	if from >= to {
 		return nil

@@ -37,8 +37,8 @@ func (t *Trainer) Busy(job string) bool {
 	return t.runs[job] != nil || t.leftoverUnknown[job] || t.leading && !t.jobsLoaded
 }
 
-// Idle reports whether an ended job has no work left. It waits up to patience for that. Regardless of patience, it
-// waits until a new leader has determined the job's state.
+// Idle reports whether an ended job has no work left. It waits up to the given duration for that. However short the
+// duration, it waits until a new leader has determined the job's state.
 func (t *Trainer) Idle(ctx context.Context, job string, patience time.Duration) bool {
 	if patience > 0 {
 		waits, stop := context.WithTimeout(ctx, patience)
@@ -55,7 +55,8 @@ func (t *Trainer) TakeUp(ctx context.Context, job string, revision uint64) {
 	t.await(ctx, func() bool { return t.known[job] >= revision })
 }
 
-// Tell passes an order to a job that runs here. It returns once the order is queued, before it takes effect.
+// Tell passes an operator's command to a job that this trainer runs. It returns once the command is queued, before it
+// takes effect.
 func (t *Trainer) Tell(ctx context.Context, job string, o wire.JobOrder) error {
 	r, err := t.find(ctx, job)
 	if err != nil {
@@ -148,8 +149,8 @@ func (t *Trainer) Wrote(job string, revision uint64) (a tidemill.Assignment, ok 
 	return a, false
 }
 
-// find returns a job's run for an order. Unlike Trainer.run, it waits until a new leader has taken over the existing
-// jobs.
+// find returns the run of the job that an operator's command addresses. Unlike Trainer.run, it waits until a new leader
+// has taken over the existing jobs.
 func (t *Trainer) find(ctx context.Context, job string) (*run, error) {
 	t.await(ctx, func() bool { return t.jobsLoaded && !t.leftoverUnknown[job] })
 	if err := ctx.Err(); err != nil {

@@ -16,7 +16,8 @@ const (
 	versionRate = 2_000_000
 	// A version of at most unpacedBytes does not delay the next one.
 	unpacedBytes = 20_000_000
-	// thinWait is the longest wait for a thin version with few changes.
+	// thinWait is the longest delay of a version that has few changes and shares its other table rows with its
+	// predecessor (a thin version).
 	thinWait = time.Minute
 )
 
@@ -56,8 +57,8 @@ func (o *offerer) due(m *snapshot.Manifest) time.Time {
 
 // Bounds on the snapshots that wait to become versions.
 const (
-	// queue limit with "gate.prove: line", where the judge needs the newest version quickly and can do without some
-	// earlier ones
+	// queue limit with "gate.prove: line", where the judge evaluates a job's versions as one series: it needs the
+	// newest version quickly and can do without some earlier ones
 	mostQueuedInLine = 3
 	mostQueued       = 32
 	longestQueued    = 5 * time.Second // maximum age difference between the oldest and the newest queued snapshot
@@ -80,13 +81,15 @@ const (
 	fewRows       = 20_000
 )
 
-// putsOff reports whether a job skips a snapshot that its timer asks for. Only the default interval of edition 3 is stretched.
+// putsOff reports whether a job skips a periodic snapshot, because its state is large and few rows were trained since
+// the last one. It applies only to jobs with the default snapshot interval and edition 3 or later of the learning
+// rules.
 func putsOff(s *tidemill.Spec, stateBytes, rows int64, since time.Duration) bool {
 	every := s.Train.Snapshot.Time
 	return s.Rules >= tidemill.RulesLanes && every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
 }
 
-// putsOffSnapshot applies putsOff to the job's current state.
+// putsOffSnapshot reports whether the job should skip the periodic snapshot that is due now; see putsOff.
 func (r *run) putsOffSnapshot() bool {
 	r.t.mu.Lock()
 	size, last := r.size, r.summary

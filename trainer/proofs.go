@@ -7,8 +7,8 @@ import (
 )
 
 // proofs returns the positions, as sums of offsets, at which a job takes a snapshot regardless of its interval. After
-// the initial backlog there is one each time the trained rows have grown by a quarter. If many rows arrive at once, the
-// gate evaluates the line on the versions made among them.
+// the initial backlog there is one each time the trained rows have grown by a quarter. Even if many rows arrive at
+// once, the gate then has a series of versions to evaluate on them.
 func proofs(a *tidemill.Assignment) []int64 {
 	if len(a.Proofs) == 0 {
 		return []int64{a.Proof}

@@ -2,8 +2,8 @@ package trainer
 
 import "slices"
 
-// reportMissing records, in the job's status and the log, which role the job's pool lacks and which nodes cannot reach
-// each other. If no role is lacking, it reports the argument waits as the reason why the job is waiting.
+// reportMissing records, in the job's status and the log, for which role the job has no eligible member and which nodes
+// cannot reach each other. If no role is lacking, it reports the given string as the reason why the job is waiting.
 func (r *run) reportMissing(p *pool, waits string) {
 	switch {
 	case len(p.workers) == 0:

@@ -31,7 +31,7 @@ type run struct {
 	log       *slog.Logger
 	job       string
 	spec      tidemill.Spec               // the spec at the start of the run; classes that were added since are only in the field model
-	line      string                      // the job's lineage
+	line      string                      // ID of the job's lineage, the history of snapshots that it continues
 	schema    *arrow.Schema               // the topic's schema when the job was submitted
 	model     atomic.Pointer[model.Model] // the compiled spec; the queue's goroutine replaces it before a rewind that adds classes
 	chain     *snapshot.Chain
@@ -51,7 +51,8 @@ type run struct {
 	// replies carries events from the queue's goroutine. Its buffer holds the replies of a full queue, so that this
 	// goroutine and main never wait for each other.
 	replies chan *core.Event
-	// ordered carries the sequencer's results. main receives them only while Core.WantsOrder is true.
+	// This channel carries the order in which the sequencer has merged the topic's rows. run.main receives from it only
+	// while Core.WantsOrder is true.
 	ordered chan *core.Event
 	advice  chan string      // carries the recovery advice for a damaged snapshot; capacity 1
 	deltas  chan deltaResult // carries the outcome of the last delta
@@ -78,8 +79,8 @@ type run struct {
 	sequenced     *merged.Cache // the rows that the sequencer has read; may be nil
 	sequencers    sync.WaitGroup
 
-	// These fields belong to the queue's goroutine. The main goroutine reads the fields about the lineage only after
-	// the event that announces them.
+	// These fields belong to the goroutine that runs the queued store operations. The main goroutine reads the fields
+	// about the job's lineage only after the event that announces them.
 
 	stores    chan func(ctx context.Context) // the queue of operations on the store and the job's record
 	wrote     atomic.Uint64                  // revision of the job's record that this run last wrote, or started from
@@ -100,7 +101,7 @@ type run struct {
 	load        *sample             // the last sample of the shards' load; nil before the first
 	behind      []wire.Lag
 	// converts a parameter server's cut to partition offsets, as of the last grant of generation offsetsOf (see
-	// core.Core.Offsets); nil if the job has no lanes
+	// core.Core.Offsets); nil if the job reads its partitions directly instead of merging them
 	offsets      func(tidemill.Cut) tidemill.Cut
 	offsetsOf    uint64
 	summary      *wire.SnapshotSummary // summary of the last snapshot that this run committed or rewound to; nil if there is none
@@ -227,7 +228,7 @@ func (r *run) prepare(ctx context.Context) bool {
 	return err == nil
 }
 
-// queued runs the operations in the queue until ctx ends.
+// queued runs the queued operations on the store and the job's record, in order, until ctx ends.
 func (r *run) queued(ctx context.Context) {
 	for {
 		select {
@@ -320,7 +321,7 @@ func (r *run) lead(ctx context.Context) bool {
 	}
 }
 
-// rest wakes the callers of Trainer.Rest: the last snapshot is taken, and no more work is granted.
+// rest wakes the callers of Trainer.Rest, which wait until the job has taken its last snapshot and grants no more work.
 func (r *run) rest() {
 	if !r.resting {
 		r.resting = true

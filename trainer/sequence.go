@@ -15,26 +15,28 @@ import (
 )
 
 const (
-	// spanRows is the maximum number of ranks that the sequencer passes to the core at a time.
+	// spanRows is the maximum number of positions in the merged log that the sequencer passes to the core at a time.
 	spanRows = 1 << 14
 	// growthWait bounds how long a sequencer waits for its successor after it has found new partitions.
 	growthWait = 5 * time.Second
 )
 
-// sequencer orders the rows of a job with lanes and hands the order to the job's core. Its fields belong to its goroutine.
+// sequencer merges the partitions of a job's topic into one log, and passes the order of the rows to the job's core.
+// Only a job with lanes, which share that log, has a sequencer. Its fields belong to its goroutine.
 type sequencer struct {
 	r      *run
 	a      tidemill.Assignment // the job's record; only its spec, origins and identity are used
 	number int64
 	cache  *merged.Cache
 	rank   int64
-	at     tidemill.Cut // the topic's offsets that correspond to the current rank
-	// waiting lists the ordered ranks that may still be waiting for enough rows to fill a round, oldest first.
+	at     tidemill.Cut // the topic's offsets that correspond to the current position in the merged log
+	// waiting holds the deadlines of merged rows that may still be waiting for enough rows to fill a round, oldest
+	// first.
 	waiting []waitingRanks
 }
 
-// waitingRanks records a deadline. After it, the ranks below waitingRanks.next no longer wait for enough rows to fill a
-// round.
+// waitingRanks records a deadline. After it, the rows before position waitingRanks.next of the merged log are trained
+// even if they do not fill a round.
 type waitingRanks struct {
 	next  int64
 	until time.Time
@@ -136,8 +138,8 @@ func (s *sequencer) read(ctx context.Context) error {
 	}
 }
 
-// advance returns the event for a result. No ranks become due while the topic has further rows, so that the rounds of a
-// backlog do not depend on timing.
+// advance returns the event that passes newly merged rows to the core. It releases rows for an incomplete round only
+// when the topic has no further rows, so that the rounds of a backlog do not depend on timing.
 func (s *sequencer) advance(next merged.Ordered) *core.Event {
 	for p, n := range next.Picks.All() {
 		s.at[p] += n

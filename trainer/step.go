@@ -123,7 +123,8 @@ func (r *run) queue(ctx context.Context, f func(context.Context)) {
 	}
 }
 
-// fence appends a fence record, and reports the snapshot to rewind to. A permanent error fails the job.
+// fence appends a fence record to the snapshot chain, so that no earlier commit can still succeed. It then reports to
+// the core the snapshot to rewind to. A permanent error fails the job.
 func (r *run) fence(ctx context.Context, generation uint64) {
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: 2 * time.Second}); ; {
 		err := r.tryFence(ctx, generation)
@@ -142,7 +143,7 @@ func (r *run) fence(ctx context.Context, generation uint64) {
 	}
 }
 
-// tryFence is one attempt of fence. It has replied to the core if it returns nil.
+// tryFence makes one attempt to append a fence record; see run.fence. If it returns nil, it has replied to the core.
 func (r *run) tryFence(ctx context.Context, generation uint64) error {
 	var last int64
 	var m, top *snapshot.Manifest

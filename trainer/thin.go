@@ -13,9 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// This file makes thin versions, which share the layers of the job's previous version.
+// This file makes thin versions. A thin version stores each table as a stack of files (layers), and shares layers with
+// the job's previous version.
 
-// export returns the files of a snapshot's version. A large model gets a thin version if all members can read one.
+// export returns the files of a snapshot's version. A large model gets a thin version, which shares table files with
+// its predecessor, if all members can read that format.
 func (o *offerer) export(ctx context.Context, m *snapshot.Manifest) (files *snapshot.VersionFiles, err error) {
 	b := o.r.t.cfg.Bucket
 	thin := o.r.spec.Rules >= tidemill.RulesLanes && m.ChangedBytes(0) >= snapshot.LargeTables && o.r.t.members.readThin()
@@ -47,7 +49,7 @@ func (o *offerer) export(ctx context.Context, m *snapshot.Manifest) (files *snap
 	return files, err
 }
 
-// keepLast sets the version whose layers the next version shares. files may be nil.
+// keepLast sets the version whose table files (layers) the next version shares. The argument may be nil.
 func (o *offerer) keepLast(files *snapshot.VersionFiles) {
 	number := int64(0)
 	if o.last = nil; files != nil && files.Thin {
@@ -57,7 +59,7 @@ func (o *offerer) keepLast(files *snapshot.VersionFiles) {
 }
 
 // stored records the job's newest version and its cost. If its manifest cannot be read back, the next version is
-// written whole.
+// written in full and shares no files with it.
 func (o *offerer) stored(ctx context.Context, files *snapshot.VersionFiles) {
 	var m *snapshot.VersionManifest
 	err := retry.Read(ctx, o.log, "read a version back", func() (err error) {

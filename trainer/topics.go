@@ -70,7 +70,7 @@ func (o *offerer) retain(ctx context.Context) {
 	}
 }
 
-// retainIn returns the time until retain is due again.
+// retainIn returns the time until the next update of the streams' retention.
 func (o *offerer) retainIn() time.Duration {
 	if o.all == nil { // there is no snapshot yet
 		return idleEvery
@@ -97,8 +97,8 @@ func lower(cut, least tidemill.Cut) {
 	}
 }
 
-// release informs the streams of how far the job has trained, and then that it needs no more rows. A stream keeps a
-// holder's last cut, and deletes only rows below it when space is short.
+// release tells the streams how far the job has trained, and then that it needs no more rows. A stream remembers the
+// last cut that a job reported, and deletes only rows below that cut when space is short.
 func (r *run) release(ctx context.Context) {
 	_, last, err := snapshot.Latest(ctx, r.chain)
 	if err != nil || last != nil && last.Lineage != r.line {

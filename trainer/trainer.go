@@ -49,7 +49,8 @@ type Config struct {
 	// Isolator runs engines that may crash in a child process, when the probe rows of a version are predicted. If it is
 	// nil, all engines run in this process.
 	Isolator engine.Isolator
-	// Tables shares the tables of thin versions with the other roles of the process; it may be nil.
+	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
+	// process can use the same copy. It may be nil.
 	Tables *snapshot.Cache
 	// Sequenced caches the rows that sequencers read, for a worker in this process. It is nil if there is no such
 	// worker.
@@ -123,8 +124,8 @@ func (t *Trainer) offered(model string) {
 	}
 }
 
-// offers publishes in the leader's lease whether a model may still get versions, and a lower bound on their cuts.
-// Judges read it there.
+// offers records, in the leader's lease, whether a model may still get versions, and a lower bound on the cuts of those
+// versions. Judges read both from the lease.
 func (t *Trainer) offers(model string, cut tidemill.Cut, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

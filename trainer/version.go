@@ -17,9 +17,9 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// offerer turns a job's committed snapshots into versions, in order and at the times that due returns. A judge needs
-// only the stored version, so the trainer does not wait for its decision. The offerer's state belongs to the goroutine
-// of run.
+// offerer turns a job's committed snapshots into versions, in order and at the times that offerer.due returns. A judge
+// needs only the stored version, so the trainer does not wait for its decision. The offerer's state belongs to the
+// goroutine that executes offerer.run.
 type offerer struct {
 	r     *run
 	log   *slog.Logger
@@ -38,8 +38,8 @@ type offerer struct {
 	proofs  []int64     // sums of the offsets at which the job takes snapshots so that their versions can be tested
 	cost    versionCost // the size of the newest version
 
-	last                      *snapshot.VersionFiles // the newest version if it is thin, and otherwise nil
-	layerFiles                []snapshot.Blob        // the layer files of the newest version, if it is thin
+	last                      *snapshot.VersionFiles // the newest version if later ones can share its table files (a thin version), and otherwise nil
+	layerFiles                []snapshot.Blob        // the newest version's table files that later versions can share; only for a thin version
 	layerScrub, snapshotScrub scrubber
 
 	champion int64 // number of the last champion record that was read
@@ -309,7 +309,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	return nil
 }
 
-// serves returns the version that serves, or 0.
+// serves returns the number of the model's serving version, or 0 if there is none or the constant baseline answers.
 func (o *offerer) serves(ctx context.Context) (version int64, err error) {
 	err = retry.Do(ctx, o.log, "read the champion record", func() error {
 		rec, err := registry.ServingFrom(ctx, o.r.t.cfg.Bucket, o.model, o.champion)

@@ -241,7 +241,7 @@ func TestVersionsComeInOrder(t *testing.T) {
 	})
 }
 
-// holds is a stream that records the last cut passed to Retain.
+// holds is a fake stream that records the last cut passed to Retain.
 type holds struct {
 	*mem.Stream
 	cut atomic.Pointer[tidemill.Cut]

@@ -36,10 +36,10 @@ const pieceRows = 2048
 // may buffer at least two batches regardless.
 const totalReadAhead = 1 << 19
 
-// newReadAhead starts to read ahead from offset at, by at most a few thousand rows. end is the end offset that the
-// topic reports, because the contents of a round must not depend on how many rows this worker has received so far.
-// inputs precomputes model inputs for the rows. partitions is the number of the job's partitions on this worker; with
-// very many, each reads less far ahead.
+// newReadAhead starts to read ahead from the given offset, by at most a few thousand rows. The argument end is the end
+// offset that the topic reports; it is needed because the contents of a round must not depend on how many rows this
+// worker has received so far. The argument inputs describes the model inputs to precompute for the rows. If this worker
+// has very many of the job's partitions, each reads less far ahead.
 func newReadAhead(ctx context.Context, reader source.Reader, inputs early, partitions int, step, at, end int64) *readAhead {
 	ctx, cancel := context.WithCancel(ctx)
 	if _, heard := reader.Buffered(); heard > end {
@@ -106,8 +106,8 @@ func (r *readAhead) take(p piece) {
 	}
 }
 
-// more returns the channel of new pieces, or nil if the buffer is full. The buffer holds several batches, so a full
-// buffer always contains a batch that is offered or granted.
+// more returns the channel that delivers newly read rows, or nil if the buffer is full. The buffer holds several
+// batches, so a full buffer always contains a batch that is offered or granted.
 func (r *readAhead) more() <-chan piece {
 	if n := len(r.have); n > 0 && r.have[n-1].Range.Next-r.have[0].Range.First >= r.limit {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// undecodable records the records in the batch's range that the stream could not decode as bad rows.
+// undecodable marks as bad rows those records in the batch's range that the stream could not decode.
 func (b *batcher) undecodable(pieces []tidemill.Batch) {
 	from := len(b.bad)
 	for _, p := range pieces {

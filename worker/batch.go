@@ -30,13 +30,13 @@ type batcher struct {
 	o      *loop
 	m      *model.Model
 	shards []int // index of the owning parameter server, by shard
-	home   int   // index of the parameter server that owns the home shard
+	home   int   // index of the parameter server that owns the home shard, which holds feature statistics and metrics
 
 	cur       core.Batch
 	*prepared           // the current batch
 	spare     *prepared // the previous batch, whose ids a push may still use
 	state     *feature.State
-	hasState  bool          // a learned state has been pulled
+	hasState  bool          // the learned state, such as feature statistics, has been pulled at least once
 	guessed   [][]uint64    // scratch buffers for checkGuess, indexed by table
 	slots     chan struct{} // semaphore that limits concurrent computations; a batch holds one slot while it is computed
 	ws        *feature.Workspace
@@ -44,14 +44,14 @@ type batcher struct {
 	params    engine.Params
 	step      engine.Stepper
 	onGPU     bool           // the engine's stepper computes on a GPU
-	deriver   engine.Deriver // the stepper as an engine.Deriver if the ids depend on learned state; otherwise nil
+	deriver   engine.Deriver // derives the batch's ids if they depend on the engine's learned state; otherwise nil
 	result    *engine.Result
 	outs      []progress.Outcome
 	tag       wire.Tag
 	peers     []peer
 	times     []int64  // scratch buffer for event times
 	hot       *hotRows // cache of frequently used rows; nil if the job has none
-	tables    int      // number of the engine's tables; the page tables follow them
+	tables    int      // number of the engine's tables; the tables with the state of windowed aggregates follow them
 	pages     [][]float32
 	early     early
 	wholeSums bool // windowed sums are rounded; see jobrecord.WholeSums
@@ -62,8 +62,9 @@ type prepared struct {
 	rng   tidemill.Range
 	from  *readAhead
 	parts []part // the batch's rows, as ranges of blocks that were read ahead
-	// made is true if the batch's inputs were precomputed with its blocks, and are complete. Otherwise the inputs are
-	// computed from the rows: first the ids (in batcher.identify), then the numbers and labels (in batcher.compute).
+	// The field made is true if the batch's inputs were completely precomputed when its rows were read. Otherwise the
+	// inputs are computed from the rows: first the ids (in batcher.identify), then the numbers and labels (in
+	// batcher.compute).
 	made bool
 	// the batch's rows without the bad ones; with precomputed inputs, they are assembled only on demand or for windowed
 	// aggregates
@@ -72,8 +73,8 @@ type prepared struct {
 	arrived   time.Time // time at which the newest row was appended to the stream
 	rowOf     []int64   // offset of each row; nil while the offsets are consecutive from rng.First
 	bad       []snapshot.BadRow
-	in        *engine.Inputs // the batch's inputs; points to the field own or the field shared
-	derived   *engine.Inputs // inputs that the engine receives; the same as the batch's inputs unless there is a deriver
+	in        *engine.Inputs // the batch's inputs; points to either prepared.own or prepared.shared
+	derived   *engine.Inputs // inputs that the engine receives; they differ from the batch's inputs only if an engine.Deriver computes the ids
 	own       engine.Inputs  // inputs whose buffers all belong to the batcher
 	shared    engine.Inputs  // inputs that alias a block's buffers, except for keys and offsets
 	offsets   []int32        // buffer for shared.Offsets
@@ -172,8 +173,8 @@ func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	b.arrived = b.parts[len(b.parts)-1].Appended
 	b.made = !slices.ContainsFunc(b.parts, func(p part) bool { return p.plan != b.m.Plan })
 	if b.m.Memory != nil && (b.hot != nil || rng.First < b.o.first) {
-		// precomputed inputs are unusable if pages and weights need separate pulls, or if some rows only update the
-		// windowed aggregates
+		// precomputed inputs are unusable if the state of the windowed aggregates must be pulled separately from the
+		// weights, or if some rows only update the aggregates
 		b.made = false
 	}
 	if b.made {
@@ -187,16 +188,16 @@ func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	return b.build(false)
 }
 
-// build computes the ids of the parameter rows that the batch needs. It is called for every batch by prepare, where it
-// does only the work that does not need the round's learned state. compute calls it again, with pulled set, if ids are
-// still missing or must be recomputed.
+// build computes the ids of the parameter rows that the batch needs. batcher.prepare calls it for every batch before
+// the pull, when it can do only the work that does not need the round's learned state. If ids are still missing or must
+// be recomputed after the pull, batcher.compute calls it again with the argument true.
 func (b *batcher) build(pulled bool) error {
 	if b.needsWindows() {
 		if !pulled {
 			if err := b.listPages(); err != nil || !b.made || b.deriver != nil {
 				return err
 			}
-			if err := b.identify(); err != nil { // the ids do not depend on the pages in this case
+			if err := b.identify(); err != nil { // in this case the ids do not depend on the windowed aggregates
 				return err
 			}
 			b.addPagesToPull()
@@ -248,7 +249,7 @@ func (b *batcher) compute(ctx context.Context) error {
 		}
 	}
 	known := b.sparse
-	if known && b.needsWindows() { // the pages were pulled together with the parameters
+	if known && b.needsWindows() { // the state of the windowed aggregates was pulled together with the parameters
 		if err := b.computeWindows(); err != nil {
 			return err
 		}

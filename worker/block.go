@@ -18,7 +18,8 @@ import (
 // block holds rows as they were read. If the feature inputs depend only on the rows, it holds those too. A batch is
 // then just a range of the block, so even a tiny batch has little overhead.
 //
-// The reading goroutine fills a block. It then belongs to the loop until it is returned through readAhead.free.
+// The reading goroutine fills a block. The block then belongs to the partition's training loop, until the loop returns
+// it through readAhead.free.
 type block struct {
 	tidemill.Batch
 	// plan is the feature plan that computed the inputs and event times of all rows. It is nil if the inputs must be
@@ -88,7 +89,7 @@ func clearFutureTimes(times []int64, at time.Time) []int64 {
 	return times
 }
 
-// part is the rows [lo, hi) of a block, which have the offsets rng.
+// part is the range [lo, hi) of a block's rows. The field rng holds their offsets in the log.
 type part struct {
 	*block
 	rng    tidemill.Range
@@ -98,7 +99,8 @@ type part struct {
 // batch returns the part's rows; the caller releases them.
 func (p *part) batch() tidemill.Batch { return p.Slice(p.rng) }
 
-// newest returns the event time that a batch with these times has reached, or 0 if it has none.
+// newest returns the newest of a batch's event times, or 0 if it has none. From edition 3 of the learning rules on, it
+// ignores an isolated time far ahead of the following ones.
 func newest(s *tidemill.Spec, times []int64) int64 {
 	if s.Rules >= tidemill.RulesLanes {
 		return watermark.Newest(times, s.Time.MaxOutOfOrder)

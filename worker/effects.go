@@ -39,7 +39,7 @@ func pop(es *[]core.Effect) core.Effect {
 	return e
 }
 
-// feed steps the core and queues the effects for drive.
+// feed passes an event to the core, and queues the resulting effects for loop.drive to carry out.
 func (o *loop) feed(ev *core.Event) {
 	effects := o.core.Step(ev)
 	if f := o.w.cfg.Record; f != nil {
@@ -218,7 +218,8 @@ func (o *loop) acked(e core.Effect) {
 	}
 }
 
-// manyPartitions is the number of partitions from which each partition keeps only one set of input buffers.
+// manyPartitions is a threshold: on a worker with fewer of a job's partitions, each partition keeps two sets of input
+// buffers. From this number on, each may keep only one; see loop.crowded.
 const manyPartitions = 64
 
 // crowded reports whether this worker has so many of the job's partitions that their buffers take significant memory.

@@ -82,8 +82,8 @@ func (b *batcher) pull(ctx context.Context, i int) error {
 }
 
 // pullAgain pulls more rows in the round whose parameters were just served. At staleness 0 the parameters cannot have
-// changed, because this partition has not pushed yet. At another staleness the learned state may have changed, so a
-// deriver keeps the state from which it derived the ids.
+// changed, because this partition has not pushed yet. At another staleness the learned state may have changed, so an
+// engine that derives ids from that state keeps the copy that it used.
 func (b *batcher) pullAgain(ctx context.Context) error {
 	if b.o.remote { // release the slot so that other partitions can compute during the pull
 		<-b.slots
@@ -108,7 +108,8 @@ func (b *batcher) pullRetrying(ctx context.Context, i int) error {
 	}
 }
 
-// loadLearned loads the learned state from the reply of the home shard's server.
+// loadLearned loads the learned state other than parameters, such as feature statistics, from the reply of the server
+// that holds it in the home shard.
 func (b *batcher) loadLearned() error {
 	if !b.m.Learns() {
 		return nil
@@ -205,8 +206,8 @@ func (b *batcher) scatter() {
 	}
 }
 
-// fillTag builds the tag of the push to the home shard. It carries the batch's outcomes, updates of learned state,
-// event time and bad rows.
+// fillTag builds the extra data (the tag) of the push to the home shard, which holds the job's statistics and metrics.
+// The tag carries the batch's outcomes, updates of learned state, event time and bad rows.
 func (b *batcher) fillTag() error {
 	outputs := b.m.Engine.Outputs()
 	b.outs = b.outs[:0]

@@ -84,8 +84,8 @@ func (b *batcher) separate() (err error) {
 	return nil
 }
 
-// scratches is a pool shared by all partitions. At most one scratch per processor is in use at a time, so they stay in
-// the processor caches.
+// scratches is a pool of scratch buffers that all partitions share. At most one buffer per processor is in use at a
+// time, so the buffers stay in the processor caches.
 var scratches = sync.Pool{New: func() any { return new(engine.Scratch) }}
 
 // identify computes the ids of the inputs and distributes them among the parameter servers.
@@ -131,7 +131,8 @@ func (b *batcher) keys() {
 	if !b.m.Keyed() {
 		return
 	}
-	// The key of a lane's row depends on its rank alone, and equals that of the same row in a topic of one partition.
+	// The key of a row from the merged log depends only on its position there. It equals the key that the row would
+	// have in a topic of one partition.
 	partition, shift := max(0, b.o.source), b.o.rank(b.rng.First)-b.rng.First
 	for i := range b.in.N {
 		off := b.rng.First + int64(i)

@@ -16,8 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// mergedLog provides the merged log of a job with lanes. All of the job's lanes on this worker share it within one
-// generation.
+// mergedLog provides the rows of a topic's partitions as one log, which a job's lanes divide among them. All of the
+// job's lanes on this worker share it within one generation.
 type mergedLog struct {
 	w          *Worker
 	stream     tidemill.StreamSpec
@@ -68,7 +68,8 @@ func (g *mergedLog) close() {
 	}
 }
 
-// lane is a source.Reader of the rows that are granted to one lane. Its offsets count these rows.
+// lane is a source.Reader of one share of the merged log: the rows that the trainer grants to one lane. Its offsets
+// count these rows.
 type lane struct {
 	log     *mergedLog
 	fetcher *merged.Fetcher
@@ -84,12 +85,12 @@ type lane struct {
 	view     *merged.View // rows of the run that contains the reader's position; nil between two runs
 }
 
-// laneRun is a lane's share of a granted run.
+// laneRun is one lane's share of a series of granted rounds.
 type laneRun struct {
 	tidemill.Range
 	span  order.Span
 	share order.Share
-	floor int64 // all ranks below this one have been trained; copied from wire.Grant.Floor
+	floor int64 // all rows before this position of the merged log have been trained; copied from wire.Grant.Floor
 }
 
 func newLane(log *mergedLog, fetcher *merged.Fetcher, number int, from int64) *lane {
@@ -131,7 +132,8 @@ func (l *lane) runAt(offset int64) (laneRun, bool) {
 	return l.runs[i], true
 }
 
-// rank returns the rank in the merged log of an offset in the current batch. The ranks of a batch are consecutive.
+// rank converts a lane's offset in the current batch to its position in the merged log. The positions of a batch are
+// consecutive.
 func (l *lane) rank(offset int64) int64 {
 	run, _ := l.runAt(offset)
 	return run.span.Rank + run.share.Rank(offset-run.First)

@@ -28,7 +28,7 @@ type loop struct {
 	log        *mergedLog // source of a lane's rows; nil if the loop reads a partition directly
 	source     int        // number of the job's partition that the loop reads; negative for a lane
 	origin     tidemill.Origin
-	final      int64        // offset (for a lane, rank) after the job's last row; -1 if the job has no end
+	final      int64        // offset (for a lane, position in the merged log) after the job's last row; -1 if the job has no end
 	identity   string       // identity of the topic that the loop reads; empty if unknown
 	end        atomic.Int64 // offset at which reading ends, or -1 if there is no end; any goroutine may set it
 	linger     time.Duration
@@ -52,7 +52,7 @@ type loop struct {
 	survey     *survey
 	in         *reading // the partition's reader; nil until the loop has opened it
 	offers     []wire.Offer
-	upTo       int64 // offset at which the offers end
+	upTo       int64 // offset after the last batch that was offered to the trainer
 	gotGrant   bool  // the trainer has sent this loop its first grant message
 	joined     bool
 	torn       bool
@@ -113,7 +113,7 @@ func (o *loop) setPartition(a *tidemill.Assignment) {
 
 // setLane configures the loop to read its share of the merged log.
 func (o *loop) setLane(a *tidemill.Assignment, log *mergedLog) {
-	if o.log = log; len(a.Lanes) == 1 { // a single lane's offsets are the ranks; every job with windows has one lane
+	if o.log = log; len(a.Lanes) == 1 { // a single lane's offsets equal the positions in the merged log; every job with windows has one lane
 		o.first = order.FirstRank(a)
 	}
 	if a.Spec.Train.End != nil {
@@ -121,8 +121,8 @@ func (o *loop) setLane(a *tidemill.Assignment, log *mergedLog) {
 	}
 }
 
-// rank converts an offset in the current batch of a lane to its rank. For a plain partition it returns the offset
-// unchanged.
+// rank converts a lane's offset in the current batch to its position in the merged log. For a directly read partition
+// it returns the offset unchanged.
 func (o *loop) rank(offset int64) int64 {
 	if o.log == nil {
 		return offset
@@ -130,7 +130,8 @@ func (o *loop) rank(offset int64) int64 {
 	return o.in.lane.rank(offset)
 }
 
-// endOf returns the offset at which a part of the job ends, or -1. A lane has no end of its own.
+// endOf returns the offset at which the job stops reading a partition, or -1 if there is no end. It returns -1 for a
+// lane, which has no end of its own.
 func endOf(a *tidemill.Assignment, part int) int64 {
 	partition := order.PartsOf(a).Partition(part)
 	if partition < 0 {
@@ -340,14 +341,15 @@ func (o *loop) granted(g wire.Grant) (core.Event, bool) {
 	return core.Event{Kind: core.Granted, Run: g.Run}, true
 }
 
-// offer extends the offers with the batches that can be read now. It returns the time to wait before the next call.
+// offer adds the batches that can be read now to those that the loop offers to the trainer. It returns the time to wait
+// before the next call.
 func (o *loop) offer() (time.Duration, error) {
 	const idle = 15 * time.Second // the interval can be long, because any new work wakes the loop
 	if !o.gotGrant {
 		return idle, nil
 	}
 	end, err := o.in.rows.logEnd()
-	if err != nil || o.log != nil { // a lane makes no offers, because the trainer already knows its rows
+	if err != nil || o.log != nil { // a lane offers no batches, because the trainer has merged its rows and already knows them
 		return idle, err
 	}
 	last := o.end.Load()

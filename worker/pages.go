@@ -18,11 +18,11 @@ import (
 // Only a partition's owner writes its pages, and a parameter server answers the owner's pull only after applying its
 // earlier pushes. The pages therefore reflect exactly the preceding rows of the partition, at any staleness.
 
-// paged is the part of a prepared batch that concerns the pages of windowed aggregates.
+// paged is the part of a prepared batch that concerns pages, the table rows that hold the state of windowed aggregates.
 type paged struct {
 	asked  windowed.Asked
-	reads  []serverIDs // pages to pull, indexed by parameter server
-	writes []serverIDs // pages to push, indexed by parameter server
+	reads  []serverIDs // ids of the aggregates' state rows (pages) to pull, indexed by parameter server
+	writes []serverIDs // ids of the aggregates' state rows (pages) to push, indexed by parameter server
 	ids    [][]uint64
 	filled bool // the windowed aggregates have been added to the rows
 }
@@ -39,7 +39,8 @@ func newPaged(ps, tables, pages int) paged {
 // needsWindows reports whether the batch's windowed aggregates have yet to be computed.
 func (b *batcher) needsWindows() bool { return b.m.Memory != nil && !b.paged.filled }
 
-// listPages determines the pages that the batch's rows need. Every row must have an event time.
+// listPages determines which state rows of the windowed aggregates (pages) the batch needs. Every row of the batch must
+// have an event time.
 func (b *batcher) listPages() error {
 	b.asked.WholeSums = b.wholeSums
 	if err := b.m.Memory.Ask(&b.asked, b.o.partition, b.rec, len(b.shards)); err != nil {
@@ -54,7 +55,8 @@ func (b *batcher) listPages() error {
 	return nil
 }
 
-// addPagesToPull adds the pages to the pull of the parameter rows, whose ids must not depend on the pages.
+// addPagesToPull adds the state rows of the windowed aggregates (pages) to the pull of the parameter rows. The ids of
+// the parameter rows must not depend on the aggregates.
 func (b *batcher) addPagesToPull() {
 	for i := range b.prepared.requested {
 		copy(b.prepared.requested[i].ids[b.tables:], b.paged.reads[i].ids[b.tables:])
@@ -115,7 +117,7 @@ func (b *batcher) computeWindows() error {
 		}
 	}
 	if b.made {
-		for i := range b.prepared.requested { // a repeated pull needs no pages
+		for i := range b.prepared.requested { // a repeated pull does not need the state of the windowed aggregates again
 			clear(b.prepared.requested[i].ids[b.tables:])
 		}
 		if len(feature.Repeats(b.rec)) == 0 {
@@ -130,7 +132,7 @@ func (b *batcher) computeWindows() error {
 	return nil
 }
 
-// shareNumbers is the number of numeric values that justifies one more goroutine.
+// shareNumbers is the number of numeric input values to compute that justifies one more goroutine.
 const shareNumbers = 8192
 
 // fillLateNumbers fills in the numeric inputs that depend on windowed aggregates. The batch's other inputs were
@@ -172,12 +174,12 @@ func (b *batcher) dropWarmUpRows() {
 	}
 }
 
-// pagePull returns the request for the pages that server i owns.
+// pagePull returns the request for those state rows of the windowed aggregates (pages) that server i owns.
 func (b *batcher) pagePull(i int) wire.PullRequest {
 	return wire.PullRequest{Header: b.header(), IDs: b.paged.reads[i].ids, Apart: true}
 }
 
-// addPagesToPush adds the updated pages to the push for server i.
+// addPagesToPush adds the updated state rows of the windowed aggregates (pages) to the push for server i.
 func (b *batcher) addPagesToPush(i int, push *wire.PushRequest) {
 	if b.m.Memory == nil {
 		return

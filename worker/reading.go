@@ -36,7 +36,7 @@ func (r *reading) close() {
 	}
 }
 
-// begin positions o.in at the offset from which the core resumes training.
+// begin positions the loop's reader at the offset from which the core resumes training.
 func (o *loop) begin(ctx context.Context) error {
 	in, from := o.in, o.core.Next()
 	if in.rows != nil {

@@ -13,8 +13,9 @@ import (
 // sharedPulls combines the pulls that this worker's lanes make of one parameter server in one round. At staleness 0 they all get the
 // same parameters, so the dense blocks and each id need to cross the network only once.
 //
-// The first lane to pull waits for the other lanes of the round that have pulled an earlier round here. Such a lane is certain to pull
-// this round too, or to leave. A lane that has just been taken over is not waited for, since its former owner may have pushed the round.
+// The first lane to pull waits for those other lanes of the round that have already pulled an earlier round on this
+// worker. Such a lane is certain to pull this round too, or to leave. A lane that has just moved to this worker is not
+// waited for, since its former owner may have pushed the round.
 type sharedPulls struct {
 	shards int
 
@@ -51,7 +52,7 @@ func newSharedPulls(a *tidemill.Assignment, member string) []*sharedPulls {
 	return pulls
 }
 
-// pull is ps.Pull for one of the lanes of a round.
+// pull pulls parameters for one lane. If possible, it combines the request with those of the round's other lanes.
 func (s *sharedPulls) pull(ctx context.Context, ps wire.PS, lanes []int, req *wire.PullRequest, into *wire.PullReply) error {
 	g, starts, leads := s.join(lanes, req)
 	if g == nil {
@@ -77,8 +78,9 @@ func (s *sharedPulls) pull(ctx context.Context, ps wire.PS, lanes []int, req *wi
 	return nil
 }
 
-// join adds a pull to the open group of its round, or opens one, which the caller then leads. starts has the position of the pull's
-// first id in each of the group's tables. The group is nil if there is no lane to wait for.
+// join adds a pull to the open group of its round. If there is none, it opens one, and the caller becomes the leader,
+// which sends the combined request. join also returns the position of the pull's first id in each of the group's
+// tables. The group is nil if there is no lane to wait for.
 func (s *sharedPulls) join(lanes []int, req *wire.PullRequest) (g *pullGroup, starts []int, leads bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -211,7 +211,8 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		delete(j.loops, p)
 	}
 	end(over)
-	// A new generation and new partitions of the topic both give all lanes new epochs, so no lane is left that reads the old log.
+	// Close the merged log if the generation has changed or the topic has new partitions. In both cases all lanes have
+	// new epochs, so none still reads the old log.
 	if g := j.log; g != nil && (g.generation != a.Generation || len(g.parts.Topic) != len(order.PartsOf(&a).Topic)) {
 		g.close()
 		j.log = nil

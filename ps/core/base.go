@@ -22,9 +22,9 @@ type basis struct {
 	captures  int64 // number of captures so far
 }
 
-// settle starts the capture of a snapshot, and returns its base and attempt number. committed is the last committed
-// snapshot, as named in the request. It is usable as a base if it is the last capture, or the base of that capture if
-// the capture failed. With any other snapshot, the result is NoBase.
+// settle starts the capture of a snapshot, and returns its base and attempt number. The argument committed is the
+// number of the last committed snapshot, according to the request. That snapshot is usable as a base if it is this
+// server's last capture, or was the base of that capture. Otherwise the result is NoBase.
 func (b *basis) settle(number, committed int64) (base Base, attempt int64) {
 	switch committed {
 	case 0:
@@ -38,7 +38,8 @@ func (b *basis) settle(number, committed int64) (base Base, attempt int64) {
 	return base, b.captures
 }
 
-// same reports whether this server and the sender of l track their changes against the same snapshots.
+// same reports whether this server and the server that sent the ledger l track their changed rows relative to the same
+// snapshots.
 func (b *basis) same(l *wire.Ledger) bool { return b.committed == l.Committed && b.tried == l.Tried }
 
 // resetTo records that the state equals the committed snapshot with the given number. 0 means that it equals no

@@ -13,13 +13,13 @@ import (
 // which requests are waiting. It is a step function (state, event) → (state, effects) without I/O, clock or goroutine.
 // The simulator and Server run the same Core. The caller (the runner) holds the rows and tensors.
 //
-// All shards of a process see every push, even an empty one, so they share one ledger.
+// All shards of a process see every push, even an empty one, so they share one ledger of applied offsets.
 type Core struct {
 	staleness       int
 	generation      uint64 // current generation; 0 before the first assignment
 	seq             uint64 // sequence number of the newest assignment
-	routes          uint64 // version of the shard map that the field shards reflects
-	ready           bool   // the state was restored to the generation's cut, or arrived with the first adopted shard
+	routes          uint64 // version of the shard map from which Core.shards was set
+	ready           bool   // the state is usable: it was restored to the generation's cut, or arrived with the first shard from another server
 	broken          bool   // a shard that is assigned to this server is missing
 	shards          []bool // whether this server owns a shard, indexed by shard
 	in              map[int]*incoming
@@ -38,8 +38,9 @@ type Core struct {
 	out             []Effect
 }
 
-// mark is the ledger of one partition. This server has applied all offsets below mark.next, and every shard has applied
-// all offsets below mark.floor. mark.last lists the ranges between these two offsets as they were pushed.
+// mark records which offsets of one partition have been applied. This server has applied all offsets below mark.next,
+// and every shard has applied all offsets below mark.floor. mark.last lists the ranges between these two offsets as
+// they were pushed.
 type mark struct {
 	floor, next int64
 	last        []tidemill.Range
@@ -84,16 +85,17 @@ const (
 	// Snapshot requests the state after Round (at staleness 0) or at Cut, for snapshot Number. Base is the last
 	// committed snapshot, or 0 if there is none.
 	Snapshot
-	// Adopt requests that this server copy Shard from its owner. Settle requests that it fetch the remaining changes
-	// while training is paused after Round and at Cut.
+	// An Adopt event asks this server to copy Shard from its owner. A Settle event asks it to fetch the shard's
+	// remaining changes while training is paused after Round and at Cut.
 	Adopt
 	Settle
 	// Fetched and Settled report the end of the Fetch or FetchRest effect of request ID. Fetched carries the number of
 	// the owner's last reply in Copy, and Settled carries the owner's Ledger. If the effect failed, Err is set.
 	Fetched
 	Settled
-	// Copy is another server's request for Shard: for all of it if Copy is 0, otherwise for the changes since reply
-	// number Copy. CopyRest requests the remaining changes and the ledger, after Round and at Cut.
+	// A Copy event is another server's request for the contents of Shard. If the field Copy is 0, it requests the
+	// entire shard, and otherwise the changes since the reply with that number. A CopyRest event requests the remaining
+	// changes and the ledger of applied batches, after Round and at Cut.
 	Copy
 	CopyRest
 	// Changes requests delta Number, after Round (at staleness 0) or at Cut. The delta holds the rows that have changed
@@ -147,7 +149,8 @@ const (
 	Apply
 	// Accept answers the push ID: its range is applied or buffered.
 	Accept
-	// Fenced answers the fence ID with Held.
+	// Fenced answers the fence request ID. The field Held gives this server's progress on the partition, from which the
+	// partition's new owner resumes.
 	Fenced
 	// Capture answers the snapshot request ID. The runner marks the state copy-on-write now, and writes it later as an
 	// increment on Base. Attempt is the sequence number of the capture.
@@ -156,15 +159,17 @@ const (
 	// number Copy, and then reports Settled.
 	Fetch
 	FetchRest
-	// Discard drops the fetched copy of Shard. Install makes the copy part of the job. If Whole is set, the snapshot
-	// history that came with the shard is not usable on this server.
+	// Discard drops the fetched copy of Shard, and Install makes that copy part of the job. Install sets Whole if the
+	// shard's former owner tracked changes relative to other snapshots than this server does, so that its record of
+	// changed rows is unusable here.
 	Discard
 	Install
 	// Drop releases Shard, which now belongs to another server.
 	Drop
-	// Give answers the copy request ID with reply number Copy. The runner marks Shard copy-on-write and starts to track
-	// its changes. It sends the entire shard if Whole is set, and otherwise the changes since the last Give. GiveRest
-	// also sends Ledger and the small parts of the state, such as dense blocks. Forget stops tracking the changes.
+	// Give answers request ID of a server that copies Shard; Copy is the number of the reply. The runner marks Shard
+	// copy-on-write and starts to track its changes. It sends the entire shard if Whole is set, and otherwise the
+	// changes since the previous reply. The effect GiveRest also sends Ledger and the small parts of the state, such as
+	// dense blocks. The effect Forget stops tracking the changes.
 	Give
 	GiveRest
 	Forget
@@ -410,8 +415,8 @@ func (c *Core) pull(ev *Event) {
 		return
 	}
 	if c.staleness == 0 && ev.Round <= c.round {
-		// Only a partition that took no part in the round could be behind. That cannot happen, because a round is not
-		// complete until every partition that pulled for it has pushed.
+		// The pull is for a round that is already applied. That should not happen, because a round is not complete
+		// until every partition that pulled for it has pushed.
 		c.refuse(ev.ID, tidemill.ErrConflict, "round %d is already applied; the parameters are at round %d", ev.Round, c.round)
 		return
 	}
@@ -426,7 +431,8 @@ func (c *Core) due(w waiter) bool {
 	return c.ledger[w.partition].next >= w.after
 }
 
-// applied answers the snapshot request, the delta request and the pulls that were waiting for the pushes just applied.
+// applied is called after pushes have been applied. It answers the snapshot request, the delta request and the pulls
+// that were waiting for these pushes.
 func (c *Core) applied() {
 	c.finishSnapshot()
 	c.finishDelta()
@@ -500,8 +506,8 @@ func (c *Core) push(ev *Event) {
 	}
 }
 
-// holds reports whether r is already applied. bad is true if r overlaps applied offsets but does not equal an applied
-// range.
+// holds reports whether the offset range r is already applied. The result bad is true if r overlaps applied offsets but
+// does not equal an applied range.
 func (m *mark) holds(r tidemill.Range) (applied, bad bool) {
 	if r.First >= m.next {
 		return false, false
@@ -578,8 +584,8 @@ func (c *Core) finishSnapshot() {
 	c.snapshotTaken()
 }
 
-// reached reports whether the state is after ev's round and at its cut. If training has already passed the cut, missed
-// is the effect that refuses ev.
+// reached reports whether this server has applied the round and reached the cut that the request ev names. If training
+// has already passed that cut, it also returns an effect that refuses the request.
 func (c *Core) reached(ev *Event) (now bool, missed *Effect) {
 	if c.staleness == 0 && len(c.gathered) == 0 && c.round < ev.Round {
 		return false, nil

@@ -132,9 +132,9 @@ func (c *Core) giveRest(ev *Event) {
 	c.emit(Effect{Kind: GiveRest, ID: ev.ID, Shard: ev.Shard, Copy: c.copies, Ledger: l})
 }
 
-// follows reports whether a request continues from the newest reply. If not, it refuses the request. Each reply has its
-// own number, and the changes that it carried are no longer tracked. A server that missed a reply, because the request
-// was duplicated or the reply was lost, must therefore start again.
+// follows reports whether a request for a shard's changes continues from this server's newest reply for that shard. If
+// not, it refuses the request. Each reply has its own number, and the changes that it carried are no longer tracked. A
+// server that missed a reply, because the request was duplicated or the reply was lost, must therefore start again.
 func (c *Core) follows(ev *Event) bool {
 	if ev.Copy != 0 && c.outgoing[ev.Shard] == ev.Copy {
 		return true
@@ -152,8 +152,9 @@ func (c *Core) owns(ev *Event) bool {
 	return true
 }
 
-// canAdopt is like current, but also checks the shard number. It does not require a restored state if this server owns
-// no shard, since there is nothing to restore.
+// canAdopt reports whether this server can take over the event's shard, and refuses the event if not. The generation
+// and shard map must be current, and the shard number valid. The state must be restored, unless this server owns no
+// shard and so has nothing to restore.
 func (c *Core) canAdopt(ev *Event) bool {
 	if !c.checkRouting(ev) {
 		return false
@@ -223,7 +224,7 @@ func (c *Core) reroute(ev *Event) {
 		}
 	}
 	c.shards = slices.Clone(ev.Shards)
-	for _, s := range slices.Sorted(maps.Keys(c.in)) { // copies made under the old map would be refused
+	for _, s := range slices.Sorted(maps.Keys(c.in)) { // discard the copies in progress: their requests carry the old shard map and would be refused
 		c.emit(Effect{Kind: Discard, Shard: s})
 	}
 	clear(c.in)
@@ -232,7 +233,7 @@ func (c *Core) reroute(ev *Event) {
 	}
 	clear(c.outgoing)
 	if !slices.Contains(c.shards, true) {
-		c.ready = false // no more pushes arrive, so the ledger becomes outdated
+		c.ready = false // a server without shards gets no pushes, so its ledger of applied offsets becomes outdated
 	}
 }
 

@@ -71,8 +71,8 @@ const (
 type kind struct {
 	name string
 	keys []string // spec keys of the optimizer's hyper-parameters
-	// scales is true if the step size does not grow with the gradient. Such an optimizer is given the sum of a batch's
-	// gradients, not their mean.
+	// The field scales is true if the optimizer's step size does not grow with the gradient. Such an optimizer is given
+	// the sum of a batch's gradients, not their mean.
 	scales bool
 	// rule builds the Rule, with defaults filled in. It records the first invalid value in p.
 	rule func(p *params) Rule
@@ -163,7 +163,7 @@ func New(c tidemill.OptimizerChoice) (Rule, error) {
 	return r, nil
 }
 
-// params checks hyper-parameters and keeps the first error.
+// params is a validator for an optimizer's hyper-parameters. It keeps the first error that it finds.
 type params struct {
 	kind string
 	c    tidemill.OptimizerChoice
@@ -186,7 +186,7 @@ func (p *params) value(name string) float64 {
 	return math.NaN()
 }
 
-// only records an error if the spec sets a hyper-parameter other than the named ones.
+// only restricts a spec to the named hyper-parameters: it records an error if the spec sets any other.
 func (p *params) only(names []string) {
 	for _, f := range Parameters(&p.c) {
 		if f.Value != 0 && !slices.Contains(names, f.Key) {

@@ -6,9 +6,10 @@ package optim
 //
 //	w ← w + g;  if w₀ > limit:  w₀ and w₁ are multiplied by limit/w₀
 //
-// The rescaling makes old examples fade. The limit is Memory. With Shares, w₁ counts events with the frequency m =
-// (w₁+½)/(w₀+1), and the limit is Memory/(m·(1-m)), because a rare event needs more examples for an equally good
-// estimate. That limit is capped at 10⁶, beyond which a float32 would begin to lose increments.
+// The rescaling makes old examples fade. The limit on the count w₀ is Memory. If the field Shares is set, w₁ counts
+// events, whose frequency is m = (w₁+½)/(w₀+1). The limit is then Memory/(m·(1-m)), because a rare event needs more
+// examples for an equally good estimate. That limit is capped at 10⁶, beyond which a float32 would begin to lose
+// increments.
 type Tally struct {
 	Size   int // number of values in a group, at least 2; a row's length is a multiple of it
 	Memory float32

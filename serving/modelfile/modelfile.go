@@ -43,7 +43,8 @@ func Load(ctx context.Context, path string) (*Model, error) {
 	return newModel(ctx, f)
 }
 
-// Decode is Load for the contents of a file, such as an embedded one. It does not keep data.
+// Decode loads an exported model from the contents of its file, such as an embedded one. It returns the same errors as
+// Load, and does not retain the slice.
 func Decode(ctx context.Context, data []byte) (*Model, error) {
 	f, err := exported.Decode(ctx, data)
 	if err != nil {
@@ -97,7 +98,7 @@ func (m *Model) Predict(ctx context.Context, rows ...Row) ([][]float64, error) {
 	return m.predict(ctx, columns, len(rows))
 }
 
-// columns transposes rows, and spells the names as the model does.
+// columns converts rows to one slice of values per column, keyed by the model's spelling of the column's name.
 func (m *Model) columns(rows []Row) (map[string][]any, error) {
 	columns := map[string][]any{}
 	for i, row := range rows {

@@ -16,8 +16,9 @@ import (
 	source "github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Replay is Predict for consecutive events. It computes the windowed aggregates that the rows lack, so that each row counts the rows
-// before it. The windows start empty in each call: begin one window before the first row of interest.
+// Replay predicts rows that are consecutive events. Unlike Predict, it computes the windowed aggregates that the rows
+// lack, each from the rows before it. The windows start empty in each call: begin one window before the first row of
+// interest.
 func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	if len(rows) == 0 || !m.spec.Remembers() {
 		return m.Predict(ctx, rows...)

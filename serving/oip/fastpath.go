@@ -134,7 +134,7 @@ func same(old string, v []byte) (string, bool) {
 }
 
 // message encodes predictions as a ModelInferResponse with raw contents. The only response parameter that it supports
-// is the cut.
+// is paramCut, the offsets that live updates have reached.
 func (r *answer) message(id string) []byte {
 	var shape, version [20]byte
 	dims := shape[:0]

@@ -45,7 +45,8 @@ func jsonBody(rows arrow.RecordBatch, nested bool) string {
 	return `{"id":"7","inputs":[` + strings.Join([]string{tensor("price", "FP64", price), tensor("count", "INT64", count), tensor("city", "BYTES", city), tensor("flag", "BOOL", flag)}, ",\n ") + `]}`
 }
 
-// binaryBody is like jsonBody with binary tensors after the JSON. It also returns the value of the length header.
+// binaryBody returns an inference request for rows, as JSON followed by binary tensors. It also returns the value of
+// the header that gives the JSON's length.
 func binaryBody(rows arrow.RecordBatch, more string) (body []byte, header string) {
 	r := raw("m", rows)
 	head := `{"inputs":[`

@@ -61,8 +61,8 @@ func versionSpec(model string, version int64) *pb.ModelSpec {
 	return &pb.ModelSpec{Name: model, VersionChoice: &pb.ModelSpec_Version{Version: wrapperspb.Int64(version)}, SignatureName: signature}
 }
 
-// answer looks up the requested version, builds the inputs with the callback make, and predicts. The callback receives
-// a function, to which it reports the memory that the inputs need in addition to the message.
+// answer looks up the requested version, builds the inputs with the given callback, and predicts. The callback's second
+// argument is a function to which it reports the memory that the inputs need in addition to the message.
 func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {

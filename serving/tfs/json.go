@@ -271,8 +271,8 @@ func (b *body) exampleInputs(d *serving.Description, grow func(int64) error) ([]
 	return g.inputs()
 }
 
-// share adds the values of a context to every row. No row may have its own value for these columns. grow is called with
-// the additional size.
+// share adds the values of a request's "context" object to every row. No row may have its own value for these columns.
+// The callback grow is called with the additional size.
 func (g *grid) share(context map[string]json.RawMessage, grow func(int64) error) error {
 	for _, name := range slices.Sorted(maps.Keys(context)) {
 		at, ok := g.place(name)

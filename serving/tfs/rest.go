@@ -40,7 +40,7 @@ func (e *edge) predict(w http.ResponseWriter, r *http.Request) {
 	e.get(w, r, func(c *caller, ctx context.Context) (any, error) { return c.answer(w, r.WithContext(ctx), verb) })
 }
 
-// get responds to a request with the result of do.
+// get calls the given function for a REST request, and responds with its result.
 func (e *edge) get(w http.ResponseWriter, r *http.Request, do func(*caller, context.Context) (any, error)) {
 	c := &caller{s: e.s, model: r.PathValue("model"), version: r.PathValue("version")}
 	var err error

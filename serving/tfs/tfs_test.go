@@ -98,7 +98,7 @@ func start(t *testing.T, rows arrow.RecordBatch) (url string, conn *grpc.ClientC
 	return web.URL, conn, want
 }
 
-// row formats row i as JSON, with each value enclosed in open and end.
+// row formats row i as JSON, and encloses each value in the two given strings.
 func row(rows arrow.RecordBatch, i int, open, end string) string {
 	return fmt.Sprintf(`{"price":%[1]s%[3]v%[2]s,"count":%[1]s%[4]d%[2]s,"city":%[1]s%[5]q%[2]s,"flag":%[1]s%[6]v%[2]s}`, open, end,
 		rows.Column(0).(*array.Float64).Value(i), rows.Column(1).(*array.Int64).Value(i), rows.Column(2).(*array.String).Value(i), rows.Column(3).(*array.Boolean).Value(i))

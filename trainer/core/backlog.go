@@ -12,7 +12,8 @@ const (
 	lastStep  = 250
 )
 
-// backlog tracks how far the job is behind. Positions are sums of the parts' offsets.
+// backlog tracks how far the job is behind its stream. A position is a sum of offsets over all of the job's partitions
+// or lanes.
 type backlog struct {
 	active bool  // the job is in a backlog, and cuts are planned for it
 	began  int64 // the last position at which the job was caught up, before the current backlog began

@@ -7,7 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// bounded returns the core of a bounded job with one partition of end rows.
+// bounded returns the core of a bounded job that has one partition with the given number of rows.
 func bounded(t *testing.T, end int64, budget tidemill.BadBudget) (c *Core, step func(Event) []Effect) {
 	t.Helper()
 	c = New(Config{Batch: 10, Every: 10, Partitions: 1, Shards: 1, End: tidemill.Cut{end}, MaxBadRows: budget})

@@ -25,16 +25,16 @@ type Core struct {
 	ps      []string        // live parameter servers that suit the job's numeric profile, sorted
 	leaving map[string]bool // members that are alive but about to leave, whose work moves to others
 	psIDs   []string        // parameter servers that own shards
-	routes  uint64          // version of the shard map (Assignment.Routes) under which the parts' owners have joined
+	routes  uint64          // version of the shard map (Assignment.Routes) under which the workers have joined the job
 	plan    plan            // changes to make without a rewind
 
-	parts     []part // the lanes, if any, and then the partitions that are read directly (order.Parts)
+	parts     []part // state of each unit of work: first the lanes (shares of the merged log), then the directly read partitions; see order.Parts
 	log       merged
-	partsOf   uint64 // the generation that the field parts describes
+	partsOf   uint64 // the generation that Core.parts describes
 	round     int64  // next round to grant
 	rows      int64  // number of rows granted since the last cut
 	tail      tidemill.Rounds
-	sched     tidemill.Rounds // runs granted since the last cut, which become the manifest's schedule; only at staleness 0
+	sched     tidemill.Rounds // rounds granted since the last cut, which become the manifest's schedule; only at staleness 0
 	number    int64           // next number in the snapshot chain
 	base      int64           // number of the last committed snapshot; 0 if there is none
 	renew     bool            // the next snapshot is written whole, not incrementally
@@ -47,7 +47,7 @@ type Core struct {
 	deposed   bool
 	deltas    deltas
 	backlog   backlog
-	ending    string // terminal state to enter once a snapshot covers the cut in the field until; empty if no end was requested
+	ending    string // terminal state to enter once a snapshot covers the cut Core.until; empty if no end was requested
 	until     tidemill.Cut
 
 	out []Effect
@@ -90,7 +90,8 @@ type Config struct {
 	OneNode bool
 }
 
-// part is the trainer's state of one lane or directly read partition.
+// part is the trainer's state of one unit of work that a worker owns. That is either a lane, which is a share of the
+// topic's merged partitions, or a partition that is read directly.
 type part struct {
 	owner  tidemill.Owner
 	joined bool  // the owner has fenced its predecessor
@@ -104,8 +105,8 @@ type part struct {
 
 type barrier struct {
 	number  int64
-	cut     tidemill.Cut // the snapshot's cut, indexed by part
-	offsets tidemill.Cut // the same cut, indexed by the job's partitions
+	cut     tidemill.Cut // the snapshot's cut, indexed like Core.parts
+	offsets tidemill.Cut // the snapshot's cut, indexed by the job's partitions
 	order   order.Span
 	round   int64
 	marked  map[string]bool
@@ -135,13 +136,13 @@ const (
 	NotAssigned
 	// ReportIn carries a worker's Report on one partition.
 	ReportIn
-	// Marked means that the parameter server Member has captured snapshot Number, and Written that it has stored its
-	// part.
+	// Marked means that the parameter server Member has captured its state for snapshot Number. Written means that the
+	// server has stored its part of that snapshot.
 	Marked
 	Written
-	// Committed means that the manifest of snapshot Number is in the chain. It counts Bad bad rows among Read rows, and
-	// Reason is the message to use if the job pauses because of them. Beaten means that the manifest's number was
-	// already taken.
+	// Committed means that the manifest of snapshot Number is in the snapshot chain. The field Read is the number of
+	// rows read, and Bad the number of bad rows among them. Reason is the message to use if the job pauses because of
+	// these. Beaten means that the commit failed because the manifest's number was already taken.
 	Committed
 	Beaten
 	// Lost means that the parameter server Member could not take part in snapshot Number.
@@ -174,8 +175,8 @@ const (
 	DeltaMissed
 	// Damaged means that the files of snapshot Number are damaged. The next snapshot is taken soon, and written whole.
 	Damaged
-	// Ordered means that sequencer Number has assigned ranks to the offsets in Picks. Ranks below Due no longer wait
-	// for a full round. CaughtUp is true if the topic has no further rows.
+	// Ordered means that sequencer Number has appended the offsets in Picks to the merged log. Rows before position Due
+	// of that log no longer wait for a full round. CaughtUp is true if the topic has no further rows.
 	Ordered
 	// Repeat means that snapshot Number is not committed, because its rows must be trained with more classes. The job
 	// rewinds, and takes a cut at the same position again.
@@ -217,7 +218,8 @@ const (
 	// WriteAssignment writes the record by compare-and-set, then reports Assigned or
 	// NotAssigned.
 	WriteAssignment
-	// Grant sends Run to Member for Partition. Run is empty if there is no new work. All rows before Next are granted.
+	// Grant allows the worker Member to train the batches in Run for Partition. Run is empty if there is no new work.
+	// All rows before Next are granted.
 	Grant
 	// TakeSnapshot asks every server in PS for snapshot Number at Cut, after Round. Base is the last committed
 	// snapshot, or 0 if the snapshot must be written whole.
@@ -231,12 +233,12 @@ const (
 	// No work is granted during SettleShard, so it should have a short timeout.
 	CopyShard
 	SettleShard
-	// TakeDelta asks every server in PS for delta Number: the changes up to Cut, after Round. They are relative to
-	// delta Base or, if that is 0, to snapshot Since; From is the cut of either. It reports DeltaFrozen, and then
-	// DeltaTaken or DeltaMissed.
+	// TakeDelta asks every server in PS for delta Number: the changes up to Cut, after Round. The changes are relative
+	// to delta Base or, if Base is 0, to snapshot Since. From is the cut of that delta or snapshot. The caller reports
+	// DeltaFrozen, and then DeltaTaken or DeltaMissed.
 	TakeDelta
-	// Sequence replaces the job's sequencer with sequencer Number, which starts at rank Next and at Cut of the topic,
-	// and reports Ordered.
+	// Sequence replaces the job's sequencer, which merges the topic's partitions into one log, with sequencer Number.
+	// The new one starts at position Next of the merged log, which is Cut in the topic, and reports Ordered events.
 	Sequence
 )
 
@@ -257,11 +259,11 @@ type Effect struct {
 	PS         []string
 	Schedule   tidemill.Rounds
 	Shard      int
-	// Cut and From are indexed by part. Offsets (in Commit and TakeDelta) and FromOffsets are the same cuts, indexed by
-	// the job's partitions.
+	// Offsets (in Commit and TakeDelta) and FromOffsets are the cuts Cut and From, indexed by the job's partitions. Cut
+	// and From themselves are indexed like Core.parts.
 	Offsets, FromOffsets tidemill.Cut
-	// Order holds the ranks of Run in a Grant to a lane, with Floor as in wire.Grant. In a Commit it holds the ranks
-	// since the previous cut.
+	// Order is a range of the merged log. In a Grant to a lane it covers the rows of Run, and Floor is as in
+	// wire.Grant. In a Commit it covers the rows since the previous cut.
 	Order order.Span
 	Floor int64
 }
@@ -483,7 +485,7 @@ func (c *Core) count() int {
 	return n
 }
 
-// partitionOf returns the job's partition that a part reads, or -1 for a lane.
+// partitionOf returns the job's partition for an index into Core.parts, or -1 if the index is that of a lane.
 func (c *Core) partitionOf(part int) int {
 	switch {
 	case c.lanes() == 0:
@@ -495,7 +497,7 @@ func (c *Core) partitionOf(part int) int {
 }
 
 // place assigns the shards and partitions that have no live owner. If fresh is true, the job is being restored, and all
-// are assigned anew. Partitions that should move between live workers do so later, at a quiet point.
+// are assigned anew. Partitions that should move between live workers do so later, when no batch is in flight.
 func (c *Core) place(fresh bool) {
 	a := &c.asg
 	if a.Shards == nil {
@@ -573,8 +575,8 @@ func (c *Core) write() {
 	c.emit(Effect{Kind: WriteAssignment, Assignment: a})
 }
 
-// adopt updates parts from the assignment. A new generation starts from its cut, and a new owner must join before it
-// gets work.
+// adopt updates Core.parts from the assignment. A new generation starts from its cut, and a new owner must report that
+// it has joined before it gets work.
 func (c *Core) adopt() {
 	if c.partsOf != c.asg.Generation {
 		c.partsOf = c.asg.Generation
@@ -589,7 +591,7 @@ func (c *Core) adopt() {
 		c.parts = append(c.parts, part{next: from, acked: from})
 	}
 	if r := c.asg.Routes(); r != c.routes {
-		// Shards have changed owners, so every part must join again at the new servers.
+		// Shards have changed owners, so every partition's worker must join again at the new servers.
 		c.routes = r
 		c.deltas.base = 0
 		for p := range c.parts {
@@ -658,7 +660,7 @@ func (c *Core) report(r *wire.Report) {
 		known = o.First + o.Step*o.Count
 	}
 	for _, o := range r.Offers {
-		// A repeated report repeats known offers, so keep only the new batches.
+		// A worker may offer the same batches again in a later report, so keep only the new ones.
 		if o.Step <= 0 || o.Count <= 0 {
 			continue
 		}
@@ -676,7 +678,7 @@ func (c *Core) report(r *wire.Report) {
 		p.offers = append(p.offers, o)
 		known += o.Step * o.Count
 	}
-	// The end of the log counts only if it matches the offers that the trainer has.
+	// A worker's report that the log has ended counts only if that end is also the end of the offered batches.
 	p.atEnd = r.AtEnd && r.End == known
 }
 

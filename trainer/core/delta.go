@@ -19,12 +19,12 @@ type deltas struct {
 	cut    tidemill.Cut // cut of the last requested delta
 	open   bool         // the last delta is still being fetched
 	holds  bool         // no work is granted until the servers have captured the open delta
-	// since is the number of the last requested snapshot, or 0 if there is none. The field from holds that snapshot's
-	// cut.
+	// The field since is the number of the last requested snapshot, or 0 if there is none. deltas.from holds that
+	// snapshot's cut.
 	since int64
 	from  tidemill.Cut
 	// offsets is the cut of the last requested delta, and fromOffsets is the cut of the last requested snapshot. Both
-	// are indexed by the job's partitions instead of its parts.
+	// are indexed by the job's partitions, not like Core.parts.
 	offsets, fromOffsets tidemill.Cut
 }
 

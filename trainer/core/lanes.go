@@ -8,23 +8,24 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// This file is the part of Core that divides the merged log of a job's topic among its lanes (PROTOCOL 34 to 36). Lanes
-// make no offers: the sequencer reports the available ranks, and the core grants each round to its lanes together.
-// Every cut therefore lies at one rank, which corresponds to one cut of the topic.
+// This file is the part of Core that schedules a job with lanes (PROTOCOL 34 to 36). A sequencer merges the topic's
+// partitions into one log, in which a position is called a rank. Each lane trains a share of every round's rows. Lanes
+// do not offer batches: the sequencer reports the available ranks, and the core grants each round to its lanes
+// together. Every cut therefore lies at one rank, which corresponds to one cut of the topic.
 
 // merged is the core's state of the merged log.
 type merged struct {
 	sequencer  int64        // number of the sequencer whose results count
-	queue      *order.Queue // ranks that are not granted yet; nil if the job has no lanes
-	due        int64        // ranks below this one no longer wait for enough rows to fill a round
+	queue      *order.Queue // the rows of the merged log that are not granted yet; nil if the job has no lanes
+	due        int64        // rows before this position of the merged log no longer wait for enough rows to fill a round
 	caughtUp   bool         // the sequencer last reported that the topic has no further rows
-	first, end int64        // the ranks at which the job begins and, if it is bounded, ends
-	since      order.Span   // the ranks that were granted since the last cut
-	tail       []order.Span // the ranks of each run in Core.tail in which lanes take part
+	first, end int64        // the positions in the merged log at which the job begins and, if it is bounded, ends
+	since      order.Span   // the range of the merged log that was granted since the last cut
+	tail       []order.Span // the range of the merged log for each unfinished grant (Core.tail) that involves lanes
 }
 
 const (
-	// orderedAhead is the number of ranks that the sequencer may be ahead of the grants.
+	// orderedAhead is the number of positions in the merged log by which the sequencer may be ahead of the grants.
 	orderedAhead = 1 << 15
 	// mostOrderBytes limits the size in bytes of the row order that is recorded since the last cut. Reaching the limit
 	// triggers the next cut.
@@ -34,8 +35,8 @@ const (
 // lanes returns the number of lanes; 0 if the job reads its partitions directly.
 func (c *Core) lanes() int { return len(c.asg.Lanes) }
 
-// sequence starts a new sequencer at rank, the first rank that is not granted. at is the corresponding cut of the
-// topic.
+// sequence starts a new sequencer at the given position of the merged log, the first one that is not granted. The
+// second argument is the corresponding cut of the topic.
 func (c *Core) sequence(rank int64, at tidemill.Cut) {
 	m := &c.log
 	m.sequencer++
@@ -68,7 +69,7 @@ func (c *Core) growLog() {
 	}
 }
 
-// ordered adds a result of the sequencer to the queue.
+// ordered queues the rows that the sequencer has added to the merged log, so that they can be granted.
 func (c *Core) ordered(ev *Event) {
 	if m := &c.log; m.queue != nil && ev.Number == m.sequencer {
 		m.queue.Add(ev.Picks)
@@ -153,10 +154,11 @@ func (c *Core) unfinishedRounds() (n int64) {
 	return n
 }
 
-// hasLanes reports whether lanes take part in a run.
+// hasLanes reports whether a run of granted batches includes batches from the merged log, which lanes train.
 func (c *Core) hasLanes(run *tidemill.Run) bool { return run.Parts[0].Partition < c.lanes() }
 
-// takeSpan removes the ranks of a run that is being granted from the queue.
+// takeSpan removes the rows of a run of batches that is being granted from the queue of merged rows, and returns their
+// range of the merged log.
 func (c *Core) takeSpan(run *tidemill.Run) order.Span {
 	if !c.hasLanes(run) {
 		return order.Span{}
@@ -169,7 +171,8 @@ func (c *Core) takeSpan(run *tidemill.Run) order.Span {
 	return span
 }
 
-// grantTo returns the effect that grants a run to one of its parts. span is the run's ranks.
+// grantTo returns the effect that grants a run of batches to one of its lanes or partitions. span is the run's range of
+// the merged log.
 func (c *Core) grantTo(part int, run tidemill.Run, span order.Span) Effect {
 	q := &c.parts[part]
 	e := Effect{Kind: Grant, Member: q.owner.Member, Partition: part, Run: run, Next: q.next}
@@ -209,8 +212,9 @@ func (c *Core) Trained() tidemill.Cut {
 	return c.log.queue.Cut()
 }
 
-// Offsets returns a function that converts a parameter server's cut in this generation to one by the job's partitions.
-// The function stays valid after further steps, but knows only the ranks that were granted before this call.
+// Offsets returns a function that converts a cut that a parameter server reports in this generation to offsets in the
+// job's partitions. The function stays valid after further steps, but knows only the rows that were granted before this
+// call.
 func (c *Core) Offsets() func(tidemill.Cut) tidemill.Cut {
 	if c.log.queue == nil {
 		return tidemill.Cut.Clone

@@ -56,7 +56,8 @@ func (j *laneJob) add(partition int, rows int64) []Effect {
 	return j.step(Event{Kind: Ordered, Number: j.sequencer, Picks: order.Picks{}.Append(partition, rows)})
 }
 
-// Rounds that need only one of the lanes move to the next lane after 4,096 rows of the job, wherever the job began.
+// If rounds are so small that one lane trains them alone, the lanes take turns. Each turn lasts 4,096 rows, counted
+// from the job's first row.
 func TestLanesTakeTurns(t *testing.T) {
 	j := newLaneJob(tidemill.TrainSpec{Batch: 8, Lanes: 2}, tidemill.Cut{1000, 50})
 	for rank := int64(1050); rank < 1050+3*4096; rank += 4 {
@@ -107,7 +108,8 @@ func TestWantsOrder(t *testing.T) {
 	}
 }
 
-// A job without a snapshot interval takes a cut before the order since the last one outgrows its file.
+// A job without a snapshot interval takes a cut before the recorded order of its rows since the last cut grows too
+// large for its file.
 func TestALongOrderCausesACut(t *testing.T) {
 	j := newLaneJob(tidemill.TrainSpec{Batch: 1, Lanes: 2}, tidemill.Cut{0, 0})
 	cuts := func(effects []Effect) bool {
@@ -122,7 +124,8 @@ func TestALongOrderCausesACut(t *testing.T) {
 	}
 }
 
-// Offsets converts any cut of the lanes to real offsets, and keeps its answers after further steps.
+// Core.Offsets converts any cut of the lanes to the topic's offsets. The function that it returns gives the same
+// results after further steps of the core.
 func TestOffsets(t *testing.T) {
 	j := newLaneJob(tidemill.TrainSpec{Batch: 2, Lanes: 2}, tidemill.Cut{10, 20})
 	j.step(Event{Kind: Grow, Origins: []tidemill.Origin{{Topic: "dead", First: 7}}})
@@ -138,7 +141,7 @@ func TestOffsets(t *testing.T) {
 		{tidemill.Cut{32, 2, 7}, tidemill.Cut{10, 24, 7}},
 		{tidemill.Cut{34, 4, 9}, tidemill.Cut{13, 25, 9}},
 		{tidemill.Cut{36, 6, 9}, tidemill.Cut{17, 25, 9}},
-		{tidemill.Cut{38, 8, 9}, tidemill.Cut{17, 25, 9}}, // these ranks were granted after the call of Offsets
+		{tidemill.Cut{38, 8, 9}, tidemill.Cut{17, 25, 9}}, // these rows were granted after the call of Core.Offsets
 	} {
 		if got := offsets(tc.parts); !slices.Equal(got, tc.want) {
 			t.Errorf("the cut %v has the offsets %v, want %v", tc.parts, got, tc.want)

@@ -1,7 +1,8 @@
 package core
 
-// This file is the part of Core that rebalances shards by load. It changes only the plan. The moves are carried out
-// like those of placement, one live handover at a time, and placement does not override them until the members change.
+// This file is the part of Core that rebalances shards by load. It only changes the planned owner of each shard. The
+// shards then move as they do after a change of members, one at a time and during training. The new owners stay until
+// the members change.
 
 // overloadReports is the number of consecutive load reports that must show an overloaded server before shards move.
 const overloadReports = 5

@@ -22,8 +22,8 @@ func (c *Core) servers() []string {
 	return []string{c.favourite(candidates, c.asg.Shards)}
 }
 
-// favourite returns the candidate that occurs most often in owners. Lot breaks ties, so that jobs spread over a
-// cluster.
+// favourite returns the candidate that occurs most often among the given owners. Ties are broken by Lot, a
+// pseudo-random score per job, so that jobs spread over a cluster.
 func (c *Core) favourite(candidates []string, owners []tidemill.Owner) string {
 	owns := map[string]int{}
 	for _, o := range owners {

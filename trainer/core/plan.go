@@ -32,12 +32,13 @@ type move struct {
 	number   int64
 	shard    int
 	from, to string
-	copied   bool // the shard is copied, and its last changes can be fetched at a quiet point
+	copied   bool // the shard is copied, and its last changes can be fetched once no batch is in flight
 	settling bool // the shard's last changes are being fetched
 }
 
-// quiet reports whether every parameter server has all granted batches, and no snapshot or write of the record is in
-// progress. It is false while a part has not joined, because its previous owner may still be pushing.
+// quiet reports whether every parameter server has all granted batches, and no snapshot or write of the job's record is
+// in progress. It is false while a partition's new owner has not joined, because the previous owner may still be
+// pushing.
 func (c *Core) quiet() bool {
 	for p := range c.parts {
 		if q := &c.parts[p]; !q.joined || q.acked < q.next {
@@ -61,7 +62,8 @@ func (c *Core) changing() bool {
 	return c.writing || c.ready() || c.phase != phaseRunning
 }
 
-// allReported reports whether every part has joined and has since reported offers or the end of its log.
+// allReported reports whether the owner of every lane and partition has joined, and has since offered batches or
+// reported the end of its log.
 func (c *Core) allReported() bool {
 	for p := range c.parts {
 		if q := &c.parts[p]; !q.joined || len(q.offers) == 0 && !q.atEnd {
@@ -71,7 +73,8 @@ func (c *Core) allReported() bool {
 	return true
 }
 
-// ready reports whether a planned change waits only for a quiet point, or is being made at one.
+// ready reports whether a planned change waits only for the batches in flight to finish, or is being made while
+// training is paused.
 func (c *Core) ready() bool {
 	p := &c.plan
 	return len(p.grow) > 0 || p.partitions || p.move != nil && (p.move.copied || p.move.settling)

@@ -24,8 +24,8 @@ func (r *roster) offers(member, profile string) bool {
 	return profile == "" || len(have) == 0 || slices.Contains(have, profile)
 }
 
-// holds reports whether a parameter server can hold the parameters of a job with a profile. With a GPU profile, the
-// server need not compute with that profile itself.
+// holds reports whether a parameter server can hold the parameters of a job with the given numeric profile. With a GPU
+// profile, the server need not compute with that profile itself.
 func (r *roster) holds(ps, profile string) bool {
 	return r.offers(ps, profile) || strings.HasPrefix(profile, tidemill.OnGPUs) && slices.Contains(r.profiles[ps], tidemill.Holding)
 }

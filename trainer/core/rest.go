@@ -1,7 +1,8 @@
 package core
 
-// Rested reports whether a core that received Rest can stop. That is so if all trained rows are in a committed
-// snapshot, or if no snapshot is possible because the job is not running here or a worker is missing.
+// Rested reports whether a core that was told to prepare for shutdown (the event Rest) can stop. That is so if all
+// trained rows are in a committed snapshot, or if no snapshot is possible because the job is not running here or a
+// worker is missing.
 func (c *Core) Rested() bool {
 	if !c.resting {
 		return false

@@ -7,8 +7,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// After Rest, a core takes a cut that covers all granted rows and grants no more. It is Rested once that snapshot is
-// committed.
+// After the shutdown event Rest, a core takes a cut that covers all granted rows and grants no more. Core.Rested is
+// true once that snapshot is committed.
 func TestRest(t *testing.T) {
 	c, step := bounded(t, 1000, tidemill.BadBudget{})
 	step(Event{Kind: Loaded}) // the kind of this event is irrelevant
@@ -39,7 +39,7 @@ func TestRest(t *testing.T) {
 	}
 }
 
-// If no cut is possible, the core is Rested at once.
+// If no cut is possible, the core is ready for shutdown at once.
 func TestRestWithoutWorkers(t *testing.T) {
 	c, step := bounded(t, 1000, tidemill.BadBudget{})
 	step(Event{Kind: Rest})

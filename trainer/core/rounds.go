@@ -10,7 +10,7 @@ import (
 // This file is the part of Core that schedules training: it decides the batches of each round, and the positions of
 // cuts.
 
-// regrant sends a part's new owner the granted batches that its former owner did not finish.
+// regrant sends the new owner of a partition or lane the granted batches that its former owner did not finish.
 func (c *Core) regrant(partition int, next int64) {
 	p := &c.parts[partition]
 	c.emit(Effect{Kind: Grant, Member: p.owner.Member, Partition: partition, Next: p.next})
@@ -32,7 +32,7 @@ func (c *Core) regrant(partition int, next int64) {
 			continue
 		}
 		if partition < c.lanes() {
-			skip = 0 // the span covers the whole run, and the lane skips the finished batches itself
+			skip = 0 // a lane gets the grant's entire range of the merged log, and skips the finished batches itself
 		}
 		c.emit(c.grantTo(partition, cutRun(run, skip), span))
 	}
@@ -124,8 +124,8 @@ func (c *Core) end() string {
 	return ""
 }
 
-// reached reports whether all rows are granted that had been granted when the job was ordered to finish. After a
-// rewind, they must first be granted again. A paused job grants no more, so it counts as having reached them.
+// reached reports whether a job that was told to finish has granted all rows up to the position it had at that time.
+// After a rewind, these rows must first be granted again. A paused job grants no more, so the result is true for it.
 func (c *Core) reached() bool {
 	if c.lanes() > 0 && c.log.queue.Rank() < c.until[:min(len(c.until), c.lanes())].Rows() {
 		return c.paused
@@ -173,7 +173,7 @@ func (c *Core) takeCut() {
 	cut := make(tidemill.Cut, len(c.parts))
 	for p := range c.parts {
 		if !c.parts[p].joined {
-			return // the part's grants may not have reached any worker
+			return // the owner has not joined, so the granted batches may not have reached any worker
 		}
 		cut[p] = c.parts[p].next
 	}
@@ -244,9 +244,9 @@ func (c *Core) grantRounds() {
 	}
 }
 
-// formRounds grants the next run, and reports whether there was one. A partition whose first round is still ahead is
-// left out, unless early is true. That is needed when no other partition has rows, because its first round would then
-// never come.
+// formRounds grants the next series of rounds, and reports whether there was one. A partition that is to start in a
+// later round is left out, unless the argument is true. The caller passes true when no other partition has rows,
+// because that later round would then never come.
 func (c *Core) formRounds(early bool) bool {
 	var run tidemill.Run
 	run.Round = c.round
@@ -293,7 +293,7 @@ func (c *Core) formRounds(early bool) bool {
 	return true
 }
 
-// firstRound returns the first round in which a part takes part.
+// firstRound returns the first round in which a lane or partition is trained.
 func (c *Core) firstRound(part int) int64 {
 	if part < c.lanes() {
 		return 0
@@ -301,11 +301,12 @@ func (c *Core) firstRound(part int) int64 {
 	return c.asg.Origin(c.partitionOf(part)).Round
 }
 
-// whileMoving is the maximum number of outstanding batches per partition while a shard moves. It keeps the next quiet
-// point near.
+// whileMoving is the maximum number of outstanding batches per partition while a shard moves. The move can finish only
+// when no batch is in flight, and the limit keeps that wait short.
 const whileMoving = 16
 
-// grantable returns how many more rows may be granted to a part. It is at least one batch if none is outstanding.
+// grantable returns how many more rows may be granted to a lane or partition. It is at least one batch if none is
+// outstanding.
 func (c *Core) grantable(q *part) int64 {
 	window := c.cfg.Window
 	if c.plan.move != nil && len(q.offers) > 0 {
@@ -386,7 +387,7 @@ func (c *Core) grant(run tidemill.Run) {
 func (c *Core) trim() {
 	keep, spans := c.tail[:0], 0
 	for _, run := range c.tail {
-		open := spans > 0 && c.hasLanes(&run) // a run with lanes is dropped only after all earlier runs with lanes
+		open := spans > 0 && c.hasLanes(&run) // grants from the merged log are dropped in order, so keep this one if an earlier one is unfinished
 		for _, p := range run.Parts {
 			if c.parts[p.Partition].acked < p.First+run.Count*p.Step {
 				open = true

@@ -196,8 +196,8 @@ func (c *Core) Step(ev *Event) []Effect {
 }
 
 // overlaps reports whether a pull may be sent before the preceding push is acknowledged. The parameter server delays
-// such a pull until it has applied the push. Servers of earlier releases do so only at staleness 0, and pages without
-// the last push would be wrong.
+// such a pull until it has applied the push. Servers of earlier releases do so only at staleness 0, and the state of
+// windowed aggregates would be wrong without the last push.
 func (c *Core) overlaps() bool {
 	return c.cfg.Overlap && (c.cfg.Staleness == 0 || !c.cfg.Pages)
 }
@@ -265,8 +265,8 @@ func (c *Core) abort(rng tidemill.Range, err error) {
 }
 
 // join determines where the previous owner stopped. One server may have applied a batch that another has neither
-// applied nor buffered. At staleness 0, or with pages, the state from which that batch was computed is then gone, and
-// the job must rewind (PROTOCOL 9). Otherwise the batch is computed again for the servers that lack it.
+// applied nor buffered. At staleness 0, or with windowed aggregates, the state from which that batch was computed is
+// then gone, and the job must rewind (PROTOCOL 9). Otherwise the batch is computed again for the servers that lack it.
 func (c *Core) join() {
 	below := func(h wire.Held) int64 {
 		if !h.Buffered.Empty() {

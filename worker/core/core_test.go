@@ -203,7 +203,7 @@ func TestOverlap(t *testing.T) {
 	})
 }
 
-// At a staleness other than 0, pages are pulled only after the last push is acknowledged.
+// At a staleness other than 0, the state of windowed aggregates is pulled only after the last push is acknowledged.
 func TestOverlapWithPages(t *testing.T) {
 	for staleness, want := range map[int]string{0: "push ps0 r1[0,1); pull ps0 r2[1,2)", 2: "push ps0 r1[0,1)", -1: "push ps0 r1[0,1)"} {
 		play(t, New(Config{PS: 1, Staleness: staleness, Pages: true, Overlap: true}), []step{

@@ -19,13 +19,13 @@ type keeping struct {
 	since []int64 // for each queued run, the number of the first batch that pulls after the run was granted
 }
 
-// queued records when the newest run in the queue was granted.
+// queued records when the newest grant in the queue arrived, as the number of the next batch to start.
 func (c *Core) queued() { c.keep.since = append(c.keep.since, c.keep.begun+1) }
 
-// unqueued drops the record of the first run in the queue.
+// unqueued forgets when the oldest grant in the queue arrived.
 func (c *Core) unqueued() { c.keep.since = slices.Delete(c.keep.since, 0, 1) }
 
-// number sets Number and Oldest of the current batch, which belongs to the first run in the queue.
+// number sets Batch.Number and Batch.Oldest for the current batch, which belongs to the oldest grant in the queue.
 func (c *Core) number() {
 	k := &c.keep
 	k.begun++
@@ -39,8 +39,8 @@ func (c *Core) number() {
 	}
 }
 
-// Keeps returns Config.Keep for a job: the spec's HotBatches, or its staleness if HotBatches is not set. It returns 0
-// if the job caches no rows or is synchronous.
+// Keeps returns the number of later batches that may reuse a pulled row (Config.Keep). That is the spec's HotBatches,
+// or its staleness if HotBatches is not set. It returns 0 if the job caches no rows or is synchronous.
 func Keeps(t *tidemill.TrainSpec) int {
 	switch {
 	case t.HotRows == 0 || t.Staleness == 0:
