@@ -9,34 +9,36 @@ type Assignment struct {
 	Schema []byte `json:"schema"`
 	// Seq counts the writes of this record. An Owner's Epoch is the Seq of the write that made it the owner.
 	Seq uint64 `json:"seq"`
-	// Generation rises with every rewind. Each RPC carries it.
+	// Generation rises with every rewind, that is, every restart of the job from a snapshot. Each RPC carries it.
 	Generation uint64 `json:"generation"`
 	State      string `json:"state"`
 	Reason     string `json:"reason,omitempty"` // reason why the job failed
 	Lineage    string `json:"lineage"`
 	Leader     Member `json:"leader"`
-	// Snapshot is the number of the snapshot from which this generation starts; 0 means the initial state. Cut is the
-	// snapshot's cut, and Round and Examples count the rounds and examples before it. Cut has an entry for every
-	// partition. A partition that joined after the snapshot starts at its Origin.First.
+	// Snapshot is the number of the snapshot from which the job last started or restarted; 0 means the initial state.
+	// Cut holds the snapshot's offset in every partition. Round and Examples count the training rounds and the examples
+	// before Cut. A partition that joined after the snapshot starts at its Origin.First.
 	Snapshot int64 `json:"snapshot"`
 	Cut      Cut   `json:"cut"`
 	Round    int64 `json:"round"`
 	Examples int64 `json:"examples"`
-	// Lanes holds the offset of each lane at Cut. It is set only if the job reads its topic as a merged log in this
-	// generation. A lane's offsets count the lane's own rows. If Lanes is set, Partitions lists the owners of the
-	// lanes, followed by the owners of partitions of other topics.
+	// Lanes is set only if the job, in this generation, merges its topic's partitions into one log and splits that log
+	// into lanes, the units of work that workers own. It holds the number of rows in each lane up to Cut. If Lanes is
+	// set, Partitions lists the owners of the lanes, followed by the owners of partitions of other topics.
 	Lanes Cut `json:"lanes,omitempty"`
 	// Proof, if not 0, requests a snapshot when the job's offsets add up to this number, regardless of the spec's
 	// interval. That snapshot omits the last rows of the initial backlog, so that its version can be evaluated on them.
 	Proof int64 `json:"proof,omitempty"`
 	// Proofs lists further positions at which a snapshot is taken, each as a sum of offsets, in ascending order. The
-	// last position is the end of the backlog that existed at submit. The gate evaluates the job's line on the versions
-	// made at these positions.
+	// last position is the end of the backlog that existed at submit. The gate uses the versions made at these
+	// positions to evaluate the job's sequence of versions as a whole.
 	Proofs []int64 `json:"proofs,omitempty"`
-	// RivalOf names a model that this job competes with: its versions also serve under that name while they are proven better.
+	// RivalOf names a model that this job competes with. The job's versions also serve under that model's name while
+	// they are proven better than the model's own.
 	RivalOf string `json:"rival_of,omitempty"`
-	// Profile is the numeric profile that all owners compute with at staleness 0. It changes only at the start of a
-	// generation. If it is empty, each owner uses its fastest profile.
+	// Profile names the numeric profile (engine, processor architecture, Go version and instruction set) that all
+	// owners use at staleness 0, so that their results are bit-identical. It changes only at the start of a generation.
+	// If it is empty, each owner uses its fastest profile.
 	Profile string `json:"profile,omitempty"`
 	// Identity identifies the topic. A topic that is deleted and created again has a new identity.
 	Identity   string  `json:"identity"`
@@ -55,20 +57,22 @@ type Assignment struct {
 	Program int `json:"program,omitempty"`
 }
 
-// Competes reports whether the job is a rival of a model. A finished job still competes, with its last version.
+// Competes reports whether the job competes to serve under another model's name (RivalOf). A finished job still
+// competes, with its last version.
 func (a *Assignment) Competes() bool {
 	return a.RivalOf != "" && a.State != JobCancelled && a.State != JobFailed
 }
 
 // Origin is the log that one of a job's partitions reads: a partition of the spec's topic, or of another topic with the
-// same schema. The job's partitions are numbered in the order in which they joined, so ledgers, cuts and schedules do
-// not depend on where the rows come from.
+// same schema. The job numbers its partitions in the order in which they were added. Its records of offsets and batches
+// use these numbers, so they do not depend on where the rows come from.
 type Origin struct {
 	Topic     string `json:"topic"`
 	Partition int    `json:"partition"`
 	First     int64  `json:"first"` // offset of the first row that the job reads
-	// Round is the first round in which the partition takes part. It lets a job that rewinds to an earlier cut form the
-	// same rounds again. It is 0 if the partition took part from the start, or if the staleness is not 0.
+	// Round is the first training round in which the partition takes part. It lets a job that restarts from an earlier
+	// snapshot form the same rounds again. It is 0 if the partition took part from the start, or if the staleness is
+	// not 0.
 	Round int64 `json:"round,omitempty"`
 	// End, if not 0, is the offset at which a bounded job stops reading the partition. For a partition of the spec's
 	// topic, the spec gives the end.
@@ -88,9 +92,9 @@ type Pardon struct {
 	MaxBadRows BadBudget `json:"max_bad_rows,omitzero"`
 }
 
-// OfTopic converts c, which is indexed by a job's partitions, to a cut indexed by the partitions of one topic. The
-// result ends with the highest partition that the job read, and has 0 for partitions that the job did not read. The
-// argument own names the job's own topic, to which partitions without an entry in origins belong.
+// OfTopic converts the offsets in c, which are indexed by a job's partitions, to offsets indexed by the partitions of
+// one topic. The result ends with the highest partition that the job read, and has 0 for partitions that the job did
+// not read. Partitions without an entry in origins belong to the job's own topic, whose name is the argument own.
 func (c Cut) OfTopic(topic, own string, origins []Origin) Cut {
 	var out Cut
 	for p, next := range c {
@@ -173,7 +177,8 @@ type Run struct {
 	Parts []PartRun `json:"parts"` // the partitions' shares of the run, sorted by partition
 }
 
-// PartRun is one partition's share of a Run: batch k is [First+k·Step, First+(k+1)·Step).
+// PartRun is one partition's share of a sequence of training rounds (Run). Its batch k covers the offsets
+// [First+k·Step, First+(k+1)·Step).
 type PartRun struct {
 	Partition int   `json:"partition"`
 	First     int64 `json:"first"`
@@ -216,8 +221,9 @@ func (s Rounds) Append(r Run) Rounds {
 	return append(s, r)
 }
 
-// OnGPUs is the prefix of the names of GPU numeric profiles. Holding is the profile of a process that can store the
-// parameters of a job whose gradients other processes compute on GPUs.
+// OnGPUs is the prefix of the names of numeric profiles that compute on a GPU. A numeric profile identifies the
+// hardware and software that determine floating-point results. Holding is the profile of a process that can store a
+// job's parameters while other processes compute its gradients on GPUs.
 const (
 	OnGPUs  = "cuda/"
 	Holding = OnGPUs + "parameters"

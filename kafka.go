@@ -43,9 +43,9 @@ type KafkaSpec struct {
 	// Updates selects whether change records that describe an update are read as rows: ChangeKeep (default) or
 	// ChangeSkip.
 	Updates string `json:"updates,omitempty" yaml:"updates"`
-	// Deletes selects whether change records that describe a delete are read as rows. In edition RulesLanes and later,
-	// submit sets it to ChangeSkip. If it is empty, a delete is skipped only if the job reads a column of the changed
-	// row.
+	// Deletes selects whether change records that describe a delete are read as rows. For jobs with Spec.Rules of
+	// RulesLanes or later, submit sets it to ChangeSkip. If Deletes is empty, a delete is skipped only if the job reads
+	// a column of the changed row.
 	Deletes string `json:"deletes,omitempty" yaml:"deletes"`
 	// Confluent is true if records begin with a schema registry's prefix. If no registry is configured, the prefix is
 	// skipped.

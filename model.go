@@ -52,7 +52,8 @@ type Spec struct {
 	Ignore []string `json:"ignore,omitempty" yaml:"ignore"`
 	// Choice records how the features were inferred if the job file lists none. Set at submit.
 	Choice *Choice `json:"choice,omitempty" yaml:"-"`
-	// CPUReason is set if device: auto keeps the job on CPUs because its model is small. Set at submit, since RulesLanes.
+	// CPUReason explains why a job with "device: auto" stays on CPUs: its model is small. Otherwise it is empty. It is
+	// set at submit, for jobs with Rules of RulesLanes or later.
 	CPUReason string `json:"cpu_reason,omitempty" yaml:"-"`
 	// Rules is the edition of the learning rules, which fixes the training behaviour that has no job key of its own. A
 	// job file that omits it gets RulesNow. The job's record stores the number, so later editions do not change an
@@ -71,8 +72,9 @@ const (
 	// RulesTrees: architecture auto also grows trees from its most recent rows, and features treat precomposed and
 	// combining accents in a text as equal.
 	RulesTrees = 2
-	// RulesLanes: a job reads its topic as one log in time order, lanes share the rows of each round, and the parameter servers take one
-	// optimizer step per round, on the summed gradient.
+	// RulesLanes: a job reads its topic as one log in time order. The rows of each training round are split among
+	// parallel lanes, each trained by one worker. The parameter servers take one optimizer step per round, on the
+	// summed gradient.
 	RulesLanes = 3
 
 	RulesNow = RulesLanes
@@ -130,14 +132,15 @@ type StreamSpec struct {
 	// append times. Offsets, which has one entry per partition, overrides it.
 	From    string  `json:"from,omitempty" yaml:"from"`
 	Offsets []int64 `json:"offsets,omitempty" yaml:"offsets"`
-	// Follow is the topic from which replicas update windowed aggregates if rows reach Topic late, for example only
-	// after their labels have arrived.
+	// Follow names a second topic, from which serving replicas update their windowed aggregates. It is for jobs whose
+	// rows reach Topic late, for example only after their labels have arrived.
 	Follow string `json:"follow,omitempty" yaml:"follow"`
 	// Kafka is set if the topic is stored in Kafka and not in the cluster's own stream.
 	Kafka *KafkaSpec `json:"kafka,omitempty" yaml:"kafka"`
 	// FromEventTime is an RFC 3339 time. Rows with an earlier event time are not trained on.
 	FromEventTime string `json:"from_event_time,omitempty" yaml:"from_event_time"`
-	// Events is the input topic of the label join that fills Topic. The judge monitors it for drift. Set at submit.
+	// Events is set if Topic is filled by joining events with their labels. It names the topic of those events, which
+	// is monitored for drift. Set at submit.
 	Events string `json:"events,omitempty" yaml:"-"`
 }
 
@@ -227,16 +230,17 @@ type MemorySpec struct {
 	Since    string   `json:"since,omitempty" yaml:"since"`
 	Distinct string   `json:"distinct,omitempty" yaml:"distinct"` // column whose distinct values are counted, approximately
 	By       []string `json:"by,omitempty" yaml:"by"`             // key columns; if empty, all rows share one window
-	// Within is the length of the window in event time. The window may include up to one tile more.
+	// Within is the length of the window in event time. The window may include older rows too, by up to its time
+	// resolution (Tile).
 	Within time.Duration `json:"within" yaml:"within"`
 	// Tile is the time resolution of the window. The default is the largest standard duration that is at most a twelfth
 	// of Within.
 	Tile time.Duration `json:"tile,omitempty" yaml:"tile"`
-	// Rows replaces Within in a window over the label: the window holds the labels of this many rows. Such a window
-	// needs no event time and has no key.
+	// Rows gives the length of a window over the label as a number of rows, instead of a duration (Within). Such a
+	// window needs no event time and has no key.
 	Rows int `json:"rows,omitempty" yaml:"rows"`
-	// Recent makes a history: the list of the key's last N values before the row, newest first and without nulls. It names a column or an
-	// expression, which may read the label. Its window is exactly Within.
+	// Recent names a column or an expression, which may read the label. The result is the list of the key's last N
+	// values of it before the current row, newest first and without nulls. The window is exactly Within long.
 	Recent string `json:"recent,omitempty" yaml:"recent"`
 	N      int    `json:"n,omitempty" yaml:"n"`
 	// MaxBytes is the length of the longest text that Recent, Lag, First or Last keeps; 0 means 64. A longer text counts as null.
@@ -305,7 +309,8 @@ type FeatureSpec struct {
 	Hash       *HashSpec   `json:"hash,omitempty" yaml:"hash"`
 	Vocabulary *Vocabulary `json:"vocabulary,omitempty" yaml:"vocabulary"`
 	MultiHot   *MultiHot   `json:"multi_hot,omitempty" yaml:"multi_hot"`
-	// IDs names the ids of the feature's values; the default is the feature's name. Features with the same ids share their embeddings.
+	// IDs names the id space of the feature's values; the default is the feature's name. Features with the same id
+	// space share their embeddings.
 	IDs string `json:"ids,omitempty" yaml:"ids"`
 	// Part turns a time into a category: PartHour, PartWeekday, PartWeek or PartMonth. The column may hold timestamps,
 	// dates, Unix times or text.
@@ -543,22 +548,23 @@ const (
 
 // TrainSpec configures how a job is trained.
 type TrainSpec struct {
-	// Batch is the maximum number of rows in a batch; default 512. Each batch makes one push.
+	// Batch is the maximum number of rows in a batch; default 512. A worker pushes one gradient per batch.
 	Batch int `json:"batch,omitempty" yaml:"batch"`
-	// Order is OrderTime (default) or OrderOff. It needs RulesLanes, as do Lanes and Round.
+	// Order selects how the rows of several partitions are ordered for training: OrderTime (default) or OrderOff. The
+	// fields Order, Lanes and Round require Spec.Rules of RulesLanes or later.
 	Order string `json:"order,omitempty" yaml:"order"`
-	// Lanes is the maximum number of batches in a round, and thus the maximum number of workers that train the job.
-	// Submit sets the default: the number of the topic's partitions, at most 8, or 1 for a job that needs a single
-	// lane. In a job's record, 0 means that each partition is trained by itself.
+	// Lanes is the maximum number of batches that are trained in parallel in one round, and thus the maximum number of
+	// workers that train the job. Submit sets the default: the number of the topic's partitions, at most 8, or 1 for a
+	// job that needs a single lane. In a job's record, 0 means that each partition is trained by itself.
 	Lanes int `json:"lanes,omitempty" yaml:"lanes"`
-	// Round is the maximum number of rows in a round; 0 means Batch times Lanes. In a job with lanes, FirstBatch,
-	// Growth and Rest apply to rounds, and count the rows of the whole job.
+	// Round is the maximum number of rows in a training round; 0 means Batch times Lanes. If Lanes is not 0, the fields
+	// FirstBatch, Growth and Rest set the size of rounds instead of batches, and count the rows of the whole job.
 	Round int `json:"round,omitempty" yaml:"round"`
-	// OrderBy is the time column by which a job with lanes merges its partitions. If it is empty, the rows' append
-	// times are used. Set at submit.
+	// OrderBy is the time column by which the topic's partitions are merged into one log, if Lanes is not 0. If OrderBy
+	// is empty, the rows' append times are used. Set at submit.
 	OrderBy string `json:"order_by,omitempty" yaml:"-"`
-	// Backlog is the end of the topic at the time a job with lanes was submitted. The rows before this cut are trained
-	// before all others.
+	// Backlog holds the topic's end offsets at the time the job was submitted, if Lanes is not 0. The rows before these
+	// offsets are trained before all others.
 	Backlog Cut `json:"backlog,omitempty" yaml:"-"`
 	// FirstBatch is the size of the first batches; default 1, or Batch for a graph file. The size doubles until it
 	// reaches Batch: it becomes n once the partition has trained BatchGrowth·n rows. In a job's record, 0 means that
@@ -571,9 +577,9 @@ type TrainSpec struct {
 	// Growth, if set, replaces doubling: the batch size grows by one row each time the partition has trained this many
 	// more rows.
 	Growth int `json:"growth,omitempty" yaml:"-"`
-	// Rest, if set, is the batch size at which growth by single rows stops. After that the size doubles up to Batch,
-	// each time the partition has trained RestGrowth times the next size in rows. Larger batches take less time per
-	// row, and a model that has seen enough rows learns equally well from them.
+	// Rest, if set, is the batch size at which batches stop growing one row at a time (Growth). From there the size
+	// doubles until it reaches Batch: it becomes n once the partition has trained RestGrowth·n rows. Larger batches
+	// take less time per row, and a model that has seen enough rows learns equally well from them.
 	Rest   int           `json:"rest,omitempty" yaml:"-"`
 	Linger time.Duration `json:"linger,omitempty" yaml:"linger"` // how long a short batch waits for more rows at the log's end; default 200ms
 	// Reduction selects whether the gradient is that of the mean of a batch's losses (default) or of their sum. With
@@ -601,7 +607,7 @@ type TrainSpec struct {
 	// maximum number of parameter servers; 0 means all, or one for architecture Auto
 	PS       int  `json:"ps,omitempty" yaml:"ps"`
 	UntilEnd bool `json:"until_end,omitempty" yaml:"until_end"` // stop at the end offsets found at submit
-	// End is the cut at which a bounded job stops; set at submit.
+	// End holds the offsets at which a bounded job stops; set at submit.
 	End Cut `json:"end,omitempty" yaml:"-"`
 }
 
@@ -673,7 +679,7 @@ type GateSpec struct {
 	Mode   string  `json:"mode,omitempty" yaml:"mode"`
 	Prove  string  `json:"prove,omitempty" yaml:"prove"`
 	Margin float64 `json:"margin,omitempty" yaml:"margin"` // tolerated increase in loss, as a share of the champion's loss; default 0.01
-	Alpha  float64 `json:"alpha,omitempty" yaml:"alpha"`   // error probability per decision; default 0.01, which asks for a lead of 3.4 standard errors
+	Alpha  float64 `json:"alpha,omitempty" yaml:"alpha"`   // error probability per decision; default 0.01, which requires a loss advantage of 3.4 standard errors
 	// Clip has no effect, because losses are not clipped. It is accepted because older jobs set it.
 	Clip float64 `json:"clip,omitempty" yaml:"clip"`
 	// MinExamples is the minimum number of unseen rows for a proof; default 1000. While no proven version serves, a
@@ -685,7 +691,8 @@ type GateSpec struct {
 	// Every is the minimum time between candidates. With 0, every snapshot becomes a candidate. A job's last snapshot
 	// always does.
 	Every time.Duration `json:"every,omitempty" yaml:"every"`
-	// History is HistoryHold (default) or HistoryServe. It needs RulesLanes.
+	// History selects how the gate treats old events that are appended to a live topic: HistoryHold (default) or
+	// HistoryServe. It requires Spec.Rules of RulesLanes or later.
 	History string `json:"history,omitempty" yaml:"history"`
 }
 
@@ -695,7 +702,8 @@ const (
 	HistoryServe = "serve" // old events count like any other rows
 )
 
-// Lined reports whether the gate evaluates the job's line of versions as a whole, instead of each version separately.
+// Lined reports whether the gate evaluates the job's sequence of versions as a whole, instead of each version
+// separately.
 func (g *GateSpec) Lined() bool { return g.Mode != GateOff && g.Prove == ProveLine }
 
 // ServeSpec configures how a model is served.

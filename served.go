@@ -20,7 +20,8 @@ type ServedLoss struct {
 	Rows     int64   `json:"rows"`
 	Version  int64   `json:"version"` // the serving version; 0 if none serves
 	Of       string  `json:"of"`
-	// VersionsLoss is the loss of the job's versions while the constant baseline serves.
+	// VersionsLoss is the loss of the job's trained versions. It is set while the constant baseline serves in their
+	// place.
 	VersionsLoss float64 `json:"versions_loss,omitempty"`
 	// Delay is the job's label.delay in the syntax of a job file. AtDelay is false if the rows were scored less than
 	// that delay after training; clients may then see a higher loss.

@@ -78,8 +78,8 @@ func Backup(ctx context.Context, cfg BackupConfig) (*BackupResult, error) {
 	return res, err
 }
 
-// backupSpare is the extra time for which the producer has rows. It is needed because the producer starts before the
-// first version serves.
+// backupSpare is added to the run's planned duration, so that the producer has extra rows. It needs them because it
+// starts before the first version serves.
 const backupSpare = 30 * time.Second
 
 // measure alternates periods without and with a backup.

@@ -37,15 +37,15 @@ type ChaosConfig struct {
 	Every  time.Duration // mean time between faults; default 2.5 s
 	Rate   int           // rows appended per second; default 300
 	// Kinds lists the kinds of fault to inject. The default is all FaultKinds, except that runs shorter than a minute
-	// omit block, copy, move and restore.
+	// omit the slow kinds "block", "copy", "move" and "restore".
 	Kinds   []string
 	Store   string        // URL of the object store, in which the run gets its own folder; by default the stream node hosts the store
 	Stream  string        // URL of a NATS cluster for the rows, which must hold no data of another run; by default the stream node stores them
 	Events  func(Event)   // called for each event, never concurrently; may be nil
 	Patient time.Duration // timeout for each step after the faults have ended, such as training a tenth of the rows; default 4 minutes
 
-	// steady, if set, is the job to run, and makes this a measuring run: one process per role, and no small disk. If it
-	// is nil, the job is drawn from the seed.
+	// steady, if set, is the job to run. The run then measures performance, with one process per role and no
+	// size-limited disk. If steady is nil, the job is drawn from the seed.
 	steady *countsSpec
 }
 
@@ -61,9 +61,11 @@ type ChaosResult struct {
 	Seconds   int    `json:"seconds"`
 	Staleness int    `json:"staleness"`
 	Batch     int    `json:"batch"`
-	// Lanes is the counting job's train.lanes, or 0 if each partition is trained by itself.
+	// Lanes is the number of parallel batches per round (train.lanes) of the job under test, or 0 if each partition is
+	// trained by itself.
 	Lanes int `json:"lanes"`
-	// SharedRounds counts the committed rounds that had several pushes. Only jobs at staleness 0 record their rounds.
+	// SharedRounds counts the committed training rounds that combined several gradient pushes. Only jobs at staleness 0
+	// record their rounds.
 	SharedRounds int64 `json:"shared_rounds"`
 	// Kills counts the faults by role and kind.
 	Kills map[string]map[string]int `json:"kills"`
@@ -126,10 +128,11 @@ type chaos struct {
 	began   time.Time
 	slow    []string // the subset of slowKinds that this run injects
 	load    *load
-	// companions are further jobs that run alongside the counting job. A measuring run has none.
+	// companions are further jobs that run alongside the job that counts rows. A run that measures performance has
+	// none.
 	companions []companion
-	// replaced holds the champion records of stores that a restore has replaced. The goroutine that injects faults owns
-	// it.
+	// replaced holds the champion records that the object store had before each restore from a backup. Only the
+	// goroutine that injects faults may access it.
 	replaced []tidemill.Champion
 
 	mu        sync.Mutex
@@ -234,8 +237,8 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 	return &c.res, nil
 }
 
-// chooseJobs sets the jobs of the run and the clients' requests. In a third of the runs the clients query a job of
-// edition 0, so that both editions share a cluster.
+// chooseJobs sets the jobs of the run and the clients' requests. In a third of the runs the clients query a job with
+// the oldest learning rules (edition 0), so that jobs with old and new rules share a cluster.
 func (c *chaos) chooseJobs(r *rand.Rand) {
 	c.jobs, c.queries = []string{c.spec.yaml()}, countsQueries(int64(c.rows))
 	switch {
@@ -524,8 +527,8 @@ func (c *chaos) endJob(ctx context.Context) error {
 	return nil
 }
 
-// committed waits until a snapshot holds all rows. A rewind can undo rows that are only applied, but not rows that are
-// committed.
+// committed waits until a snapshot holds all rows. Until then, a restart of the job from its last snapshot can undo
+// rows that were already applied.
 func (c *chaos) committed(ctx context.Context, want int64) error {
 	for n := 1; ; n++ {
 		// Without new rows the next snapshot may never be due, so request a savepoint. The loop repeats a request that

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
-// This file defines the jobs that run alongside the counting job of Chaos, one of each kind. Faults must not make any
-// of them fail, and each must end with exactly the rows of the topic.
+// This file defines the jobs of other kinds that Chaos runs alongside its main job, which counts rows. Faults must not
+// make any of them fail, and each must have processed exactly the rows of the topic at the end.
 
 // companion is an additional job on the counting job's topic.
 type companion struct {
@@ -23,11 +23,11 @@ type companion struct {
 }
 
 const (
-	copiedTopic = "copied" // name of a topic, and of the pipe that fills it
+	copiedTopic = "copied" // name of a topic, and of the SQL job that copies rows into it
 	scoreFile   = "liked.txt"
 )
 
-// scoreModel is a LightGBM model of one tree, which predicts that the lower keys are liked.
+// scoreModel is a LightGBM model of one tree, which predicts the label "liked" for rows with low keys.
 const scoreModel = `tree
 version=v4
 num_class=1

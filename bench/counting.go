@@ -29,14 +29,14 @@ const (
 	countsMaxRows = 1 << 23 // maximum number of rows that can be counted exactly
 )
 
-// From edition 1 on, a model learns labels in units of their deviation, so the gradient of the linear counting job
-// varies from batch to batch. It is constant only if all labels are equal, and then the error must come from the model.
-// The counting job of edition 3 is therefore a factorisation machine whose label and two numeric features are the
-// constant countsBig. The product of these features puts every prediction far to one side of the label, and a learning
-// rate of countsStep is too small to change that. Each row then adds exactly ±countsStep to the weights of its ids and
-// to the bias, with the same sign for all rows.
+// From edition 1 of the learning rules on, labels are scaled by their standard deviation, so the gradient of the linear
+// counting job varies from batch to batch. It is constant only if all labels are equal, and then the prediction error
+// must come from the model. With edition 3, the counting job is therefore a factorisation machine whose label and two
+// numeric features are the constant countsBig. The product of these features puts every prediction far to one side of
+// the label, and a learning rate of countsStep is too small to change that. Each row then adds exactly ±countsStep to
+// the weights of its ids and to the bias, with the same sign for all rows.
 //
-// No gate would publish such a model, so clients query a second job on the same topic, servedJob.
+// No gate would publish the counting job's model, so clients query a second job on the same topic, servedJob.
 const (
 	countsBig  = 64
 	countsStep = 0x1p-39 // the smallest power of two that is a valid learning rate
@@ -49,21 +49,22 @@ type countsSpec struct {
 	batch     int    // rows per batch; every partition gets a multiple of this number
 	every     string // interval between snapshots
 	keep      int    // number of snapshots to keep; 0 keeps all
-	lanes     int    // number of lanes, each with one batch per round; 0 for unordered jobs and in edition 0
+	lanes     int    // batches per training round (train.lanes); 0 if train.order is off or the job has the rules of edition 0
 	unordered bool   // true if train.order is off
 }
 
-// drawRounds chooses how a job of edition 3 forms its rounds. Most choices have several pushes in a round.
+// drawRounds randomly chooses train.lanes and train.order for a job with the learning rules of edition 3. With most
+// choices, a training round combines several gradient pushes.
 func (c *countsSpec) drawRounds(r *rand.Rand) {
 	c.lanes = []int{0, 1, 2, 3, countsPartitions, 6}[r.IntN(6)]
 	c.unordered = c.lanes == 0
 }
 
-// edition0 reports whether the job has the rules of edition 0. Otherwise its edition is 3.
+// edition0 reports whether the job uses the oldest learning rules, edition 0. Otherwise it uses edition 3.
 func (c countsSpec) edition0() bool { return c.lanes == 0 && !c.unordered }
 
-// rounds returns the YAML settings for the train section that give a job of edition 3 full rounds from the first row
-// on.
+// rounds returns the YAML settings that give training rounds their full size from the first row on. They belong in the
+// train section of a job with the learning rules of edition 3.
 func (c countsSpec) rounds() string {
 	if c.unordered {
 		return fmt.Sprintf("order: 'off', batch: %d, first_batch: %[1]d", c.batch)
@@ -92,7 +93,8 @@ gate: {mode: off}
 `, countsJob, countsTopic, countsStep, c.rounds(), c.staleness, c.every, cmp.Or(c.keep, 100_000))
 }
 
-// likesYAML returns a job of edition 3 with the default gate, which learns which keys are liked.
+// likesYAML returns a job that predicts the column "liked" from a row's key. The job has the default gate and the
+// learning rules of edition 3.
 func (c countsSpec) likesYAML() string {
 	return fmt.Sprintf(`model: %s
 rules: 3
@@ -107,7 +109,7 @@ gate: {margin: 0.01, alpha: 0.01, min_examples: 100}
 `, servedJob, countsTopic, countsKeys, c.rounds(), c.staleness, c.every)
 }
 
-// edition0YAML returns the counting job of edition 0, under the given name.
+// edition0YAML returns the YAML of the counting job with the oldest learning rules (edition 0), under the given name.
 func (c countsSpec) edition0YAML(job string) string {
 	return fmt.Sprintf(`model: %s
 rules: 0
@@ -173,8 +175,8 @@ func countsQueries(most int64) querySpec {
 	}
 }
 
-// likesQueries returns requests to the job of likesYAML, for rows with ids below most. The predictions must be
-// probabilities.
+// likesQueries returns prediction requests for the job that likesYAML defines, with row ids below the given limit. The
+// predictions must be probabilities.
 func likesQueries(most int64) querySpec {
 	q := countsQueries(most)
 	q.model = servedJob

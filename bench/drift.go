@@ -31,7 +31,7 @@ import (
 // table computes the rows of the freshness table. It trains one job over the whole stream, with a snapshot at the
 // shortest publishing interval. If a binary is configured, a separate process trains and is killed several times. Each
 // stream row is then scored with the snapshot that each publishing variant would have served. The argument delay is the
-// time from a cut until it serves, in seconds.
+// time from a snapshot's last row until its version serves, in seconds.
 func (cfg *FreshnessConfig) table(ctx context.Context, r *report.Report, delay float64) ([]FreshnessRow, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "drift-")
 	if err != nil {
@@ -230,7 +230,8 @@ func trained(ctx context.Context, addr string, rows int64) (jobs.Status, error) 
 	}
 }
 
-// committed returns the snapshots of a chain in order. It skips fences, and keeps only the last snapshot of each cut.
+// committed returns a job's committed snapshots in order. It skips fence records, which hold no data. Of several
+// snapshots at the same stream position, it keeps the last.
 func committed(ctx context.Context, chain *snapshot.Chain) ([]*snapshot.Manifest, error) {
 	numbers, err := chain.List(ctx, 0)
 	if err != nil {
@@ -284,9 +285,9 @@ func (cfg *FreshnessConfig) variants(m []*snapshot.Manifest, delay, standstill f
 }
 
 // schedule computes which snapshot of v serves from which row on. Times are stream times: row n occurs at n/StreamRate.
-// All variants begin with the newest version that is available at the end of the warm-up rows. A cut is reached as soon
-// as the labels of its rows have arrived. If training is stalled at that time, the cut is reached when it resumes,
-// because training is much faster than the stream.
+// All variants begin with the newest version that is available at the end of the warm-up rows. Training reaches a
+// snapshot's position as soon as the labels of its rows have arrived. If training is stalled at that time, it reaches
+// the position when it resumes, because training is much faster than the stream.
 func (cfg *FreshnessConfig) schedule(v *variant, m []*snapshot.Manifest, delay, standstill float64) {
 	rate := float64(cfg.StreamRate)
 	taught := float64(cfg.warmUpRows()) / rate

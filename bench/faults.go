@@ -161,7 +161,7 @@ const stopTimeout = time.Minute
 const readyTimeout = 2 * time.Minute
 
 // applyFault injects a fault into a node and later undoes it. It returns nil if the node is back in its previous state.
-// Network faults can overlap; cutOff records which nodes are currently disconnected.
+// Network faults can overlap; c.cutOff records which nodes are currently disconnected.
 func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
 	lasts := func() { retry.Sleep(ctx, f.lasts) } // if the run ends early, the fault is still undone
 	switch f.kind {

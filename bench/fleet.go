@@ -37,7 +37,7 @@ type fleet struct {
 	externalStream string
 	// processors is the GOMAXPROCS of each worker and parameter server; 0 means all processors.
 	processors int
-	// slots is the --slots of the workers; 0 means their default.
+	// slots is the number of concurrent training loops per worker (--slots); 0 means the default.
 	slots int
 }
 
@@ -295,7 +295,7 @@ func (s *fleetNode) signal(sig syscall.Signal) {
 // cpu returns the CPU seconds that all processes have used so far, or 0 if that is unknown.
 func (f *fleet) cpu() float64 { return sumOf(f.pids(), cpuSecondsOf) }
 
-// sumOf returns the sum of figure over the given processes.
+// sumOf calls the given function for each process id and returns the sum of the results.
 func sumOf[T int64 | float64](pids []int, figure func(pid int) T) (sum T) {
 	for _, pid := range pids {
 		sum += figure(pid)

@@ -137,7 +137,7 @@ func (cfg *FreshnessConfig) complete() error {
 	return nil
 }
 
-// base returns the number of rows in the shortest interval.
+// base returns the number of rows that arrive in the shortest interval between versions.
 func (cfg *FreshnessConfig) base() int64 {
 	return int64(cfg.Intervals[0].Seconds() * float64(cfg.StreamRate))
 }
@@ -157,7 +157,7 @@ func (cfg *FreshnessConfig) logf(r *report.Report, format string, args ...any) {
 
 // delays trains and serves a stream in real time, and measures the delay from the append of an event until the serving
 // model reflects it. It reports the delay for every event, and for the newest event in each update of the serving
-// model. It returns the median of the latter in seconds, which is the time from a cut to serving.
+// model. It returns the median delay of those newest events, in seconds.
 func (cfg *FreshnessConfig) delays(ctx context.Context, r *report.Report) (float64, error) {
 	dir, err := os.MkdirTemp(cfg.Dir, "freshness-")
 	if err != nil {

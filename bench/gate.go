@@ -110,8 +110,9 @@ func chosen(names []string) ([]gateStream, error) {
 	return out, nil
 }
 
-// trial returns the number of rows after which a candidate is published, or 0 if it is not published. The candidate is
-// the good model if good is true, and the bad model otherwise.
+// trial simulates the gate on one candidate. It returns the number of rows after which the candidate is published, or 0
+// if it is not published. The argument good selects the candidate: the stream's good model if true, and its flawed
+// model otherwise.
 func (s *gateStream) trial(ctx context.Context, cfg GateConfig, flaw float64, number int, good bool) int {
 	if ctx.Err() != nil {
 		return 0

@@ -7,13 +7,13 @@ import (
 
 // This file simulates streams for comparing two models whose true losses are known.
 
-// pair draws one row. It returns the losses of the good and the bad model, and whether the label differs from the most
-// common one.
+// A pair is a function that draws one simulated row. It returns the losses of the good and the bad model, and whether
+// the label differs from the most common one.
 type pair func() (good, bad float64, event bool)
 
-// gateStream generates rows on which the bad model has a flaw of a given strength. If the generator's argument truth is
-// set, it returns the expected losses given the features, with the same noise for both models. Few rows then suffice to
-// estimate the true ratio of the mean losses.
+// gateStream simulates the losses of two models: a good one, and a bad one with a flaw of a given strength. If its
+// generator is created with truth set to true, it returns the expected losses given the features, with the same noise
+// for both models. Few rows then suffice to estimate the true ratio of the mean losses.
 type gateStream struct {
 	name string
 	rows int // number of rows after which an undecided candidate is abandoned

@@ -98,7 +98,7 @@ func (cfg *GPUConfig) measure(r *report.Report, m gpuModel) error {
 		w.st.Step(w.in, w.lookups, w.p)
 		return w.st.Err()
 	}
-	// Time the copies and the kernels with a single stepper running.
+	// Time the copies and the kernels while only one batch is computed at a time.
 	times, err := cuda.Timed(works[0].st)
 	if err != nil {
 		return err

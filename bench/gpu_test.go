@@ -36,7 +36,7 @@ func TestTrainOnAGPU(t *testing.T) {
 		t.Errorf("device auto ended with digest %s, and cpu with %s; gradients were computed %q", auto.Digest, plain.Digest, auto.Gradients)
 	}
 	cudatest.Use(t)
-	t.Setenv("STANDIN_GPUS", "90,90") // the bits do not depend on the number of GPUs
+	t.Setenv("STANDIN_GPUS", "90,90") // the trained model must be bit-identical for any number of GPUs
 	again := train(tidemill.DeviceCUDA)
 	for _, r := range []*TrainResult{first, again} {
 		if !strings.HasPrefix(r.Gradients, "on GPUs, cuda/") {
@@ -54,8 +54,8 @@ func TestTrainOnAGPU(t *testing.T) {
 	}
 }
 
-// A GPU failure in the middle of a job loses no rows, and the job continues on the CPU. It restarts from its last cut
-// if its bits must be reproducible, and otherwise repeats only the failed batch.
+// A GPU failure in the middle of a job loses no rows, and the job continues on the CPU. It restarts from its last
+// snapshot if its results must be bit-for-bit reproducible, and otherwise repeats only the failed batch.
 func TestGPUFails(t *testing.T) {
 	for staleness, fault := range map[int]string{0: "cuLaunchKernel:150:719", 1: "cuLaunchKernel:150:exit", -1: "cuMemcpyDtoHAsync_v2:30:700"} {
 		cudatest.Use(t, fault)

@@ -30,7 +30,8 @@ const (
 	feedEvery       = 100 * time.Millisecond
 )
 
-// largeFeed appends the rows of Large, and queries the replica for how many of them its model reflects.
+// largeFeed appends rows for the benchmark Large. It also asks the serving replica how many of those rows its model has
+// learned.
 type largeFeed struct {
 	fleet  *fleet
 	clicks workload.Clicks
@@ -99,7 +100,7 @@ func (l *largeFeed) append(ctx context.Context, rec arrow.RecordBatch) error {
 	return nil
 }
 
-// appendUnique appends clicks whose categories all have values that occur once.
+// appendUnique appends click rows in which every categorical value is new, so that each value adds a parameter row.
 func (l *largeFeed) appendUnique(ctx context.Context, rows int64) error {
 	for first := int64(0); first < rows; first = l.appended() {
 		rec := l.clicks.Batch(first, int(min(2048, rows-first)))
@@ -149,8 +150,8 @@ func (l *largeFeed) failure() error {
 	return l.err
 }
 
-// age returns the time since the oldest row unknown to the model was appended, given the number of rows that the model
-// knows. It returns 0 if there is no such row.
+// age returns how long ago the oldest row that the model has not learned was appended. The argument known is the number
+// of rows that the model has learned. age returns 0 if the model has learned all rows.
 func (l *largeFeed) age(known int64) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -185,7 +186,7 @@ func (l *largeFeed) served(ctx context.Context) (stored, known int64) {
 		return 0, 0
 	}
 	for offset := range strings.SplitSeq(answer.Parameters.Cut, ",") {
-		n, _ := strconv.ParseInt(offset, 10, 64) // without live updates there is no cut
+		n, _ := strconv.ParseInt(offset, 10, 64) // without live updates the answer lists no offsets, and n is 0
 		known += n
 	}
 	return v.Cut.Rows(), max(known, v.Cut.Rows())

@@ -19,7 +19,7 @@ import (
 // This file has the phases of Large in which the cluster runs.
 
 // largePoll is the time between two requests to the replica.
-const largePoll = 37 * time.Millisecond // the feed's interval is deliberately not a multiple of this value
+const largePoll = 37 * time.Millisecond // the interval between appends is deliberately not a multiple of this value
 
 // await polls until done reports true, and returns the seconds that this took.
 func (l *largeRun) await(ctx context.Context, what string, done func() bool) (float64, error) {

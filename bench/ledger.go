@@ -126,7 +126,8 @@ func (s *state) Block(_ int, b snapshot.Block) error {
 	return nil
 }
 
-// inSteps converts the weights of a counting job of edition 3 to counts. Dividing by a power of two is exact.
+// inSteps converts the model's weights to row counts, for a job in which each row adds ±countsStep to a weight. The
+// division is exact, because countsStep is a power of two.
 func (s *state) inSteps() {
 	step := float32(math.Copysign(countsStep, float64(s.bias)))
 	for id := range s.counts {
@@ -208,8 +209,8 @@ type audit struct {
 	last      *snapshot.Manifest
 }
 
-// audit compares every remaining snapshot of the chain with the ledger. It also checks that the last snapshot covers
-// the whole ledger, and that cuts never move backward within a lineage.
+// audit compares every remaining snapshot of the job with the ledger of appended rows. It also checks that the last
+// snapshot covers all those rows, and that offsets never decrease within one history of snapshots (a lineage).
 func (l *ledger) audit(ctx context.Context, b *blob.Bucket) (audit, error) {
 	var a audit
 	chain, err := snapshot.Snapshots(b, countsJob)

@@ -48,7 +48,7 @@ const (
 	manyFirstRows = 3000 // rows appended to each topic before the first round
 	manySnapshots = 5 * time.Second
 	manyAtOnce    = 16 // number of topics or jobs that are created or filled concurrently
-	// With gate.every, a new job makes no extra early versions, which would dominate a short run.
+	// The spec sets gate.every so that a new job makes no extra early versions. Their cost would dominate a short run.
 	manySpec = `model: %[1]s
 stream: {topic: %[1]s}
 label: {column: y, positive: 1}

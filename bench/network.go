@@ -17,7 +17,8 @@ type NetworkConfig struct {
 	Binary string // the program that the nodes run
 	Dir    string
 	Seed   uint64
-	// Tables lists the tables to measure: trips, speed, young or peers; default all.
+	// Tables lists the result tables to produce; default all. They are "trips" (round trips per training round),
+	// "speed" (rows per second), "young" (the first rows of a new job) and "peers" (comparison with other systems).
 	Tables []string
 	// Models lists the models for the tables "trips" and "speed". The choices are auto, logistic, deepfm and windows
 	// (logistic regression with windowed aggregates). The default is all four for "trips", and the first three for
@@ -32,8 +33,8 @@ type NetworkConfig struct {
 	// Staleness lists the values of train.staleness for the tables "trips" and "speed"; default 0.
 	Staleness []int
 	Lanes     int // value of train.lanes, and number of the topic's partitions; default 4
-	Batch     int // rows per lane and round; unused by architecture auto; default 512
-	Slots     int // slots per worker; default half of the cores
+	Batch     int // rows per batch, of which a round has Lanes; unused by architecture auto; default 512
+	Slots     int // concurrent training loops per worker; default half of the cores
 	// Rounds is the number of rounds in one pass. The default is 40 for the table "trips", and 300 for "speed" (600
 	// with architecture auto).
 	Rounds int64
@@ -41,8 +42,8 @@ type NetworkConfig struct {
 	// "peers".
 	Rows int64
 	Runs int // repetitions of each measurement in the table "speed"; default 3
-	// Pairs, Venv and Python have the same meaning as in PeersConfig. The field Only lists the peers to run, tensorflow
-	// or torch; default both.
+	// Pairs is the number of passes per system. Venv is the directory of the peers' Python environment, and Python is
+	// the interpreter that creates it. The field Only lists the peers to run, tensorflow or torch; default both.
 	Pairs        int
 	Venv, Python string
 	Only         []string
@@ -70,7 +71,8 @@ const (
 	defaultServers = 2
 	// defaultDelay is the round-trip time in the tables that do not vary it.
 	defaultDelay = 2 * time.Millisecond
-	// autoRound is the number of rows per round of a default auto job, from row 1,000 to row 65,000.
+	// autoRound is the number of rows per training round that architecture auto uses by default, from row 1,000 to row
+	// 65,000.
 	autoRound = 32
 )
 
@@ -163,9 +165,9 @@ func (b *networkBench) logf(format string, args ...any) {
 func (b *networkBench) fullRounds(model string, servers, staleness int) ClicksJobConfig {
 	job := ClicksJobConfig{Model: model, Batch: b.Batch, Lanes: b.Lanes, Round: b.Lanes * b.Batch, PS: servers, Staleness: staleness, Snapshots: "1h"}
 	switch model {
-	case tidemill.Auto: // an auto job has one lane by default
+	case tidemill.Auto: // architecture auto trains one batch per round by default
 		job.Batch, job.Lanes, job.Round = 0, 1, autoRound
-	case windowsModel: // a job with windowed aggregates has one lane
+	case windowsModel: // a job with windowed aggregates trains one batch per round
 		job.Model, job.Remember, job.Lanes, job.Round = tidemill.Logistic, []int{2, 2, 2}, 1, b.Batch
 	}
 	return job
@@ -269,7 +271,7 @@ func (b *networkBench) speed(ctx context.Context) error {
 	return nil
 }
 
-// young measures the first rows of a DeepFM job whose rounds grow from one row.
+// young measures the start of a DeepFM job, during which its training rounds grow from a size of one row.
 func (b *networkBench) young(ctx context.Context) error {
 	rows := b.size(b.Rows, 1_000_000, 30)
 	for _, servers := range given(b.Servers, defaultServers) {

@@ -197,8 +197,9 @@ const (
 	spareRounds = 12
 )
 
-// countTrips runs the job one network step at a time, and returns the round trips and bytes per round. round is the
-// number of rows per round, and counted is the number of rounds to count.
+// countTrips counts the network round trips and bytes per training round, by holding back the traffic and releasing it
+// one step at a time. The argument round is the number of rows per round, and counted is the number of rounds to
+// measure.
 func (d *delayedJob) countTrips(ctx context.Context, round, counted int64) (map[string]float64, error) {
 	d.net.Hold()
 	var first, last sample

@@ -45,7 +45,8 @@ func (cfg *PeersConfig) comparesHistory() bool {
 	return slices.Contains(cfg.Models, historyModel) && slices.Contains(cfg.Only, "torch")
 }
 
-// histories compares historyModel with PyTorch, and with the same job without the history.
+// histories compares historyModel, a DeepFM with attention over a user's recent items, with its PyTorch equivalent and
+// with the same job without those items.
 func (cfg *PeersConfig) histories(ctx context.Context, r *report.Report, env *environment, logf func(string, ...any)) (out []PeerResult, err error) {
 	const torch = "PyTorch, compiled"
 	if cfg.Ratings == "" {

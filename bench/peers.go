@@ -483,7 +483,7 @@ func (cfg *PeersConfig) tidemill(ctx context.Context, c *comparison, rows string
 	cores := fmt.Sprint(runtime.GOMAXPROCS(0))
 	precision := cmp.Or(c.job.Precision, tidemill.Float32)
 	args := []string{"bench", "train", "--json", "--engine", c.job.Engine, "--model", c.job.Model, "--optimizer", c.job.Optimizer, "--batch", fmt.Sprint(c.job.Batch),
-		"--round", fmt.Sprint(2 * c.job.Batch), // each round has two batches, so both lanes work from the first row on
+		"--round", fmt.Sprint(2 * c.job.Batch), // two batches per round, so that two are trained in parallel from the first row on
 		"--precision", precision, "--staleness", fmt.Sprint(c.job.Staleness), "--rows", fmt.Sprint(cfg.Rows), "--seed", fmt.Sprint(cfg.Seed), "--partitions", "2", "--slots", cores, "--dir", filepath.Join(cfg.Dir, "stream")}
 	if c.parquet {
 		args = append(args, "--data", filepath.Join(rows, parquetName))
@@ -508,7 +508,7 @@ func (cfg *PeersConfig) train(ctx context.Context, rows int64, args []string) (*
 	return &t, nil
 }
 
-// command returns the command that runs a peer's script. It appends more to the script's arguments.
+// command returns the command that runs a peer's script. The strings in more are appended to the script's arguments.
 func (e *environment) command(ctx context.Context, p *peerSystem, rows string, more ...string) *exec.Cmd {
 	args := slices.Concat([]string{filepath.Join(e.scripts, p.script), "--rows", rows, "--bits", fmt.Sprint(PeerBits)}, p.args, more)
 	cmd := exec.CommandContext(ctx, e.python, args...)

@@ -214,7 +214,8 @@ func TestPeersFromParquet(t *testing.T) {
 	}
 }
 
-// A distributed peer is refused if its tasks do not talk through the proxies, and a task's failure ends the others.
+// A run of another system's distributed training fails if its processes bypass the delay proxies. If one process fails,
+// the others are ended.
 func TestDelayedPeer(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("the tasks are shell scripts")
@@ -247,7 +248,8 @@ func TestAKilledPeerIsExplained(t *testing.T) {
 	}
 }
 
-// The files that a peer needs for the same predictions are written, and the peer runs as many rounds as Tidemill.
+// The inference comparison writes the files from which the other system computes the same predictions. That system is
+// measured as many times as Tidemill.
 func TestPredictionsOfPeers(t *testing.T) {
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		t.Skip("peers are pinned for Linux on x86-64")

@@ -40,7 +40,7 @@ const sampleInterval = 20 * time.Millisecond
 // recovery is a pending wait for training to resume without the processes that a fault has ended.
 type recovery struct {
 	since   time.Time
-	gone    map[string]bool // members that must no longer own any lane or shard
+	gone    map[string]bool // cluster members that must no longer own any part of the job
 	settled bool            // true once the job's record names none of the ended processes
 	done    chan time.Duration
 }
@@ -191,9 +191,9 @@ func ownersOf(a *tidemill.Assignment, name string) []string {
 	return out
 }
 
-// after starts waiting for training to resume without the given members, which have ended. When the job's record has
-// replaced them and a further batch is applied, the channel done receives the time elapsed since the given start time.
-// Calling stop cancels the wait.
+// after begins a background wait for training to resume without the given members, whose processes have ended. When the
+// job's record has replaced them and a further batch is applied, the channel done receives the time elapsed since the
+// given start time. Calling stop cancels the wait.
 func (p *progress) after(since time.Time, gone map[string]bool) (done <-chan time.Duration, stop func()) {
 	w := &recovery{since: since, gone: gone, settled: len(gone) == 0, done: make(chan time.Duration, 1)}
 	p.mu.Lock()

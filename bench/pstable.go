@@ -199,7 +199,7 @@ func (w *psWorker) push(ctx context.Context) error {
 	return err
 }
 
-// fill creates the parameter rows for the ids of rank 0 to n-1.
+// fill creates the parameter rows for the n most frequent ids.
 func (t *pstable) fill(ctx context.Context, n uint64) error {
 	const batch = 8192
 	g, ctx := errgroup.WithContext(ctx)

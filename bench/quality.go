@@ -47,8 +47,8 @@ type QualityConfig struct {
 
 	// Protocols lists the comparisons to run: "online", "holdout" and "stream". The default is the first two.
 	Protocols []string
-	// Chunk is the number of rows that the stream protocol predicts at a time; 0 means 50. StreamRows is the number of
-	// rows of a table after which it stops; 0 means 10,000.
+	// Chunk is the number of rows that the "stream" comparison predicts at a time; 0 means 50. StreamRows is the number
+	// of rows of a table after which that comparison stops; 0 means 10,000.
 	Chunk, StreamRows int
 	// Cache is a directory that keeps the peers' results between runs. If it is empty, the peers run each time.
 	Cache string
@@ -108,7 +108,7 @@ type QualityResult struct {
 	// the last 15 % of the training rows.
 	Booster          string             `json:"booster,omitempty"`
 	ValidationLosses map[string]float64 `json:"validation_losses,omitempty"`
-	// Stream is the result of the stream protocol, if that was run.
+	// Stream is the result of the "stream" comparison, in which rows arrive in chunks. It is nil if that was not run.
 	Stream *QualityStream `json:"stream,omitempty"`
 	// BehindP50 and BehindP90 are percentiles of the lag, in rows, from a row until a version trained on it serves. A
 	// percentile is nil if too many rows never reached a serving version.

@@ -39,14 +39,14 @@ type servingPeriod struct {
 // served summarizes the predictions that clients would have received for each row when it arrived.
 type served struct {
 	loss   float64 // mean loss of the serving version, or of the whole table's constant baseline while none serves
-	newest float64 // mean loss if every version had served from its cut on
+	newest float64 // mean loss if every version had served right after its last training row
 	// p50 and p90 are percentiles of the lag, in rows, from a row until a version trained on it serves. They are nil if
 	// too many rows never reached a serving version.
 	p50, p90 *int64
 }
 
-// scoreServed scores the versions that learn has made. A published version is taken to serve from the end of the rows
-// on which it was judged.
+// scoreServed scores the versions that `tidemill learn` has made. A published version is taken to serve from the end of
+// the rows on which it was judged.
 func (l *learning) scoreServed(ctx context.Context, table *tableload.Table, label *tidemill.LabelSpec) (*served, error) {
 	published, all, err := servingPeriods(ctx, l.binary, l.dir, l.summary.Model)
 	if err != nil {
@@ -185,7 +185,7 @@ func servingPeriods(ctx context.Context, binary, dir, model string) (published, 
 			switch c.Name {
 			case "fresh_rows":
 				r.from += int64(c.Values["rows"])
-			case "line": // the line was judged on the rows after the first version's cut, whichever version predicted them
+			case "line": // the gate judged the versions together, on the rows after the first version's training rows
 				r.from = max(r.from, all[0].cut+int64(c.Values["rows"]))
 			}
 		}

@@ -38,7 +38,8 @@ const (
 	updateWait, heldBackWait = 5 * time.Second, 300 * time.Millisecond
 )
 
-// QualityStream is the result of the stream protocol. Its losses are means over the rows that were predicted.
+// QualityStream is the result of the "stream" comparison, in which each chunk of rows is predicted and then learned.
+// Its losses are means over the rows that were predicted.
 type QualityStream struct {
 	Rows  int `json:"rows"`  // number of rows predicted
 	Chunk int `json:"chunk"` // number of rows predicted at a time, before their labels are appended
@@ -51,7 +52,7 @@ type QualityStream struct {
 	Peers map[string]float64 `json:"peers"`
 }
 
-// stream measures the peers and an endless job on a table that arrives in chunks.
+// stream compares other learners with a continuously running job, on a table whose rows arrive in chunks.
 func (t *trial) stream(ctx context.Context, r *QualityResult) error {
 	all, err := t.labelledRows(ctx, t.cfg.StreamRows)
 	if err != nil {
@@ -239,8 +240,8 @@ func constantOf(label *tidemill.LabelSpec, labels []float64) []float64 {
 	return out
 }
 
-// predictAfter returns the predictions for a chunk once the job has trained the rows before it. fresh reports whether the model that
-// answered had learned them all.
+// predictAfter returns the predictions for a chunk once the job has trained the rows before it. The result fresh
+// reports whether the model that answered had learned all those earlier rows.
 func (j *streamJob) predictAfter(ctx context.Context, before int64, chunk arrow.RecordBatch, heldBack bool) (answer []float64, fresh bool, err error) {
 	poll := func(limit time.Duration) error {
 		for begun := time.Now(); ; {

@@ -60,7 +60,8 @@ func recoverySpec() string {
 	for _, c := range recoveryNames() {
 		s += fmt.Sprintf("  - {name: %s, column: %s, hash: {}}\n", c, c)
 	}
-	// Rounds are so small that all lanes share each burst of rows. A killed worker then always stalls training.
+	// Training rounds are so small that each burst of rows is spread over all workers. A killed worker then always
+	// stalls training.
 	return s + `architecture: {kind: fm, dim: 15}
 optimizer: {sparse: {sgd: {lr: 0.01}}, dense: {sgd: {lr: 0.01}}}
 train: {lanes: 4, round: 64, first_batch: 64, linger: 20ms, staleness: 0, snapshot: {every: 10s}}

@@ -78,8 +78,9 @@ func (cfg *SwapConfig) swapPatterns(clicks *workload.Clicks) []swapPattern {
 	}
 }
 
-// large swaps in versions of cfg.Size bytes while clients send requests at half the server's capacity. It checks each
-// answer against the expected predictions of its version.
+// large measures swaps of large versions. It repeatedly replaces the serving version with one of cfg.Size bytes while
+// clients send requests at half the server's capacity. It checks each answer against the expected predictions of its
+// version.
 func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, clicks *workload.Clicks, w swapPattern) error {
 	dir, err := os.MkdirTemp(dir, "large-")
 	if err != nil {

@@ -27,8 +27,8 @@ type SequencerConfig struct {
 	Events func(Event)
 }
 
-// Sequencer measures how fast one sequencer puts a backlog on the embedded stream into time order. No job that reads its topic
-// as one log can train faster.
+// Sequencer measures how fast the partitions of a backlog on the embedded stream are merged into one log in time order.
+// No job that reads its topic as such a log can train faster.
 func Sequencer(ctx context.Context, cfg SequencerConfig) (*report.Report, error) {
 	or(&cfg.Rows, 500_000)
 	orAll(&cfg.Partitions, 8, 256)

@@ -173,7 +173,8 @@ func (cfg *ServeConfig) requester(s *servedNode, protocol string, clicks *worklo
 	return cfg.requesterFor(s, servedModel, protocol, clicks, batch)
 }
 
-// requesterFor is like requester, but sends the requests to the given model.
+// requesterFor connects to the node and returns a function that sends prepared requests to the given model. Calling
+// done closes the connections.
 func (cfg *ServeConfig) requesterFor(s *servedNode, model, protocol string, clicks *workload.Clicks, batch int) (a requestFunc, done func(), err error) {
 	// Use rows that the model was not trained on.
 	var rows []arrow.RecordBatch

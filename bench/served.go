@@ -135,8 +135,8 @@ func (s *servedNode) fill(ctx context.Context, clicks *workload.Clicks, first, n
 	return putClicks(ctx, s.feed, clicks, first, next, n)
 }
 
-// clicksFeed creates the topic of clicks and returns a feed that distributes rows round-robin over its partitions. The
-// caller closes the feed.
+// clicksFeed creates the topic of clicks and returns a producer that distributes rows round-robin over its partitions.
+// The caller closes the producer.
 func clicksFeed(ctx context.Context, n *node.Node, clicks *workload.Clicks, partitions int) (*produce.Feed, error) {
 	feed, err := produce.NewFeed(n.Stream(), produce.Config{Topic: topicName, Partitions: partitions}, "", "")
 	if err != nil {

@@ -95,7 +95,7 @@ type smallDisk struct {
 const (
 	diskPollInterval = 100 * time.Millisecond // time between measurements of the data directory
 	smallWait        = 200 * time.Millisecond
-	nearPeak         = 0.98    // disk use counts as being at its peak from this fraction of the peak on
+	nearPeak         = 0.98    // disk use counts as being at its peak once it reaches this fraction of the recorded peak
 	peakDecay        = 0.99995 // factor by which each poll lowers the recorded peak, by a tenth in a few minutes
 	disksToTake      = 2       // minimum volume of rows to produce, in multiples of the disk size
 	smallDiskMin     = 64 << 20

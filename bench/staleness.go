@@ -161,7 +161,8 @@ func fill(ctx context.Context, cfg *StalenessConfig, n *node.Node, w demo.Worklo
 	if cfg.Batch > 0 {
 		s.Train.Batch = cfg.Batch
 	}
-	// Each round has a batch for every lane from the first row on. Otherwise no batch could be stale.
+	// Give each round its full number of parallel batches from the first row on. With one batch per round, no batch
+	// could be stale.
 	s.Train.Lanes = min(cfg.Partitions, mostStalenessLanes)
 	s.Train.Round = s.Train.Lanes * s.Train.Batch
 	s.Train.FirstBatch = s.Train.Round

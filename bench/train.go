@@ -37,16 +37,16 @@ type TrainConfig struct {
 	Dir  string
 	Rows int64 // number of rows in the stream; at least 1
 	Seed uint64
-	// Drift is as in workload.Clicks.
+	// Drift is the share of the generated clicks' effects that changes over time, from 0 to 1 (workload.Clicks.Drift).
 	Drift      float64
 	Partitions int // number of partitions of the topic; at least 1
 	Slots      int // number of batches computed concurrently; at least 1
 	// Job is the job's YAML, such as ClicksJob returns. Train gives the model a new name in each run, and overrides the
 	// job's topic, end and gate.
 	Job []byte
-	// File, if set, holds the generated rows of Seed, as Peers writes them. Each run then appends the file to an empty
-	// topic, like tidemill produce --no-check, and the measured time includes that. Parquet is the function that opens
-	// it if it is a Parquet file.
+	// File, if set, is a file with the rows that Seed generates, in the form that Peers writes. Each run then appends
+	// the file to an empty topic, like `tidemill produce --no-check`, and the measured time includes that. If it is a
+	// Parquet file, the function in the field Parquet opens it.
 	File    string
 	Parquet file.Opener
 	// Models are the files that the job's score columns read, by their names in the job.

@@ -37,8 +37,8 @@ type ClicksJobConfig struct {
 	// Precision is the architecture.precision of DeepFM's layers; default float32.
 	Precision string
 	Snapshots string // value of train.snapshot.every; default 10s
-	// Remember adds windowed aggregates. It has three numbers: the keys, the windows per key, and the aggregates
-	// (counts, sums and means) per window. nil adds none.
+	// Remember adds windowed aggregates to the job; nil adds none. It holds three counts: of keys, of windows per key,
+	// and of aggregates (counts, sums and means) per window.
 	Remember []int
 }
 

@@ -59,7 +59,7 @@ const settleTime = 2 * time.Millisecond
 // residentBytes returns the resident memory of this process, or 0 if it is unknown.
 func residentBytes() int64 { return residentBytesOf(os.Getpid()) }
 
-// residentBytesOf is like residentBytes, for the process with the given PID.
+// residentBytesOf returns the resident memory of the process with the given PID, or 0 if it is unknown.
 func residentBytesOf(pid int) int64 {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/statm")
 	if f := bytes.Fields(b); err == nil && len(f) > 1 {
@@ -73,13 +73,13 @@ func residentBytesOf(pid int) int64 {
 // the process.
 func resetPeak() { resetPeakOf(os.Getpid()) }
 
-// resetPeakOf is like resetPeak, for the process with the given PID.
+// resetPeakOf resets the recorded peak resident memory of the process with the given PID, if the system allows it.
 func resetPeakOf(pid int) { _ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/clear_refs", []byte("5"), 0) }
 
 // peakRSS returns the peak resident memory of this process in bytes, or 0 if it is unknown.
 func peakRSS() int64 { return peakRSSOf(os.Getpid()) }
 
-// peakRSSOf is like peakRSS, for the process with the given PID.
+// peakRSSOf returns the peak resident memory in bytes of the process with the given PID, or 0 if it is unknown.
 func peakRSSOf(pid int) int64 {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 	if err != nil {

@@ -86,7 +86,7 @@ func effect(seed uint64, kind, field, rank int) float64 {
 	return (sum/65536 - 2) * math.Sqrt(3)
 }
 
-// Kinds of effect.
+// Kinds of effect that a categorical value has on the log-odds of a click.
 const (
 	linear = iota
 	turned

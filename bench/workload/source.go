@@ -27,7 +27,7 @@ type Source interface {
 // Names returns the generator names that Find accepts.
 func Names() []string { return []string{"clicks", "ratings", "sensor"} }
 
-// Find returns the generator with the given name. Only clicks uses drift.
+// Find returns the generator with the given name. Only the generator "clicks" uses the argument drift.
 func Find(name string, seed uint64, drift float64) (Source, error) {
 	switch name {
 	case "clicks":

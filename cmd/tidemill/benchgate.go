@@ -90,7 +90,7 @@ func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
 	})
 }
 
-// benchLine measures the default gate.
+// benchLine measures the default gate, which evaluates a job's sequence of versions as a whole.
 func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, data string) (err error) {
 	var out struct {
 		Steady    []gatebench.SteadyResult `json:"steady"`

@@ -137,7 +137,7 @@ package index.`,
 	return cmd
 }
 
-// printQualityStreams prints a table with one row per data set of the stream protocol.
+// printQualityStreams prints the results of the "stream" comparison as a table, with one row per data set.
 func printQualityStreams(w io.Writer, results []bench.QualityResult) {
 	var rows [][]string
 	for _, r := range results {

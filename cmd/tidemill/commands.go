@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
-// commands rewrites the commands that messages suggest, so that they work as the program was called. Messages, including
-// those from nodes, say `tidemill job clicks`. A user who typed `./tidemill submit --data-dir d …` then reads `./tidemill
-// job --data-dir d clicks`.
+// commands is a rewriter that adapts the command lines suggested in messages to the way the program was invoked. For
+// example, a message, even one from a node, may suggest `tidemill job clicks`. A user who typed `./tidemill submit
+// --data-dir d …` then sees `./tidemill job --data-dir d clicks`.
 type commands struct {
 	program string         // shell words that invoke this program
 	running *cobra.Command // the command being run; nil if the command line was not parsed

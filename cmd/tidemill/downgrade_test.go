@@ -20,7 +20,8 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// Jobs and pipes that an earlier release started keep running under this program, and afterwards under that release again.
+// Training jobs and pipes (SQL jobs that fill a topic) that an earlier release started keep running after an upgrade to
+// this program, and after a downgrade back to that release.
 func TestDowngrade(t *testing.T) {
 	testrun.OnlyLong(t, "it builds earlier releases from the git history")
 	for _, commit := range []string{"fa0ba31", "abc007f"} {
@@ -56,7 +57,7 @@ func downgrade(t *testing.T, old string) {
 		}
 		file := s.write(fmt.Sprint(produced, ".csv"), text)
 		s.run("produce", "one", file, "--partitions", "1")
-		s.run("produce", "several", file, "--partitions", "3", "--key", "card") // these messages carry the header Tidemill-Write
+		s.run("produce", "several", file, "--partitions", "3", "--key", "card") // a write to several partitions adds the message header Tidemill-Write
 	}
 	// trained waits until every row has been trained exactly once, and returns the number of the newest version.
 	trained := func() string {

@@ -172,7 +172,7 @@ func baselineText(values []float32) string {
 	return "the baseline (" + strings.Join(words, " ") + ")"
 }
 
-// championChange describes the event that a champion record stands for.
+// championChange describes in words how a record changed the serving version, for example by a promotion or a rollback.
 func championChange(c *tidemill.Champion) string {
 	switch c.Kind {
 	case registry.ChampionGate:

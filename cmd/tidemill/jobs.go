@@ -51,7 +51,7 @@ func listJobs(w io.Writer, list []jobs.Status) {
 		return
 	}
 	var rows [][]string
-	early := false // whether any loss was measured sooner after training than its job's label delay
+	early := false // true if some job's loss was measured before its label delay had passed since training
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
 			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", errtext.WithoutKind(cmp.Or(j.Reason, j.Trouble))})

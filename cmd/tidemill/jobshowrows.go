@@ -52,7 +52,7 @@ func showBad(row func(name, format string, args ...any), st jobs.Status) {
 	row("dead rows", "%s", where)
 }
 
-// showPipe prints the input, the output and the counts of a pipe.
+// showPipe prints the input, the output and the counts of a pipe, a SQL job that reads one topic and fills another.
 func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	row("reads", "topic %s, %s rows", st.Topic, display.Count(st.Examples))
 	if rows, seconds := totalLag(st.Lag); rows > 0 {

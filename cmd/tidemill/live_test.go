@@ -103,7 +103,7 @@ func (n *liveNode) jobStates() string {
 // produce fills a topic of one partition with csv text.
 func (n *liveNode) produce(topic string, csv []byte) { n.add(topic, topic, csv) }
 
-// add appends CSV text to a topic. The argument part is the input's id.
+// add appends CSV text to a topic. The argument part identifies this input to the producer.
 func (n *liveNode) add(topic, part string, csv []byte) {
 	n.t.Helper()
 	_, err := produce.Run(n.ctx, n.Stream(), produce.Config{

@@ -86,7 +86,8 @@ func TestInterrupted(t *testing.T) {
 	}
 }
 
-// answers is a fake node of the first release. Each Command call returns the next status in the list.
+// answers is a fake connection to a node that runs the first release. It answers each Command call with the next job
+// status in the list.
 type answers []jobs.Status
 
 func (a *answers) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/errtext"
 )
 
-// terminal returns the file behind w and its width when it is a terminal, else nil.
+// terminal returns the file behind w and the terminal's width. The file is nil if w is not a terminal.
 func terminal(w io.Writer) (*os.File, int) {
 	f, ok := display.Raw(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {

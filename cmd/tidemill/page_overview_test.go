@@ -27,7 +27,8 @@ func overviewRows(r *rand.Rand, n int, shift float64) []byte {
 	return csv
 }
 
-// startManyModels returns a node with a pipe and the given number of models, all training and serving. Model "shifted" has a drift alarm.
+// startManyModels returns a node with the given number of models, all training and serving, and one SQL job that fills
+// a topic. The model named "shifted" has a drift alarm.
 func startManyModels(t *testing.T, models int) *liveNode {
 	n := startLive(t, t.TempDir(), node.Config{})
 	r := rand.New(rand.NewPCG(1, 1))

@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
-// interrupted is an output that calls a function before its first write.
+// interrupted is a writer that calls a function before its first write.
 type interrupted struct {
 	text  bytes.Buffer
 	first func()

@@ -70,7 +70,7 @@ func listContenders(w io.Writer, model string, all []wire.Contender) {
 
 const qualityHead = "ROWS LOSS BASELINE ACCURACY AUC"
 
-// qualityCells returns the cells for the columns in qualityHead.
+// qualityCells formats a model's row count, loss, baseline loss, accuracy and AUC as table cells.
 func qualityCells(q *wire.Quality) []string {
 	if q == nil {
 		return []string{"0", "–", "–", "–", "–"}

@@ -53,7 +53,7 @@ func newScreen(w io.Writer, cfg demo.Config) *screen {
 	return s
 }
 
-// progress is the callback demo.Config.Progress.
+// progress shows the demo's latest progress. It is the callback demo.Config.Progress.
 func (s *screen) progress(p demo.Progress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +75,7 @@ func (s *screen) progress(p demo.Progress) {
 	}
 }
 
-// decided is the callback demo.Config.Decided.
+// decided records and shows a decision of the gate. It is the callback demo.Config.Decided.
 func (s *screen) decided(d tidemill.Decision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

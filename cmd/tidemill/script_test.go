@@ -22,18 +22,18 @@ func TestMain(m *testing.M) {
 // TestScript runs the scripts of testdata/script against the program, each in a folder of its
 // own with elec2.csv (3000 rows), power.yaml and ratings.graph in it.
 //
-// Beside the usual commands there are
+// In addition to the commands of package testscript, a script can use these:
 //
 //	code N tidemill …      run and compare the exit code
 //	node DIR [flags…]      start a node, wait until it is ready, set $RPC, $GRPC, $HTTP, $GOSSIP
-//	halt DIR               SIGTERM, and it must end with code 0; what testscript calls stop ends the script
-//	crash DIR              SIGKILL
-//	field FILE a.b name    the value of a member of a JSON object in FILE becomes $name
+//	halt DIR               send SIGTERM to the node and require exit code 0 (testscript's "stop" ends the script)
+//	crash DIR              send SIGKILL to the node
+//	field FILE a.b name    set $name to the member a.b of the JSON object in FILE
 //	flip FILE-PATTERN      change one byte in the middle of the only file that matches
 //	kafka                  start a fake of Kafka, set $KAFKA to its address
-//	expire TOPIC OFFSET    drop the fake's records of partition 0 before an offset of Kafka's
+//	expire TOPIC OFFSET    delete the records before a Kafka offset in partition 0 of the fake
 //
-// A line that begins with [long] is part of the long run only.
+// A script line that begins with [long] runs only in long test mode.
 func TestScript(t *testing.T) {
 	csv, job := workload(t)
 	graph, err := os.ReadFile("../../internal/graphfile/testdata/ratings.graph")

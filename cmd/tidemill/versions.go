@@ -177,7 +177,8 @@ func gateLosses(evidence []tidemill.Check) map[string]float64 {
 	return nil
 }
 
-// listFollowed prints the quality of imported and labelled versions on the newest rows.
+// listFollowed prints the quality, on the newest rows, of versions that were imported or have a version label such as
+// "canary".
 func listFollowed(w io.Writer, all []judge.VersionStatus) {
 	var rows [][]string
 	for _, v := range all {

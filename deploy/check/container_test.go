@@ -73,7 +73,8 @@ type network struct {
 	addresses int
 }
 
-// newNetwork skips the test unless full.sh has isolated it.
+// newNetwork creates a network for containers. It skips the test unless full.sh has started it in an isolated
+// environment.
 func newNetwork(t *testing.T) *network {
 	t.Helper()
 	if os.Getenv("TIDEMILL_TEST_ISOLATED") == "" {

@@ -158,8 +158,8 @@ func TestKubernetes(t *testing.T) {
 				t.Errorf("%s: %v, want %q", flag, err, reason)
 			}
 		}
-		// Check that the remedies in the error messages work. No garbage collector runs here to finish an orphaning
-		// deletion.
+		// Check that the remedies in the error messages work. The StatefulSet is deleted without --cascade=orphan,
+		// because this cluster has no garbage collector to complete such a deletion.
 		mustRun(t, "kubectl", "delete", "statefulset", "tidemill-stream", "-n", r.namespace)
 		r.must(t, "upgrade", chartDir, larger)
 		r.upgrade(t, larger)

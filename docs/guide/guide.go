@@ -1,4 +1,4 @@
-// Package guide gives the program those pages of the manual that it prints itself.
+// Package guide embeds the pages of the manual that the program prints as help.
 package guide
 
 import (
@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 )
 
-// job is the page on the job file.
+// job is the manual page that describes the job file, in Markdown.
 //
 //go:embed job.md
 var job string
@@ -19,7 +19,8 @@ var (
 	rules    = regexp.MustCompile(`^\|[-:| ]+\|$`)
 )
 
-// Job returns the reference of the job file as text for a terminal: tables in columns, without marks.
+// Job returns the reference page for the job file as text for a terminal, with aligned tables and without Markdown
+// markup.
 func Job() string { return text(job) }
 
 func text(page string) string {
@@ -41,7 +42,7 @@ func text(page string) string {
 			}
 			plain = "  " + strings.TrimRight(strings.Join(cells, "\t"), "\t")
 		}
-		_, _ = w.Write([]byte(plain + "\n")) // a Builder takes everything
+		_, _ = w.Write([]byte(plain + "\n")) // a write to a strings.Builder cannot fail
 	}
 	_ = w.Flush()
 	return out.String()

@@ -14,7 +14,7 @@ import (
 
 var key = regexp.MustCompile("`([a-z][a-zA-Z0-9_.\\[\\]]*)`")
 
-// The page has every key that a job file may have, and no other.
+// The reference page for the job file lists every key that a job file may have, and no other.
 func TestJobHasEveryKey(t *testing.T) {
 	written := map[string]bool{}
 	for line := range strings.Lines(job) {
@@ -40,7 +40,8 @@ func TestJobHasEveryKey(t *testing.T) {
 	}
 }
 
-// collect adds the keys of a type below a path, as the page writes them.
+// collect appends the job-file keys of a struct type to keys. Each has the given path as its prefix, as on the
+// reference page.
 func collect(of reflect.Type, path string, keys *[]string) {
 	for i := range of.NumField() {
 		f := of.Field(i)
@@ -56,7 +57,7 @@ func collect(of reflect.Type, path string, keys *[]string) {
 			continue
 		case kind == reflect.TypeFor[tidemill.OptimizerChoice]():
 			*keys = append(*keys, at)
-			if strings.HasSuffix(at, "sparse") { // settings are the same for all, and have a table of their own
+			if strings.HasSuffix(at, "sparse") { // all optimizer keys take the same settings, which the page lists once, in a separate table
 				collect(kind, "", keys)
 			}
 			continue
@@ -87,7 +88,7 @@ func TestText(t *testing.T) {
 	}
 }
 
-// The job that the first page shows is the one that it has the reader submit.
+// The job that first-job.md shows is part of examples/clicks/job.yaml, which that page tells the reader to submit.
 func TestFirstJobIsThatOfTheExample(t *testing.T) {
 	page, err := os.ReadFile("first-job.md")
 	if err != nil {
@@ -104,7 +105,8 @@ func TestFirstJobIsThatOfTheExample(t *testing.T) {
 	}
 }
 
-// Scripts take a line of help that ends with a colon for a heading, and the indented words below it for subcommands.
+// The help for the job file has no Markdown markup, and no line that ends with a colon. Scripts that parse help would
+// read such a line as a heading, and the indented words below it as subcommands.
 func TestHelpIsPlainText(t *testing.T) {
 	for line := range strings.Lines(Job()) {
 		if strings.HasSuffix(line, ":\n") || strings.Contains(line, "**") {

@@ -30,10 +30,10 @@ import (
 const (
 	root      = "../.."
 	readme    = "README.md"
-	tolerance = 0.005 // relative, in addition to the rounding of the last digit
+	tolerance = 0.005 // relative error allowed between a number on a page and in the output, beyond rounding of the last digit
 )
 
-// step is a block of a page, or a comment that runs a command or states a need.
+// step is one step of a manual page: a code block, or a Markdown comment that runs a command or states a prerequisite.
 type step struct {
 	kind  string // the block's language, or one of the markers "file", "run" and "needs"
 	text  string
@@ -123,7 +123,7 @@ func parse(text string) (p page, mistakes []string) {
 			p.opens = append(p.opens, strings.Split(s.text, "\n"))
 		case kind == "text":
 			p.steps[last].shows = append(p.steps[last].shows, strings.Split(s.text, "\n"))
-		case kind == "sql" && isExample(s.text, text): // the page's own command submits it
+		case kind == "sql" && isExample(s.text, text): // skip the block, because a shell command on the page submits the same statement
 		case kind == "sh" || kind == "sql" || kind == "python":
 			last, p.steps = len(p.steps), append(p.steps, s)
 		case command.MatchString(s.text):
@@ -162,7 +162,8 @@ func commands(script string) []string {
 	return all
 }
 
-// lacks returns the lines of a text block that the output does not have in that order.
+// lacks returns the lines of expected output, as a page shows them, that do not occur in the same order in the actual
+// output.
 func lacks(shown []string, output string) []string {
 	var missing []string
 	lines := strings.Split(output, "\n")
@@ -214,7 +215,7 @@ func agrees(want, got string) bool {
 	return ok && errWant == nil && errGot == nil && math.Abs(w-g) <= tolerance*w+rounding
 }
 
-// No page has a command in a block that the test of the pages would pass over.
+// Every command in the manual is in a block whose language marker makes the tests run it.
 func TestCommandsAreMarked(t *testing.T) {
 	for _, path := range pages(t) {
 		p, mistakes := parse(read(t, path))

@@ -26,7 +26,7 @@ import (
 
 const (
 	commandLimit  = 10 * time.Minute
-	answersWithin = 3 * time.Second // from a submit that returns at once to the answer of a predict that follows it
+	answersWithin = 3 * time.Second // maximum time from the return of "tidemill submit" without --watch to the answer of the next "tidemill predict"
 )
 
 // machine runs the steps of one page.
@@ -39,10 +39,11 @@ type machine struct {
 	node    *process        // the node that the page started in the background
 	models  map[string]bool // models that SQL blocks have created
 	count   int             // number of commands run so far
-	answer  time.Time       // the deadline of the next command, if it is a predict
+	answer  time.Time       // deadline for the next command if that is "tidemill predict"; zero if there is none
 }
 
-// newMachine copies the repository to dir. With a program, the examples are enough.
+// newMachine copies the repository to dir. If a prebuilt program is given, it copies only the examples, go.mod and the
+// test data.
 func newMachine(t *testing.T, name, dir, program string) *machine {
 	t.Helper()
 	m := &machine{t: t, name: name, dir: dir, program: program, models: map[string]bool{}}
@@ -56,7 +57,7 @@ func newMachine(t *testing.T, name, dir, program string) *machine {
 	for file := range strings.SplitSeq(strings.Trim(string(files), "\x00"), "\x00") {
 		data, err := os.ReadFile(filepath.Join(root, file))
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // deleted, and not committed yet
+			continue // git still lists the file, but it was deleted from the working tree
 		}
 		m.must(err)
 		m.write(file, string(data))
@@ -97,7 +98,8 @@ func (m *machine) write(file, text string) {
 	m.must(os.WriteFile(file, []byte(text), 0o644))
 }
 
-// setup returns the page's file in testdata that has an extension, or "".
+// setup returns the contents of the file in testdata that has the page's name and the given extension, or "" if there
+// is none.
 func (m *machine) setup(extension string) string {
 	m.t.Helper()
 	data, err := os.ReadFile(filepath.Join("testdata", m.name+extension))
@@ -129,7 +131,7 @@ func (m *machine) start(line string) *process {
 	m.must(shell.Start())
 	p.pid = shell.Process.Pid
 	go func() { p.ended <- shell.Wait() }()
-	m.t.Cleanup(func() { _ = syscall.Kill(-p.pid, syscall.SIGKILL) }) // for commands that a failure left running
+	m.t.Cleanup(func() { _ = syscall.Kill(-p.pid, syscall.SIGKILL) }) // kill any command that is still running after a failure
 	return p
 }
 
@@ -236,7 +238,8 @@ func (m *machine) script(text string) string {
 
 var createModel = regexp.MustCompile(`CREATE MODEL (\w+)`)
 
-// statement runs a job to its end. It first deletes the model if an earlier statement of the page created it.
+// statement submits a SQL statement and waits for its job to end. It first deletes the model if an earlier statement of
+// the page created it.
 func (m *machine) statement(text string) string {
 	if name := createModel.FindStringSubmatch(text); name != nil {
 		if m.models[name[1]] {

@@ -33,8 +33,8 @@ const (
 	dependencePoints = 10
 )
 
-// shuffleRows returns the number of rows in one shuffle for a model with the given number of columns. Up to 1,000
-// columns, this keeps all prediction requests together within 200 million values.
+// shuffleRows returns the number of rows in one shuffle for a model with the given number of columns. For up to 1,000
+// columns, the prediction requests for all shuffles then hold at most 200 million values in total.
 func shuffleRows(columns int) int {
 	return min(maxShuffleRows, max(minShuffleRows, 200_000_000/(Repeats*max(1, columns*columns))))
 }

@@ -155,9 +155,9 @@ func stack(a, b arrow.RecordBatch) (arrow.RecordBatch, error) {
 	return array.NewRecordBatch(a.Schema(), columns, a.NumRows()+b.NumRows()), nil
 }
 
-// between builds the rows that lead step by step from a background row to the explained row, for each column order in
-// paths. The explained row is row 0 of the batch, and the argument other is the index of the background row. Each step
-// takes one more column from the explained row.
+// between returns the intermediate rows from a background row to the explained row, for each column order in paths. The
+// explained row is row 0 of the batch, and the argument other is the index of the background row. Each step takes one
+// more column from the explained row.
 func between(both arrow.RecordBatch, other int, paths [][]int) (arrow.RecordBatch, error) {
 	n := int(both.NumCols())
 	columns, from := make([]arrow.Array, n), make([][]int, n)

@@ -29,9 +29,9 @@ type Word struct {
 	Values []float64 // contribution to the score, indexed by model output
 }
 
-// Words returns the Shapley values of the distinct words of a text, the largest first. The batch row has a single row,
-// and the argument at is the index of its text column. The slice words is that text split as the model splits it, and
-// separator is the string that joins words again.
+// Words returns the Shapley values of the distinct words of a text, the largest first. The argument row is a batch of
+// one row, and at is the index of its text column. The argument words holds that text, split as the model splits it,
+// and separator joins the words again.
 //
 // The other columns keep their values, so the result adds up to the row's score minus its score with an empty text. In
 // a very long text only the first words get a value, and the others stay in every variant. The callback next receives

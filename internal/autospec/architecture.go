@@ -6,8 +6,8 @@ import "github.com/tidemill/tidemill"
 // separately and keeps inputs² numbers per class.
 const maxAutoStats = 1 << 21
 
-// learner returns the architecture for a job that names none. That is auto, which learns best without tuning, unless
-// there are too many classes for it. Then it is softmax, which learns all classes together.
+// learner returns the architecture for a job that names none. It prefers "auto", which learns best without tuning. If
+// there are too many classes for "auto", it returns "softmax", which learns all classes together.
 func (c *chooser) learner() string {
 	inputs := 1
 	for _, f := range c.found {

@@ -28,15 +28,15 @@ const (
 	// A window is informative if the share of rows that have an earlier row of the same key within the window lies
 	// between these bounds.
 	minWindowShare, maxWindowShare = 0.02, 0.995
-	// A gain must reach both of these minimums to be accepted: a number of standard errors (proven), and a share of the
-	// loss (minGain).
+	// A reduction in loss is accepted if it is at least minGain, as a share of the loss, and also statistically
+	// significant. The constant proven is the number of standard errors required.
 	proven, minGain = 3, 0.005
-	// A large gain (greatGain) is accepted at a lower number of standard errors (likely). The reason is that a rare
-	// label occurs in few stretches of rows, which makes the standard error large.
+	// A reduction in loss of at least greatGain needs fewer standard errors; the constant likely gives their number.
+	// The reason is that a rare label occurs in few stretches of rows, which makes the standard error large.
 	likely, greatGain = 2, 0.2
 	stretches         = 40
-	// Keys are first screened on screenRows rows. A key is dropped if its gain on those rows is below a minimum number
-	// of standard errors (promising).
+	// Keys are first screened on screenRows rows. A key is dropped unless it lowers the loss on those rows by enough
+	// standard errors; the constant promising gives their number.
 	screenRows, promising = 15_000, 1
 )
 
@@ -133,8 +133,8 @@ func (f *Keys) Helpful(ctx context.Context, s *tidemill.Spec, schema *arrow.Sche
 	return helpful, gain, nil
 }
 
-// each returns the losses without any windowed counts, followed by the losses with each single key's counts. It returns
-// nil if there are no keys.
+// each runs one trial without windowed counts, and then one per key with that key's counts. It returns the losses in
+// this order. It returns nil if there are no keys.
 func (f *Keys) each(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) ([][]float64, error) {
 	if len(f.All) == 0 {
 		return nil, nil

@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// This file tries windows over the label: the last labels of all rows, and the last labels of each key.
+// This file tests whether aggregates of recent labels improve a model, both over all rows and per key.
 
 const (
 	minEarlierRows = 400
@@ -27,8 +27,9 @@ const (
 	// Each extra input raises the loss of a barely trained model, so a trial understates the gain. A gain of at least
 	// youngGain is therefore accepted at a lower number of standard errors (youngSure).
 	youngGain, youngSure = 0.05, 0.5
-	// On fewer than shortTrial rows, that cost can hide the whole gain. An endless job then gets the last labels if the
-	// label's correlation with the newest known one is at least minCorrelation.
+	// In a trial on fewer than shortTrial rows, the loss that extra inputs add to a barely trained model can hide their
+	// whole gain. An unbounded job then still gets recent labels as features, if a row's label correlates with the
+	// newest label known before it by at least minCorrelation.
 	shortTrial, minCorrelation = 8000, 0.3
 )
 
@@ -37,7 +38,8 @@ type Earlier struct {
 	Columns []tidemill.MemorySpec
 	Time    string  // name of the event-time column; "" if all windows are measured in rows
 	Gain    float64 // share by which the aggregates lowered the loss
-	// Correlation is that of a label with the newest known one. It is 0 unless it is the reason for the aggregates.
+	// Correlation is the correlation of a row's label with the newest label known before it. It is set only if the
+	// aggregates were chosen because of it, and not because they lowered the loss.
 	Correlation float64
 }
 

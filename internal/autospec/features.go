@@ -112,7 +112,7 @@ func (b *builder) plain(name string) string {
 	return b.free(name)
 }
 
-// free returns a variant of the requested name that is a valid feature name and not yet in use.
+// free returns an unused, valid feature name that is derived from the requested name.
 func (b *builder) free(want string) string {
 	name := strings.Map(func(r rune) rune {
 		if r < ' ' || r == utf8.RuneError {

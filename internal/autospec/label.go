@@ -39,8 +39,8 @@ func NewLabels(column string) *Labels {
 	return &Labels{column: column, counts: map[string]int{}, whole: true, words: map[string]int{}}
 }
 
-// Keeping makes l keep a sample of rows for each label value, however rare. Choose uses the sample to find columns that
-// leak the label.
+// Keeping turns on sampling: l then stores a sample of rows for each label value, however rare. Choose uses the sample
+// to find columns that leak the label.
 func (l *Labels) Keeping() *Labels {
 	l.kept = newLabelSample()
 	return l
@@ -141,8 +141,8 @@ func oneOf(words []string, v string) bool {
 // deviation returns the standard deviation of the numeric labels.
 func (l *Labels) deviation() float64 { return math.Sqrt(l.square / float64(max(1, l.rows))) }
 
-// offset returns a round number near the labels if they lie so far from 0 that a float32 has fewer than 256 values within their
-// standard deviation, and 0 otherwise.
+// offset returns a round number near the labels' mean, to be subtracted from them. It returns 0 unless the labels are
+// so far from 0 that one standard deviation spans fewer than 256 float32 values.
 func (l *Labels) offset() float64 {
 	step := math.Abs(l.mean) / (1 << 23)
 	if l.rows < 2 || !(l.deviation() > 0 && l.deviation() < 256*step) {

@@ -23,7 +23,7 @@ const (
 	maxWordsTried = 2000
 )
 
-// leaks uses a sample of labelled rows to find columns that leak the label.
+// leaks holds the state of the check for label leakage, which tests each column on a sample of labelled rows.
 type leaks struct {
 	w       *labelSample
 	at      []int
@@ -34,7 +34,7 @@ type leaks struct {
 	series  *column   // label of each row's predecessor if labels change slowly, as hourly temperatures do; otherwise nil
 }
 
-// leaks prepares the leak check. It returns nil if the sample has too few rows for it.
+// leaks prepares the check for columns that leak the label. It returns nil if the sample has too few rows for it.
 func (all *Labels) leaks(task string) *leaks {
 	w := all.kept
 	if w == nil || w.columns[all.column] == nil {

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// A trial predicts a span of rows, and then trains on it in batches. A span grows by one row for each spanGrowth rows
-	// that are learned, and a batch for each batchGrowth rows. Batches as long as the spans would make a young model
-	// erratic, and the trial's outcome a matter of chance.
+	// A trial training run repeatedly predicts a span of rows and then trains on that span in smaller batches. The span
+	// grows by one row per spanGrowth rows learned, and the batch by one row per batchGrowth rows. Batches as long as
+	// the spans would make a barely trained model erratic, and the trial's outcome a matter of chance.
 	spanGrowth, batchGrowth = 32, 256
 	maxSpan                 = 128
 	maxPages                = 1 << 20
@@ -30,8 +30,8 @@ func Losses(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []a
 	return lossesUntil(ctx, s, schema, log, math.MaxInt64)
 }
 
-// lossesUntil is like Losses, but training stops before row end, and the final model predicts the remaining rows. The
-// losses of the rows before end are NaN, unless end is math.MaxInt64.
+// lossesUntil trains on the rows before row end, and returns the final model's loss on each remaining row; earlier rows
+// get NaN. If end is math.MaxInt64, it trains on all rows and returns each row's loss from before the row was learned.
 func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64) ([]float64, error) {
 	l, err := runTrial(ctx, s, schema, log, end)
 	if err != nil {
@@ -40,7 +40,8 @@ func lossesUntil(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, lo
 	return l.losses, nil
 }
 
-// runTrial is like lossesUntil, but returns the learner, which holds the losses and the labels.
+// runTrial trains a model in this process on the rows before row end. It returns the learner, which holds the labels
+// and the losses that lossesUntil reports.
 func runTrial(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch, end int64) (*learner, error) {
 	m, err := model.Compile(s, schema)
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 const (
 	minTrendRows = 1000
 	// The sample is split into trendParts parts. Each of the last two is predicted by a model trained on the rows
-	// before it. The trend must lower their total loss by the share trendGain. It must not raise the newest part's loss,
-	// nor the other's by more than trendHarm.
+	// before it. The trend feature must lower the total loss of these two parts by the share trendGain. It must not
+	// raise the loss of the last part at all, nor that of the part before it by more than the share trendHarm.
 	trendParts           = 5
 	trendGain, trendHarm = 0.01, 0.1
 )

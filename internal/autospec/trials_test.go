@@ -82,8 +82,8 @@ func TestEarlierLabelsAreChosenWhereTheyHelp(t *testing.T) {
 	}
 }
 
-// A trial on few rows shows no gain from a level that drifts slowly, because the young model follows it by itself. Only
-// an endless job grows old enough to need the earlier labels.
+// If the label's mean drifts slowly, a trial on few rows shows no gain from recent labels as features, because a new
+// model still adapts quickly. Only an unbounded job trains long enough to need those features.
 func TestShortTrialsUseTheCorrelation(t *testing.T) {
 	for _, bounded := range []bool{false, true} {
 		s, log := readings(t, tidemill.Delay{Rows: 150}, wander(true, .997))

@@ -27,9 +27,11 @@ type Config struct {
 	From, Until Position
 	// Delay is how late labels arrive in the replay; it does not change the jobs. nil means the delay that the jobs state or imply.
 	Delay *tidemill.Delay
-	// Period is the length of a period, as a time or in rows. The zero value gives at most 24 periods.
+	// Period is the length of the periods for which losses are reported, as a duration or in rows. The zero value gives
+	// at most 24 periods.
 	Period tidemill.Delay
-	// Step is the number of labels from one update of the served model to the next. 0 adapts it to the stream; see pace.
+	// Step is the number of labels from one update of the served model to the next. With 0 it adapts to the stream, as
+	// the type pace describes.
 	Step int64
 	// Progress, unless nil, is called with the number of rows done so far and the total. The total is 0 while the
 	// source is being read.
@@ -44,8 +46,8 @@ type replay struct {
 	labels  *history // the rows of the label topic, for a label join
 	schema  *arrow.Schema
 	delay   tidemill.Delay
-	// Rows with a rank in [from, until) are scored. When the first of them is predicted, the labels of all ranks below
-	// backlog have arrived.
+	// A row is scored if its rank, its position in time order, is in [from, until). When the first such row is
+	// predicted, the labels of all rows with a rank below backlog have arrived.
 	backlog, from, until int64
 	notes                []string
 }
@@ -103,7 +105,8 @@ func (r *replay) note(format string, args ...any) {
 	r.notes = append(r.notes, fmt.Sprintf(format, args...))
 }
 
-// findJoin sets r.join to the contenders' label join, if any. All contenders get its label column.
+// findJoin sets r.join if a compared job gets its labels by a join with another topic. All compared jobs and model
+// files then get the joined label column.
 func (r *replay) findJoin(context.Context) error {
 	var owner string
 	for _, c := range r.cfg.Contenders {
@@ -188,7 +191,7 @@ func (r *replay) read(ctx context.Context) (err error) {
 	return err
 }
 
-// findBounds determines the range of ranks to score and the size of the backlog.
+// findBounds determines which rows are scored, and how many rows have a known label when scoring begins (the backlog).
 func (r *replay) findBounds(ctx context.Context) (err error) {
 	h := r.history
 	if r.until = h.rows; r.cfg.Until != (Position{}) {
@@ -224,8 +227,9 @@ func (r *replay) findBounds(ctx context.Context) (err error) {
 	return nil
 }
 
-// leaveOutUnsettled ends the replay before the rows of a label join whose interval reaches beyond the data. A label may still come for
-// them, so scoring them as false would favour a model that predicts too little.
+// leaveOutUnsettled ends the replay before the rows whose interval for joining a label extends past the end of the
+// data. A label may still arrive for those rows, so scoring them as negative would favour a model that predicts too few
+// positives.
 func (r *replay) leaveOutUnsettled() error {
 	if r.join == nil {
 		return nil
@@ -277,7 +281,7 @@ func (r *replay) scan(ctx context.Context, n int64, f func(arrow.RecordBatch, []
 // A chunk is consecutive rows of the history.
 type chunk struct {
 	rows  arrow.RecordBatch
-	first int64 // rank of the chunk's first row
+	first int64 // position of the chunk's first row in time order
 	times []int64
 	// known holds, for each row, the number of rows whose labels have arrived when that row is predicted.
 	known []int64
@@ -285,8 +289,8 @@ type chunk struct {
 
 func (c *chunk) end() int64 { return c.first + int64(len(c.times)) }
 
-// play passes the history chunk by chunk to the players, which run concurrently, and adds their answers to the given
-// scores.
+// play passes the history chunk by chunk to the players, one for each compared job or model file. The players run
+// concurrently, and their losses are added to the given scores.
 func (r *replay) play(ctx context.Context, players []*player, board *scores) error {
 	var (
 		c       chunk

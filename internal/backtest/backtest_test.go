@@ -210,7 +210,8 @@ func TestOrderAndPartitionsDoNotMatter(t *testing.T) {
 	}
 }
 
-// A label join gives the result of the same labels in a column, at the delay of its interval.
+// Labels that are joined from another topic give the same result as labels in a column that are delayed by the join
+// interval.
 func TestLabelJoin(t *testing.T) {
 	rows, labels := events(4000), "at,event,kind\n"
 	for _, e := range rows {
@@ -229,7 +230,7 @@ func TestLabelJoin(t *testing.T) {
 	cfg.Labels = fileOf(writeFile(t, labels))
 	got := run(t, cfg)
 	cfg = config(t, source, "25%", "", strings.Replace(auto, "{column: y}", "{column: y, delay: 2h}", 1))
-	cfg.Until, _ = ParsePosition("3880 rows") // the labels of the last two hours are not settled
+	cfg.Until, _ = ParsePosition("3880 rows") // labels may still arrive for the rows of the last two hours
 	if want := run(t, cfg); got.Delay != "2h" || got.All.Rows != 2880 || got.All.Constant != want.All.Constant || got.All.Contenders[0].Loss != want.All.Contenders[0].Loss {
 		t.Errorf("delay %s: %+v, want %+v", got.Delay, got.All, want.All)
 	}
@@ -258,7 +259,8 @@ func TestBaselinesOfNumbers(t *testing.T) {
 	}
 }
 
-// The step stays small where the newest label matters, and grows where it does not. Either way the loss is near that of a step of 1.
+// The step, the number of labels per model update, stays small if the newest label improves predictions, and grows if
+// it does not. In both cases the loss is close to that of updating after every label.
 func TestStepAdapts(t *testing.T) {
 	for name, c := range map[string]struct {
 		rows        []event
@@ -275,7 +277,7 @@ func TestStepAdapts(t *testing.T) {
 	}
 }
 
-// For every kind of model, the live state gives the same predictions as a version made from it.
+// For every kind of model, the parameters in training give the same predictions as a version made from them.
 func TestLiveStateEqualsItsVersion(t *testing.T) {
 	rows := events(1500)
 	classes := slices.Clone(rows)

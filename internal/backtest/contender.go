@@ -20,7 +20,7 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// A Contender is a job or a model file.
+// A Contender is a job or a model file whose predictions a backtest measures.
 type Contender struct {
 	Name string
 	// Stream is the topic that holds a job's rows in the cluster. For a job with a label join it is the topic of the
@@ -52,7 +52,8 @@ func Job(name, file string, text []byte) (*Contender, error) {
 	return c, err
 }
 
-// Draft returns a job as it is written, or nil for a model file. The caller does not change it.
+// Draft returns the job's spec before defaults and inferred settings are added, or nil for a model file. The caller
+// must not modify it.
 func (c *Contender) Draft() *tidemill.Spec { return c.draft }
 
 // Attach adds a model file that a job's columns refer to by name. If name is "", data is the job's graph file.
@@ -86,8 +87,8 @@ type entry struct {
 	follows bool
 }
 
-// Labels and features are inferred from a sample of the first rows of the history. The sample is the backlog, clamped
-// to these limits.
+// Labels and features are inferred from a sample of the first rows of the history. The sample has as many rows as have
+// a known label when scoring begins, clamped to these limits.
 const (
 	leastSample, mostSample = 1000, 200_000
 	sampleBytes             = 64 << 20

@@ -29,9 +29,9 @@ type history struct {
 	undated int64         // number of rows without a readable time; each gets the time of the row written before it
 }
 
-// readHistory reads a source and sorts it by time. If the spec clock names no time column, it uses a timestamp column
-// whose values rise. If there is none and the argument needed is true, it uses the only timestamp column, whatever its
-// order.
+// readHistory reads a source and sorts it by the time column that the argument clock names. If clock names none, it
+// uses a timestamp column whose values rise. If no such column exists and the argument needed is true, it uses the
+// source's only timestamp column, whatever its order.
 func readHistory(ctx context.Context, src *Source, clock tidemill.Spec, needed bool, progress func(rows int64)) (_ *history, err error) {
 	h := &history{source: src, clock: clock}
 	if h.spool, err = newSpool(); err != nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/sql"
 )
 
-// A Join is the label join of a statement: a row's label comes from the rows of another topic that have its key, within an interval.
+// A Join describes how a SQL job gets its labels. A row's label comes from the rows of another topic that have the same
+// key and lie within a time interval.
 type Join struct {
 	Rows   string // name of the topic with the events
 	Labels string // name of the topic with the labels
@@ -27,7 +28,7 @@ type Join struct {
 	query                      join.Query
 }
 
-// joinOf returns the join that a statement's pipe would compute.
+// joinOf returns the label join in the query of a SQL job.
 func joinOf(rows *sql.Rows, file string) (*Join, error) {
 	pipe, err := sql.TranslatePipe([]byte(rows.SQL), file)
 	if err != nil {

@@ -9,24 +9,25 @@ import (
 )
 
 const (
-	// backlogRows is the number of backlog rows after each version that the gate evaluates. compareRows is the number
-	// of rows on which a version is compared with its predecessor. A node's judge uses the same values.
+	// While a job trains on its backlog, the gate evaluates each version on the next backlogRows rows. A version is
+	// compared with its predecessor on compareRows rows. A running node uses the same values.
 	backlogRows, compareRows = 1000, 500
 	// aheadRows is the number of rows that a version scores at a time.
 	aheadRows = 256
 )
 
-// A judge holds the versions of one contender and feeds its gate, as judge/internal/line does in a node.
+// A judge holds the model versions of one job or model file, and passes their losses to the quality gate. It does for a
+// backtest what package judge/internal/line does in a node.
 type judge struct {
 	line     *gate.Line     // the gate; nil if gate.mode is off
 	delay    tidemill.Delay // the job's label.delay
-	unmarked bool           // true once the versions that the gate marked for scoring at the label delay need not be kept
+	unmarked bool           // true once the old versions that the gate retains to measure the loss at the label delay may be discarded
 	q        *queue
 	constant *predict.Constant // constant baseline, trained on the labels that the gate has seen
 	versions map[int64]*version
 	made     int64 // number of the last version that was made
 	cut      int64 // number of rows that the last version was trained on
-	// decided is called for each champion record, except for the routine ones in which a version succeeds its
+	// decided is called for each change of the serving version, except for routine ones in which a version succeeds its
 	// predecessor.
 	decided func(*tidemill.Champion)
 }
@@ -35,7 +36,7 @@ type judge struct {
 type version struct {
 	*predict.Scorer
 	finite   error             // error that names a non-finite value of the model, or nil
-	constant *predict.Constant // constant baseline as of the version's cut; nil if the job has no label delay
+	constant *predict.Constant // constant baseline of the version's training rows; nil if the job has no label delay
 	first    int64             // number of the first row whose loss is cached
 	ahead    outputs
 }
@@ -59,8 +60,8 @@ func (j *judge) newest() int64 {
 	return j.line.Newest().Version
 }
 
-// champion returns the number of the version that serves, or 0 for the constant baseline. head reports whether it is
-// the newest version of the line.
+// champion returns the number of the version that serves, or 0 for the constant baseline. The result head reports
+// whether the job's newest accepted version serves.
 func (j *judge) champion() (number int64, head bool) {
 	if j.line == nil {
 		return j.made, j.made > 0
@@ -142,9 +143,9 @@ func (j *judge) compare(e *gate.Offer, v, predecessor *version, first, next int6
 	return nil
 }
 
-// count passes the labels of the rows [first, next) to the gate. The argument live is false for rows of the backlog.
-// The slice losses holds the losses of the line's newest state, and updated is true if that state includes live
-// updates. If the slice is nil, the newest version is scored.
+// count passes the labels and losses of the rows [first, next) to the gate. The argument live is false for rows of the
+// backlog. The argument losses holds the losses of the newest accepted model, and updated is true if that model
+// includes live updates. If losses is nil, count computes them with the newest accepted version.
 func (j *judge) count(first, next int64, live bool, losses []float32, updated bool) (err error) {
 	q := j.q
 	prior := j.constant.Losses(q.span(q.labels, first, next), q.span(q.weights, first, next), 0)
@@ -173,8 +174,9 @@ func (j *judge) count(first, next int64, live bool, losses []float32, updated bo
 	return j.step(e)
 }
 
-// countMarked scores rows with the older versions that the gate has marked for scoring at the label delay, and passes
-// the losses to the gate. The rows must already have been passed to j.count.
+// countMarked measures the loss under the label delay. It scores each row with the older version that the gate has
+// marked for it, one that was trained about that delay earlier, and passes the losses to the gate. The rows must
+// already have been passed to j.count.
 func (j *judge) countMarked(first, next int64, live bool) error {
 	q := j.q
 	marked := func(row int64) int64 {
@@ -205,9 +207,9 @@ func (j *judge) countMarked(first, next int64, live bool) error {
 	return nil
 }
 
-// countAnswered replaces countMarked for rows that were predicted at the job's own label delay. It passes the gate the
-// losses that were recorded for these rows. Scoring them again with an older version would only approximate the state
-// that predicted them.
+// countAnswered passes the gate the losses that were recorded when the given rows were predicted. It applies if the
+// replay uses the job's own label delay. Scoring the rows again with an older version, as countMarked does, would only
+// approximate the model that predicted them.
 func (j *judge) countAnswered(first, next int64) error {
 	q := j.q
 	j.unmarked = true

@@ -32,8 +32,8 @@ type learner struct {
 
 const self = "backtest"
 
-// newLearner returns an untrained learner for a job. It trains synchronously on the CPU, and one batch holds a whole
-// round of all the job's lanes.
+// newLearner returns an untrained learner for a job. It trains synchronously on the CPU, and merges the parallel
+// batches of each training round into one batch.
 func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, store *blob.Bucket) (_ *learner, err error) {
 	owner := []tidemill.Owner{{Member: self, Epoch: 1}}
 	a := tidemill.Assignment{
@@ -68,7 +68,8 @@ func (l *learner) roundAt(rows int64) int64 {
 	return size
 }
 
-// learn trains on the rows from first up to next in one round. It returns the losses from worker.Inline.Train.
+// learn trains on the rows from first up to next in one round. It returns each row's loss before the update, omitting
+// rows whose gradient is not finite.
 func (l *learner) learn(ctx context.Context, q *queue, first, next int64, last bool) ([]float32, error) {
 	for l.worker.Added() < next {
 		l.worker.Add(q.blockOf(l.worker.Added()).rows)
@@ -77,8 +78,8 @@ func (l *learner) learn(ctx context.Context, q *queue, first, next int64, last b
 	return l.worker.Train(ctx, next-first, last)
 }
 
-// trainsAsItServes reports whether learn returns the same losses that Evaluate would have returned just before the
-// round.
+// trainsAsItServes reports whether the losses computed during a training round equal those of the served model just
+// before that round.
 func (l *learner) trainsAsItServes() bool {
 	s := l.model.Spec
 	if l.model.Solves() {

@@ -17,20 +17,22 @@ import (
 // predictions and the difference of their losses must be small. The divergence quickly detects rare large changes. The
 // loss difference detects small changes that are all improvements.
 //
-// With a label delay, the rows that clients are requesting would be the wrong probe, because one round hardly changes
-// their predictions. Yet a model that is trained label by label learns to rely on the labels just before a row, and so
-// becomes a different model.
+// A probe uses the rows that are trained next, even if a label delay means that clients are requesting later rows. One
+// round hardly changes the predictions for those later rows, so probing them would let the step grow. But the step
+// still matters: a model that is trained label by label learns to rely on the labels just before a row, and so becomes
+// a different model.
 type pace struct {
 	step  int64
 	fixed bool // true if the user has chosen the step
-	exact bool // true if the step must not grow beyond the step that a node would use
-	// least is the number of labels that arrive within train.linger. It is the smallest step, because a node also waits
-	// that long.
+	exact bool // true if the number of labels per update must not exceed the number that a running node would use
+	// least is the minimum number of labels per update: the number that arrive within train.linger, the time that a
+	// node waits to fill a batch.
 	least int64
-	// updates counts the updates, and labels the labels in them.
+	// updates is the number of model updates so far, and labels is the total number of labels in those updates.
 	updates, labels int64
-	// Totals since the last decision: the number of probes and of their rows, the sum of their divergences, and the sum
-	// and the sum of squares of their gains.
+	// These are totals since the last decision on the step size. They cover the probes, which predict rows before and
+	// after an update: the number of probes and of their rows, the sum of the divergences between the two predictions,
+	// and the sum and the sum of squares of the loss reductions.
 	probes, rows              int64
 	divergence, gain, squares float64
 	// loss is the mean progressive loss of about the last lossRows rows, in the unit of lossOf.
@@ -39,18 +41,21 @@ type pace struct {
 }
 
 const (
-	// The step doubles if a round changes the loss by less than lowCost, and halves if it changes it by more than highCost.
+	// The number of labels per update doubles if a training round changes the loss by less than the share lowCost, and
+	// halves if a round changes the loss by more than highCost.
 	lowCost, highCost = 0.01, 0.025
-	// A decision needs at least decisionProbes probes. In classification their rows must also have a total loss of
-	// decisionNats, so that they include a rare class. A test that is undecided after mostProbes probes starts again.
+	// Changing the number of labels per update needs at least decisionProbes probes of an update's effect. In
+	// classification the probed rows must also have a total loss of decisionNats, so that they include a rare class. If
+	// mostProbes probes bring no decision, the count starts again.
 	decisionProbes, decisionNats, mostProbes = 48, 16, 3000
 	lossRows                                 = 4096
-	// exactRows is the number of scored rows up to which architecture auto uses the same step as a node. Its solvers
-	// learn differently from very small rounds, and probes cannot detect that.
+	// Architecture auto updates as often as in a running node if at most exactRows rows are scored. Its solvers learn
+	// differently from very small rounds, and comparing predictions before and after a round cannot detect that.
 	exactRows = 100_000
 )
 
-// next returns the step for the next update. round is the size of the job's largest possible round at this point.
+// next returns the number of labels to collect for the next update. The argument round is the size of the job's largest
+// possible training round at this point.
 func (p *pace) next(round int64) int64 {
 	if p.fixed {
 		return p.step
@@ -58,8 +63,8 @@ func (p *pace) next(round int64) int64 {
 	return min(round, max(p.step, p.least))
 }
 
-// probeRows returns the number of rows to probe at an update of step labels, or 0 for no probe. most is the size of the
-// job's largest round.
+// probeRows returns how many rows to predict before and after an update to measure its effect, or 0 for none. The
+// argument step is the number of labels in the update, and most is the size of the job's largest training round.
 func (p *pace) probeRows(step, most int64) int64 {
 	if p.fixed || p.exact || p.least >= most || p.losses == 0 || p.updates%3 != 0 {
 		return 0
@@ -86,8 +91,9 @@ type probe struct {
 	step         int64 // number of labels in the probed update
 }
 
-// probed records a probe whose labels have arrived, and adjusts the step if the probes so far allow a decision. most is
-// the size of the job's largest round.
+// probed records the measured effect of one update, once the labels of the probed rows have arrived. It adjusts the
+// number of labels per update if the probes so far allow a decision. The argument most is the size of the job's largest
+// training round.
 func (p *pace) probed(l *tidemill.LabelSpec, o *probe, labels []float32, most int64) {
 	var change, gain float64
 	for i, label := range labels {

@@ -18,7 +18,8 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// A player replays the history for one contender. Its rows are numbered as in its queue.
+// A player replays the history for one job or model file. It numbers only the rows that it can use, from 0, as its
+// queue does.
 type player struct {
 	*entry
 	r       *replay
@@ -38,18 +39,18 @@ type player struct {
 	learned   int64 // number of rows that the gate and the trainer have seen
 	predicted int64 // the first row that was predicted
 	tenths    int64 // number of tenths of the backlog after which a version was made
-	// now and rank are the event time and the rank of the next row to predict. updatedAt and versionAt are the event
-	// times of the last update and the last version.
+	// The fields now and rank are the event time of the next row to predict and its position in the history. updatedAt
+	// and versionAt are the event times of the last update and the last version.
 	now, rank, updatedAt, versionAt int64
 
 	out       answers
 	skipped   map[string]int64 // number of rows in the scored range that the job cannot use, by cause
 	takeovers []Takeover
-	changes   int64 // total number of takeovers, including those beyond mostTakeovers
+	changes   int64 // total number of changes of the serving predictor, including those that the result does not list
 
 	in            engine.Inputs
 	newest, other outputs
-	probe         probe // the latest probe, kept until its labels arrive
+	probe         probe // the latest predictions before and after an update, kept until the labels of their rows arrive
 }
 
 // answers holds the rows of one chunk that a player can use, and their losses.
@@ -73,9 +74,9 @@ const (
 )
 
 const (
-	// mostPages limits the number of pages of windowed aggregates, as in a node's judge.
+	// mostPages limits the state of windowed aggregates, in storage pages per table. A node's judge has the same limit.
 	mostPages = 1 << 26
-	// mostTakeovers limits the number of takeovers that a result lists.
+	// mostTakeovers limits how many changes of the serving predictor a result lists.
 	mostTakeovers = 200
 	// The gate ignores a model's answers if the model has learned less than 1/maxGrowth of the preceding rows. It
 	// applies the same limit to the versions that it scores at the label delay.
@@ -199,8 +200,8 @@ func (p *player) roundAt() int64 {
 	return p.learner.roundAt(p.learned)
 }
 
-// learnBacklog trains on the rows of the backlog in full rounds, and makes a version after each tenth of it. complete
-// is true if the queue contains the backlog's last row.
+// learnBacklog trains on the rows of the backlog in full rounds, and makes a version after each tenth of it. The
+// argument complete is true if the queue contains the backlog's last row.
 func (p *player) learnBacklog(ctx context.Context, complete bool) error {
 	for end := p.q.before(p.r.backlog); p.learned < end; {
 		next := min(end, p.learned+p.roundAt())
@@ -250,8 +251,8 @@ func (p *player) step() int64 {
 	return p.pace.next(p.roundAt())
 }
 
-// due reports whether the model is updated before the given row is predicted. That requires a full step of new labels,
-// and serve.every must allow an update.
+// due reports whether the model must be updated before the given row is predicted. That requires the given number of
+// new labels, and the interval serve.every must have passed since the last update.
 func (p *player) due(c *chunk, row, step int64) bool {
 	i, last := p.q.rank(row)-c.first, p.learned+step-1
 	if every := p.spec.Serve.Every.Milliseconds(); every > 0 && p.pace.updates > 0 && p.r.history.column() != "" && c.times[i] < p.updatedAt+every {
@@ -261,7 +262,7 @@ func (p *player) due(c *chunk, row, step int64) bool {
 }
 
 // update trains on the rows whose labels have arrived, which are those numbered below the argument known. If p.pace
-// requests a probe, it also predicts the following rows before and after training.
+// wants to measure the update's effect, it also predicts the following rows before and after training.
 func (p *player) update(ctx context.Context, known int64) error {
 	o, step, most := &p.probe, p.step(), order.RoundRows(&p.spec.Train)
 	if o.first < o.next && o.next <= known {
@@ -285,12 +286,12 @@ func (p *player) update(ctx context.Context, known int64) error {
 	return p.q.evaluate(&o.fresh, p.learner, o.first, o.next)
 }
 
-// updated reports whether the line's newest version receives live updates. Live updates stop while the gate rejects new
-// versions.
+// updated reports whether the newest accepted version receives live updates. Live updates stop while the gate rejects
+// new versions.
 func (p *player) updated() bool { return p.updates && p.judge.newest() == p.judge.made && !p.stuck }
 
-// learn passes the rows up to next to the gate and to the trainer, as one round. last is true if these are the job's
-// final rows.
+// learn passes the rows up to next to the gate and to the trainer, as one round. The argument last is true if these are
+// the job's final rows.
 func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 	first, updated := p.learned, p.caughtUp && p.updated()
 	var losses []float32
@@ -324,7 +325,7 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 		return nil
 	case first >= p.predicted && p.atOwnDelay():
 		return p.judge.countAnswered(first, next)
-	case p.caughtUp || p.q.rank(first) >= p.r.backlog/2: // Of the backlog, only the second half is scored at the label delay.
+	case p.caughtUp || p.q.rank(first) >= p.r.backlog/2: // The loss under the label delay is measured only from the second half of the backlog on.
 		return p.judge.countMarked(first, next, p.caughtUp)
 	}
 	return nil

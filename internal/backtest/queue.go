@@ -16,9 +16,9 @@ type queue struct {
 	// The following slices have one element per row, starting at row first.
 	ranks, times    []int64
 	labels, weights []float32
-	// answered is the loss of the line's newest state when the row was predicted. prior is the loss of the constant
-	// baseline at that time. Both are NaN for a row that no version has predicted. prior is also NaN if the row does
-	// not count as evidence at the label delay.
+	// For each row, answered holds the loss of the newest accepted model when the row was predicted, and prior holds
+	// the loss of the constant baseline at that time. Both are NaN for a row that no version has predicted. The value
+	// in prior is also NaN if the gate must not use the row to measure the loss under the label delay.
 	answered, prior []float32
 }
 
@@ -53,10 +53,11 @@ func (q *queue) drop(row int64) {
 	}
 }
 
-// rank returns a row's rank in the history.
+// rank converts a row's number in the queue to its position in the whole history, which includes unusable rows.
 func (q *queue) rank(row int64) int64 { return q.ranks[row-q.first] }
 
-// before returns the number of rows whose rank is below the given one. The count includes all dropped rows.
+// before returns how many of the queue's rows precede the given position in the history, including rows that the queue
+// has already dropped.
 func (q *queue) before(rank int64) int64 {
 	i, _ := slices.BinarySearch(q.ranks, rank)
 	return q.first + int64(i)

@@ -109,7 +109,7 @@ type Takeover struct {
 	Why    string `json:"why"`
 }
 
-// Values of Takeover.Serves.
+// Values of Takeover.Serves: the predictor that serves after a decision of the gate.
 const (
 	ServesConstant = "constant"
 	ServesEarlier  = "earlier version"

@@ -54,7 +54,8 @@ func newTally(contenders int) *tally {
 	return t
 }
 
-// add accumulates the players' answers to a chunk. The baselines learn from the rows of the first player.
+// add accumulates the losses of all compared jobs and model files on a chunk of rows. The baselines learn from the rows
+// that the first of them could use.
 func (s *scores) add(c *chunk) error {
 	first, at := &s.players[0].out, make([]int, len(s.players))
 	for i, rank := range first.ranks {

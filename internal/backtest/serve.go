@@ -5,13 +5,14 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// This file answers a player's rows as a replica would.
+// This file computes the predictions that a serving replica would have returned during the replay.
 
-// predict answers the rows from first up to next as the gate's champion does, and appends the answers to p.out.
+// predict predicts the rows from first up to next with the model that the gate lets serve, and appends the losses to
+// p.out.
 func (p *player) predict(first, next int64) error {
 	q, j := &p.q, &p.judge
-	// ungated holds the outputs of the job's newest state. line holds the outputs of the newest state that the gate has
-	// accepted. Each is nil until such a state exists.
+	// ungated holds the outputs of the job's newest model state. The variable line holds the outputs of the newest
+	// state that the gate has accepted. Each is nil until such a state exists.
 	var ungated, line, served *outputs
 	score := func(out *outputs, by evaluator) (*outputs, error) { return out, q.evaluate(out, by, first, next) }
 	var err error

@@ -224,7 +224,7 @@ type cursor struct {
 	rec    arrow.RecordBatch // rows of the current piece; nil until it is loaded
 	times  []int64
 	row    int
-	batch  int // position of rec among the batches from which the reader gathers its next rows, plus 1; 0 if rec is not among them
+	batch  int // 1-based index of rec among the batches that the reader's next rows come from; 0 if it is not one of them
 }
 
 func (c *cursor) time() int64 {

@@ -2,11 +2,12 @@ package backtest
 
 import "github.com/tidemill/tidemill/judge/gate"
 
-// This file decides when a player makes versions after it has learned its backlog.
+// This file decides when a replayed job makes model versions after it has learned its backlog.
 //
-// With live updates a version matters only as an anchor, and each version is a full copy of the model. So a backtest
-// makes fewer versions than the job would. The interval between versions is a fraction of the rows learned so far,
-// capped at copyRows. It is never less than a fraction of the number of parameter rows.
+// With live updates a version matters only as a reference that the gate compares with and can roll back to, and each
+// version is a full copy of the model. So a backtest makes fewer versions than the job would. The interval between
+// versions is a fraction of the rows learned so far, capped at copyRows. It is never less than a fraction of the number
+// of parameter rows.
 const (
 	copyRows  = 4096
 	copyShare = 8
@@ -32,8 +33,9 @@ func (p *player) offerIfDue() error {
 	case p.stuck || p.learned-p.copied >= p.copyInterval():
 		return p.makeVersion(true)
 	case j.unmarked && p.updated() && j.markDue(p.learned):
-		// The gate measures the age of its evidence by counting the versions that it has marked, so it needs a new
-		// version. In this case it scores no rows with marked versions, so the last copy of the model can be reused.
+		// The gate measures the age of its evidence by counting the versions that it has marked for the label delay, so
+		// it needs a new version. Here the marked versions are never used to score rows, so the last copy of the model
+		// can be offered again.
 		p.versionAt = p.now
 		return j.offer(j.versions[j.made], p.learned, true, false)
 	}
@@ -52,7 +54,8 @@ func (p *player) copyInterval() int64 {
 	return max(min(p.learned/copyShare, compareRows), tables/copyShare)
 }
 
-// makeVersion offers a copy of the current model to the gate. last is true if the model has learned the whole backlog.
+// makeVersion offers a copy of the current model to the gate. The argument last is true if the model has learned the
+// whole backlog.
 func (p *player) makeVersion(last bool) (err error) {
 	m := p.fixed
 	if p.versionAt, p.copied, p.stuck = p.now, p.learned, false; p.learner != nil {
@@ -63,8 +66,8 @@ func (p *player) makeVersion(last bool) (err error) {
 	return p.judge.offer(p.judge.newVersion(m, p.learned), p.learned, last, !p.caughtUp)
 }
 
-// markDue reports whether the gate would mark a version for scoring at the label delay, given the number of rows that
-// the version was trained on. The gate marks one version every quarter of the delay.
+// markDue reports whether the gate would mark a version trained on the given number of rows. Marked versions are kept
+// to measure the loss under the label delay. The gate marks one version every quarter of that delay.
 func (j *judge) markDue(cut int64) bool {
 	marks, at := j.line.Marks(), cut
 	if j.delay.Time > 0 {
