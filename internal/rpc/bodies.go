@@ -35,7 +35,7 @@ type Bodies struct {
 	conns map[*bodyConn]struct{}
 }
 
-// NewBodies returns a Bodies with a limit of most bytes.
+// NewBodies returns a Bodies that lets requests use the given number of bytes in total.
 func NewBodies(most int64) *Bodies { return &Bodies{limit: most, conns: map[*bodyConn]struct{}{}} }
 
 // Held returns the number of bytes in use.
@@ -158,8 +158,9 @@ func (c *bodyConn) release(n int64) {
 	c.b.held.Add(-n)
 }
 
-// cut refuses the waiting calls for which f returns true. Their bytes are removed from the connection's count before
-// the client sees the refusal, so that its next call is not refused because of them.
+// cut aborts each call that is waiting for a message and for which f returns true. The bytes of the aborted calls are
+// removed from the connection's count before the client sees the refusal, so that they do not cause its next call to be
+// refused too.
 func (c *bodyConn) cut(f func(*reading) bool) {
 	c.mu.Lock()
 	var cut []*reading
@@ -183,7 +184,7 @@ func (c *bodyConn) cut(f func(*reading) bool) {
 // statusWriter is the part of gRPC's transport stream that ends a call. Handlers find that stream in their context.
 type statusWriter interface{ WriteStatus(*status.Status) error }
 
-// reading is the state of one gRPC call whose incoming messages count against the memory limit.
+// A reading holds the state of one gRPC call whose incoming messages count against the memory limit.
 type reading struct {
 	call statusWriter
 	conn *bodyConn
@@ -213,8 +214,8 @@ func readingOf(ctx context.Context) *reading {
 	return &reading{call: call, conn: addr.conn}
 }
 
-// sized wraps a message that is being received. It records the message's wire size, and reserves the extra memory for
-// decoding before the message is decoded.
+// sized is a wrapper around a message that is being received. It records the message's wire size, and reserves the
+// extra memory for decoding before the message is decoded.
 type sized struct {
 	message any
 	bytes   int64

@@ -19,9 +19,9 @@ func KeepBuffers() { experimental.SetDefaultBufferPool(bufferPool) }
 // bufferPool is the process's only buffer pool. Servers and the codec use it even without KeepBuffers.
 var bufferPool = new(buffers)
 
-// ioBuffer returns the size of a connection's read and write buffers. Messages between the cluster's own processes are
-// hundreds of kB long. With the larger buffers, a job's processes spend a third less time in system calls than with
-// gRPC's default of 32 KiB.
+// ioBuffer returns the size of a connection's read and write buffers: 256 KiB between the cluster's own processes,
+// whose messages are hundreds of kB long, and gRPC's default of 32 KiB otherwise. With the larger buffers, a job's
+// processes spend a third less time in system calls.
 func ioBuffer(p tidemill.Protocols) int {
 	if p == (tidemill.Protocols{}) {
 		return 32 << 10

@@ -177,7 +177,7 @@ func (cfg CertConfig) wanted() ([]Certificate, error) {
 	}
 	roles := cfg.Roles
 	switch {
-	case len(cfg.Rights) > 0: // the name of a certificate with rights implies no role
+	case len(cfg.Rights) > 0: // a certificate that has rights but no roles does not get its name as a default role
 	case len(roles) == 0 && cfg.Name == NodeCert:
 		roles = NodeRoles()
 	case len(roles) == 0:

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rights"
 )
 
-// Soon is how long before a certificate's expiry a warning is due.
+// Soon is the remaining lifetime below which a certificate causes an expiry warning.
 const Soon = 14 * 24 * time.Hour
 
 // Standing describes the roles, rights, hosts and expiry of a process's own certificate.

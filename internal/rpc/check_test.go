@@ -18,7 +18,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// issued creates a certificate in the directory of an authority. It is valid for one day, starting at from.
+// issued creates a certificate that is signed by the certificate authority in dir. It is valid for one day from the
+// given time.
 func issued(t *testing.T, dir, name string, from time.Time, hosts []string, roles ...string) Security {
 	t.Helper()
 	_, err := MakeCerts(CertConfig{Dir: dir, Name: name, Roles: roles, Hosts: hosts, Life: 24 * time.Hour, Now: func() time.Time { return from }})
@@ -162,7 +163,7 @@ func serving(t *testing.T, dir string) string {
 	return runAs(t, &probe{}, dir, "client")
 }
 
-// until waits for a condition.
+// until polls a condition until it holds, and fails the test after a minute.
 func until(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -218,8 +219,8 @@ func TestCARotation(t *testing.T) {
 			t.Fatalf("%s: a new connection: %v", step, err)
 		}
 	}
-	// taken waits until a new handshake by a client of the given authority has the expected outcome. The files are
-	// checked only once a second.
+	// taken waits until a server accepts or refuses, as expected, a new client whose certificate comes from the given
+	// authority. Waiting is needed because certificate files are reloaded at most once a second.
 	taken := func(step, of string, want bool) {
 		t.Helper()
 		s := certs(of, "trainer")

@@ -24,7 +24,8 @@ type Lent struct {
 // Encoded is an outgoing message that is already encoded.
 type Encoded []byte
 
-// Held receives a message whose byte fields may point into the receive buffer. They are valid until Free is called.
+// Held is the destination for an incoming message that is decoded without copying. The message's byte fields may point
+// into the receive buffer, and are valid until Free is called.
 type Held struct {
 	Message pb.Message
 	in      mem.Buffer
@@ -43,8 +44,8 @@ func (h *Held) Free() {
 // and is valid until Free is called.
 type Received struct {
 	Data []byte
-	// As is the message type that the caller may decode Data as, for memory accounting. Nil means that decoding needs
-	// no extra memory.
+	// As is the message type into which the caller may decode Data. It is used to estimate the memory for decoding. Nil
+	// means that decoding needs no extra memory.
 	As protoreflect.MessageDescriptor
 	in mem.Buffer
 }
@@ -89,7 +90,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 			defer in.Free()
 			data = mem.BufferSlice{in}
 			if d := descriptorOf(v); d != nil && !s.grow(unpacked(d, in.ReadOnlyData(), 0)) {
-				return nil // skip decoding; s records the refusal, and reading.receive returns it
+				return nil // the memory limit is exceeded, so skip decoding; reading.receive returns the error that is recorded in s
 			}
 		}
 	}
@@ -120,7 +121,7 @@ const lentBytes = 4 << 10
 // detect when gRPC has released all of them.
 type parts struct {
 	out  mem.BufferSlice
-	buf  []byte // encoded bytes that follow the finished buffers and are not yet in a buffer of their own
+	buf  []byte // encoded bytes that still have to be appended to the output as a buffer
 	left atomic.Int32
 	done func()
 }
@@ -196,7 +197,7 @@ func (p *parts) field(f protoreflect.FieldDescriptor, v protoreflect.Value) erro
 
 // alias merges the encoded message b into m, like proto.Unmarshal, except that byte fields point into b.
 func alias(m protoreflect.Message, b []byte) error {
-	var rest []byte // encoded fields of other types that are not yet merged into m
+	var rest []byte // encoded fields that are copied as usual and not yet merged into m
 	merge := func() error {
 		defer func() { rest = rest[:0] }()
 		return pb.UnmarshalOptions{Merge: true}.Unmarshal(rest, m.Interface())

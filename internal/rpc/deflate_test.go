@@ -63,7 +63,7 @@ func (deflateCompressor) Do(w io.Writer, p []byte) error {
 func TestDeflatedCalls(t *testing.T) {
 	addr, _, _ := serve(t, ServerConfig{MaxMessage: 10000, Authorize: anyone}, func(s *grpc.Server) { healthpb.RegisterHealthServer(s, health.NewServer()) })
 	ctx := t.Context()
-	//nolint:staticcheck // its successor is registered for the process
+	//nolint:staticcheck // the replacement for this deprecated option would affect the whole process
 	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithCompressor(deflateCompressor{}))
 	if err != nil {
 		t.Fatal(err)

@@ -22,8 +22,9 @@ import (
 	"github.com/tidemill/tidemill/internal/errtext"
 )
 
-// kinds is the only mapping between error kinds and gRPC statuses. The code is for all gRPC clients. The reason, sent
-// in an ErrorInfo detail, distinguishes kinds with the same code. The first entry that matches an error wins.
+// kinds is the only mapping between error kinds and gRPC statuses. Any gRPC client understands the status code. The
+// reason, sent in an ErrorInfo detail, distinguishes kinds with the same code. The first entry that matches an error
+// wins.
 var kinds = []struct {
 	kind   error
 	code   codes.Code
@@ -190,8 +191,8 @@ func clean(err error) string {
 	}
 	// Cut very long messages before redaction, but leave far more than will be kept.
 	msg = msg[:min(len(msg), 16*maxMessage)]
-	// Keep the name of ErrCorrupt in the message, because the trainer recognizes a damaged snapshot by that text in a
-	// reported fault.
+	// Keep the text of ErrCorrupt in the message. When another process reports a failure, the trainer looks for that
+	// text to recognize a damaged snapshot.
 	if !errors.Is(err, tidemill.ErrCorrupt) {
 		msg = errtext.WithoutKind(msg)
 	}

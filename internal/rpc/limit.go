@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/rights"
 )
 
-// Limit checks the messages of one call whose caller may use the method only for certain names. Its methods may run
-// concurrently.
+// Limit restricts one call whose caller has rights only to resources with certain names. It checks the call's requests
+// and filters its responses. Its methods may run concurrently.
 type Limit interface {
 	// Request checks each incoming message before the handler sees it.
 	Request(m any) error

@@ -33,8 +33,8 @@ func (p Policy) Authorize(ctx context.Context, fullMethod string) error {
 	return p.Check(ctx, fullMethod, allowed)
 }
 
-// Check is like Authorize, but takes the list of allowed roles directly. what describes the requested operation, for
-// the error message.
+// Check returns an error unless the caller has one of the allowed roles. Unlike Authorize, it does not consult p.Allow.
+// The argument what describes the requested operation, for the error message.
 func (p Policy) Check(ctx context.Context, what string, allowed []string) error {
 	if slices.Contains(allowed, Anyone) {
 		return nil

@@ -305,13 +305,14 @@ func (f *files) get() (*material, error) {
 	}
 	m, err := f.read()
 	if err == nil && f.current != nil {
-		// At startup, CheckOwn reports an invalid period. On a reload, a certificate that peers would refuse must not
-		// replace one that works.
+		// A reload must not replace a working certificate with one that is expired or not valid yet. At startup,
+		// CheckOwn reports that problem instead.
 		err = m.checkValidity(time.Now())
 	}
 	switch {
 	case err == nil:
-		// The stamps were taken before reading, so a change during the read is detected by the next check.
+		// The files' sizes and modification times were recorded before reading, so the next check detects a change
+		// during the read.
 		f.current, f.stamps = m, stamps
 	case f.current == nil:
 		return nil, err

@@ -61,8 +61,8 @@ type ServerConfig struct {
 	Admit func(ctx context.Context, fullMethod string) (context.Context, error)
 	// MaxAge is the age at which a connection is closed gracefully, so that clients rebalance. 0 means never.
 	MaxAge time.Duration
-	// Attend, if set, wraps each unary call. It must run the call by invoking the function answer, and may cancel the
-	// context that it passes to that function.
+	// Attend, if set, wraps each unary call. It must run the handler by calling the function that it is given, and may
+	// cancel the context that it passes to that function.
 	Attend func(ctx context.Context, fullMethod string, answer func(context.Context) (any, error)) (any, error)
 	// Done, if set, is called after each call, including refused ones. It must not keep the messages.
 	Done func(ctx context.Context, call Finished)
@@ -74,7 +74,7 @@ type ServerConfig struct {
 	// MaxStreams is how many calls one connection may have open; 0 means 1024.
 	MaxStreams uint32
 	// Handlers is the number of goroutines that are kept to handle calls. If none is idle, a call gets a new goroutine,
-	// whose stack must grow first. For a pull or push of a few rows, that is a fifth of the work.
+	// whose stack must grow first. That costs a fifth of the work of a parameter pull or push with few rows.
 	Handlers uint32
 	// Logger receives panics, and the errors whose text is hidden from callers. By default, logs are discarded.
 	Logger *slog.Logger
@@ -108,7 +108,7 @@ func NewServer(cfg ServerConfig) *grpc.Server {
 		grpc.WaitForHandlers(true),
 		experimental.BufferPool(bufferPool), // a server's default pool is not affected by KeepBuffers
 		grpc.ForceServerCodecV2(newCodec()),
-		//nolint:staticcheck // its successor is registered for the process, by an init
+		//nolint:staticcheck // the replacement for this deprecated option is process-wide and needs an init function
 		grpc.RPCDecompressor(deflate{cfg.MaxMessage}),
 	}
 	if cfg.Protocols.Known() {

@@ -48,7 +48,7 @@ func run(t *testing.T, p *probe, cfg ServerConfig) (addr string, stop context.Ca
 	return serve(t, cfg, func(s *grpc.Server) { healthpb.RegisterHealthServer(s, p) })
 }
 
-// serve is like run, for any services.
+// serve runs a gRPC server with the services that register adds, until the test ends or stop is called.
 func serve(t *testing.T, cfg ServerConfig, register func(*grpc.Server)) (addr string, stop context.CancelFunc, stopped <-chan struct{}) {
 	t.Helper()
 	lis, err := Listen("127.0.0.1:0", false)

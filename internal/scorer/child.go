@@ -41,8 +41,8 @@ type child struct {
 	sets  map[uint64][][]float32
 }
 
-// Serve answers requests on every lane until the other end has closed all of them. It returns the errors of lanes that
-// ended for any other reason.
+// Serve answers requests on every lane (a socket to the parent process) until the parent has closed all of them. It
+// returns the errors of lanes that ended for any other reason.
 func Serve(lanes []io.ReadWriteCloser, compile Compile) error {
 	c := &child{compile: compile, sets: map[uint64][][]float32{}}
 	errs := make(chan error, len(lanes))
@@ -60,8 +60,8 @@ func Serve(lanes []io.ReadWriteCloser, compile Compile) error {
 	return errors.Join(all...)
 }
 
-// serve answers requests on one lane. A malformed message ends the lane, because the start of the next message cannot
-// be found.
+// serve answers the requests on one socket to the parent. A malformed message ends the connection, because the start of
+// the next message cannot be found.
 func (c *child) serve(lane io.ReadWriter) error {
 	r := &reader{r: bufio.NewReaderSize(lane, 1<<16)}
 	w := &writer{w: bufio.NewWriterSize(lane, 1<<16)}
@@ -141,7 +141,8 @@ func (c *child) compileModel(r *reader, w *writer) {
 	writeArray(w, text)
 }
 
-// dense handles opDense: it stores a set of dense tensors.
+// dense handles an opDense message: it stores the dense tensors that the parent sends, under the id that later requests
+// use for them.
 func (c *child) dense(r *reader, w *writer) {
 	id := r.number()
 	n := r.count("tensors", maxArrays)
@@ -175,10 +176,10 @@ func (c *child) dense(r *reader, w *writer) {
 	w.byte(answerOK)
 }
 
-// laneState holds the stepper and the buffers of one lane in the child.
+// laneState holds the engine.Stepper and the buffers that the child uses for the requests of one socket.
 type laneState struct {
 	c     *child
-	model engine.Model // the model that created this lane's Stepper
+	model engine.Model // the model from which the Stepper was created
 	step  engine.Stepper
 	req   request
 	preds []float32

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// Kinds of messages to a child.
+// Kinds of messages that the parent sends to a child process.
 const (
 	opCompile byte = iota + 1
 	opDense
@@ -21,7 +21,7 @@ const (
 	opEvaluate
 )
 
-// Kinds of answers.
+// Kinds of answers that a child process sends to its parent.
 const (
 	answerOK byte = iota + 1
 	answerInvalid
@@ -36,7 +36,7 @@ const (
 	maxJSON     = 16 << 20
 	maxGraph    = 1 << 30
 	maxArrays   = 1 << 16 // number of tables or tensors
-	allocStep   = 1 << 16 // number of array elements that are allocated ahead of the data received
+	allocStep   = 1 << 16 // step, in elements, by which an array grows as its data arrives
 )
 
 // errFrame is wrapped by the error for any malformed message.

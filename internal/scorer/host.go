@@ -295,7 +295,7 @@ func (w *supervisor) replace(p *process, why error) {
 	w.h.cfg.Logger.Error("a scoring process is replaced", "model", w.model, "err", why, "ended", p.why())
 }
 
-// lost records that a child has ended. The caller must hold w.mu.
+// lost records that a child process has ended unexpectedly, and counts that as a failure. The caller must hold w.mu.
 func (w *supervisor) lost(p *process) {
 	if time.Since(w.began) > stableAfter {
 		w.fails = 0
@@ -377,7 +377,7 @@ func (l *lane) send(set uint64, dense [][]float32) (broken bool, err error) {
 	return l.r.answer()
 }
 
-// forget has the child free a set of dense tensors that is no longer needed.
+// forget tells the child process to free a set of dense tensors that is no longer needed.
 func (w *supervisor) forget(set uint64) {
 	w.mu.Lock()
 	p := w.p

@@ -54,8 +54,8 @@ func (m *Model) Close() error {
 // NewStepper implements engine.Model.
 func (m *Model) NewStepper() engine.Stepper { return &stepper{m: m} }
 
-// set returns the id of a set of dense tensors. It assigns a new id whenever it is called with a different slice than
-// the previous time.
+// set returns the id under which the child process stores the given dense tensors. It assigns a new id whenever the
+// slice differs from that of the previous call.
 func (m *Model) set(dense [][]float32) uint64 {
 	at := unsafe.Pointer(unsafe.SliceData(dense))
 	m.mu.Lock()

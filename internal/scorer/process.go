@@ -17,16 +17,16 @@ import (
 	"time"
 )
 
-// firstLane is the file descriptor of a child's first lane.
+// firstLane is the file descriptor at which a child process inherits the first of its sockets to the parent.
 const firstLane = 3
 
 // process is one running child process.
 type process struct {
 	cmd   *exec.Cmd
-	lanes chan *lane // lanes that no request is using
+	lanes chan *lane // idle sockets to the child
 	all   []*lane
 	ended chan struct{} // closed when the process has exited
-	state string        // exit status of the process; it may be read once the channel ended is closed
+	state string        // exit status; valid once the process has exited and its channel is closed
 	last  *tail
 
 	mu   sync.Mutex // guards the field sent
@@ -40,7 +40,7 @@ type lane struct {
 	w    *writer
 }
 
-// start starts a child with n lanes.
+// start starts a child process, and connects to it with n socket pairs.
 func start(command []string, env []string, n int, memory int64, log *slog.Logger) (*process, error) {
 	args := append(command[1:len(command):len(command)], "--lanes", strconv.Itoa(n), "--memory", strconv.FormatInt(memory, 10))
 	p := &process{
@@ -122,7 +122,7 @@ func (p *process) kill() {
 	<-p.ended
 }
 
-// close closes the lanes, which makes the child exit. It kills a child that is still running after two seconds.
+// close closes the sockets to the child, which makes it exit. It kills a child that is still running after two seconds.
 func (p *process) close() {
 	p.hangUp()
 	select {
@@ -132,7 +132,7 @@ func (p *process) close() {
 	}
 }
 
-// why waits for the process to exit, and returns its exit status with its last output.
+// why waits for the process to exit, and returns its exit status followed by the end of its standard error.
 func (p *process) why() string {
 	<-p.ended
 	if t := p.last.text(); t != "" {
@@ -166,7 +166,7 @@ func (t *tail) text() string {
 	return string(t.end)
 }
 
-// Lanes returns the n lanes that this process inherited when it was started as a child.
+// Lanes returns the n sockets to the parent that this process inherited when it was started as a child.
 func Lanes(n int) ([]io.ReadWriteCloser, error) {
 	var lanes []io.ReadWriteCloser
 	for i := range n {

@@ -32,5 +32,5 @@ func (p *process) kill()       {}
 func (p *process) close()      {}
 func (p *process) why() string { return "" }
 
-// Lanes always fails on this system, because lanes need Unix sockets.
+// Lanes always fails on this system, because a child process needs Unix sockets to talk to its parent.
 func Lanes(int) ([]io.ReadWriteCloser, error) { return nil, errSystem }

@@ -69,7 +69,7 @@ func beChild(how string, args []string) int {
 	return 0
 }
 
-// odd is a model that misbehaves on requests that have exactly 13 examples (the constant trigger).
+// odd is a model that misbehaves on any request with exactly 13 examples, the value of the constant "trigger".
 type odd struct {
 	engine.Model
 	how string
@@ -134,7 +134,7 @@ func deepFM() (*tidemill.Spec, engine.Shape) {
 	}, engine.Shape{Fields: 3, Width: 2, FieldNames: []string{"a", "b", "c"}, DenseNames: []string{"x", "y"}, IsCross: make([]bool, 3), Outputs: 1}
 }
 
-// A problem is a batch together with its parameters.
+// A problem is the input of a prediction: a batch of examples and the model parameters that it needs.
 type problem struct {
 	in   *engine.Inputs
 	look []engine.Lookup
@@ -363,7 +363,8 @@ func TestKillsUnderLoad(t *testing.T) {
 	t.Logf("%d kills: %d answered, %d failed", kills, answered.Load(), failed.Load())
 }
 
-// answer compares the predictions of both models, using dense tensors that all requests share.
+// answer reports whether the model in the child and the model in this process predict the same. All calls use the same
+// dense tensors.
 func answer(there, here engine.Model, x problem) (same bool, err error) {
 	shared.Do(func() {
 		r := rand.New(rand.NewPCG(9, 9))
@@ -424,7 +425,8 @@ func TestSharing(t *testing.T) {
 	}
 }
 
-// A malformed message ends its lane. A well-formed message that does not match the model is answered with an error.
+// A malformed message ends the connection to the child. A well-formed message that does not match the model is answered
+// with an error.
 func FuzzServe(f *testing.F) {
 	spec, shape := deepFM()
 	here, err := native.Driver().Compile(spec, shape, engine.Options{})

@@ -21,19 +21,20 @@ import (
 	proc "github.com/tidemill/tidemill/internal/process"
 )
 
-// trialTimeout is how long a trial may take. Loading the TensorFlow library alone takes a second.
+// trialTimeout is how long the trial run of a graph in a child process may take. Loading the TensorFlow library alone
+// takes a second.
 const trialTimeout = 2 * time.Minute
 
 // maxChildOutput limits the bytes of a child's output that are kept.
 const maxChildOutput = 64 << 10
 
-// trialRequest is the header of a trial child's input. The graph file follows it.
+// trialRequest is the header of the input to a child process that tries out a graph or model file. The file follows it.
 type trialRequest struct {
 	Spec   *tidemill.Spec `json:"spec"`   // the job's spec; nil if the file is a model from another library
 	Schema []byte         `json:"schema"` // the topic's schema, as an Arrow IPC stream without batches
 }
 
-// trialResult is the result that a trial child reports.
+// trialResult is the outcome that a child process reports after trying out a graph or model file.
 type trialResult struct {
 	Done   bool   `json:"done"` // true if the trial ran to completion
 	What   string `json:"what,omitempty"`
@@ -84,7 +85,8 @@ func (w *childOutput) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// why returns TensorFlow's "Check failed" message if the output has one, and otherwise the last line.
+// why extracts the likely cause of a crash from the child's output: TensorFlow's "Check failed" message if there is
+// one, and otherwise the last line.
 func (w *childOutput) why() string {
 	last := "it printed nothing"
 	for line := range strings.Lines(w.String()) {

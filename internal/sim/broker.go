@@ -13,7 +13,8 @@ type broker struct {
 	w    *World
 	keys map[string]appended
 	lied bool
-	// durable is the durable end of each partition. Rows beyond it were acknowledged by a lying fsync.
+	// durable holds, for each partition, the offset below which rows survive a crash. Later rows were acknowledged
+	// while fsync falsely reported success.
 	durable []int64
 }
 
@@ -30,7 +31,7 @@ func newBroker(w *World) *broker {
 	return b
 }
 
-// crashed discards the rows that a lying fsync acknowledged without making them durable.
+// crashed simulates a power cut. It discards the rows that were acknowledged while fsync falsely reported success.
 func (b *broker) crashed() {
 	for p, end := range b.durable {
 		if int64(len(b.w.log[p])) > end {

@@ -17,17 +17,17 @@ import (
 )
 
 // checks holds the state of the invariant checks. The checks use only the data that is stored, applied, acknowledged
-// and served. They never trust a core's own account of its state.
+// and served. They never trust the internal state of the code under test.
 type checks struct {
-	owners           map[string]string // owning member, keyed by shard or partition and epoch
+	owners           map[string]string // the member that owns a shard or partition in an epoch, keyed by both
 	names            map[string]bool   // names of all objects ever created in the store
 	manifests        int
-	fence            uint64            // highest generation begun by a fence record or an assignment
+	fence            uint64            // highest job generation that a fence record or an assignment has started
 	healedGeneration uint64            // generation in which the faults ended
 	term             uint64            // leadership term of the last writer of the assignment
 	floors           map[floorOf]int64 // offset below which every parameter server has acknowledged all rows
 	last             *entry            // newest committed snapshot
-	cut              tidemill.Cut      // cut of the newest snapshot
+	cut              tidemill.Cut      // offsets up to which the newest snapshot has trained
 	refs             map[int64][]shard // reference state of each snapshot, from a serial computation of its schedule
 	rounds           map[int64]int64
 	newest           []*snapshot.Manifest          // the newest snapshots that collectors must retain, oldest first
@@ -37,14 +37,14 @@ type checks struct {
 
 	mergeChecks
 
-	// view is the state of a replica that applies deltas. The counters hold the number of deltas that were applied to
-	// it (appliedDeltas), of deltas that could not be created (missed), and of comparisons with a snapshot at the same
-	// cut (equal).
+	// view is the state of a simulated replica that applies deltas (the rows changed since a snapshot or an earlier
+	// delta). appliedDeltas counts the deltas applied to it. The field missed counts deltas that could not be created,
+	// and the field equal counts comparisons with a snapshot at the same offsets.
 	view                         view
 	appliedDeltas, missed, equal int
 
 	champions      map[int64]string // writer of each champion record, by record number
-	championHolder string           // writer of the last fence in the champion chain
+	championHolder string           // member that wrote the last fence record, and so is the only one allowed to publish versions
 	published      map[int64]bool   // set of published versions
 	why            map[string]bool  // set of reasons given in champion records
 }
@@ -84,8 +84,9 @@ func (c *checks) assigned(w *World, a tidemill.Assignment) {
 	}
 }
 
-// maxRewinds limits the rewinds after the faults have ended. Work in flight can cause a few. Without the limit, a job
-// that rewinds forever would be detected only when the steps run out.
+// maxRewinds limits how often the job may go back to its last snapshot after the faults have ended. Work in flight can
+// cause a few such rewinds. Without the limit, a job that rewinds forever would be detected only at the simulation's
+// step limit.
 const maxRewinds = 20
 
 // wrote checks that a leader does not overwrite an assignment written by its successor.
@@ -188,7 +189,7 @@ func (c *checks) committed(w *World, m *snapshot.Manifest, by string) {
 	c.last, c.cut = &entry{m, shards}, m.Cut
 }
 
-// ledger checks that a snapshot counts every row below its cut exactly once.
+// ledger checks that a snapshot's counts include every row below its offsets exactly once.
 func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
 	if m.Examples != w.examples(m.Cut) {
 		_ = w.fail("snapshot %d at %v has %d examples", m.Number, m.Cut, m.Examples)
@@ -223,8 +224,9 @@ func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
 	_ = w.fail("ledger of snapshot %d at %v counts ids that were never seen", m.Number, m.Cut)
 }
 
-// serial recomputes the rounds of the manifest's schedule one after the other, starting from the parent's state. It
-// compares the results with the values in shards, if any are given. merged holds the rows that the lanes share.
+// serial recomputes the training rounds that a manifest lists, one after the other, starting from the parent snapshot's
+// state. It compares the results with the values in shards, if any are given. For a job that merges its partitions into
+// one log, the argument merged holds the rows of that log.
 func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shards []shard) {
 	parent, ok := c.refs[m.Parent]
 	if !ok {
@@ -285,7 +287,7 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 	c.refs[m.Number], c.rounds[m.Number] = ref, round
 }
 
-// version checks that a new version is readable and counts exactly the rows below its cut.
+// version checks that a new model version is readable, and that its counts include exactly the rows below its offsets.
 func (c *checks) version(w *World, n int64) {
 	files, err := snapshot.ReadVersion(context.Background(), w.disk.bucket, modelName, n)
 	if err != nil {
@@ -310,7 +312,7 @@ func (c *checks) version(w *World, n int64) {
 	}
 }
 
-// champion checks a new champion record.
+// champion checks a new champion record, the record that says which model version serves.
 func (c *checks) champion(w *World, n int64, by string) {
 	ctx, b := context.Background(), w.disk.bucket
 	chain, _ := registry.Champions(b, modelName)
@@ -359,8 +361,8 @@ func (c *checks) answered(w *World, from string, version int64) {
 	}
 }
 
-// final records the newest snapshot as the job's result once every candidate has a decision. It reports whether the run
-// is over.
+// final records the newest snapshot as the job's result, once the gate has decided on every candidate version. It
+// reports whether the simulation is over.
 func (c *checks) final(w *World) bool {
 	if c.last == nil {
 		_ = w.fail("the job has finished without a snapshot")
@@ -429,7 +431,7 @@ func (c *checks) end(w *World) {
 	}
 }
 
-// floorOf identifies a partition within a generation.
+// floorOf is the key of checks.floors: one partition in one generation of the job.
 type floorOf struct {
 	generation uint64
 	partition  int
@@ -453,12 +455,12 @@ func (c *checks) acked(w *World, l *loop, p int, next int64) {
 	}
 }
 
-// strayTries is the number of attempts, a millisecond apart, in which stray waits for a suitable batch.
+// strayTries is how many times, a millisecond apart, World.stray looks for a batch that its invalid push can overlap.
 const strayTries = 200
 
 // stray sends a parameter server an invalid push that overlaps the last batch it applied. The server must not
-// acknowledge it. stray waits until some server may still lack that batch, because pushes below the offset that all
-// servers hold are skipped without a check.
+// acknowledge it. The push is delayed until there is a batch that some server may still lack, because servers skip
+// older pushes without checking them.
 func (w *World) stray(n *node, partition, tries int) {
 	if n.ps == nil || partition >= len(n.ps.asg.Partitions) {
 		return
@@ -502,7 +504,7 @@ func (x *psWatch) restored(p *psNode, a tidemill.Assignment) {
 	x.began(p, a.Generation, order.Start(&a))
 }
 
-// began resets the tracked offsets to the cut at which server p starts, after a restore or when it takes over its first
+// began resets the tracked offsets to those at which server p starts, after a restore or when it takes over its first
 // shard.
 func (x *psWatch) began(p *psNode, generation uint64, cut tidemill.Cut) {
 	*x = psWatch{generation, map[int]int64{}, map[int]int64{}, map[int]uint64{}, map[int][]tidemill.Range{}}
@@ -521,7 +523,8 @@ func (x *psWatch) fenced(p *psNode, ev *pscore.Event) {
 	x.epochs[ev.Partition] = ev.Epoch
 }
 
-// served checks that a pull includes all earlier pushes of its partition, although it may have been sent before they arrived.
+// served checks that the answer to a pull reflects all earlier pushes of the same partition, even if the pull overtook
+// them.
 func (x *psWatch) served(p *psNode, ev *pscore.Event) {
 	if next, known := x.next[ev.Partition]; known && next < ev.After {
 		_ = p.w.fail("%s serves partition %d a pull for offset %d, and has applied it only below %d", p.n.id(), ev.Partition, ev.After, next)

@@ -10,11 +10,12 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// mergeChecks holds the state of the invariant checks for jobs with lanes.
+// mergeChecks holds the state of the invariant checks for jobs that merge their partitions into one log and divide it
+// among parallel readers, called lanes.
 type mergeChecks struct {
 	parents map[int64]*snapshot.Manifest // committed manifests, by snapshot number
-	orders  map[string]order.Span        // orders as they were written, by file name; used only after the store has lost data
-	grants  map[uint64][]laneRound       // rounds granted to the lanes in rank order, by generation
+	orders  map[string]order.Span        // row orders as they were written, by file name; used only after the store has lost data
+	grants  map[uint64][]laneRound       // training rounds granted so far, in the order of the merged log, by generation
 	// These fields count the snapshots of jobs with lanes by the kind of their parent:
 	//   - resumed: the parent is from an earlier generation
 	//   - widened: the parent has fewer topic partitions
@@ -22,9 +23,9 @@ type mergeChecks struct {
 	resumed, widened, begun int
 }
 
-// laneRound is one round that was granted to lanes.
+// laneRound is one training round that the trainer has granted to the lanes, the parallel readers of the merged log.
 type laneRound struct {
-	end  int64         // first rank after the round
+	end  int64         // position in the merged log after the round's last row
 	next map[int]int64 // offset after each lane's batch, by lane
 }
 
@@ -32,7 +33,8 @@ func newMergeChecks() mergeChecks {
 	return mergeChecks{parents: map[int64]*snapshot.Manifest{}, orders: map[string]order.Span{}, grants: map[uint64][]laneRound{}}
 }
 
-// mergedRows holds the ids of the merged log, starting at a given rank.
+// mergedRows holds the ids of consecutive rows of the log that results from merging a topic's partitions. rank is the
+// position of the first of them.
 type mergedRows struct {
 	rank int64
 	ids  []uint64
@@ -45,12 +47,13 @@ func (r *mergedRows) take(n int64) []uint64 {
 	return ids
 }
 
-// assignmentAt returns a partial assignment at a snapshot's cut, with only the fields that package order reads.
+// assignmentAt returns the job's assignment at the time of a snapshot, with only the fields that package order reads.
 func assignmentAt(m *snapshot.Manifest) *tidemill.Assignment {
 	return &tidemill.Assignment{Spec: m.Spec, Origins: m.Origins, Cut: m.Cut, Lanes: m.Lanes}
 }
 
-// ordered checks that the recorded order of a new snapshot leads from its parent's cut to its own, and returns the rows between them.
+// ordered checks that the row order recorded with a new snapshot starts at its parent's offsets and ends at its own. It
+// returns the rows in between.
 func (c *checks) ordered(w *World, m *snapshot.Manifest) mergedRows {
 	c.parents[m.Number] = m
 	a := assignmentAt(m)
@@ -95,7 +98,8 @@ func (c *checks) ordered(w *World, m *snapshot.Manifest) mergedRows {
 	return c.rowsOf(w, m, span)
 }
 
-// rowsOf returns the rows of a snapshot's order. It checks that the backlog comes first, sorted by time.
+// rowsOf returns the rows that a snapshot added, in their recorded training order. It checks that the backlog (the rows
+// that existed at submission) comes first, sorted by time.
 func (c *checks) rowsOf(w *World, m *snapshot.Manifest, span order.Span) mergedRows {
 	rows, at, backlog := mergedRows{rank: span.Rank}, span.From.Clone(), m.Spec.Train.Backlog
 	for p, n := range span.Picks.All() {
@@ -117,8 +121,9 @@ func (c *checks) rowsOf(w *World, m *snapshot.Manifest, span order.Span) mergedR
 	return rows
 }
 
-// granted checks a grant to a lane. Every server must hold the ranks below its floor.
-// At a positive staleness s, every server must also hold the round that lies s+1 rounds before each granted one.
+// granted checks a grant, the trainer's permission to train further rounds of the merged log. Every server must have
+// applied the rows that the grant declares as applied everywhere. At a positive staleness s, every server must also
+// have applied the round that lies s+1 rounds before each granted one.
 func (c *checks) granted(w *World, a *tidemill.Assignment, e *trainercore.Effect) {
 	if e.Partition >= len(a.Lanes) || e.Run.Count == 0 {
 		return
@@ -132,7 +137,7 @@ func (c *checks) granted(w *World, a *tidemill.Assignment, e *trainercore.Effect
 		return true
 	}
 	rounds := c.grants[a.Generation]
-	// record the grant's rounds, unless it repeats a run that is already recorded
+	// record the grant's rounds, unless an earlier grant has already covered them
 	if len(rounds) == 0 || rounds[len(rounds)-1].end <= e.Order.Rank {
 		for k := int64(1); k <= e.Run.Count; k++ {
 			r := laneRound{e.Order.Rank + k*e.Order.Rows/e.Run.Count, map[int]int64{}}

@@ -142,7 +142,7 @@ func (c *clients) predict(w *World, to string) {
 	})
 }
 
-// control sends an event to the core of the leading trainer.
+// control sends an event to the state machine of the leading trainer, as a client request.
 func (c *clients) control(w *World, ev trainercore.Event) {
 	c.request(w, w.nodes["client"], maxTries, w.leader(), func(n *node, answer func(any, error)) {
 		if n.trainer == nil || n.trainer.core == nil {

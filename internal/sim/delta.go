@@ -18,8 +18,8 @@ type changed struct {
 	examples int64
 }
 
-// changes returns the rows changed since the last delta, or since the last snapshot if whole is set. It models
-// job.changes of package ps.
+// changes returns the parameter rows that changed since the last delta or, if the argument whole is true, since the
+// last snapshot. It models the method job.changes of package ps.
 func (p *psNode) changes(whole bool) (changed, error) {
 	out := changed{map[int]shard{}, p.core.Examples()}
 	for k := range p.shards {
@@ -97,8 +97,8 @@ type view struct {
 	shards     []shard
 }
 
-// delta applies a delta to the replica's view and to the last snapshot, wherever it fits. Each result must count every
-// row below its cut exactly once.
+// delta applies a delta to the replica's state and to the last snapshot, skipping either if the delta does not continue
+// from its offsets. Each result must count every row below the delta's end offsets exactly once.
 func (c *checks) delta(w *World, generation uint64, e *trainercore.Effect, parts []changed) {
 	if w.lied() || w.broker.lied {
 		return
@@ -127,7 +127,7 @@ func (c *checks) delta(w *World, generation uint64, e *trainercore.Effect, parts
 	}
 }
 
-// same compares the replica's view with a snapshot, value by value, if both are at the same cut.
+// same compares the replica's state with a snapshot, value by value, if both have reached the same offsets.
 func (c *checks) same(w *World, m *snapshot.Manifest, shards []shard) {
 	if c.view.generation != m.Generation || !slices.Equal(c.view.cut, m.Cut) {
 		return

@@ -2,8 +2,9 @@ package sim
 
 import "testing"
 
-// Under any faults, a snapshot with deltas applied counts every row below its cut exactly once, and equals the next
-// snapshot if it reaches that cut. Check verifies that deltas do not change the job's result.
+// Under any faults, a snapshot with deltas applied counts every row below its offsets exactly once. If it reaches the
+// offsets of the next snapshot, it equals that snapshot. The function Check verifies that deltas do not change the
+// job's result.
 func TestDeltasUnderFaults(t *testing.T) {
 	for _, staleness := range []int{0, 2, -1} {
 		if *stale != 99 && *stale != staleness {

@@ -21,7 +21,8 @@ import (
 )
 
 // disk is the simulated object store. It is an in-memory driver.Bucket, so that internal/snapshot runs on it unchanged,
-// and it models the effects of a power cut. An object appears completely or not at all, unless an fsync lied.
+// and it models the effects of a power cut. An object appears completely or not at all, unless fsync falsely reported
+// success.
 //
 // All writes of one caller happen at one simulated instant. While a fault is active, some of them fail: writes of
 // records, or of other blobs.
@@ -101,7 +102,7 @@ func (w *World) do(n *node, f func(ctx context.Context, b *blob.Bucket) error, d
 	}, func(_ any, err error) { done(err) })
 }
 
-// storeRunner runs code on the store. It is World.do or World.process.
+// storeRunner is a function that runs f against the simulated store: either World.do or World.process.
 type storeRunner func(n *node, f func(ctx context.Context, b *blob.Bucket) error, done func(error))
 
 // retryStore runs f through the given storeRunner. It retries until f succeeds or fails permanently, or until the

@@ -8,8 +8,8 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// lateTopic stands for a topic of replayed dead letters, whose partitions join the running job. Its partition k is log
-// number Partitions+k of the World.
+// lateTopic names a simulated topic of replayed dead letters, whose partitions are added to the running job. The rows
+// of its partition k are in World.log[Partitions+k].
 const lateTopic = "late"
 
 // addLog adds a log with at least one row. It returns the log's number, and the offset at which the job starts reading
@@ -31,8 +31,9 @@ func (w *World) grow(rows int) {
 	w.join([]tidemill.Origin{o})
 }
 
-// widen adds a partition to the job's topic. It does nothing for a bounded job, which would not read it. Like the real
-// trainer, it lists all added partitions each time, so that they join in ascending order.
+// widen adds a partition to the job's topic. It does nothing for a bounded job, which would not read the partition.
+// Like the real trainer, it announces all partitions added so far each time, so that the job adds them in ascending
+// order.
 func (w *World) widen(rows int) {
 	if w.cfg.Bounded {
 		return
@@ -85,7 +86,8 @@ func (w *World) first(partition int) int64 {
 	return w.records.asg.Origin(partition).First
 }
 
-// firstOfPart returns the offset at which a part of an assignment begins; 0 for a lane.
+// firstOfPart returns the first offset of a unit of work in an assignment (see order.Parts). That is the start offset
+// for a partition, and 0 for a lane, which is a share of the merged partitions.
 func firstOfPart(a *tidemill.Assignment, part int) int64 {
 	if p := order.PartsOf(a).Partition(part); p >= 0 {
 		return a.Origin(p).First
@@ -93,7 +95,7 @@ func firstOfPart(a *tidemill.Assignment, part int) int64 {
 	return 0
 }
 
-// examples returns how many of the job's rows lie below a cut.
+// examples returns how many of the job's rows lie below the given offsets.
 func (w *World) examples(cut tidemill.Cut) (n int64) {
 	for p, next := range cut {
 		n += next - w.first(p)

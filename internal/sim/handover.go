@@ -17,7 +17,7 @@ type shardCopy struct {
 	whole  bool
 	shard  shard
 	ledger *wire.Ledger
-	since  *since // snapshot state of the shard; set only in the final copy, which also has the ledger
+	since  *since // the shard's changes since its last snapshot; set only in the final copy, like the field ledger
 }
 
 // merge copies the rows of h into s.
@@ -26,8 +26,8 @@ func (s shard) merge(h shardCopy) {
 	maps.Copy(s.value, h.shard.value)
 }
 
-// give carries out the effect Give or GiveRest. It returns the whole shard, or the rows changed since the previous
-// copy.
+// give returns a copy of a shard for the server that takes it over: the whole shard, or the rows changed since the
+// previous copy. It carries out the effects pscore.Give and pscore.GiveRest.
 func (p *psNode) give(e pscore.Effect) shardCopy {
 	s := p.shards[e.Shard]
 	h := shardCopy{copy: e.Copy, whole: e.Whole, ledger: e.Ledger}
@@ -46,7 +46,7 @@ func (p *psNode) give(e pscore.Effect) shardCopy {
 	return h
 }
 
-// fetch carries out the effect Fetch or FetchRest, which copies a shard from its current owner.
+// fetch copies a shard from its current owner. It carries out the effects pscore.Fetch and pscore.FetchRest.
 func (p *psNode) fetch(e pscore.Effect) {
 	a := p.asg
 	req := pscore.Event{Kind: pscore.Copy, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Copy: e.Copy, Round: e.Round, Cut: e.Cut}
@@ -83,7 +83,8 @@ func (p *psNode) fetch(e pscore.Effect) {
 	pass()
 }
 
-// adopt carries out the trainer's effect CopyShard or SettleShard.
+// adopt asks a parameter server to copy a shard from its current owner, or to complete that move. It carries out the
+// effects trainercore.CopyShard and trainercore.SettleShard.
 func (t *trainerNode) adopt(core *trainercore.Core, e trainercore.Effect) {
 	a := core.Assignment()
 	ev := pscore.Event{Kind: pscore.Adopt, Generation: a.Generation, Routes: a.Routes(), Shard: e.Shard, Round: e.Round, Cut: e.Cut}

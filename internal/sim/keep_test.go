@@ -11,9 +11,9 @@ import (
 	workercore "github.com/tidemill/tidemill/worker/core"
 )
 
-// keepers simulates a job whose workers cache parameter rows. It has a trainer core, a worker core per partition, and
-// two parameter servers that only count applied batches. Messages arrive in any order, except within one link. Grants
-// are sometimes lost or duplicated.
+// keepers simulates a job whose workers cache parameter rows. It has the state machines of a trainer and of one worker
+// per partition, and two parameter servers that only count applied batches. Messages arrive in any order, except within
+// one connection. The trainer's grants of batches are sometimes lost or duplicated.
 type keepers struct {
 	t         *rapid.T
 	staleness int
@@ -26,7 +26,7 @@ type keepers struct {
 	used      int
 }
 
-// keeper is one partition, with its link to the trainer and its requests in flight.
+// keeper is the worker state of one partition, with its messages to and from the trainer and its requests in flight.
 type keeper struct {
 	core     *workercore.Core
 	reports  []wire.Report
@@ -89,9 +89,9 @@ func (k *keepers) step(p int, ev *workercore.Event) {
 	}
 }
 
-// use checks a cached copy or a fresh pull against the staleness bound. At staleness n, batch i may lack only the
-// batches from index i−n on, of any partition. At any staleness, a copy may be used for only a limited number of
-// batches.
+// use checks pulled or cached parameter rows against the staleness bound. At staleness n, the rows that batch i uses
+// must include the updates of every partition's batches below index i−n. At any staleness, cached rows may be used for
+// only a limited number of batches.
 func (k *keepers) use(p int, b workercore.Batch, c *kept) {
 	k.used++
 	index := b.Range.First / keepStep
@@ -120,7 +120,7 @@ func (k *keepers) deliver() bool {
 			can = append(can, func() {
 				g := q.grants[0]
 				switch n := rapid.IntRange(0, 9).Draw(k.t, "fate"); {
-				case n == 0 && len(q.grants) > 1: // lose the grant; the next grant reveals the gap, and the worker requests all again
+				case n == 0 && len(q.grants) > 1: // lose the grant; the worker notices the gap at the next one, and asks for all grants again
 					q.grants = q.grants[1:]
 					return
 				case n == 1: // deliver the grant twice

@@ -9,23 +9,24 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// lane maps a lane's offsets to rows of the topic, as the lane of package worker does.
+// lane models the type of the same name in package worker. A lane is one share of the log that results from merging the
+// topic's partitions. The type maps the lane's own offsets to rows of the topic.
 type lane struct {
 	number int
 	parts  order.Parts
-	runs   []laneRun // consecutive granted runs, starting with the one being trained
+	runs   []laneRun // consecutive runs of rounds that the trainer has granted, starting with the one being trained
 	end    int64     // offset after the last run
 }
 
-// laneRun is a lane's share of a granted run.
+// laneRun holds the rows that one lane trains in a run, a sequence of rounds that the trainer grants at once.
 type laneRun struct {
 	tidemill.Range
 	span  order.Span
 	share order.Share
 }
 
-// add appends the rows of a grant, unless the lane already has them or an earlier grant was lost. done is the offset
-// below which the lane has trained all rows.
+// add appends the rows that the trainer has granted to the lane, unless the lane already has them or an earlier grant
+// was lost. The argument done is the offset below which the lane has trained all rows.
 func (l *lane) add(g *wire.Grant, done int64) error {
 	part, _ := g.Run.Part(l.number)
 	run := laneRun{tidemill.Range{First: part.First, Next: part.First + g.Run.Count*part.Step}, g.Order, order.ShareOf(&g.Run, l.number, l.parts.Lanes)}
@@ -39,19 +40,19 @@ func (l *lane) add(g *wire.Grant, done int64) error {
 	return nil
 }
 
-// runAt returns the run that holds a granted offset.
+// runAt returns the granted run of rounds that contains the given offset of the lane.
 func (l *lane) runAt(offset int64) *laneRun {
 	return &l.runs[slices.IndexFunc(l.runs, func(r laneRun) bool { return offset < r.Next })]
 }
 
-// rank returns the rank of a granted offset.
+// rank converts an offset of the lane, which must have been granted, to its position in the merged log.
 func (l *lane) rank(offset int64) int64 {
 	run := l.runAt(offset)
 	return run.span.Rank + run.share.Rank(offset-run.First)
 }
 
-// read reads the rows of a loop's batch from the broker. For a lane, it reads a range of each partition and orders the
-// rows by rank.
+// read reads the rows of a batch from the broker. If the job merges its partitions, it reads a range of each partition
+// and puts the rows in the order of the merged log.
 func (k *workerNode) read(l *loop, batch tidemill.Range, active func() bool, done func(rows []uint64, err error)) {
 	if l.lane == nil {
 		k.w.broker.read(k.n, k.w.logOf(l.source), batch, active, done)

@@ -10,8 +10,8 @@ import (
 // network determines which messages arrive. It loses and duplicates messages, and reorders them through random delays.
 // Links can be cut in one direction.
 type network struct {
-	cuts map[link]int // number of active cuts of each link
-	// loss is added to the configured loss probability during a storm.
+	cuts map[link]int // number of active faults that block each link
+	// loss is added to the configured probability of losing a message, while a fault makes the network lossy.
 	loss float64
 }
 

@@ -19,8 +19,8 @@ import (
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 
-// since tracks a shard's changes relative to the last snapshots, like its namesake in package ps. It records which rows
-// changed, and which blobs store the unchanged rows.
+// since is a change tracker: it records which rows of a shard have changed since the last snapshots, and which blobs
+// store the unchanged rows. It models the type of the same name in package ps.
 type since struct {
 	rows  map[uint64]bool // ids of the rows changed since the last capture
 	base  []snapshot.Blob // blobs of the last committed snapshot, oldest first
@@ -28,7 +28,7 @@ type since struct {
 	tried *tried
 }
 
-// tried is a capture whose commit is not confirmed yet.
+// tried is the record of a shard that was captured for a snapshot whose commit is not confirmed yet.
 type tried struct {
 	rows  map[uint64]bool // ids of the rows that differ from the last committed snapshot
 	wrote []snapshot.Blob
@@ -54,7 +54,7 @@ func (s *since) clone() *since {
 	return &out
 }
 
-// settle updates the state with the outcome of the previous capture.
+// settle updates a shard's change tracking once it is known whether its previous capture was committed in a snapshot.
 func (s *since) settle(base pscore.Base) {
 	t := s.tried
 	s.tried = nil
@@ -69,7 +69,7 @@ func (s *since) settle(base pscore.Base) {
 	}
 }
 
-// mark is the captured state of one shard.
+// A mark is the state of one shard, captured for a snapshot.
 type mark struct {
 	shard shard
 	tried *tried
@@ -77,14 +77,15 @@ type mark struct {
 	known bool
 }
 
-// take captures the shard. The previous capture must have been settled.
+// take captures the shard for a snapshot. The method settle must have been called for the previous capture.
 func (s *since) take(state shard) mark {
 	s.tried = &tried{rows: s.rows}
 	s.rows = map[uint64]bool{}
 	return mark{state.clone(), s.tried, s.base, s.known}
 }
 
-// limits is chosen so that shards are written in full about as often, relative to their size, as real shards.
+// limits holds the simulation's compaction thresholds. They make the small simulated shards be rewritten in full about
+// as often, relative to their size, as real shards.
 var limits = snapshot.Limits{Layers: 5, Spread: 3, Slack: 100}
 
 // rowCost is the approximate size of a row in a part's blob, in bytes.

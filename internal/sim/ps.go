@@ -14,7 +14,8 @@ import (
 	pscore "github.com/tidemill/tidemill/ps/core"
 )
 
-// psNode runs a ps core over shards of counts. It models the code of ps.Server around the core.
+// psNode is a simulated parameter server. It runs the real state machine (package ps/core) over shards of counts, and
+// models the code that ps.Server has around it.
 type psNode struct {
 	w      *World
 	n      *node
@@ -25,7 +26,7 @@ type psNode struct {
 	// arriving holds the shards that are being copied to this server. touched holds the changed rows of the shards that
 	// another server is copying.
 	arriving  map[int]shard
-	stored    map[int]*since // snapshot state received with the arriving shards
+	stored    map[int]*since // changes since the last snapshots of the shards that are being copied to this server
 	touched   map[int]map[uint64]bool
 	deltaRows map[int]map[uint64]bool // ids changed since the last delta, by shard; nil for a shard whose deltas are not requested
 	nextID    uint64
@@ -67,7 +68,8 @@ func (p *psNode) assigned(a tidemill.Assignment) {
 	}
 	p.asg = a
 	if a.State != tidemill.JobRunning && a.State != tidemill.JobPaused {
-		// The job is dropped. This event fails the requests that still wait for a round.
+		// The job no longer runs, so drop its state. Starting a new generation fails the requests that still wait for a
+		// round.
 		p.step(&pscore.Event{Kind: pscore.Assign, Generation: a.Generation + 1})
 		p.core, p.fault = pscore.New(p.w.cfg.Staleness), nil
 		clear(p.shards)
@@ -252,8 +254,8 @@ func (p *psNode) handle(ev pscore.Event, ids []uint64, answer func(any, error)) 
 	p.step(&ev)
 }
 
-// snapshot captures the shards and then calls the callback marked. It writes the capture to the store, and replies with
-// the written part.
+// snapshot captures the shards, and reports that by calling the function marked. It then writes the captured state to
+// the store, and replies with a description of the written blobs.
 func (p *psNode) snapshot(ev pscore.Event, number int64, marked func(), answer func(any, error)) {
 	p.handle(ev, nil, func(v any, err error) {
 		if err != nil {

@@ -4,8 +4,8 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// awaitsLastCut requests a final snapshot from the leader's core. It reports whether that snapshot is still pending. If
-// so, it schedules the callback again to run later.
+// awaitsLastCut requests a final snapshot from a leading trainer that is about to stop. It reports whether that
+// snapshot is still pending. If so, it schedules a later call of the given function.
 func (t *trainerNode) awaitsLastCut(s *session, again func()) bool {
 	if t.core == nil || t.n.pausedUntil > t.w.now {
 		return false

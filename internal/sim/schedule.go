@@ -15,8 +15,8 @@ import (
 //   - Four seeds in seven have a job of edition 3, with 1 to 4 lanes.
 func Random(seed uint64, staleness, events int) Config { return Closer(seed, staleness, events, "") }
 
-// Closer is like Random, but concentrates the faults on one role: w, p or t. If role is empty, the focus is chosen at
-// random.
+// Closer is like Random, but concentrates the faults on one role: "w" (workers), "p" (parameter servers) or "t"
+// (trainers). If role is empty, the focus is chosen at random.
 func Closer(seed uint64, staleness, events int, role string) Config {
 	r := rand.New(rand.NewPCG(seed, 0x736368656475))
 	c := Config{
@@ -38,12 +38,14 @@ func Closer(seed uint64, staleness, events int, role string) Config {
 	return c
 }
 
-// opsPerBreak is the number of operations between two breaks in the schedule of a job with lanes.
+// opsPerBreak is the number of operations between two pauses in a fault schedule. Only jobs that merge their partitions
+// get such pauses, which leave time to commit a snapshot.
 const opsPerBreak = 40
 
-// useLanes turns the job into one of edition 3, and adapts its schedule. The topic of an unbounded job gains
-// partitions. Most bounded jobs get no replayed rows, so that Check can compare their results. The schedule has breaks
-// that are long enough for a commit, so that the sequencer restarts at many different cuts.
+// useLanes makes the job merge its partitions into one log (edition 3) with the given number of parallel readers, or
+// lanes. It also adapts the fault schedule. The topic of an unbounded job gains partitions. Most bounded jobs get no
+// replayed rows, so that Check can compare their results. The schedule gets pauses that are long enough for a commit,
+// so that the merge restarts from many different offsets.
 func (c *Config) useLanes(r *rand.Rand, lanes int) {
 	if c.Lanes = lanes; lanes > 1 {
 		c.Round, c.FirstBatch = r.IntN(2)*(lanes*int(c.Batch)-r.IntN(int(c.Batch))), r.IntN(2)
@@ -240,8 +242,8 @@ func (c Config) Calm() Config {
 }
 
 // Check runs the schedule of a configuration and returns the final state of the World. If the result must not depend on
-// faults, Check compares it with that of a fault-free run. In edition 3, that run reads the same rows from one
-// partition, sorted by time.
+// faults, Check compares it with that of a fault-free run. If the job merges its partitions (edition 3), that run reads
+// the same rows from one partition, sorted by time.
 func Check(c Config, trace func(format string, args ...any)) (*World, error) {
 	w := New(c)
 	defer w.Close()

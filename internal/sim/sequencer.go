@@ -37,8 +37,9 @@ func (w *World) sortedByTime() []uint64 {
 	return ids
 }
 
-// sequencer models the sequencer of package trainer around a real order.Merge. It reads each partition in pieces of
-// random size, and sends the core one result at a time.
+// sequencer merges the topic's partitions into one log with a real order.Merge, and models the code that package
+// trainer has around it. It reads each partition in pieces of random size, and sends the trainer's state machine one
+// result at a time.
 type sequencer struct {
 	t       *trainerNode
 	core    *trainercore.Core
@@ -50,12 +51,13 @@ type sequencer struct {
 	read, end tidemill.Cut // For each partition, read is the offset below which rows were added to the merge, and end is the known end offset.
 	reading   []bool       // true while a read is in flight, indexed by partition
 
-	rank, due int64 // rank is the next rank to take from the merge. due is the rank below which all rows have waited for the linger time.
+	rank, due int64 // Positions in the merged log: rank is the next one to take, and all rows below due have waited for the linger time.
 	sent      trainercore.Event
-	sending   bool // true while the most recently sent event has not reached the core
+	sending   bool // true while the last event sent has not reached the trainer's state machine
 }
 
-// sequence carries out the effect Sequence. The former sequencer stops a little later, so the core may still get its results.
+// sequence starts a new sequencer, which merges the topic's partitions, for the effect trainercore.Sequence. The
+// previous sequencer stops a little later, so the trainer may still get its results.
 func (t *trainerNode) sequence(core *trainercore.Core, e *trainercore.Effect) {
 	if old := t.seq; old != nil {
 		old.after(40*t.w.delay(), func() { old.stopped = true })
@@ -135,8 +137,8 @@ func (s *sequencer) fetch(p int) {
 	})
 }
 
-// send reports the next ranks, or any change of state, to the core. While the topic has further rows, it does not mark
-// any more ranks as due for training.
+// send reports the next rows of the merged log, or any change of state, to the trainer's state machine. Until the merge
+// has caught up with the topic, it reports no further rows as having waited for the linger time.
 func (s *sequencer) send() {
 	if s.sending {
 		return

@@ -33,7 +33,8 @@ func emptyShards(n int) []shard {
 	return out
 }
 
-// pull returns the contribution of one occurrence of an id to a batch's pulled sum.
+// pull returns a hash of an id and its parameter value. A batch sums these hashes to stand for the parameters that it
+// pulled.
 func (s shard) pull(id uint64) uint64 { return tidemill.Mix(s.value[id] ^ id) }
 
 // update is the input of one optimizer step: the sum of the gradients of one or more pushes, by id.
@@ -44,7 +45,7 @@ type rowUpdate struct {
 	grad  uint64
 }
 
-// add adds the gradient of a batch. Each row of the batch gets a different one.
+// add adds a batch's gradient to the update. It derives a different gradient for each row of the batch.
 func (u update) add(ids []uint64, grad uint64) {
 	for i, id := range ids {
 		u[id] = rowUpdate{u[id].count + 1, u[id].grad + tidemill.Mix(grad+uint64(i))}
@@ -57,8 +58,9 @@ func (s shard) step(id uint64, u rowUpdate) {
 	s.value[id] = tidemill.Mix(s.value[id] + u.grad)
 }
 
-// gradientOf returns the gradient of a batch. Like a real gradient, it depends on the pulled values. A lane passes its
-// batch's first rank and partition 0, to match the same rows in a topic with one partition.
+// gradientOf returns the gradient of a batch. Like a real gradient, it depends on the pulled values. For merged
+// partitions, the caller passes the batch's position in the merged log and partition 0. The result then equals that for
+// the same rows in a topic with one partition.
 func gradientOf(pulled uint64, first int64, partition int) uint64 {
 	return tidemill.Mix(pulled + uint64(first)*7 + uint64(partition))
 }

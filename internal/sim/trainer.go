@@ -17,8 +17,8 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// trainerNode takes part in the leader election and runs the job's core while it leads. It models the code of
-// trainer.Trainer around the core.
+// trainerNode is a simulated trainer. It takes part in the leader election, and runs the job's real state machine
+// (package trainer/core) while it leads. It models the code that trainer.Trainer has around that state machine.
 type trainerNode struct {
 	w        *World
 	n        *node
@@ -148,7 +148,7 @@ func (t *trainerNode) lead(rec record) {
 	t.step(t.members())
 }
 
-// post sends an event to core, unless the trainer has replaced that core in the meantime.
+// post sends an event to the given state machine, unless the trainer has replaced it in the meantime.
 func (t *trainerNode) post(core *trainercore.Core, ev trainercore.Event) {
 	t.w.on(t.n, t.n.incarnation, 0, func() {
 		if t.core == core {
@@ -182,7 +182,7 @@ func (t *trainerNode) next() {
 	})
 }
 
-// store runs f on the store, and retries it for as long as core is the leading core.
+// store runs f on the object store. It retries f for as long as this trainer runs the job with the given state machine.
 func (t *trainerNode) store(core *trainercore.Core, f func(ctx context.Context, b *blob.Bucket) error, done func(error)) {
 	t.w.retryStore(t.n, func() bool { return t.core == core }, t.w.do, f, func(err error) {
 		if t.core == core {
@@ -244,7 +244,8 @@ func (t *trainerNode) step(ev *trainercore.Event) {
 	}
 }
 
-// fence appends a fence record, and reports to the core the snapshot to rewind to.
+// fence appends a fence record to the chain of snapshots, so that a former leader cannot commit. It then tells the
+// trainer's state machine from which snapshot to restart.
 func (t *trainerNode) fence(core *trainercore.Core, generation uint64, done func()) {
 	var f snapshot.Manifest
 	var last *snapshot.Manifest
@@ -381,8 +382,8 @@ func (t *trainerNode) grant(member string, g wire.Grant) {
 	})
 }
 
-// snapshot requests one parameter server's part of a snapshot. Nothing beyond the cut is granted until all servers have
-// captured it, so a repeated request returns the same state.
+// snapshot requests one parameter server's part of a snapshot. No rows beyond the snapshot's offsets are trained until
+// all servers have captured their state, so a repeated request returns the same state.
 func (t *trainerNode) snapshot(core *trainercore.Core, id string, e trainercore.Effect) {
 	a := core.Assignment()
 	gen := a.Generation
@@ -446,8 +447,9 @@ func (t *trainerNode) manifest(core *trainercore.Core, e *trainercore.Effect) *s
 	return m
 }
 
-// commit commits a snapshot by creating its manifest. It first writes the order of the rows since the parent. The real
-// trainer does that only at staleness 0, but the checks need the order at every staleness.
+// commit commits a snapshot by creating its manifest. It first writes the order in which the rows since the parent
+// snapshot were trained. The real trainer does that only at staleness 0, but the checks need the order at every
+// staleness.
 func (t *trainerNode) commit(core *trainercore.Core, m *snapshot.Manifest, span order.Span, done func()) {
 	m.Parent = t.parent
 	taken := false

@@ -15,9 +15,9 @@ import (
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 )
 
-// validator makes versions from committed snapshots and carries out the gate's decisions on them. It models both the
-// trainer's offerer and the judge. gate.Book and the stored files are real; only the losses are synthetic. Package
-// roles runs the real judge with the default gate.
+// validator makes model versions from committed snapshots, and carries out the gate's decisions on them. It models both
+// the trainer's code that offers versions and the judge that evaluates them. The decision logic (gate.Book) and the
+// stored files are real; only the losses are synthetic. Package roles tests the real judge with the default gate.
 type validator struct {
 	t     *trainerNode
 	book  *gate.Book
@@ -90,7 +90,8 @@ func (v *validator) restart(err error) {
 	})
 }
 
-// fence takes the next number of the champion chain, so that a paused predecessor cannot publish when it resumes.
+// fence appends a fence record to the chain that records which version serves. A paused predecessor then finds its
+// record number taken, and cannot publish when it resumes.
 func (v *validator) fence(then func(rec *tidemill.Champion)) {
 	var last int64
 	var rec *tidemill.Champion
@@ -127,7 +128,7 @@ func (v *validator) fence(then func(rec *tidemill.Champion)) {
 	})
 }
 
-// recover rebuilds the Book from the records in the store.
+// recover rebuilds the gate's state (gate.Book) from the records in the store.
 func (v *validator) recover(done func()) {
 	v.fence(func(rec *tidemill.Champion) {
 		type found struct {
@@ -201,7 +202,8 @@ func (v *validator) recover(done func()) {
 	})
 }
 
-// fallBack handles a damaged champion in rec. It makes the newest intact earlier champion serve again.
+// fallBack is called if the version that rec names as serving is damaged. It rolls back to the newest intact version
+// that served earlier.
 func (v *validator) fallBack(rec *tidemill.Champion, then func()) {
 	var found *tidemill.Version
 	v.store(func(ctx context.Context, b *blob.Bucket) error {
@@ -338,10 +340,10 @@ func (v *validator) offer(m *snapshot.Manifest, done func()) {
 	})
 }
 
-// head returns the part of a cut that the gate uses: the partitions that the job started with.
+// head returns the offsets of the partitions that the job started with, which are the only ones that the gate uses.
 func (v *validator) head(cut tidemill.Cut) tidemill.Cut { return cut[:v.t.w.cfg.Partitions] }
 
-// present offers a stored version to the Book.
+// present submits a stored version to the gate as a candidate.
 func (v *validator) present(version tidemill.Version, damage error, done func()) {
 	v.examples[version.Number] = version.Examples
 	fine := gate.FindingOf(nil)
@@ -349,8 +351,8 @@ func (v *validator) present(version tidemill.Version, damage error, done func())
 	v.decide(gate.Offer{Version: version.Number, Cut: v.head(version.Cut), Mechanics: mech}, func([]gate.Outcome, error) { done() })
 }
 
-// decide steps the Book and stores its decisions. It writes each decision with its evidence first, and then the
-// champion record, which makes the decision take effect.
+// decide passes an event to the gate and stores the resulting decisions. It writes each decision with its evidence
+// first, and then the champion record, which makes the decision take effect.
 func (v *validator) decide(e gate.Event, then func([]gate.Outcome, error)) {
 	outs, err := v.book.Step(e)
 	var next func(i int)
@@ -442,7 +444,7 @@ func (v *validator) promote(by, why string, answer func(any, error)) {
 	})
 }
 
-// score schedules the scoring of the next rows for the candidates, as long as the Book needs rows.
+// score schedules the evaluation of the candidate versions on the next rows, as long as the gate needs more rows.
 func (v *validator) score() {
 	if v.scoring || !v.active() || v.book == nil {
 		return

@@ -12,7 +12,8 @@ import (
 	workercore "github.com/tidemill/tidemill/worker/core"
 )
 
-// workerNode runs one worker core for each partition that it owns. It models the code of worker.Worker around the core.
+// workerNode is a simulated worker. It runs the real state machine (package worker/core) once for each partition that
+// it owns, and models the code that worker.Worker has around it.
 type workerNode struct {
 	w     *World
 	n     *node
@@ -27,8 +28,8 @@ type loop struct {
 	generation uint64
 	routes     uint64
 	pss        []string
-	source     int   // the job's partition that the loop reads; −1 for a lane
-	lane       *lane // the lane that the loop trains; nil if it trains a partition
+	source     int   // the job's partition that the loop reads; −1 if it reads a share of the merged partitions
+	lane       *lane // the loop's share of the merged partitions; nil if it trains a single partition
 	first      int64 // first offset of the partition or lane that the loop trains
 	end        int64 // end offset in a bounded job; −1 otherwise
 
@@ -100,7 +101,8 @@ func (k *workerNode) assigned(a tidemill.Assignment) {
 	}
 }
 
-// hasLogEnd reports whether the worker has received the end offset of a loop's log. A lane has no log of its own.
+// hasLogEnd reports whether the worker has received the end offset of the partition that a training loop reads. A loop
+// over merged partitions has no single end offset.
 func (k *workerNode) hasLogEnd(l *loop) bool {
 	return l.lane == nil && k.w.logOf(l.source) < len(k.ends)
 }
@@ -110,8 +112,8 @@ func (k *workerNode) setLogEnds(ends []int64) {
 	before := len(k.ends)
 	k.ends = ends
 	for _, p := range sortedKeys(k.loops) {
-		// Also report a log whose end is known for the first time, because it may end exactly at the trainer's
-		// position.
+		// Also report a partition whose end offset has just become known, even if it has no new rows: the trainer must
+		// learn that the partition has reached its end.
 		if l := k.loops[p]; l.joined && l.lane == nil && (k.offer(p, l) || k.w.logOf(l.source) >= before) {
 			k.report(p, l, false)
 		}
@@ -224,7 +226,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 	})
 }
 
-// granted handles a grant from the trainer.
+// granted handles a grant, the trainer's permission to train certain batches.
 func (k *workerNode) granted(g wire.Grant) {
 	l := k.loops[g.Partition]
 	if l == nil || l.generation != g.Generation || l.epoch != g.Epoch || l.routes != g.Routes || !l.joined {
@@ -234,7 +236,7 @@ func (k *workerNode) granted(g wire.Grant) {
 	if g.Next > l.upTo {
 		l.offers, l.upTo = nil, g.Next
 	}
-	// Remove the granted batches from the offers.
+	// Remove the granted batches from those that are still on offer to the trainer.
 	for len(l.offers) > 0 {
 		f := &l.offers[0]
 		n := min(f.Count, max(0, g.Next-f.First)/f.Step)
@@ -263,8 +265,8 @@ func (k *workerNode) granted(g wire.Grant) {
 // linger is how long a partial batch at the log's end waits for more rows.
 const linger = 50 * ms
 
-// offer extends the offers with the rows that can be read now. It reports whether there is a change to report to the
-// trainer.
+// offer adds the newly readable rows to the batches that the worker offers to train. It reports whether there is a
+// change to report to the trainer.
 func (k *workerNode) offer(p int, l *loop) (fresh bool) {
 	if !l.welcome || !k.hasLogEnd(l) {
 		return false
@@ -304,7 +306,7 @@ func (k *workerNode) offer(p int, l *loop) (fresh bool) {
 	return fresh
 }
 
-// report sends the leader a partition's position and all its current offers.
+// report sends the leading trainer a partition's position, and all batches that the worker offers to train.
 func (k *workerNode) report(p int, l *loop, joined bool) {
 	k.sendReport(p, l, wire.Report{
 		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.hasLogEnd(l), End: l.upTo,

@@ -35,13 +35,13 @@ type Config struct {
 	MaxSteps int
 	// Ops is the schedule of faults and user actions, in ascending order of time.
 	Ops []Op
-	// Heat, unless 0, makes some shards hot from the start, as the operation heat does.
+	// Heat, unless 0, is a seed that selects shards with a high load from the start, like the "heat" operation.
 	Heat uint64
 	// Deltas makes the trainer request deltas continuously.
 	Deltas bool
-	// If Lanes is above 0, the job uses edition 3: it merges its topic, and takes one optimizer step per round. Lanes,
-	// Round and FirstBatch have the same meaning as in tidemill.TrainSpec. Round and FirstBatch need more than one
-	// lane.
+	// If Lanes is above 0, the job's spec has edition 3: the job merges its topic's partitions into one log, and takes
+	// one optimizer step per round. The fields Lanes, Round and FirstBatch have the same meaning as in
+	// tidemill.TrainSpec. Round and FirstBatch need Lanes above 1.
 	Lanes, Round, FirstBatch int
 }
 
@@ -70,7 +70,7 @@ type World struct {
 	closed  int64
 	heat    uint64 // seed that selects the hot shards; 0 disables load reports
 	moved   int    // number of shards moved between servers
-	based   int    // number of moved shards that kept their snapshot base, so that their next snapshot is incremental
+	based   int    // number of moved shards whose next snapshot can still be incremental
 	drained int    // number of nodes that left gracefully after handing over all their work
 	late    int    // number of nodes that left gracefully while they still owned work
 	final   *entry
@@ -227,7 +227,7 @@ func (w *World) Final() (uint64, bool) {
 	return sum, true
 }
 
-// Cuts returns how many manifests were committed.
+// Cuts returns the number of committed snapshot manifests.
 func (w *World) Cuts() int { return w.checks.manifests }
 
 // Steps returns how many events were simulated.

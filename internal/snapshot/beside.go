@@ -44,7 +44,7 @@ func (b *Beside) Rest() {
 	}
 }
 
-// Words returns an uninitialized slice of n words that is valid until Free.
+// Words returns an uninitialized slice of n uint64 values that is valid until Free is called.
 func (b *Beside) Words(n int) []uint64 {
 	if b == nil || b.Memory == nil || n < minPooledWords {
 		return make([]uint64, n)
@@ -109,8 +109,8 @@ func (m *Memory) take(n int) *slab {
 	return s
 }
 
-// give returns a version's slabs to the pool. Slabs that were already free did not fit the recent versions, so they are
-// kept only while the total stays within maxWords.
+// give returns a version's slabs to the pool. Slabs that were already in the pool did not fit the recent versions, so
+// they are kept only while the total stays within maxWords.
 func (m *Memory) give(held []*slab) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -91,7 +91,8 @@ func (c *Cache) load(ctx context.Context, key string, read func() (*sparse.Table
 	return t, err
 }
 
-// Read is ReadVersion, except that large tables are returned in Frozen.Stack, and layers that are in memory are not read again.
+// Read loads and verifies a version like ReadVersion. Large tables are returned as stacks of layers in Frozen.Stack,
+// and layers that are already in memory are shared instead of being read again.
 func (c *Cache) Read(ctx context.Context, b *blob.Bucket, model string, version int64) (*VersionFiles, error) {
 	m, err := ReadVersionManifest(ctx, b, model, version)
 	if err != nil {
@@ -100,7 +101,8 @@ func (c *Cache) Read(ctx context.Context, b *blob.Bucket, model string, version 
 	return c.ReadFiles(ctx, b, m, nil)
 }
 
-// ReadFiles is like Read, but takes the version's manifest. pause has the meaning of Beside.Pause.
+// ReadFiles loads the version that manifest m describes, sharing cached layers as Read does. The function pause, if
+// set, is called regularly during the load; see Beside.Pause.
 func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifest, pause func()) (*VersionFiles, error) {
 	if m.Format != ThinFormat && (c == nil || m.TableBytes() < LargeTables) {
 		return ReadVersionBeside(ctx, b, m, nil)
@@ -119,7 +121,7 @@ func (c *Cache) ReadFiles(ctx context.Context, b *blob.Bucket, m *VersionManifes
 	return v, nil
 }
 
-// readThin loads the layers of a thin version into the tables of v.
+// readThin loads into v the tables of a thin version, which stores them as layers that versions share.
 func (c *Cache) readThin(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) error {
 	v.Thin, v.stored = true, map[*sparse.Table]Layer{}
 	for _, l := range m.Layers {
@@ -144,8 +146,8 @@ func tableFiles(blobs []Blob, table string) *Layer {
 	return &Layer{Table: table, Blobs: slices.DeleteFunc(slices.Clone(blobs), func(b Blob) bool { return b.Kind != KindTable || b.Table != table })}
 }
 
-// readWhole loads the tables of a version that is not thin into v. If the base of the version's delta is in memory, it
-// decodes only the delta.
+// readWhole loads into v the tables of a version that stores them in full. If the version also has a delta from an
+// earlier version that is in memory, it decodes only the delta.
 func (c *Cache) readWhole(ctx context.Context, b *blob.Bucket, m *VersionManifest, v *VersionFiles, pause func()) (err error) {
 	var base *VersionManifest
 	if m.Delta != nil {
@@ -200,9 +202,9 @@ func (c *Cache) readOver(ctx context.Context, b *blob.Bucket, spec tidemill.Tabl
 	return top
 }
 
-// Write is like WriteVersion, but also caches the new layers of a thin version. It verifies them in the store and
-// caches them before the version exists, so that no reader loads them a second time. A layer that fails verification is
-// not cached, so readers detect the damage.
+// Write stores a version like WriteVersion. If its tables are stored as layers, Write also verifies the new layers in
+// the store and caches them. It does so before the version exists, so that no reader loads them a second time. A layer
+// that fails verification is not cached, so readers detect the damage.
 func (c *Cache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	return writeVersion(ctx, b, v, func(l *Layer, top *sparse.Table) {
 		if c != nil && l.Version == v.Version.Number && CheckBlobs(ctx, b, l.Blobs) == nil {
@@ -211,7 +213,7 @@ func (c *Cache) Write(ctx context.Context, b *blob.Bucket, v *VersionFiles) erro
 	})
 }
 
-// Missing returns the bytes of weights that ReadFiles would have to load for a thin version.
+// Missing returns the size in bytes of a version's weights, less that of its layers that are already in the cache.
 func (c *Cache) Missing(m *VersionManifest) int64 {
 	n := m.Weights()
 	for _, l := range m.Layers {

@@ -14,11 +14,12 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// This file finds the rows that changed between two snapshots of a job. They are in the blobs of the newer one that were written
-// after the older one.
+// This file finds the rows that changed between two snapshots of a job. These rows are in those blobs of the newer
+// snapshot that were written after the older snapshot.
 
-// ExportThin is Export for a thin version. If prev is a stored thin version of the same lineage, the result shares its layers, and only the
-// changes since its snapshot are read. prev may be nil.
+// ExportThin is like Export, but builds a thin version, whose tables are layers that versions share. If prev is a
+// stored thin version of the same lineage, the result shares its layers, and only the changes since its snapshot are
+// read. prev may be nil.
 func ExportThin(ctx context.Context, b *blob.Bucket, m *Manifest, prev *VersionFiles) (*VersionFiles, error) {
 	e, err := newExporter(m)
 	if err != nil {
@@ -64,7 +65,8 @@ func (e *exporter) stack(table int) (*sparse.Table, error) {
 }
 
 // ChangesSince returns, for each served table, the rows of m that may have changed since an earlier snapshot of its
-// lineage, and the ids that were deleted. old holds the tables of the version made from that earlier snapshot.
+// lineage, and the ids that were deleted. The argument old holds the tables of the version made from that earlier
+// snapshot.
 func ChangesSince(ctx context.Context, b *blob.Bucket, m *Manifest, since int64, old []*sparse.Table) ([]sparse.Rows, error) {
 	e, err := newExporter(m)
 	if err != nil {
@@ -154,8 +156,8 @@ func descends(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) (bo
 	return false, nil
 }
 
-// read reads the state of m. For tables it reads only the blobs written after snapshot number since, if m descends from
-// that snapshot. Otherwise it reads everything and also verifies the digest.
+// read reads the state of snapshot m. If m descends from the earlier snapshot with the given number, it skips the table
+// blobs that the earlier snapshot already had. Otherwise it reads everything and also verifies the digest.
 func (e *exporter) read(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
 	if since > 0 {
 		ok, err := descends(ctx, b, m, since)
@@ -172,8 +174,8 @@ func (e *exporter) read(ctx context.Context, b *blob.Bucket, m *Manifest, since 
 	return e.compare(m)
 }
 
-// readChanges implements read for a snapshot that descends from snapshot number since. If a shard was rewritten in full
-// after that snapshot, all its rows are read.
+// readChanges reads the rows of m that changed after an earlier snapshot from which m descends. If a shard was
+// rewritten in full after that snapshot, all its rows are read.
 func (e *exporter) readChanges(ctx context.Context, b *blob.Bucket, m *Manifest, since int64) error {
 	e.continues = true
 	var changed []Blob
@@ -266,8 +268,8 @@ func (e *exporter) mayLoseRows(table int) bool {
 	return e.old[table] != nil && (!e.continues || e.layout.Tables[table].Uses)
 }
 
-// vanished returns the ids, in ascending order, of earlier rows that are missing from shards that were rewritten in
-// full.
+// vanished returns, in ascending order, the ids of the rows that were deleted since the earlier snapshot from shards
+// that were rewritten in full.
 func (e *exporter) vanished(table int) (gone []uint64) {
 	old, layered := e.old[table], make([]bool, e.shards)
 	for s := range layered {

@@ -146,9 +146,10 @@ type Collected struct {
 	Trouble string
 }
 
-// Run deletes the snapshots that are no longer needed. It retains the newest keep snapshots, those pinned by
-// savepoints, and those that needed returns. needed may be nil; it is called a second time after the collection has
-// been recorded. at is the timestamp of that record. After an error some garbage remains, and a later run removes it.
+// Run deletes the snapshots that are no longer needed. The argument keep is the number of newest snapshots to retain.
+// Run also retains those pinned by savepoints, and those that the callback needed returns. The callback may be nil; it
+// is called a second time after the collection has been recorded. The argument at is the timestamp of that record.
+// After an error some garbage remains, and a later run removes it.
 //
 // If the newest manifest cannot be read, its blobs are unknown, so Run deletes nothing and returns tidemill.ErrCorrupt.
 func (c *Collector) Run(ctx context.Context, keep int, needed func(context.Context) (map[int64]bool, error), at time.Time) (Collected, error) {
@@ -315,8 +316,8 @@ func (c *Collector) trackDamaged(ctx context.Context, unread []string) error {
 	return nil
 }
 
-// warning returns a message about the damaged records that hinder collection, or "". unknown is the error from reading
-// the last collection record.
+// warning returns a message about the damaged records that hinder collection, or "". Its argument is the error from
+// reading the last collection record.
 func (c *Collector) warning(unknown error) string {
 	var out []string
 	if unknown != nil {

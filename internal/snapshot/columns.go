@@ -15,13 +15,15 @@ import (
 	"github.com/tidemill/tidemill/internal/quant"
 )
 
-// Format is the highest manifest format that this package writes. A manifest has format 6 if the job has lanes, 5 or
-// WholeSumsFormat if it has page tables (windowed aggregates), 3 if its rows have a uses word, and 2 otherwise. The
-// package also reads format 1, in which a snapshot shared no blobs with older ones.
+// Format is the highest manifest format that this package writes. A manifest has format 6 if the job merges its
+// partitions into one log (it has lanes). It has format 5 or WholeSumsFormat if the job has windowed aggregates, 3 if
+// table rows track their use in order to expire, and 2 otherwise. The package also reads format 1, in which a snapshot
+// shared no blobs with older ones.
 const Format = lanesFormat
 
-// WholeSumsFormat is the first format with page tables. It stores windowed sums as integer multiples of a unit. A job
-// that started with this format keeps it, so that the program which started the job can still continue it.
+// WholeSumsFormat is the first format with tables for windowed aggregates. It stores windowed sums as integer multiples
+// of a unit. A job that started with this format keeps it, so that the program which started the job can still continue
+// it.
 const WholeSumsFormat = 4
 
 const (

@@ -6,7 +6,7 @@ package snapshot
 // rowBytes returns the size of one row of the table in a file.
 func rowBytes(t TableLayout) int64 { return 4*int64(t.Width()) + 10 }
 
-// Compaction is the input of Limits.Compact for one shard of one table.
+// Compaction describes one shard of one table, so that Limits.Compact can decide whether to rewrite it in full.
 type Compaction struct {
 	Shard         int
 	Rows, Changed int64
@@ -18,14 +18,14 @@ type Limits struct {
 	// Layers limits the number of blobs that hold one shard of a table. Shard s may have Layers + s mod Spread blobs,
 	// so that the shards do not all reach the limit at once.
 	Layers, Spread int
-	// Slack is the number of bytes by which a table's files may exceed twice its live size. It allows for the fixed
-	// overhead of each file.
+	// Slack is the number of bytes by which a table's files may exceed twice the size of its current rows. It allows
+	// for the fixed overhead of each file.
 	Slack int64
-	// Small is the live size in bytes below which a table is always written in full, because an extra file would cost
-	// more.
+	// Small is the size in bytes of a table's current rows below which the table is always written in full, because an
+	// extra file would cost more.
 	Small int64
-	// Merged is the minimum live size in bytes at which a table's layers are merged (see mergeLayers) instead of being
-	// rewritten in full.
+	// Merged is a threshold on the size of a table's current rows, in bytes. A table of at least this size has its
+	// newest layers merged (see mergeLayers) instead of being rewritten in full.
 	Merged int64
 }
 

@@ -45,7 +45,7 @@ func committed(t testing.TB) map[string][]byte {
 	return contents(t, b)
 }
 
-// readEverything reads the snapshot and the version from a store that the helper "committed" has filled.
+// readEverything reads the only snapshot and the only version of the test store, and returns the first error.
 func readEverything(b *blob.Bucket) error {
 	chain, err := Snapshots(b, "job")
 	if err != nil {

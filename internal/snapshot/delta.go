@@ -17,7 +17,8 @@ import (
 )
 
 // Delta lists the rows in which a version differs from an earlier one, for processes that have the earlier version in
-// memory. The version is complete without its delta. Thin versions have no delta.
+// memory. The version is complete without its delta. A version whose tables are stored as shared layers (a thin
+// version) has no delta.
 type Delta struct {
 	Base int64 `json:"base"` // number of the earlier version
 	// Blobs are table blobs with the rows that are new or changed since the base version. A table without a blob is
@@ -34,8 +35,8 @@ const (
 // errNoDelta reports that a version gets no delta.
 var errNoDelta = errors.New("the versions differ in more than a few rows")
 
-// changes returns the rows of tables that differ from those of version v.Over. tables holds the tables of v, sorted by
-// id.
+// changes returns the rows in which v differs from the earlier version numbered v.Over. The argument tables holds the
+// tables of v, sorted by id.
 func (v *VersionFiles) changes(ctx context.Context, b *blob.Bucket, tables []Frozen) ([]Frozen, error) {
 	size := 0
 	for _, t := range tables {

@@ -17,7 +17,7 @@ import (
 //
 //	dst[i] = average[i] + (weight[i] − average[i])·(1 − decay^age)
 //
-// It computes in float64. All slices have the same length; dst may be average.
+// CatchUp computes in float64. All slices have the same length, and dst may be the same slice as average.
 func CatchUp(dst, weight, average []float32, decay float64, age uint64) {
 	// The conversions keep a compiler from fusing multiplication and addition: the bits are the
 	// same on every platform.

@@ -39,8 +39,8 @@ type arrowBlob struct {
 	arrow *arrowWriter
 }
 
-// newArrowBlob starts a file. The writer fills in the Blob description (info) as it writes. Its SHA256 field is set
-// later, by the time to.sums.finish returns.
+// newArrowBlob starts an Arrow file in the store. The returned writer fills in info as it writes, except for
+// info.SHA256, which is set by the time the target's sums.finish returns.
 func newArrowBlob(ctx context.Context, to target, s *arrow.Schema, info *Blob) *arrowBlob {
 	ctx, cancel := context.WithCancel(ctx)
 	return &arrowBlob{ctx: ctx, cancel: cancel, bucket: to.bucket, schema: s, info: info, sum: to.sums.file(), quick: xxh3.New128()}

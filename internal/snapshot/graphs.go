@@ -67,8 +67,9 @@ func sumOf(name string) string {
 	return sum
 }
 
-// unneeded returns the names whose graphs are unused. It checks job records, then snapshot manifests, then versions.
-// References to a graph are passed on in that order, so none is missed.
+// unneeded returns those of the named graph files that are unused. It checks job records, then snapshot manifests, then
+// versions. A reference to a graph passes from a job to its snapshots and then to its versions, so this order misses
+// none.
 func unneeded(ctx context.Context, b *blob.Bucket, names []string, jobs, versions GraphsOf) ([]string, error) {
 	for _, inUse := range []GraphsOf{
 		jobs,

@@ -226,8 +226,8 @@ func (r *shardReader) shard(ctx context.Context, shard int) error {
 		}
 		return nil
 	}
-	// addUpTo delivers the upper layers' rows up to and including id, or all of them if end is set. It reports whether
-	// they include id.
+	// upTo delivers the upper layers' rows up to and including id, or all of them if end is set. It reports whether an
+	// upper layer has an entry for id.
 	next := 0
 	upTo := func(id uint64, end bool) (bool, error) {
 		for ; next < len(r.refs) && (end || r.refs[next].id <= id); next++ {

@@ -13,8 +13,9 @@ import (
 //
 //	weight [Dim] | optimizer state [State] | average [Dim] | at [2] | uses [1]
 //
-// average and at exist only if Average is set, and uses only if Uses is set. at is the job's example count when the
-// average was last caught up. It is a uint64 stored in the bits of two floats (see PutAt and At).
+// The moving average and the field "at" exist only if Average is set, and the field "uses" only if Uses is set. "at" is
+// the job's example count when the average was last brought up to date. It is a uint64 stored in the bits of two floats
+// (see PutAt and At).
 type TableLayout struct {
 	tidemill.TableSpec
 	State   int  `json:"state"`
@@ -22,8 +23,9 @@ type TableLayout struct {
 	// Uses is set for tables whose rows expire. Each row then ends with a word in which the parameter server tracks its
 	// use, stored in the bits of a float (see PutUses and UsesOf).
 	Uses bool `json:"uses,omitempty"`
-	// Lasts is the maximum useful lifetime of a page, in hours. It is set only for page tables, which hold the state of
-	// windowed aggregates (internal/windowed). Page tables are not part of a version.
+	// Lasts is set only for page tables, whose rows (pages) hold the state of windowed aggregates; see
+	// internal/windowed. It is the maximum time for which such a row is needed, in hours. Page tables are not part of a
+	// version.
 	Lasts int64 `json:"lasts,omitempty"`
 }
 
@@ -73,10 +75,11 @@ func (t *TableLayout) PutAt(row []float32, at uint64) {
 	dst[0], dst[1] = math.Float32frombits(uint32(at)), math.Float32frombits(uint32(at>>32))
 }
 
-// UsesOf returns the uses word at the end of a row. t.Uses must be set.
+// UsesOf returns the 32 bits at the end of a row in which the parameter server tracks the row's use. t.Uses must be
+// set.
 func (t *TableLayout) UsesOf(row []float32) uint32 { return math.Float32bits(row[t.Width()-1]) }
 
-// PutUses sets the uses word at the end of a row. t.Uses must be set.
+// PutUses sets the 32 bits at the end of a row in which the parameter server tracks the row's use. t.Uses must be set.
 func (t *TableLayout) PutUses(row []float32, uses uint32) {
 	row[t.Width()-1] = math.Float32frombits(uses)
 }
@@ -100,7 +103,7 @@ type Layout struct {
 }
 
 // format returns the lowest manifest format for this layout. Older programs must reject the newer layouts, because they
-// would misread rows with a uses word and would serve page tables.
+// would misread rows that track their use, and would serve the tables of windowed aggregates as weights.
 func (l Layout) format() int {
 	n := 2
 	for _, t := range l.Tables {
@@ -205,8 +208,8 @@ const AuxRecent = "recent"
 // AuxProgress is the name of the aux entry with the state of progressive validation (internal/progress).
 const AuxProgress = "progress"
 
-// AuxAdmission is the name prefix of the aux entries with a table's counts for ids that have no row yet. The table's
-// index in the layout follows, as two digits.
+// AuxAdmission is the name prefix of the auxiliary entries that count how often ids without a table row have occurred.
+// The table's index in the layout follows, as two digits.
 const AuxAdmission = "admission-"
 
 // AuxCounts is the name of the aux entry with a shard's counters for each table, in layout order.

@@ -27,8 +27,8 @@ type Manifest struct {
 	// Parent is the number of the snapshot that this one continues; 0 for the first.
 	Parent int64 `json:"parent,omitempty"`
 
-	// Ancestor is the snapshot from which the lineage started, repeated in all its manifests. It is nil if the lineage
-	// started from scratch.
+	// Ancestor is the snapshot from which this lineage (one continuous history of training) was warm-started. Every
+	// manifest of the lineage repeats it. It is nil if the lineage started from scratch.
 	Ancestor *Ancestor `json:"ancestor,omitempty"`
 
 	StreamTopic    string `json:"stream_topic,omitempty"`
@@ -43,9 +43,10 @@ type Manifest struct {
 	WatermarkMS int64 `json:"watermark_ms,omitempty"`
 	// Schedule lists the rounds trained since the parent snapshot.
 	Schedule Schedule `json:"schedule,omitempty"`
-	// Lanes holds the lanes' offsets at Cut, like Assignment.Lanes. In a job with lanes, the partition numbers in
-	// Schedule denote parts (see order.Parts). Order then refers to the file with the row order of those rounds, if
-	// there were any.
+	// Lanes is set if the job merges its partitions into one log and divides that among parallel readers, called lanes.
+	// It holds each lane's offset at Cut, like Assignment.Lanes. The partition numbers in Schedule then denote lanes
+	// and partitions of other topics (see order.Parts). Order refers to the file with the row order of the rounds in
+	// Schedule, if there were any.
 	Lanes tidemill.Cut `json:"lanes,omitempty"`
 	Order *OrderFile   `json:"order,omitempty"`
 	// BadRows lists, by partition and offset, the skipped rows that were not confirmed in the dead-letter topic when
@@ -97,8 +98,9 @@ func BeforeFences(n, since int64) int64 {
 	return since - 1
 }
 
-// Ancestor describes the snapshot of another lineage from which a lineage started. After classes were added to a
-// running job, it instead describes the snapshot of the same lineage that was converted for the new classes.
+// Ancestor describes the snapshot from which a lineage (one continuous history of training) was warm-started. That
+// snapshot normally belongs to another lineage. After classes were added to a running job, it is instead the snapshot
+// of the same lineage that was converted for the new classes.
 type Ancestor struct {
 	Job       string `json:"job"`
 	Lineage   string `json:"lineage"`
@@ -115,7 +117,8 @@ type Ancestor struct {
 	Lines []Line `json:"lines,omitempty"`
 }
 
-// Line is a lineage from which another lineage descends.
+// Line identifies an earlier training history (lineage) from which a job descends through warm starts, and the offsets
+// at which the next one branched off.
 type Line struct {
 	Job     string       `json:"job"`
 	Lineage string       `json:"lineage"`

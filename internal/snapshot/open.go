@@ -30,7 +30,8 @@ const (
 type storeKind struct {
 	scheme string
 	form   string // URL pattern shown in help and errors; empty if the kind is not advertised
-	// options is set if the URL may have a user, query or fragment. open must then reject any that it does not support.
+	// options is set if the URL may have a user, query or fragment. The function in the field open must then reject any
+	// that it does not support.
 	options bool
 	open    func(ctx context.Context, u *url.URL, access Access) (*blob.Bucket, error)
 }

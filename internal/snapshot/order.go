@@ -16,11 +16,12 @@ import (
 	"github.com/tidemill/tidemill/internal/order"
 )
 
-// OrderFile refers to the file that records the order in which a job with lanes trained on its rows between two
-// snapshots. A restore does not need the file. It is kept as long as its manifest, for `tidemill rebuild`.
+// OrderFile refers to the file that records the order in which a job that merges its partitions trained on its rows
+// between two snapshots. A restore does not need the file. It is kept as long as its manifest, for `tidemill rebuild`.
 type OrderFile struct {
 	Name string `json:"name"`
-	// Sum is the XXH3-64 of the encoded span, in hexadecimal. The file holds the span compressed with DEFLATE.
+	// Sum is the XXH3-64 of the encoded order.Span, in hexadecimal. The file holds that encoding compressed with
+	// DEFLATE.
 	Sum string `json:"xxh3"`
 }
 
@@ -46,7 +47,7 @@ func WriteOrder(ctx context.Context, b *blob.Bucket, m *Manifest, span order.Spa
 	return nil
 }
 
-// ReadOrder returns the span that WriteOrder wrote, verified.
+// ReadOrder reads and verifies the row order that WriteOrder stored.
 func ReadOrder(ctx context.Context, b *blob.Bucket, f *OrderFile) (order.Span, error) {
 	packed, err := readAll(ctx, b, f.Name, maxOrder)
 	if err != nil {

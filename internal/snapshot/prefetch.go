@@ -37,8 +37,8 @@ func newPrefetcher(b *blob.Bucket, blobs []Blob, maxBytes int64) *prefetcher {
 	return s
 }
 
-// fetch fetches blob i and returns true, unless another goroutine has claimed it. The blob occupies reserved bytes of
-// the budget until take is called.
+// fetch fetches blob i and returns true, unless another goroutine has claimed it. The given number of bytes counts
+// against the prefetch budget until the blob is handed out.
 func (s *prefetcher) fetch(ctx context.Context, i int, reserved int64) bool {
 	it := &s.items[i]
 	if !it.claimed.CompareAndSwap(false, true) {

@@ -51,7 +51,8 @@ func ReadShards(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, wan
 	return readParts(ctx, b, parts, l, want, sink, runtime.GOMAXPROCS(0))
 }
 
-// readParts is ReadShards with n goroutines.
+// readParts delivers the state of the wanted shards to sink, reading up to n shards concurrently. It implements
+// ReadParts and ReadShards.
 func readParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want func(shard int) bool, sink Sink, n int) error {
 	if err := l.Validate(); err != nil {
 		return err
@@ -69,7 +70,7 @@ func readParts(ctx context.Context, b *blob.Bucket, parts []Part, l Layout, want
 	ahead.Go(func() error { return s.fetchAhead(ctx) })
 	defer func() {
 		stop()
-		_ = ahead.Wait() // the method take has already returned any fetch errors
+		_ = ahead.Wait() // a fetch error has already been returned to the reader of that blob
 	}()
 	return deliverAll(ctx, s, l, want, sink, n)
 }

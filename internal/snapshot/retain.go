@@ -66,9 +66,9 @@ type Needs struct {
 	Held map[int64]bool
 }
 
-// Decide returns the new set of collected snapshots and the blobs that may be deleted, in the order of blobs. records
-// are the chain's records, ascending and without gaps. was is the previous collection, and blobs are the names of all
-// blobs under the chain's prefix.
+// Decide returns the new set of collected snapshots, and the blobs that may be deleted, in their input order. Its
+// arguments are the chain's records (ascending and without gaps), the previous set of collected snapshots, and the
+// names of all blobs under the chain's prefix.
 //
 // The last record and the newest snapshot are always kept. A snapshot that was already collected is incomplete and does
 // not count toward Keep; if it is held anyway, its remaining blobs stay. Nothing is collected while the newest snapshot
@@ -122,9 +122,9 @@ func Decide(records []ChainRecord, was Collection, blobs []string, prefix string
 	return taken, gone
 }
 
-// Confirm filters the blobs that Decide selected (gone), and returns those that are still safe to delete after the
-// collection was recorded. It keeps the blobs of held snapshots, and of records that are newer than the last record
-// that Decide saw (last).
+// Confirm returns those of the blobs selected by Decide that are still safe to delete after the collection was
+// recorded. It spares the blobs of held snapshots, and of records that Decide did not see. The argument last is the
+// number of the last record that Decide saw.
 //
 // The caller must determine the held snapshots first, and read the records afterwards. A process that resumed from an
 // older snapshot before the collection was recorded is then visible: either its savepoint still exists, or it committed

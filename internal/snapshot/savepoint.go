@@ -219,8 +219,8 @@ func ListSavepoints(ctx context.Context, b *blob.Bucket, job string) ([]Savepoin
 }
 
 // PinnedSnapshots returns the numbers of the snapshots that a job's savepoints pin. A collector must call it after
-// listing the chain and before deleting anything, and must delete nothing if it fails. unread lists the damaged
-// savepoints. Each of them may pin any snapshot that was committed before this call.
+// listing the chain and before deleting anything, and must delete nothing if it fails. The result unread lists the
+// damaged savepoints. Each of them may pin any snapshot that was committed before this call.
 func PinnedSnapshots(ctx context.Context, b *blob.Bucket, job string) (pinned map[int64]bool, unread []string, err error) {
 	all, err := ListSavepoints(ctx, b, job)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 // allows a version to be retrained bit for bit. Rounds without batches are omitted.
 type Schedule []Run
 
-// Run is a sequence of Rounds consecutive rounds that starts at Round. Each of them has one batch from each of the same
-// partitions.
+// Run is a sequence of consecutive training rounds that all have one batch from each of the same partitions. Round is
+// the number of the first round, and Rounds is their count.
 type Run struct {
 	Round  int64  `json:"round"`
 	Rounds int64  `json:"rounds"`

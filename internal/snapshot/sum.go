@@ -29,8 +29,8 @@ var pages = sync.Pool{New: func() any {
 // the time, and small compared with the tables being written.
 const backlog = 48 << 20
 
-// sums computes the SHA-256 of files that are written concurrently. On a CPU without SHA instructions, it queues pages
-// and hashes up to eight files together with SIMD, which takes little longer than hashing one.
+// sums is a hasher that computes the SHA-256 of files that are written concurrently. On a CPU without SHA instructions,
+// it queues pages and hashes up to eight files together with SIMD, which takes little longer than hashing one.
 type sums struct {
 	together bool
 
@@ -126,7 +126,8 @@ func (s *sums) put(f *fileSum, page *[]byte) {
 	s.work.Unlock()
 }
 
-// finish stores the hashes of all files whose end method was called before it.
+// finish completes the hashes of all files whose last page was queued before the call, and stores each in its
+// destination.
 func (s *sums) finish() {
 	s.work.Lock()
 	defer s.work.Unlock()

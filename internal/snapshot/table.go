@@ -129,7 +129,7 @@ func (b *Blob) rowsOf(shard int) (int64, bool) {
 	return b.ShardRows[i], true
 }
 
-// write writes the piece's blob, and stores the digest of each of its shards in sums.
+// write writes one new blob of a table, and stores the digest of each of its shards in sums.
 func (p *piece) write(ctx context.Context, to target, t TableLayout, sums []Digest, memory rowWriters) error {
 	if p.blob.Kind == KindRemoved {
 		out := newArrowBlob(ctx, to, removedSchema(t.Name), &p.blob)
@@ -151,7 +151,7 @@ func (p *piece) rows(out *arrowBlob, t TableLayout, sums []Digest, memory rowWri
 	return nil
 }
 
-// removed writes the ids of the deleted rows.
+// removed writes the ids of the table's deleted rows to out.
 func (p *piece) removed(out *arrowBlob) error {
 	for _, s := range p.shards {
 		// A row can be created and deleted several times between two snapshots, so remove duplicates.

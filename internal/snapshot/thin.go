@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
-// This file writes and reads the tables of thin versions. Such a table is a stack of layers, whose files are shared between versions.
+// This file writes and reads the tables of thin versions. A thin version stores each table as a stack of layers, and
+// shares the files of the older layers with earlier versions.
 
 // Layer describes one stored layer of a table.
 type Layer struct {
@@ -122,7 +123,7 @@ func (v *VersionFiles) startLayer(ctx context.Context, g *errgroup.Group, to tar
 	return l
 }
 
-// readLayer reads and verifies a layer, and returns it on top of below.
+// readLayer reads and verifies a layer, and returns the table that results from stacking it on the given lower layers.
 func readLayer(ctx context.Context, b *blob.Bucket, spec tidemill.TableSpec, l *Layer, below *sparse.Table, pause func()) (*sparse.Table, error) {
 	var rows, gone int
 	begin := make([]int, len(l.Blobs))

@@ -117,9 +117,9 @@ func withLimits(t *testing.T, l Limits) {
 
 func sameRows(a, b *Frozen) bool { return slices.Equal(a.IDs, b.IDs) && sameBits(a.Weights, b.Weights) }
 
-// A thin version is bit-identical to the full export of its snapshot. This holds after any changes, after merges of
-// snapshot layers and version layers, and after trainer restarts, even if they leave files of an unfinished version
-// behind. Applying ChangesSince to the previous version gives the same bits too.
+// A thin version, whose tables are shared layers, is bit-identical to the full export of its snapshot. This holds after
+// any changes, after merges of snapshot layers and version layers, and after trainer restarts, even if they leave files
+// of an unfinished version behind. Applying ChangesSince to the previous version gives the same bits too.
 func TestThinVersionsEqualWholeOnes(t *testing.T) {
 	testrun.FewChecks(t, 40)
 	withLimits(t, Limits{Layers: 6, Spread: 2, Slack: 1 << 20, Merged: 1})
@@ -275,7 +275,7 @@ func TestCacheSharesLayers(t *testing.T) {
 	}
 }
 
-// A version that is not thin shares the tables of its delta's base.
+// If a version is stored in full and with a delta, the cache builds its tables on those of the delta's base version.
 func TestCacheUsesDeltas(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()

@@ -67,7 +67,7 @@ func (t *Frozen) Rows() sparse.Rows {
 	return sparse.Rows{Dim: t.Dim, IDs: t.IDs, Values: t.Weights, Gone: t.Gone}
 }
 
-// Flat returns a copy of v that is not thin, with all rows in IDs and Weights.
+// Flat returns a copy of v whose tables are not stacks of layers, but have all their rows in IDs and Weights.
 func (v *VersionFiles) Flat() *VersionFiles {
 	flat := *v
 	flat.Thin, flat.stored, flat.Tables = false, nil, slices.Clone(v.Tables)
@@ -102,7 +102,8 @@ type VersionManifest struct {
 	Tensors []tidemill.TensorSpec `json:"tensors"`
 	Blobs   []Blob                `json:"blobs"`
 	Delta   *Delta                `json:"delta,omitempty"` // nil if the version has no delta
-	// Layers hold the tables of a thin version, by table and oldest first.
+	// Layers is set if the version's tables are stored as layers that versions share (a thin version). It is ordered by
+	// table, and then oldest first.
 	Layers []Layer `json:"layers,omitempty"`
 }
 

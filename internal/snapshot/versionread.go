@@ -36,8 +36,9 @@ func ReadVersion(ctx context.Context, b *blob.Bucket, model string, version int6
 	return ReadVersionBeside(ctx, b, m, nil)
 }
 
-// ReadVersionBeside is like ReadVersion, but takes a manifest and loads in the background, as the given Beside
-// configures. The result must not be used after that Beside's Free method is called.
+// ReadVersionBeside loads and verifies the version that manifest m describes. The given Beside supplies the memory and
+// makes the load pause regularly; it is ignored if the version's tables are stored as layers. The result must not be
+// used after Beside.Free is called.
 func ReadVersionBeside(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *Beside) (*VersionFiles, error) {
 	if m.Format == ThinFormat {
 		v, err := (*Cache)(nil).ReadFiles(ctx, b, m, nil)

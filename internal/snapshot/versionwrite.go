@@ -76,12 +76,13 @@ func (v *VersionFiles) check(l Layout) error {
 
 // WriteVersion stores v under models/MODEL/version/NNNNNNNNN. It writes the manifest last, and the version does not
 // exist before that. The error wraps tidemill.ErrExists if the number is in use, and tidemill.ErrInvalid if v is
-// invalid. A failed call can be retried. For a thin version, WriteVersion notes the stored layers in v, for ExportThin.
+// invalid. A failed call can be retried. If v.Thin is set, WriteVersion records the stored layers in v, so that
+// ExportThin can reuse them for the next version.
 func WriteVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles) error {
 	return writeVersion(ctx, b, v, func(*Layer, *sparse.Table) {})
 }
 
-// writeVersion implements WriteVersion. For a thin version, it passes each layer to the callback stored before it
+// writeVersion implements WriteVersion. If v.Thin is set, it calls the given function with each stored layer before it
 // writes the manifest.
 func writeVersion(ctx context.Context, b *blob.Bucket, v *VersionFiles, stored func(l *Layer, top *sparse.Table)) error {
 	if !v.Thin {

@@ -11,7 +11,7 @@ import (
 )
 
 // Begin returns the offset in each partition at which a job starts reading, according to stream.from and
-// stream.offsets. For error messages, place returns the position of a key in the job file.
+// stream.offsets. For error messages, the function place returns the position of a key in the job file.
 func Begin(ctx context.Context, topic Topic, info Info, s *tidemill.StreamSpec, place func(path string) tidemill.Place) (tidemill.Cut, error) {
 	if len(s.Offsets) > 0 {
 		if len(s.Offsets) != info.Partitions {

@@ -89,8 +89,9 @@ func (k Key) String() string {
 	return fmt.Sprintf("%s/%d..%d", k.Prefix, k.After, k.Number)
 }
 
-// Follows returns ErrConflict if k is conditional and k.After is not the number of the prefix's last key. The argument
-// last is that number, or -1 if the prefix has no key. It must be below k.Number.
+// Follows returns ErrConflict if k is conditional and does not follow the last key appended under its prefix, that is,
+// if k.After is not that key's number. The argument last is that number, or -1 if the prefix has no key. It must be
+// below k.Number.
 func (k Key) Follows(topic string, p int, last int64) error {
 	if k.Number < 0 || k.After < 0 || max(0, last) == k.After {
 		return nil

@@ -33,8 +33,7 @@ type Stream interface {
 type Info struct {
 	Name       string
 	Partitions int
-	// Former holds the numbers of partitions that the topic had before it grew, oldest first;
-	// nil when it never did.
+	// Former holds the topic's earlier partition counts, oldest first. It is nil if partitions were never added.
 	Former []int
 	// Identity changes when the topic is deleted and recreated. Restoring a snapshot compares it to detect that case.
 	Identity string

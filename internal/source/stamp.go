@@ -13,16 +13,16 @@ import (
 type Stamp struct {
 	// Time is the time of writing in Unix nanoseconds, or 0 if it is unknown.
 	Time int64
-	// Index is the row's number in its Write, and Of is the number of rows in that Write.
-	// For a row that belongs to no Write, Index is 0 and Of is OwnTime or AppendTime.
+	// Index is the row's position among the rows that a producer wrote at once (see Write), and the field Of is the
+	// number of those rows. For a row that was stored without a Write, Index is 0 and Of is OwnTime or AppendTime.
 	Index, Of int32
 }
 
-// Values of Stamp.Of for rows that belong to no Write.
+// Values of the field Stamp.Of for rows that were stored without a Write. They say where Stamp.Time comes from.
 const (
-	// OwnTime marks the timestamp of a Kafka record that holds one row.
+	// OwnTime means that Stamp.Time is the timestamp of a Kafka record that holds only this row.
 	OwnTime = 0
-	// AppendTime marks the time at which the stream stored a message of many rows.
+	// AppendTime means that Stamp.Time is the time at which the stream stored a message of many rows.
 	AppendTime = -1
 )
 
@@ -31,9 +31,10 @@ const (
 type Write struct {
 	// Time identifies the write, in Unix nanoseconds. It increases with each write of a process.
 	Time int64
-	// Of is the number of rows in all appends of the write.
+	// Of is the total number of rows that were written together, across all partitions.
 	Of int32
-	// Index holds the position within the write of each row of one append. The positions increase and lie in [0, Of).
+	// Index holds, for each row of one append, its position among all rows that were written together. The positions
+	// increase and lie in [0, Of).
 	Index []int32
 }
 

@@ -18,7 +18,8 @@ import (
 // WriteHeader is the name of the NATS header, and of the Kafka record header, that holds a Write.
 const WriteHeader = "Tidemill-Write"
 
-// MaxWriteRows is the largest number of rows in an append whose Write is guaranteed to fit in its header.
+// MaxWriteRows is the largest number of rows in an append for which the encoded Write, which lists their positions in
+// the input, is guaranteed to fit in a message header.
 const MaxWriteRows = 8192
 
 const (
@@ -28,8 +29,8 @@ const (
 	maxWriteBytes = 60 << 10
 )
 
-// AppendWrite appends rows as part of w. If w is the zero Write, or t is not a WriteAppender, it appends the rows
-// without a Write.
+// AppendWrite appends rows together with w, which records their positions in the producer's input. If w is zero, or t
+// is not a WriteAppender, it appends only the rows.
 func AppendWrite(ctx context.Context, t Topic, partition int, rows arrow.RecordBatch, key string, w Write) (tidemill.Range, error) {
 	if a, ok := t.(WriteAppender); ok && w.Of != 0 {
 		return a.AppendWrite(ctx, partition, rows, key, w)

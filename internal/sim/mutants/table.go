@@ -6,7 +6,8 @@ type mutant struct {
 	name  string
 	edits []edit
 	args  []string // flags that select the schedules to run; for a variant tested by package roles, they select the test
-	// roles is true if the broken code is outside the cores, so that only the tests of package roles can detect it.
+	// roles is true if the broken code is outside the protocol state machines, so that only the tests of package roles
+	// can detect it.
 	roles bool
 }
 

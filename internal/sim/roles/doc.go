@@ -11,11 +11,12 @@
 //
 // Unlike in [github.com/tidemill/tidemill/internal/sim], the seed determines only the fault schedule, and the Go
 // runtime determines the interleaving. The invariants are the same. Every committed snapshot counts each row below its
-// cut once. The job finishes, at staleness 0 with the same bits under any faults. Every replica ends up serving the
-// job's last version, and never serves an unpublished one. If the store has lost acknowledged data, the job may fail
-// instead, provided that it reports the corruption.
+// offsets once. The job finishes, and at staleness 0 its result is bit-identical under any faults. Every replica ends
+// up serving the job's last version, and never serves an unpublished one. If the store has lost acknowledged data, the
+// job may fail instead, provided that it reports the corruption.
 //
-// TestGateUnderFaults runs the default gate, with a worse rival, on a live stream whose label changes its meaning.
+// TestGateUnderFaults runs the default gate on a live stream whose label changes its meaning. A second, worse job
+// competes with the first.
 //
 // TestScale runs the same roles without faults, on up to a thousand nodes, and counts their messages.
 package roles

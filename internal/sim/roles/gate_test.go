@@ -25,8 +25,8 @@ import (
 )
 
 // gatedJob is the template of a job that predicts y from one column. Its arguments are the model name, the column and
-// further YAML keys. With a higher learning rate, the versions would be so noisy that an anchor that was good by chance
-// would stay better than the newest versions.
+// further YAML keys. With a higher learning rate, the versions would be so noisy that the anchor (the last version
+// proven superior) could be good by chance and stay better than the newest versions.
 const gatedJob = `
 model: %s
 stream: {topic: counts}
@@ -123,8 +123,8 @@ func playGate(t *testing.T, seed uint64) {
 
 	f.feed(ctx, 15*time.Second)
 	for i := 0; !c.newestServes(); i++ {
-		// Allow a long time. An anchor that predicts the true probabilities is replaced only because the gate tolerates
-		// a loss that is 2 % higher.
+		// Allow a long time. If the anchor (the last version proven superior) predicts the true probabilities, a newer
+		// version replaces it only because the gate tolerates a loss that is 2 % higher.
 		if i == 300 {
 			rec, err := registry.Serving(ctx, c.store.in, jobName)
 			c.errorf("the newest version does not serve: %+v, %v", rec, err)

@@ -30,7 +30,7 @@ import (
 
 // The job counts rows. With Huber loss, delta 1 and labels above every prediction, each row's gradient is −1/batch.
 // Plain SGD with a learning rate of batch then adds exactly 1 to the weight of the row's id and to the bias. The job
-// also has a windowed aggregate over all rows, so the pages of each partition count its rows below the cut.
+// also has a windowed aggregate over all rows, whose state counts the trained rows of each partition.
 const (
 	jobName    = "counts"
 	batch      = 8
@@ -72,8 +72,9 @@ func (c *cluster) fill() []arrow.RecordBatch {
 	return out
 }
 
-// lanesJob is the job of edition 3. That edition standardizes labels, so the weights are not counts. Its snapshots are
-// checked by their examples and ids, and at staleness 0 by the final digest.
+// lanesJob is the variant of the counting job with edition 3, which merges the partitions into one log. That edition
+// standardizes labels, so the weights are not counts. The job's snapshots are checked by their example counts and ids,
+// and at staleness 0 by the final digest.
 const lanesJob = `
 model: %s
 rules: 3
@@ -234,8 +235,8 @@ func (c *cluster) audit(log []arrow.RecordBatch) *snapshot.Manifest {
 	return last
 }
 
-// excused reports whether err is not nil. It fails the test unless the error is corruption caused by the store's lost
-// writes.
+// excused reports whether err is not nil, so that the caller can skip its check. Any error fails the test, except for
+// corruption caused by writes that the store has lost.
 func (c *cluster) excused(err error) bool {
 	if err != nil && !(c.store.hasLied() && errors.Is(err, tidemill.ErrCorrupt)) {
 		c.errorf("%v", err)
@@ -243,7 +244,7 @@ func (c *cluster) excused(err error) bool {
 	return err != nil
 }
 
-// below returns how often each id occurs in the rows below a cut.
+// below returns how often each id occurs in the rows below the given offsets.
 func (c *cluster) below(s *tidemill.Spec, cut tidemill.Cut, log []arrow.RecordBatch) map[uint64]float32 {
 	compiled, err := model.Compile(s, schema)
 	if err != nil {
@@ -270,7 +271,7 @@ func sameIDs(a, b map[uint64]float32) bool {
 	return maps.EqualFunc(a, b, func(float32, float32) bool { return true })
 }
 
-// count compares a snapshot with the rows below its cut.
+// count checks that a snapshot has counted exactly the rows below its offsets.
 func (c *cluster) count(m *snapshot.Manifest, log []arrow.RecordBatch) {
 	got := &counts{layout: m.Layout, rows: map[uint64]float32{}, pages: make(tidemill.Cut, partitions)}
 	if err := snapshot.ReadParts(context.Background(), c.store.in, m.Parts, m.Layout, nil, got); c.excused(err) {

@@ -141,7 +141,7 @@ func cpuTime(t *testing.T) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// join starts n nodes, and returns the leader's service for commands.
+// join starts n nodes, and returns the leading trainer's job service, which accepts commands.
 func (s *scale) join(ctx context.Context, n int) *jobs.Service {
 	psOf := func(_ context.Context, m tidemill.Member) (wire.PS, error) {
 		return countedPS{s.servers[m.ID], &s.training}, nil

@@ -252,7 +252,7 @@ func (k jobKind) train(t *testing.T, disturb func(c *cluster, ps, worker *proces
 }
 
 // A transient error never fails a job of any kind, and a job that failed for another error can be resumed. In both
-// cases the job ends with the same bits as an undisturbed job.
+// cases the job ends with a result that is bit-identical to that of an undisturbed job.
 func TestTransientErrors(t *testing.T) {
 	dropPools()
 	defer dropPools()

@@ -159,7 +159,8 @@ func TestFaults(t *testing.T) {
 		only := &blob.WriterOptions{ContentType: "application/octet-stream", IfNotExist: true}
 		for i := range 12 {
 			name, text := fmt.Sprintf("n/%d", i), fmt.Appendf(nil, "blob %d", i)
-			// If the write reports an existing blob, read it to see whose it is, as every writer of records does.
+			// A retried write may report that its own blob already exists, so read the blob to learn the outcome, as
+			// every writer of records does.
 			err := b.WriteAll(t.Context(), name, text, only)
 			got, rerr := b.ReadAll(t.Context(), name)
 			if rerr != nil || !bytes.Equal(got, text) {

@@ -381,7 +381,8 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 	return "", errUnsupported
 }
 
-// As supports *diskspace.Crowded if Options.Crowded was set.
+// As implements driver.Bucket. If Options.Crowded was set, it stores that function, which reports whether the disk is
+// nearly full, in a *diskspace.Crowded.
 func (b *bucket) As(i any) bool {
 	crowded, ok := i.(*diskspace.Crowded)
 	if !ok || b.crowded == nil {

@@ -286,8 +286,8 @@ func (b *bucket) SignedURL(context.Context, string, *driver.SignedURLOptions) (s
 	return "", errUnsupported
 }
 
-// As supports *diskspace.Crowded. The function that it provides reports whether the server's disk was nearly full at
-// the last listing.
+// As implements driver.Bucket. Given a *diskspace.Crowded, it stores a function there that reports whether the server's
+// disk was nearly full at the last listing.
 func (b *bucket) As(i any) bool {
 	crowded, ok := i.(*diskspace.Crowded)
 	if ok {

@@ -27,7 +27,7 @@ type Sheet interface {
 	Cell(line, field int) (row int, name string)
 }
 
-// placeInSheet rewrites err so that it names the sheet and the cell. f is the fault, raw is the CSV record that
+// placeInSheet rewrites err so that it names the sheet and the cell. f describes the error, raw is the CSV record that
 // contains it, and line is the number of the record's first line.
 func placeInSheet(err *tidemill.InputError, s Sheet, f *fault, raw []byte, line int) {
 	field, quoted := 1, false

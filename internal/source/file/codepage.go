@@ -58,8 +58,9 @@ func codePages(sample []byte) (pages []codePage) {
 	if pages = eastAsian(words); len(pages) > 0 {
 		return pages
 	}
-	// Each letter is about 7/6 times as frequent as the next one in its alphabet. Encodings whose rank sums differ by
-	// less than margin are treated as equally plausible (within a factor of about a hundred).
+	// Each letter of a language is about 7/6 times as frequent as the next most frequent one. Encodings whose sums of
+	// letter frequency ranks differ by less than margin are treated as equally plausible (within a factor of about a
+	// hundred).
 	const margin = 42
 	best := 0
 	for _, p := range codePageList {
@@ -110,8 +111,9 @@ func (p *codePage) decode(word []byte) string {
 	return string(s)
 }
 
-// rankSum sums the frequency ranks of the words' letters, which are their positions in letters. ok is false if the
-// words do not fit the language: too many have foreign letters or inner capitals, or their letters are too rare.
+// rankSum decodes the words with code page p, and sums the frequency ranks of their non-ASCII letters. The argument
+// letters lists a language's letters by rank. ok is false if the words do not fit the language: too many have foreign
+// letters or inner capitals, or their letters are too rare.
 func (p *codePage) rankSum(words [][]byte, letters string) (sum int, ok bool) {
 	all, odd := 0, 0
 	for _, w := range words {
@@ -181,8 +183,8 @@ func eastAsian(words [][]byte) []codePage {
 	}
 	kana := func(r rune) bool { return r >= 0x3040 && r <= 0x30FF }
 	hangul := func(r rune) bool { return r >= 0xAC00 && r <= 0xD7A3 }
-	// commonIn returns a test for characters whose first byte is in [from, to]. It is used for the first level of a
-	// table, which holds the common characters.
+	// commonIn returns a test for characters whose first byte in encoding p is in [from, to]. East Asian encodings put
+	// their common characters in such a range.
 	commonIn := func(p *codePage, from, to byte) func(r rune) bool {
 		return func(r rune) bool {
 			b, err := p.enc.NewEncoder().Bytes([]byte(string(r)))

@@ -93,7 +93,7 @@ func Decide(name string, sample []byte, whole bool, opts Options) (*Decision, er
 	return d, nil
 }
 
-// begin hashes the lines up to and including the first row.
+// begin returns a hash of the file's first lines, up to and including its first row.
 func (d *Decision) begin(text []byte) uint64 {
 	lines := 1
 	if d.Dialect != nil {
@@ -259,9 +259,9 @@ func knownNames(fields []string, opts *Options) bool {
 }
 
 // rowLike returns the reason why the first line looks like a row instead of a header, or "" if it looks like a header.
-// If sure is false, the user has to decide.
+// The result sure is false if the evidence is too weak to decide without the user.
 func rowLike(head record, body []record) (why string, sure bool) {
-	values, plain := 0, 0 // counts of the first line's cells that fit the non-text type of their column (values), and that do not (plain)
+	values, plain := 0, 0 // numbers of the first line's cells that do and do not fit the non-text type of their column
 	numbers := true       // whether the cells count 0, 1, 2, …, as generated column names do
 	steps := map[float64]int{}
 	last, before := 0.0, false

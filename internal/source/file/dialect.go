@@ -79,7 +79,7 @@ func survey(text []byte, whole bool, d Dialect, maxLine int) []record {
 	return out
 }
 
-// fit measures how well a dialect parses a text.
+// A fit describes how well a CSV dialect parses a text.
 type fit struct {
 	d     Dialect
 	recs  []record

@@ -81,7 +81,7 @@ func (c charset) decode(text []byte) []byte {
 	return text
 }
 
-// reader is the streaming form of decode.
+// reader returns a reader that converts r to UTF-8, and replaces CR-only line endings with line feeds.
 func (c charset) reader(r io.Reader) io.Reader {
 	if c.enc != nil {
 		r = transform.NewReader(r, c.enc.NewDecoder())

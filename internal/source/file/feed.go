@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// feed reads ahead from a pipe in its own goroutine, so that a read can time out. The goroutine ends at the end of the
-// pipe, or after its first read following Close.
+// A feed reads ahead from a pipe in its own goroutine, so that a read can time out. The goroutine ends at the end of
+// the pipe, or after its first read following Close.
 type feed struct {
 	parts  chan part
 	closed chan struct{}
@@ -38,7 +38,8 @@ func newFeed(r io.Reader) *feed {
 	return f
 }
 
-// readUntil is like Read, but returns with late set to true if the channel fires before data arrives.
+// readUntil reads from the pipe with a timeout. If the timer channel fires before data arrives, it reads nothing and
+// sets the result late to true.
 func (f *feed) readUntil(p []byte, fires <-chan time.Time) (n int, err error, late bool) {
 	if len(f.rest.b) == 0 && f.rest.err == nil {
 		select {

@@ -37,7 +37,7 @@ func checked(t testing.TB) memory.Allocator {
 	return mem
 }
 
-// all reads all rows and formats each as "index: value|value".
+// all reads rs to its end, and formats each row as "index: value|value".
 func all(rs Rows, limit int) (out []string, err error) {
 	for {
 		c, err := rs.Next(limit)

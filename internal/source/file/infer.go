@@ -25,7 +25,7 @@ type inference struct {
 	rows  int
 }
 
-// reading holds the settings for parsing a column's text values.
+// A reading holds the settings for parsing a column's text values.
 type reading struct {
 	mark  byte  // decimal mark; 0 means a point
 	order Order // order of day and month in dates
@@ -142,7 +142,8 @@ func (e *evidence) text(b []byte) {
 	}
 }
 
-// amount counts b if it is a number followed by the same unit as the earlier values.
+// amount counts b as evidence for a numeric column if it is a number with a unit, such as 5 kg, and earlier values had
+// no other unit.
 func (e *evidence) amount(b []byte) {
 	rest, unit := cutUnit(b)
 	if unit == "" || e.unit != "" && e.unit != unit {
@@ -187,7 +188,7 @@ func (e *evidence) noteAmbiguous(b []byte) {
 	}
 }
 
-// number counts b if it is a number in any notation, and reports whether it is.
+// number reports whether b is a number in any notation, and if so adds it to the evidence for the column's type.
 func (e *evidence) number(b []byte) bool {
 	var with, other [48]byte
 	p, fig, isPoint := plainNumber(with[:0], b, '.')
@@ -275,9 +276,9 @@ func (in *inference) word(i int, b []byte) {
 	e.text(b)
 }
 
-// decideQuoted is like decide, but for a column with string values. Many programs quote numbers and booleans, but a
-// string may also be intentional. A wrong guess would lose rows, so the column gets another type only if all values fit
-// it in one notation.
+// decideQuoted returns the type of a column that has quoted string values, as in JSON. Many programs quote numbers and
+// booleans, but a string may also be intentional. A wrong guess would lose rows, so the column gets a type other than
+// text only if all values fit that type in one notation.
 func (e *evidence) decideQuoted() (t arrow.DataType, why string) {
 	text := arrow.BinaryTypes.String
 	plain := e.values - e.missing
@@ -327,8 +328,8 @@ func widens(from, to arrow.DataType) bool {
 	return ok && ok2 && widens(l.Elem(), m.Elem())
 }
 
-// mostly reports whether enough of a column's values fit a type to give the column that type. n is the number of values
-// that fit, and all is the total. If n reaches the minimum atLeast, one outlier or 2 % of the values are tolerated. No
+// mostly reports whether enough of a column's values fit a type to give the column that type. The arguments n and all
+// count the values that fit and all values. If n is atLeast or more, one outlier or 2 % of the values are tolerated. No
 // outlier is tolerated if some values look like codes, because codes often begin as plain integers.
 func mostly(n, all int, e *evidence, atLeast int) bool {
 	if n == all {
@@ -419,8 +420,8 @@ func (in *inference) hints(opts *Options, separator byte) hints {
 	return h
 }
 
-// reading returns the settings for parsing the column's text as type t. If the notation cannot be determined, ambiguity
-// describes the problem.
+// reading returns the settings for parsing the column's text as type t. If the notation of numbers or dates cannot be
+// determined, the second result describes the ambiguity.
 func (e *evidence) reading(t arrow.DataType, h hints) (r reading, ambiguity *fault) {
 	r = reading{mark: '.', order: h.order}
 	isNumber := arrow.IsInteger(t.ID()) || arrow.IsFloating(t.ID())
@@ -462,7 +463,8 @@ func (e *evidence) numberType(mark byte) arrow.DataType {
 	return numberType(fractions == 0)
 }
 
-// schema returns the schema of the columns with the given types. local marks the columns whose times have no zone.
+// schema returns the schema of the columns with the given types. local[i] is true if the times in column i have no time
+// zone.
 func (in *inference) schema(types []arrow.DataType, local []bool) (*arrow.Schema, error) {
 	if len(in.names) == 0 {
 		return nil, tidemill.Invalid("the rows have no columns", "")

@@ -27,9 +27,9 @@ type jsonScanner struct {
 	text        []byte          // buffer for unescaped strings
 	skip        map[string]bool // names of members that are skipped, regardless of their value
 	inner       map[string]bool // names of objects that contain columns, such as a for the column a.b
-	layer       Layer           // the object being read, if the record is in an envelope
+	layer       Layer           // the nested object that is being read, if the record wraps its columns in an envelope
 	nulls       int             // number of lines that were null, such as tombstones in a dump of a Kafka topic
-	outer       bool            // whether the record has another Layer to read after the current one
+	outer       bool            // whether another object of the record's envelope will be read after the current one
 
 	list   bool // whether the objects are in a list or span lines, instead of one per line
 	part   bool // whether the text is only the first part of a file
@@ -141,7 +141,7 @@ func (s *jsonScanner) fill(cells []cell) *fault {
 	return s.fillMissing(cells)
 }
 
-// fillMissing reads the record into the cells that are still null.
+// fillMissing parses the current JSON object, and stores its values in those cells that are still null.
 func (s *jsonScanner) fillMissing(cells []cell) *fault {
 	clear(s.set)
 	s.next = 0
@@ -324,7 +324,7 @@ func (s *jsonScanner) members(p *jsonParser, within []byte, f func(name []byte, 
 		case s.layer.Convert[str(name)] != nil:
 			bad = s.converted(p, name, at, f)
 		case object && s.outer && !s.inner[str(name)]:
-			bad = p.skip() // skip the object, because a later Layer supplies the column of this name
+			bad = p.skip() // skip the object, because another object of the envelope supplies the column of this name
 		case object && (!s.known(name) || s.inner[str(name)]):
 			p.i++
 			if bad = s.deeper(p); bad == nil {

@@ -9,10 +9,9 @@ import (
 )
 
 // unique makes column names unique. A repeated name gets a number (id, id_1), and an unnamed column gets its positional
-// name (c3). An empty name is kept if the callback out reports that the column is omitted. Each renaming produces a
-// warning.
+// name (c3). A name stays empty if the callback reports that its column is omitted. Each renaming produces a warning.
 func unique(names []string, out func(i int) bool) (renamed, warnings []string) {
-	// The set taken holds all names in use. The set given holds the names assigned to earlier columns.
+	// The first set holds all names in use, and the second holds the names assigned to earlier columns.
 	taken, given := make(map[string]bool, len(names)), make(map[string]bool, len(names))
 	for _, n := range names {
 		taken[n] = true
@@ -51,7 +50,8 @@ func (o *Options) known() colname.Set {
 	return colname.NewSet(names...)
 }
 
-// respell replaces each name that matches a known column, by the rule of package colname, with that column's name.
+// respell renames each column whose name is another spelling of a known column, such as Amount for amount (see package
+// colname). It returns a warning for each such name.
 func respell(names []string, opts *Options) (warnings []string) {
 	known := opts.known()
 	for i, n := range names {
@@ -67,8 +67,8 @@ func respell(names []string, opts *Options) (warnings []string) {
 	return warnings
 }
 
-// respellMembers is like respell, but for the members of JSON objects, which are still looked up by their original
-// names. A member that Options.Columns declares keeps its name.
+// respellMembers renames the JSON members whose names are other spellings of known columns. It records their original
+// names, by which they are still looked up in the file. A member that Options.Columns declares keeps its name.
 func (d *Decision) respellMembers(names []string, opts *Options) {
 	with := *opts
 	with.Names = slices.Clone(opts.Names)

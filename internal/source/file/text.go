@@ -137,7 +137,7 @@ func openText(name string, r io.Reader, opts Options) (_ Rows, err error) {
 	return t, nil
 }
 
-// begin reads what precedes the rows, and prepares the columns of t.decision.
+// begin reads everything before the first row, and sets up a parser for each column that was detected.
 func (t *textRows) begin() (err error) {
 	name, d := t.name, t.decision
 	if err := t.sc.begin(); err != nil {
@@ -175,8 +175,9 @@ func (t *textRows) resetBuilders() {
 	}
 }
 
-// widen changes the integer column that f refers to into float64 and parses the record again. It reports whether the
-// value fits the new type, and undoes the change otherwise. The builders must be empty.
+// widen is called for a value that failed to parse (f). If its column holds integers, widen changes the column to
+// float64 and parses the record again. It reports whether the value fits the new type, and undoes the change otherwise.
+// The builders must be empty.
 func (t *textRows) widen(f *fault) bool {
 	i := f.column - 1
 	if !t.opts.Widen || i < 0 || t.cols[i].typ.ID() != arrow.INT64 {
@@ -215,7 +216,8 @@ func rowEnd(format Format, sample []byte) byte {
 }
 
 // readSample extends sample from r until it has the given number of lines, and reports whether it reached the end of
-// the input. If r is a feed, it waits at most wait once it has minLines lines.
+// the input. If r reads from a pipe, the argument wait limits the time spent waiting for more once there are minLines
+// lines.
 func readSample(r io.Reader, sample []byte, format Format, minLines, lines int, wait time.Duration) (all []byte, whole bool, err error) {
 	var fires <-chan time.Time
 	live, _ := r.(*feed)
@@ -403,7 +405,7 @@ func (t *textRows) check() *fault {
 	return t.sc.fill(t.cells)
 }
 
-// bad counts a bad row and passes it to Options.Bad. If that is nil, it returns the row's error.
+// bad counts a bad row and passes it to Options.Bad. If Options.Bad is nil, it returns the row's error.
 func (t *textRows) bad(f *fault) error {
 	raw, line := t.sc.record()
 	err := f.place(t.name, raw, line)

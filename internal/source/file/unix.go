@@ -52,8 +52,8 @@ func isPlainNumber(b []byte) bool {
 	return err == nil && numeric(b)
 }
 
-// parseUnix parses a number as a Unix time and stores it in c, in the time unit to. It returns a description of the
-// problem, or "" on success.
+// parseUnix parses a number as a Unix time, converts it to the given Arrow time unit, and stores it in c. It returns a
+// description of the problem, or "" on success.
 func parseUnix(b []byte, unit time.Duration, to arrow.TimeUnit, c *cell) string {
 	var micros int64
 	whole, err := strconv.ParseInt(str(b), 10, 64)

@@ -9,9 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// Within separates the rows of c that are too large to append. It calls refuse with each row whose encoded size exceeds
-// limit bytes, and calls fits with each run of consecutive other rows, in order. It stops at the first error from
-// either function. A chunk passed to fits is valid only during the call.
+// Within splits c around the rows that are too large to append. It passes each row whose encoded size exceeds limit
+// bytes to the callback refuse, and each run of consecutive other rows to the callback fits, in order. It stops at the
+// first error from either callback. A chunk is valid only during its callback.
 func Within(name string, c Chunk, limit int, fits func(Chunk) error, refuse func(BadRow) error) error {
 	n := c.Rows.NumRows()
 	if n == 0 || rows.Size(c.Rows) <= limit {

@@ -99,7 +99,7 @@ func oneWriter(port string) (address string, stop func(), err error) {
 		}
 		proxy.ServeHTTP(w, r)
 	})}
-	go server.Serve(l) //nolint:errcheck // it ends when it is closed
+	go server.Serve(l) //nolint:errcheck // Serve returns an error when the server is closed
 	return "http://" + l.Addr().String(), func() { _ = server.Close() }, nil
 }
 
