@@ -107,7 +107,7 @@ func TestBackup(t *testing.T) {
 	}
 	one, err := backup.At(ctx, to, time.Time{})
 	must(t, err)
-	retry.Sleep(ctx, 5*time.Millisecond) // cut times have millisecond resolution
+	retry.Sleep(ctx, 5*time.Millisecond) // backup times have millisecond resolution
 	between := time.Now()
 	retry.Sleep(ctx, 5*time.Millisecond)
 	c.add("in/2", 4)
@@ -167,7 +167,7 @@ func TestBackup(t *testing.T) {
 	}
 }
 
-// A cut stays complete if rows are appended and dropped while it is taken. It contains all rows that existed when it
+// A backup stays complete if rows are appended and dropped while it is taken. It contains all rows that existed when it
 // began, without a gap.
 func TestBackupWhileRowsCome(t *testing.T) {
 	own, to := memblob.OpenBucket(nil), memblob.OpenBucket(nil)
@@ -239,8 +239,8 @@ func TestBackupAfterHistoryChanged(t *testing.T) {
 	}
 }
 
-// Damage to any one file of a backup never goes unnoticed by a restore. The next backup is complete again if the
-// damaged file was deleted or was the cut's record.
+// A restore always detects damage to any one file of a backup. The next backup is complete again if the damage was the
+// deletion of a file, or affected the JSON record that describes the backup.
 func TestDamagedBackups(t *testing.T) {
 	ctx := t.Context()
 	own := memblob.OpenBucket(nil)
@@ -266,7 +266,7 @@ func TestDamagedBackups(t *testing.T) {
 			to := memblob.OpenBucket(nil)
 			defer to.Close()
 			first := c.take(to)
-			retry.Sleep(ctx, 5*time.Millisecond) // cut times have millisecond resolution
+			retry.Sleep(ctx, 5*time.Millisecond) // backup times have millisecond resolution
 			c.take(to)
 			want, err := restore(to, time.Time{})
 			must(t, err)

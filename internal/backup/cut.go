@@ -29,9 +29,10 @@ const format = 1
 type Cut struct {
 	Format  int       `json:"format"`
 	Number  int64     `json:"number"`
-	At      time.Time `json:"at"` // the cut contains all data that was acknowledged by this time
+	At      time.Time `json:"at"` // the backup contains all data that was acknowledged by this time
 	Cluster string    `json:"cluster"`
-	// Epoch is an upper bound on the revisions of all records. After a restore, revisions continue above it.
+	// Epoch is an upper bound on the revision numbers of all key-value records. After a restore, revisions continue
+	// above it.
 	Epoch   uint64            `json:"epoch"`
 	Records map[string][]byte `json:"records"`
 	Topics  natsource.Entries `json:"topics"`
@@ -48,7 +49,7 @@ type Stream struct {
 	Segments []Segment              `json:"segments,omitempty"`
 }
 
-// Segment is a file of messages. A cut may need only the later messages in it.
+// Segment is a file of messages. A backup may need only the later messages in it.
 type Segment struct {
 	Name string `json:"name"`
 	Next uint64 `json:"next"` // sequence number that follows the segment's last message
@@ -73,20 +74,22 @@ type Blob struct {
 
 func (b Blob) name(of string) string { return fmt.Sprintf("store/%09d/%s", b.In, of) }
 
-// cutPrefix is the name prefix of the cuts' records. dataPrefixes are the name prefixes of the data files.
+// cutPrefix is the name prefix of the JSON records that describe the backups. dataPrefixes are the name prefixes of the
+// data files.
 const cutPrefix = "cut/"
 
 var dataPrefixes = []string{"store/", "stream/"}
 
-// folderBase is the factor by which a cut's number is multiplied to make room for the random digits of a folder's
+// folderBase separates the two parts of a folder's number, which is the backup's number times folderBase plus a random
 // number.
 const folderBase = 1_000_000_000
 
-// newFolder returns the number of the folder for the files of one backup run: the cut's number followed by nine random digits.
-// Two runs for the same cut thus never overwrite each other's files. Earlier releases used the cut's number alone.
+// newFolder returns the number of the folder for the files of one backup run: the backup's number followed by nine
+// random digits. Two runs for the same backup number thus never overwrite each other's files. Earlier releases used the
+// backup's number alone.
 func newFolder(cut int64) int64 { return cut*folderBase + rand.Int64N(folderBase) }
 
-// cutOfFile returns the number of the cut that a file was copied for. ok is false if no backup wrote the file.
+// cutOfFile returns the number of the backup that a file was copied for. ok is false if no backup wrote the file.
 func cutOfFile(name string) (cut int64, ok bool) {
 	parts := strings.Split(name, "/")
 	var folder string
@@ -126,7 +129,7 @@ func (c *Cut) files() iter.Seq2[string, int64] {
 	}
 }
 
-// fileSizes lists the files in a backup, without the cuts' records.
+// fileSizes returns the size of each data file in the backup bucket, by name.
 func fileSizes(ctx context.Context, b *blob.Bucket) (map[string]int64, error) {
 	sizes := map[string]int64{}
 	for _, prefix := range dataPrefixes {
@@ -141,10 +144,11 @@ func fileSizes(ctx context.Context, b *blob.Bucket) (map[string]int64, error) {
 	return sizes, nil
 }
 
-// cuts opens the chain of cuts in a bucket.
+// cuts returns the numbered sequence of JSON records in a bucket, of which each describes one backup.
 func cuts(b *blob.Bucket) *snapshot.Chain { return snapshot.NewChain(b, cutPrefix, ".json") }
 
-// cutNumbers returns the numbers of the cuts in ascending order. If there are none, the error wraps tidemill.ErrNotFound.
+// cutNumbers returns the numbers of the backups in b, in ascending order. If there are none, the error wraps
+// tidemill.ErrNotFound.
 func cutNumbers(ctx context.Context, b *blob.Bucket) ([]int64, error) {
 	numbers, err := cuts(b).List(ctx, 0)
 	if err == nil && len(numbers) == 0 {
@@ -168,16 +172,16 @@ func readCut(ctx context.Context, b *blob.Bucket, n int64) (*Cut, error) {
 	return c, nil
 }
 
-// At returns the newest cut that is not later than at, or the newest of all if at is zero. If that cut may be a damaged
-// one, the error wraps tidemill.ErrCorrupt and gives the time of the previous intact cut, which the caller can request
-// instead.
+// At returns the newest backup that is not later than at, or the newest of all if at is zero. If a backup with a
+// damaged record may be the requested one, the error wraps tidemill.ErrCorrupt. It then gives the time of the previous
+// intact backup, which the caller can request instead.
 func At(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
 	numbers, err := cutNumbers(ctx, b)
 	if err != nil {
 		return nil, err
 	}
 	var first time.Time
-	var damage error // error of a damaged cut that may be the requested one
+	var damage error // error of a damaged backup that may be the requested one
 	for _, n := range slices.Backward(numbers) {
 		c, err := readCut(ctx, b, n)
 		switch {
@@ -200,8 +204,8 @@ func At(ctx context.Context, b *blob.Bucket, at time.Time) (*Cut, error) {
 	return nil, tidemill.Invalid("the backup begins at %s, after %s", "ask for a later time", timetext.Format(first), timetext.Format(at))
 }
 
-// base returns the number of the next cut, and the previous cut with which it may share files. That is the newest
-// intact cut, minus any files that are missing from the backup or have the wrong size. If there is no intact cut, base
+// base returns the number of the next backup, and the previous backup with which it may share files. That is the newest
+// intact backup, minus any files that are missing from b or have the wrong size. If there is no intact backup, base
 // returns an empty Cut.
 func base(ctx context.Context, b *blob.Bucket) (next int64, was *Cut, err error) {
 	numbers, err := cuts(b).List(ctx, 0)

@@ -2,8 +2,8 @@
 // restores such a copy into a data directory or an external NATS cluster. It also lists, verifies
 // and prunes backups.
 //
-// A backup consists of one or more cuts. Each cut can be restored by itself, and shares unchanged
-// data with earlier cuts. The format is in docs/format/backup.md.
+// A bucket holds one or more backups, which the code calls cuts. Each can be restored by itself, and shares unchanged
+// data with earlier ones. The format is in docs/format/backup.md.
 //
 // Invariant: data that is copied later is at least as recent as data copied earlier. The order is
 // records, versions, the versions' snapshots, then rows. So the backup has every row that a

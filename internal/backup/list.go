@@ -15,32 +15,32 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Summary describes one cut.
+// Summary describes one restorable backup (a Cut).
 type Summary struct {
 	Number  int64     `json:"number"`
-	At      time.Time `json:"at,omitzero"` // time of the cut; zero if its record is damaged
+	At      time.Time `json:"at,omitzero"` // time of the backup; zero if its record is damaged
 	Cluster string    `json:"cluster,omitempty"`
-	Files   int       `json:"files"` // number of files, including those shared with other cuts
-	Bytes   int64     `json:"bytes"` // total size of the cut's files in the backup
+	Files   int       `json:"files"` // number of files, including those shared with other backups
+	Bytes   int64     `json:"bytes"` // total size of the backup's files
 	// Verified is true if every file was read and compared with its checksum.
 	Verified bool `json:"verified"`
-	// Damage has one message for each reason why the cut cannot be restored.
+	// Damage has one message for each reason why the backup cannot be restored.
 	Damage []string `json:"damage,omitempty"`
 }
 
-// ListOptions controls which cuts List describes and how thoroughly it checks them.
+// ListOptions controls which backups List describes and how thoroughly it checks them.
 type ListOptions struct {
 	// Verify makes List read every file, and check that the backup has the rows that each job and pipe needs. Otherwise
 	// List checks only that the files exist and have the right size.
 	Verify bool
-	// Only is the number of the one cut to list; 0 lists all.
+	// Only is the number of the one backup to list; 0 lists all.
 	Only int64
 	// Progress, if not nil, is called before a file is read.
 	Progress func(file string)
 }
 
-// List describes the cuts of a backup, oldest first. It only reads, and reports damage in the summaries. If there is no cut, the
-// error wraps tidemill.ErrNotFound.
+// List describes the backups in b, oldest first. It only reads, and reports damage in the summaries. If there is no
+// backup, the error wraps tidemill.ErrNotFound.
 func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, error) {
 	numbers, err := cutNumbers(ctx, b)
 	if err != nil {
@@ -61,7 +61,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 		switch {
 		case isDamage(err):
 			s.Damage, err = []string{err.Error()}, nil
-		case errors.Is(err, tidemill.ErrNotFound): // the cut was pruned after the listing
+		case errors.Is(err, tidemill.ErrNotFound): // the backup was pruned after the listing
 			continue
 		case err == nil:
 			s.At, s.Cluster = c.At, c.Cluster
@@ -78,7 +78,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 		}
 		if len(s.Damage) > 0 {
 			if there, err := b.Exists(ctx, cuts(b).Name(n)); err == nil && !there {
-				continue // the files are missing because the cut was just pruned
+				continue // the files are missing because the backup was just pruned
 			}
 			s.Verified = false
 		}
@@ -87,7 +87,7 @@ func List(ctx context.Context, b *blob.Bucket, opts ListOptions) ([]Summary, err
 	return out, nil
 }
 
-// verifier reads and checks the files of cuts. It caches the results, because most files belong to many cuts.
+// verifier reads and checks the files of backups. It caches the results, because most files belong to many backups.
 type verifier struct {
 	b        *blob.Bucket
 	progress func(file string)
@@ -100,7 +100,7 @@ type pieceResult struct {
 	err  error
 }
 
-// cut verifies c, and returns one message for each reason why it cannot be restored.
+// cut verifies the backup c, and returns one message for each reason why it cannot be restored.
 func (v *verifier) cut(ctx context.Context, c *Cut) (damage []string, err error) {
 	var results []error
 	for _, name := range slices.Sorted(maps.Keys(c.Store)) {

@@ -15,26 +15,26 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Keep selects the cuts that Prune keeps. A cut is kept if it satisfies either field.
+// Keep selects the backups that Prune keeps. A backup is kept if it satisfies either field.
 type Keep struct {
-	Last  int       // number of newest cuts to keep; cuts with missing files do not count. At least one is always kept.
-	Since time.Time // cuts from this time on are kept; the zero time keeps none
+	Last  int       // number of newest complete backups to keep; at least one is always kept
+	Since time.Time // backups from this time on are kept; the zero time keeps none
 }
 
-// Pruned counts the cuts and files that Prune deleted.
+// Pruned counts the backups and files that Prune deleted.
 type Pruned struct {
 	Backups int   `json:"backups"`
 	Files   int   `json:"files"`
 	Bytes   int64 `json:"bytes"`
-	Kept    int   `json:"kept"` // number of cuts that remain
+	Kept    int   `json:"kept"` // number of backups that remain
 }
 
-// Prune deletes the oldest cuts, and then the files that no remaining cut refers to. It may be interrupted and run
-// again.
+// Prune deletes the oldest backups, and then the files that no remaining backup refers to. It may be interrupted and
+// run again.
 //
-// A backup may run at the same time. That backup shares files only with the newest intact cut, which is kept. Its own
-// files belong to a number above all existing cuts, so Prune ignores them. If another backup commits that number first,
-// the running backup fails.
+// A new backup may be taken at the same time. It shares files only with the newest intact backup, which is kept. Its
+// own files carry a number above those of all existing backups, so Prune ignores them. If another backup commits that
+// number first, the running backup fails.
 func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error) {
 	numbers, err := cutNumbers(ctx, b)
 	if err != nil {
@@ -50,8 +50,8 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error)
 		if err != nil && !isDamage(err) {
 			return p, err
 		}
-		// The age of a cut with a damaged record is unknown, so it is kept only if an older cut is kept or more
-		// complete cuts are needed.
+		// The age of a backup with a damaged record is unknown. It is kept only if an older backup is kept, or if too
+		// few complete backups have been found so far.
 		if err != nil {
 			if complete < max(keep.Last, 1) {
 				p.Kept = int(numbers[len(numbers)-1]-n) + 1
@@ -72,7 +72,7 @@ func Prune(ctx context.Context, b *blob.Bucket, keep Keep) (p Pruned, err error)
 	if complete == 0 {
 		return Pruned{}, fmt.Errorf("every backup here is %w, so nothing was deleted: take a new backup first", tidemill.ErrCorrupt)
 	}
-	for _, n := range numbers[:len(numbers)-p.Kept] { // delete the oldest first, so that the cut numbers never have a gap
+	for _, n := range numbers[:len(numbers)-p.Kept] { // delete the oldest first, so that the numbers never have a gap
 		if err := remove(ctx, b, cuts(b).Name(n)); err != nil {
 			return p, err
 		}

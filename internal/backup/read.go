@@ -15,11 +15,12 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// This file reads the files of a cut and checks them. Restore and Verify both use it, so they accept the same backups.
+// This file reads the files of a backup and checks them. Restore and Verify both use it, so they accept the same
+// backups.
 
 func isDamage(err error) bool { return errors.Is(err, tidemill.ErrCorrupt) }
 
-// openFile opens a file that a cut names. A missing one counts as damage.
+// openFile opens a file that a backup refers to. A missing file counts as damage.
 func openFile(ctx context.Context, b *blob.Bucket, name string) (*blob.Reader, error) {
 	in, err := b.NewReader(ctx, name, nil)
 	if gcerrors.Code(err) == gcerrors.NotFound {
@@ -48,7 +49,7 @@ func readBlob(ctx context.Context, b *blob.Bucket, name string, f Blob, read fun
 
 func checksum(h *xxh3.Hasher) string { return fmt.Sprintf("%016x", h.Sum64()) }
 
-// piece is the part of a segment that belongs to a cut: the messages with sequence numbers [from, to).
+// piece is the part of a segment file that one backup needs: the messages with sequence numbers [from, to).
 type piece struct {
 	Segment
 	from, to uint64

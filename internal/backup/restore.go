@@ -56,7 +56,7 @@ const (
 	headerBytes = 96
 )
 
-// Restore restores cut c from the backup in the given bucket, which it does not modify. If it fails or is killed, nodes
+// Restore restores the backup c from the given bucket, which it does not modify. If it fails or is killed, nodes
 // refuse to start on the target, and Restore can be run again.
 func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Restored, err error) {
 	if err := checkStore(ctx, to.Store); err != nil {
@@ -78,7 +78,7 @@ func Restore(ctx context.Context, from *blob.Bucket, c *Cut, to Target) (r Resto
 	return r, errors.Join(err, b.Close(), syncTree(to.Stream))
 }
 
-// restorer restores one cut.
+// restorer holds the state of one call to Restore.
 type restorer struct {
 	from *blob.Bucket
 	c    *Cut
@@ -152,7 +152,7 @@ func (w *restorer) begin(ctx context.Context) error {
 	return clearStore(ctx, w.to.Store, mark)
 }
 
-// commit completes the restore by replacing the markers with the cluster's name.
+// commit completes the restore. It replaces the markers of an incomplete restore with the cluster's name.
 func (w *restorer) commit(ctx context.Context) (err error) {
 	if f, ok := w.c.Store[ClusterFile]; ok {
 		err = w.blob(ctx, ClusterFile, f)

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// This file checks that a cut has the rows which its jobs and pipes read next.
+// This file checks that a backup has the rows which its jobs and pipes read next after a restore.
 
 // span is the gap-free range of row offsets [first, next) in a sequence of messages. Rows before a gap are not
 // included.
@@ -35,7 +35,8 @@ func spanOf(data []byte) span {
 	return span{first: first, next: next, known: ok}
 }
 
-// then returns the span that results when the messages of t follow the messages of s.
+// then concatenates two ranges of row offsets, where t follows s. If messages are missing before t, the result is t
+// alone.
 func (s span) then(t span) span {
 	switch {
 	case t.afterGap:
@@ -50,7 +51,7 @@ func (s span) then(t span) span {
 	return s
 }
 
-// need is the offset from which a job or pipe reads a partition after a restore.
+// A need records the offset from which a job or pipe reads a partition after a restore.
 type need struct {
 	reader    string // description of the reader, such as "job clicks"
 	topic     string
@@ -130,8 +131,8 @@ func jobNeeds(ctx context.Context, b *blob.Bucket, c *Cut, record []byte) ([]nee
 	return needs, nil
 }
 
-// lastCut returns the offsets of the job's last snapshot in c, or nil if it has none. In every snapshot format these
-// are partition offsets, even if the job trains in lanes.
+// lastCut returns the partition offsets of the job's last snapshot in the backup c, or nil if it has none. Every
+// snapshot format stores partition offsets, even if the job reads its partitions as one merged log.
 func lastCut(ctx context.Context, b *blob.Bucket, c *Cut, a *tidemill.Assignment) (tidemill.Cut, error) {
 	var manifests []string
 	prefix := "jobs/" + a.Job + "/snapshot/"
@@ -170,8 +171,8 @@ func lastCut(ctx context.Context, b *blob.Bucket, c *Cut, a *tidemill.Assignment
 	return nil, nil
 }
 
-// pipeNeeds returns the offsets at which a pipe resumes. They include its retention holds, which cover the earlier rows
-// that it rereads for windows and labels.
+// pipeNeeds returns the offsets from which a pipe, a job that derives one topic from another, reads after a restore.
+// They include the earlier rows that the pipe keeps from expiring, because it rereads them for windows and labels.
 func pipeNeeds(c *Cut, record []byte) []need {
 	var r struct { // subset of the fields of pipe.Record
 		Name  string       `json:"name"`

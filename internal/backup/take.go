@@ -33,7 +33,7 @@ type Source struct {
 	Place string
 }
 
-// Taken describes a new cut and the amount of data copied for it.
+// Taken describes a new backup and the amount of data copied for it.
 type Taken struct {
 	Number   int64     `json:"number"`
 	At       time.Time `json:"at"`
@@ -66,10 +66,10 @@ const (
 // is repeated.
 var errChanged = errors.New("the stream changed")
 
-// Take adds a cut to the backup in the given bucket. The cluster keeps running, but retention does not delete rows that
-// have yet to be copied.
+// Take adds a backup to the given bucket. The cluster keeps running, but retention does not delete rows that have yet
+// to be copied.
 //
-// If the cluster itself lacks rows that a job or pipe needs, the cut is still added, and the error wraps
+// If the cluster itself lacks rows that a job or pipe needs, the backup is still added, and the error wraps
 // tidemill.ErrCorrupt.
 func Take(ctx context.Context, from Source, to *blob.Bucket) (t Taken, err error) {
 	number, was, err := base(ctx, to)
@@ -140,12 +140,13 @@ type taker struct {
 	t        *Taken
 	folder   int64 // number of the folder for this run's files; see newFolder
 	hold     *hold
-	spans    map[string]span // span of rows in the new cut, by stream name
+	spans    map[string]span // range of row offsets in the new backup, by stream name
 
 	mu sync.Mutex // guards c.Store, c.Streams, spans and t while files are copied
 }
 
-// copy makes one attempt to copy everything in order. It may return errChanged.
+// copy makes one attempt to copy the cluster's records, store files and rows. It returns errChanged if rows or topics
+// were deleted meanwhile.
 func (k *taker) copy(ctx context.Context) error {
 	before, err := logs(ctx, k.js)
 	if err != nil {
@@ -181,7 +182,7 @@ func (k *taker) copy(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(logsAtOnce)
 	for name, info := range now {
-		if !k.c.Topics.Owns(&info.Config) { // skip a stream whose topic was created after the cut's time
+		if !k.c.Topics.Owns(&info.Config) { // skip a stream whose topic was created after the backup's time
 			continue
 		}
 		g.Go(func() error {
@@ -245,9 +246,9 @@ func logs(ctx context.Context, js jetstream.JetStream) (map[string]*jetstream.St
 	return out, nil
 }
 
-// store copies the blobs that the previous cut lacks. It lists versions before the snapshots that they were made from.
-// A second pass adds the data files that appeared meanwhile, because the copied JSON records may refer to them; it adds
-// no new records.
+// store copies the object store's files that the previous backup lacks. It lists versions before the snapshots that
+// they were made from. A second pass adds the data files that appeared meanwhile, because the copied JSON records may
+// refer to them; it adds no new records.
 func (k *taker) store(ctx context.Context) error {
 	k.c.Store = map[string]Blob{}
 	for whole := true; ; {
@@ -286,7 +287,7 @@ func (k *taker) list(ctx context.Context, prefix string, into map[string]Blob) e
 	return snapshot.StoreError("list", prefix, listErr())
 }
 
-// blobs copies each given blob that the previous cut lacks. The result gone is true if any blob was deleted
+// blobs copies each of the given files that the previous backup lacks. The result gone is true if any file was deleted
 // after it was listed.
 func (k *taker) blobs(ctx context.Context, all map[string]Blob) (gone bool, err error) {
 	g, ctx := errgroup.WithContext(ctx)

@@ -15,8 +15,8 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// log copies a partition's messages that the previous cut lacks. It also returns a span that starts at the partition's
-// first row.
+// log copies a partition's messages that the previous backup lacks. It also returns a range of offsets that starts at
+// the partition's first row.
 func (k *taker) log(ctx context.Context, info *jetstream.StreamInfo) (s Stream, first span, err error) {
 	s = Stream{Config: info.Config, Created: info.Created, First: info.State.FirstSeq, Next: info.State.LastSeq + 1}
 	name := s.Config.Name
@@ -83,9 +83,9 @@ func (k *taker) message(ctx context.Context, name string, seq uint64) (m *jetstr
 	return m, nil
 }
 
-// sharedSegments returns the segments of the previous cut that hold the beginning of s. It returns none unless s still
-// contains the last copied message. This guards against a data directory that was reverted to an older copy, where the
-// same sequence numbers hold different rows.
+// sharedSegments returns the segment files of the previous backup that hold the beginning of stream s. It returns none
+// unless s still contains the last copied message. This guards against a data directory that was reverted to an older
+// copy, where the same sequence numbers hold different rows.
 func (k *taker) sharedSegments(ctx context.Context, s *Stream) ([]Segment, error) {
 	for _, old := range k.previous.Streams {
 		if old.Config.Name != s.Config.Name || !old.Created.Equal(s.Created) || len(old.Segments) == 0 || old.First > s.First {

@@ -158,8 +158,8 @@ func secret(name string) (string, error) {
 	return s, nil
 }
 
-// orSecret returns the secret in a file. If no file is named or it cannot be read, orSecret returns its first argument
-// instead. That may be empty, in which case the server rejects the connection.
+// orSecret returns the secret in a file, or the argument given if no file is named or it cannot be read. If the result
+// is empty, the server rejects the connection.
 func orSecret(given, file string) string {
 	if file == "" {
 		return given

@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill/internal/progress"
 )
 
-// Curves returns the charts of an evaluation. A classifier has ROC, precision-recall and calibration curves. A regression has the actual
-// by the predicted value, and a histogram of errors.
+// Curves returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
+// regression gets a chart of actual against predicted values, and a histogram of errors.
 func Curves(e *history.Evaluation) []Figure {
 	d := &e.Diagnostics
 	if len(d.Fit) > 0 {
@@ -97,7 +97,8 @@ func weighted(bins []evaluate.Bin) (out []progress.Bin) {
 	return out
 }
 
-// calibration charts the observed rate by the predicted probability. caption is the first sentence of its caption.
+// calibration returns a chart of the observed rate against the predicted probability. The argument caption becomes the
+// first sentence of the chart's caption.
 func calibration(bins []progress.Bin, caption string) *Figure {
 	if len(bins) == 0 {
 		return nil
@@ -118,7 +119,7 @@ func calibration(bins []progress.Bin, caption string) *Figure {
 	return fig
 }
 
-// fit charts the mean label of a regression by the mean prediction.
+// fit returns a chart of a regression's mean label against its mean prediction.
 func fit(e *history.Evaluation) *Figure {
 	fig := &Figure{ID: "fit", Title: "Actual by predicted " + e.Label.Column, Head: []string{"Mean prediction", "Mean actual value", "Rows"}}
 	line := Line{Name: "groups of rows", Class: served, Dotted: true}

@@ -23,7 +23,8 @@ func (b *builder) displayed(loss float64) float64 {
 	return loss
 }
 
-// servedLine returns the line of the served loss, which ends with the current loss, and the losses behind each of its points.
+// servedLine returns the chart line for the loss of the served predictions. The line ends at the current loss. The
+// second result holds the losses from which each point was drawn.
 func (b *builder) servedLine() (line Line, points []history.Losses) {
 	line = Line{Name: "served predictions", Class: served}
 	var total int64

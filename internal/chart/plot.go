@@ -13,8 +13,8 @@ type Plot struct {
 	Lines  []Line
 	Marks  []float64 // X coordinate of each version, drawn as a tick on the axis
 	Events []float64 // X coordinate of each change of the champion, drawn as a vertical line
-	// Below returns the labels under a tick of the X axis, one for each line of text. Left holds the names of these
-	// lines of text.
+	// Below returns the labels under the X axis tick at x, which are stacked in several rows. Left holds the name of
+	// each row of labels.
 	Below          func(x float64) []string
 	Left           []string
 	XTitle, YTitle string // axis titles; optional
@@ -141,7 +141,7 @@ func (p *Plot) svg(width, height float64, title string) string {
 	return b.String()
 }
 
-// markers draws Marks and Events.
+// markers draws a tick for each version (p.Marks), and marks each change of the champion (p.Events).
 func (p *Plot) markers(b *strings.Builder, x func(float64) float64, bottom float64) {
 	path := func(class string, positions []float64, y float64, shape string) {
 		if len(positions) == 0 {

@@ -12,11 +12,11 @@ import (
 // whose Examples and Made never decrease.
 type timeline []history.Version
 
-// newTimeline returns the versions of the model's current training run, from a list in the order of version numbers. restarted reports
-// that an earlier run was left out.
+// newTimeline returns the versions of the model's current training run. The argument must be sorted by version number.
+// The result restarted is true if an earlier run was left out.
 //
-// Imports and copies of a rival's versions are not part of a run. A run begins where the number of trained rows falls, as it does when a
-// job is submitted again or is warm-started from an earlier snapshot.
+// Imported versions, and versions copied from a competing job, are not part of a run. A run begins where the number of
+// trained rows falls, as it does when a job is submitted again or is warm-started from an earlier snapshot.
 func newTimeline(versions []history.Version) (t timeline, restarted bool) {
 	for _, v := range versions {
 		if v.Outside || v.Examples == 0 { // older nodes do not set Outside on imports, so also skip versions without examples

@@ -21,10 +21,11 @@ import (
 const (
 	// MaxName is the length of the longest value that can become a class, in bytes.
 	MaxName = 200
-	// Confirmed is the number of rows that a suspect value needs to become a class.
+	// Confirmed is the number of rows that a suspect label value, such as a likely misspelling, needs to become a
+	// class.
 	Confirmed = 3
-	// maxRare is the number of unconfirmed values in one snapshot above which all new values are suspect, because the
-	// column may hold ids by mistake.
+	// maxRare limits the new label values in one snapshot that have fewer than Confirmed rows. Above it, all new values
+	// are suspect, because the column may hold ids by mistake.
 	maxRare = 10
 	// maxWaiting limits the number of suspect values whose rows are counted.
 	maxWaiting = 1000

@@ -63,7 +63,7 @@ func (c *Cluster) join(ctx context.Context, list *memberlist.Memberlist) error {
 	return nil
 }
 
-// rejoin contacts the seeds and lost members that are not currently members.
+// rejoin contacts the seed addresses and the departed nodes that are missing from the member list.
 func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 	seeds, err := c.seeds(ctx)
 	if err != nil {
@@ -84,9 +84,9 @@ func (c *Cluster) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-// callers is the approximate number of members that contact each missing node in one round. A call exchanges the whole
-// member list. If all members called, they would overload a busy node that was wrongly declared dead, and other nodes
-// with it.
+// callers is the approximate number of members that contact each missing node in one round. Each contact exchanges the
+// whole member list. If all members did so, they would overload a busy node that was wrongly declared dead, and other
+// nodes with it.
 const callers = 8
 
 // share returns the random subset of targets that this member contacts in this round, given the number of members. It
@@ -95,8 +95,8 @@ func share(targets []string, members int, intN func(int) int) []string {
 	return slices.DeleteFunc(targets, func(string) bool { return intN(members) >= callers })
 }
 
-// missing returns the sorted addresses of the seeds and lost members that are not currently members. It forgets members
-// that were lost more than lostFor ago.
+// missing returns the sorted addresses of the seeds and departed nodes that are not in the member list. It forgets
+// nodes that departed more than lostFor ago.
 func (c *Cluster) missing(seeds []string, now time.Time) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -148,8 +148,8 @@ func (c *Cluster) seeds(ctx context.Context) ([]string, error) {
 	return out, errs
 }
 
-// call exchanges state with each address and returns how many answered. The error comes from a failed call; a refusal
-// takes precedence over other failures.
+// call exchanges member lists with each address, and returns how many answered. If some fail, it returns one of their
+// errors, and prefers a refusal to other failures.
 func (c *Cluster) call(ctx context.Context, list *memberlist.Memberlist, addrs []string) (int, error) {
 	errs := make([]error, len(addrs))
 	var g errgroup.Group

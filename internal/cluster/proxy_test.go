@@ -67,7 +67,7 @@ func (p *proxy) cut(severed bool) {
 	}
 }
 
-// to returns the address to forward to, or "" while the proxy is cut.
+// to returns the address to forward to, or "" while the proxy blocks traffic.
 func (p *proxy) to() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

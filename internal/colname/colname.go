@@ -23,7 +23,7 @@ func fold(name string) string {
 	return folder.String(norm.NFC.String(name))
 }
 
-// folder is safe for concurrent use, unlike other Casers.
+// folder applies Unicode case folding. Unlike other Casers, it is safe for concurrent use.
 var folder = cases.Fold()
 
 func isASCII(s string) bool {

@@ -35,7 +35,7 @@ const (
 	minEmptyRows      = 500            // minimum number of rows before a column that never had a value is reported
 	clockSlack        = time.Minute    // how far a producer's clock may be ahead of the stream's clock
 	farPast           = 24 * time.Hour // delay from event to arrival above which rows are reported as old
-	maxPastRows       = 10_000         // When a census of past rows exceeds this many rows, its counts are halved.
+	maxPastRows       = 10_000         // once the statistics of past rows cover more rows than this, their counts are halved
 	// If at least this fraction of past rows had a value in a column, the column is reported when a quarter of the new
 	// rows have none.
 	nearlyAll      = 0.95

@@ -16,8 +16,9 @@ const (
 	bundleBytes = 512 << 10 // every stream driver accepts an append of this size
 )
 
-// A Bundle appends the dead letters of one partition in batches. Each append names the last letter before it. So if two
-// trainers send the same letters, the second append fails with tidemill.ErrConflict.
+// A Bundle appends the dead letters of one partition in batches. The key of each append includes the offset of the
+// previous dead letter's row. So if two trainers send the same letters, the second append fails with
+// tidemill.ErrConflict.
 type Bundle struct {
 	Sent int // number of letters that this bundle has appended to the topic
 

@@ -21,8 +21,8 @@ import (
 // Topic names the dead-letter topic of a job. It has one partition.
 func Topic(job string) string { return job + ".dead" }
 
-// ReplayTopic returns the name of the topic from which one lineage of a job reads its replayed rows. The topic has one
-// partition.
+// ReplayTopic returns the name of the topic from which a job reads the dead letters that are sent back to training.
+// lineage distinguishes jobs that had the same name. The topic has one partition.
 func ReplayTopic(job, lineage string) string {
 	return job + ".replay-" + lineage[:min(8, len(lineage))]
 }
@@ -32,7 +32,7 @@ const MaxJobLength = 128 - len(".replay-01234567")
 
 // A Letter records the origin of a bad row and the reason why it was rejected.
 type Letter struct {
-	Lineage   string // lineage of the job that rejected the row
+	Lineage   string // distinguishes the job that rejected the row from other jobs of the same name
 	Topic     string // topic where the row was first read, even if it was replayed and rejected again
 	Partition int
 	Offset    int64
@@ -41,7 +41,7 @@ type Letter struct {
 	Time      time.Time // time of the snapshot that lists the row, with millisecond precision
 	Attempts  int64     // number of times that the row was rejected; at least 1
 	Part      int       // the job's partition in which the row was last rejected, as the manifest lists it
-	At        int64     // offset at which the row was last rejected, in the topic behind the job's partition Part
+	At        int64     // offset at which the row was last rejected, in the topic that Part belongs to
 	Raw       []byte    // stored bytes of a record that cannot be decoded; nil for other rows
 }
 

@@ -77,7 +77,8 @@ func TestRoundTripTime(t *testing.T) {
 		}
 		slices.Sort(took)
 		t.Logf("round trip %v: least %v, median %v", want, took[0], took[len(took)/2])
-		// The fastest ping does not depend on the load. With Go's timers it would take more than 2 ms at 0.5 ms.
+		// Check the fastest ping, because it does not depend on the machine's load. With Go's timers, a configured
+		// round trip of 0.5 ms would take more than 2 ms.
 		if took[0] < want || runtime.GOOS == "linux" && took[0] > want+time.Millisecond {
 			t.Errorf("the fastest ping at %v took %v", want, took[0])
 		}

@@ -66,7 +66,8 @@ func (n *Network) InFlight() (held, moving int64) {
 	return n.held, n.moving.Load()
 }
 
-// admit counts size bytes as in flight. It returns their time of delivery, and the gate that holds them, or nil.
+// admit counts size bytes as in flight, and returns their time of delivery. After Hold it also returns a channel that
+// the next Release closes; otherwise the channel is nil.
 func (n *Network) admit(size int) (due time.Time, gate <-chan struct{}) {
 	due = time.Now().Add(time.Duration(n.oneWay.Load()))
 	n.mu.Lock()

@@ -7,7 +7,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// Delta holds the model parameters that changed between two cuts of a job. It is immutable once Join has returned it.
+// Delta holds the model parameters that changed while a job trained from one set of partition offsets (a cut) to a
+// later one. It is immutable once Join has returned it.
 type Delta struct {
 	Facts
 	Tables     []Table   // changes of each served table, in layout order
@@ -22,7 +23,8 @@ type Facts struct {
 	Lineage string `json:"lineage,omitempty"`
 	// Classes is the number of classes if the job can add classes, and otherwise 0.
 	Classes int `json:"classes,omitempty"`
-	// Generation is the job's generation. Uncommitted states of different generations are unrelated.
+	// Generation rises each time the job restarts from its last snapshot. Uncommitted states of different generations
+	// are unrelated.
 	Generation uint64 `json:"generation"`
 	// From and Cut are the offsets between which rows were trained, indexed by the job's partitions.
 	From     tidemill.Cut `json:"from,omitempty"`
@@ -36,7 +38,8 @@ type Facts struct {
 	Newest []int64 `json:"newest_ms,omitempty"`
 }
 
-// Fits reports whether the delta can update a version with that lineage and number of classes.
+// Fits reports whether the delta can update a version. The version must have the same lineage, which identifies the job
+// that trained it, and the same number of classes.
 func (f *Facts) Fits(lineage string, classes int) bool {
 	return f.Lineage == lineage && (f.Classes == 0 || f.Classes == classes)
 }
@@ -143,8 +146,8 @@ func (t *Table) sort() {
 	t.IDs, t.Weights = ids, weights
 }
 
-// Follows reports whether d can be applied to the state at the given cut and generation. Generation 0 stands for a
-// committed state.
+// Follows reports whether d can be applied to a model that was trained up to the offsets in cut, in the given
+// generation of the job. Generation 0 stands for the state of a committed snapshot.
 func (d *Delta) Follows(generation uint64, cut tidemill.Cut) bool {
 	return (generation == 0 || generation == d.Generation) && Between(d.From, cut, d.Cut)
 }
@@ -175,7 +178,7 @@ func (d *Delta) Then(next *Delta) (*Delta, error) {
 	return &out, nil
 }
 
-// then merges the rows of t and next. If both have a row, the one in next wins.
+// then merges the changes in t with the later changes in next. If both have a row, the one in next wins.
 func (t *Table) then(next *Table) Table {
 	out := Table{Dim: t.Dim, Held: next.Held, IDs: make([]uint64, 0, len(t.IDs)+len(next.IDs)), Weights: make([]float32, 0, len(t.Weights)+len(next.Weights))}
 	k, g := 0, 0
@@ -233,7 +236,7 @@ func Wanted(g *tidemill.GateSpec) bool { return g.Mode == tidemill.GateOff || g.
 // at a time, and a starting replica receives them in one message.
 const (
 	MaxBytes = 1 << 30
-	// MaxThinBytes applies to jobs with thin versions. The trainer creates a thin version once the changes reach half
-	// of it.
+	// MaxThinBytes is the limit for jobs with thin versions, which share their unchanged table files with earlier
+	// versions. The trainer creates such a version once the changes reach half of the limit.
 	MaxThinBytes = 128 << 20
 )

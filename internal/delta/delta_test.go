@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// world is a model of a table on the parameter servers. It maps ids to weights.
+// world simulates a table on the parameter servers. It maps ids to weights.
 type world map[uint64]float32
 
 // random changes some rows of w and returns the delta as servers would report it: unsorted, and including some
@@ -47,7 +47,8 @@ func (w world) lay(d *Delta) {
 	}
 }
 
-// Consecutive deltas give the same result however they are grouped for merging, and on any state that they cover.
+// Merging consecutive deltas is associative. The merged delta gives the same result on every model state within its
+// range of offsets.
 func TestThen(t *testing.T) {
 	const seed = 5
 	t.Logf("seed %d", seed)

@@ -510,7 +510,7 @@ func (r *run) quantile(q float64) *float64 {
 	for _, s := range r.appended {
 		var at time.Time
 		covered := int64(0)
-		// Handle each row separately, because a version's cut may lie inside a chunk.
+		// Handle each row separately, because a version's training data may end inside a chunk.
 		for off := first; off < s.next; off++ {
 			if off >= covered {
 				at = time.Time{}

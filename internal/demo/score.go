@@ -77,7 +77,8 @@ func score(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (lo
 	return loss / max(1, n), accuracy / max(1, n)
 }
 
-// Behind collects the lag of each row: the number of rows appended after it, before a version trained on it served.
+// Behind collects the lag of each row. The lag is the number of later rows that were appended before a version trained
+// on that row began to serve.
 type Behind struct {
 	known int64 // number of rows that a serving version has been trained on
 	of    []lag

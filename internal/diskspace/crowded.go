@@ -3,7 +3,7 @@ package diskspace
 import "gocloud.dev/blob"
 
 // Crowded reports whether an object store's disk is so full that optional files, such as old versions, must be deleted.
-// Drivers that can tell provide it through blob.Bucket.As.
+// Storage drivers that can measure their disk provide this function through blob.Bucket.As.
 type Crowded func() bool
 
 // IsCrowded reports whether a store's disk is nearly full. It returns false for a store that cannot tell, such as a

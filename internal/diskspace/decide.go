@@ -3,7 +3,8 @@ package diskspace
 // Level classifies how full the stream's space is.
 type Level int
 
-// Values of Level. From Tight on, old rows that are no longer needed are deleted. At Full, new rows are rejected.
+// Values of Level. At the levels Tight and Full, old rows that are no longer needed are deleted. At Full, new rows are
+// also rejected.
 const (
 	Roomy Level = iota
 	Tight
@@ -49,8 +50,8 @@ const minSpare = 24 << 20
 const sharedSpare = 512 << 20
 
 // Spare returns the bytes of a disk that topics leave free: about a tenth, for snapshots, versions and the records
-// needed to delete rows. available is the space that other files do not use. If a tenth of the disk is most of that, as
-// on many laptops, topics get half of the available space.
+// needed to delete rows. The argument available is the space that other files do not use. If that space is small, as on
+// many laptops, the result is limited to half of it, or to sharedSpare if that is more.
 func Spare(total, available int64) int64 {
 	tenth := max(min(total/10, maxSpare), min(total/5, minSpare))
 	return min(tenth, max(available/2, sharedSpare))

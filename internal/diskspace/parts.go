@@ -56,7 +56,8 @@ func (p Part) Free() int64 {
 	return int64(float64(p.Bytes) * float64(floor-p.First) / float64(p.Next-p.First))
 }
 
-// before estimates the deletable bytes that arrived before time t, assuming that rows arrived at a constant rate.
+// before estimates how many deletable bytes of the partition are older than time t, assuming that rows arrived at a
+// constant rate.
 func (p Part) before(t int64) int64 {
 	first, last := p.Oldest.UnixNano(), p.Newest.UnixNano()
 	switch {
@@ -68,7 +69,7 @@ func (p Part) before(t int64) int64 {
 	return min(p.Free(), int64(float64(p.Bytes)*float64(t-first)/float64(last-first+1)))
 }
 
-// Going specifies the approximate number of bytes to delete from the oldest end of a partition.
+// A Going is a planned deletion: the approximate number of bytes to delete from the oldest end of a partition.
 type Going struct {
 	Topic     string
 	Partition int

@@ -5,7 +5,8 @@ import (
 	"strconv"
 )
 
-// Distribution compares a column's values before an alarm with those of the block that raised it.
+// Distribution compares a column's values before a drift alarm with its values in the block of rows that raised the
+// alarm.
 type Distribution struct {
 	Column string   // name of the column; "" if the distribution is that of the loss
 	Bins   []string // names of the bins: ranges of numbers, frequent values, or "(missing)"
@@ -49,7 +50,7 @@ func (m *monitor) distribution(column string, c *change) *Distribution {
 		if m.texts {
 			unit = " characters"
 		}
-		for k, edge := range m.edges { // for each bin edge, one share counts the values below it and the next counts the values equal to it
+		for k, edge := range m.edges { // each bin edge has two fractions: the values below it, and the values equal to it
 			wasBelow, nowBelow := shares(bins + 2*k)
 			wasEqual, nowEqual := shares(bins + 2*k + 1)
 			name := edgeText(edge)

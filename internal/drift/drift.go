@@ -181,7 +181,8 @@ func isDate(text string) bool {
 	return err == nil
 }
 
-// A change describes the share that deviates most from its history at the end of a block.
+// A change describes the tracked fraction of rows (the share) that deviates most from its history at the end of a block
+// of rows.
 type change struct {
 	evidence      float64
 	share         int
@@ -197,7 +198,7 @@ type change struct {
 	counts []float64 // the block's row counts, indexed by share
 }
 
-// changed compares share k of the current block with its history.
+// changed compares the k-th tracked fraction of rows in the current block with its history.
 func (s *series) changed(k int) *change {
 	n := float64(s.rows)
 	c := &change{share: k, now: s.count[k] / n, mean: s.average(), oldMean: s.mean, low: s.low, high: s.high, lo: s.lo, hi: s.hi, texts: s.texts, numbers: s.present > 0}

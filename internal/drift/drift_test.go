@@ -107,7 +107,7 @@ func TestNothingChanges(t *testing.T) {
 	}
 }
 
-// breaks are the faults that the tests inject into columns, by name.
+// breaks holds the faults that the tests inject into columns, by name.
 var breaks = map[string]func(x float64, r *rand.Rand) float64{
 	"gone":         func(float64, *rand.Rand) float64 { return math.NaN() },
 	"half of them": func(x float64, r *rand.Rand) float64 { return []float64{x, math.NaN()}[r.IntN(2)] },
@@ -243,7 +243,7 @@ func TestElec2(t *testing.T) {
 				}
 			}
 			t.Logf("%s, %s: %d of %d found, within %d rows", column, name, found, tried, slowest)
-			if found < tried-1 { // one fault is injected while the column is being relearned
+			if found < tried-1 { // one fault may be missed, because it is injected while the column is being relearned
 				t.Errorf("%s, %s: %d of %d found", column, name, found, tried)
 			}
 		}

@@ -5,21 +5,22 @@ import (
 	"slices"
 )
 
-// After an alarm a series relearns the column, so the changed values become the norm. That is right for a lasting
-// change and for a seasonal one. But a temporary incident must raise an alarm each time it happens. So the series from
-// before the alarm is kept as a reference, and is restored when the column has recovered.
+// After an alarm, a column's statistics (its series) are learned anew, so the changed values become the norm. That is
+// right for a lasting change and for a seasonal one. But a temporary incident must raise an alarm each time it happens.
+// So the statistics from before the alarm are kept as a reference, and are restored when the column has recovered.
 
 const (
-	quietEvidence  = 30 // a block with less evidence than this shows no sign of a change
-	nearDeviations = 4  // a block resembles a reference only if every share is within this many deviations of it
-	recoveryBlocks = 3  // number of consecutive blocks that must resemble a reference before it is restored
+	quietEvidence  = 30 // a block of rows with less evidence of drift than this counts as unchanged
+	nearDeviations = 4  // a block resembles the state before an alarm if all its fractions are within this many deviations
+	recoveryBlocks = 3  // number of consecutive blocks that must resemble the state before an alarm to restore it
 	// A change counts as seasonal if it lasts longer than 1/seasonRatio of the normal period, measured in blocks. A
-	// change that is classified as a fault never does.
+	// change that is classified as a fault never counts as seasonal.
 	seasonRatio    = 4
 	mostReferences = 2
 )
 
-// A monitor watches one column, and keeps references so that it can return to the earlier state after an incident.
+// A monitor watches one column for drift. It keeps copies of the column's statistics from before each alarm, so that it
+// can return to them after an incident.
 type monitor struct {
 	series
 	quiet      series       // copy of the column's statistics after the last block that showed no sign of a change
@@ -27,11 +28,11 @@ type monitor struct {
 	postponed  bool         // true if an alarm has been postponed by one block
 }
 
-// A reference is a frozen copy of a column's series from before an alarm.
+// A reference is a frozen copy of a column's statistics from before an alarm.
 type reference struct {
 	series
-	share   int     // index of the share that raised the alarm
-	moved   float64 // distance of that share from its mean at the alarm
+	share   int     // index of the tracked fraction of rows that raised the alarm
+	moved   float64 // distance of the fraction that raised the alarm from its mean, at that time
 	fault   bool    // true if this kind of change cannot be seasonal
 	debt    int     // number of normal blocks that must pass before the change counts as an incident rather than as seasonal
 	similar int     // number of consecutive blocks that have resembled the reference
@@ -43,7 +44,8 @@ func newMonitor(block, learn int, priorVariance float64) *monitor {
 	return &monitor{series: series{block: block, learn: learn, priorVariance: priorVariance, caution: 1}}
 }
 
-// add calls series.add. It also restores a reference once the column resembles it again.
+// add adds a row's value to the column's statistics, and returns the result of series.add. If the column again
+// resembles its state before an alarm, add restores that state instead and returns nil.
 func (m *monitor) add(v value) *change {
 	for i, r := range m.references {
 		if r.recovered(v) {
@@ -60,7 +62,8 @@ func (m *monitor) add(v value) *change {
 	return c
 }
 
-// keepQuiet saves a copy of the series in m.quiet. It must be called between two blocks.
+// keepQuiet saves the column's statistics in m.quiet, as the last state without a sign of drift. It must be called
+// between two blocks.
 func (m *monitor) keepQuiet() {
 	m.postponed = false
 	shares := append(m.quiet.shares[:0], m.shares...)
@@ -90,7 +93,8 @@ func (m *monitor) alarm(c *change) bool {
 	return true
 }
 
-// recovered adds a row, and reports whether the reference should be restored now.
+// recovered adds a row, and reports whether the column has returned to its state before the alarm, so that r should be
+// restored.
 func (r *reference) recovered(v value) bool {
 	if r.tally(v); r.rows < r.block {
 		return false

@@ -20,8 +20,9 @@ type sample struct {
 	word uint64
 }
 
-// Indexes of the shares that are computed for each block. The bins of numbers start at index bins. For texts they are
-// followed by the frequent words, the other known words, and the new words.
+// Indexes of the shares, which are the fractions of rows that are tracked for each block. The histogram bins of numbers
+// start at the index named bins. For texts they are followed by the frequent words, the other known words, and the new
+// words.
 const (
 	missing  = iota // fraction of rows without a value
 	repeated        // fraction of rows that repeat the previous row's value
@@ -31,8 +32,8 @@ const (
 
 const (
 	learnBlocks = 10 // number of initial blocks from which the bins are derived, before any comparison
-	// learnParts replaces learnBlocks if the topic has several partitions, because these are read in turn and their
-	// rows may differ.
+	// learnParts is the number of initial blocks from which the bins are derived if the topic has several partitions.
+	// It replaces learnBlocks, because partitions are read in turn and their rows may differ.
 	learnParts = 40
 	binEdges   = 9    // number of edges between the ten bins
 	mostWords  = 10   // number of frequent words that get their own share
@@ -53,8 +54,8 @@ const (
 	maxEvidence           = 1e9   // limit on the accumulated evidence
 )
 
-// bets are the shifts of a share, in deviations, that the detector tests for. Evidence is collected separately for
-// each.
+// bets lists the shifts of a tracked fraction that the detector tests for, in units of its normal deviation. Evidence
+// is collected separately for each shift.
 var bets = [...]float64{1, 2, 4, -1, -2, -4}
 
 // A series holds the statistics of one column and compares each new block with them.
@@ -91,7 +92,7 @@ type share struct {
 	evidence                     [len(bets)]float64
 }
 
-// unit returns the deviation that is normal for a share.
+// unit returns the normal deviation of a tracked fraction from its mean. Changes are measured in this unit.
 func (s *series) unit(h *share) float64 {
 	return max(math.Sqrt(max(h.variance, minVariance*s.caution)), h.maxDeviation/largestDeviationUnits)
 }
@@ -268,7 +269,8 @@ func (s *series) clear() {
 	s.rows, s.sum, s.present, s.low, s.high = 0, 0, 0, math.Inf(1), math.Inf(-1)
 }
 
-// scaled returns share k of the current block, transformed so that its sampling error is 1 regardless of its size.
+// scaled returns the k-th tracked fraction of the current block, transformed so that its sampling error is 1 whatever
+// its value.
 func (s *series) scaled(k int) float64 { return scale(s.count[k]/float64(s.rows), s.rows) }
 
 func scale(share float64, rows int) float64 {
@@ -327,7 +329,7 @@ func (s *series) compareBlock() *change {
 	return c
 }
 
-// clarity ranks share k by how well it explains a change to a user. A higher rank is better.
+// clarity ranks the k-th tracked fraction by how well it explains a change to a user. A higher rank is better.
 func (s *series) clarity(k int) int {
 	switch words := bins + 2*len(s.edges) + 1; {
 	case k == missing:

@@ -1,8 +1,8 @@
 // Package duplicates finds events that were sent to a topic more than once.
 //
-// Equal rows are normal in a table of a few categories, and harmless: new events will equal them too. Copies of one event are not, because
-// the model is then tested on rows that it has learned. Equal rows count as such copies if a column identifies the rows, or if they
-// come in the order of their originals.
+// Equal rows are normal in a table of a few categories, and harmless: new events will equal them too. Copies of one
+// event are harmful, because the model is then tested on rows that it has learned. Equal rows count as such copies if a
+// column identifies the rows, or if they come in the order of their originals.
 package duplicates
 
 import (

@@ -22,8 +22,8 @@ import (
 
 const autoRows = 3000
 
-// autoJob uses untransformed columns. Its snapshots fall among the first batches, and on both sides of row 200, where
-// feature pairs are chosen.
+// autoJob uses untransformed columns. It takes snapshots during its first batches, and both before and after row 200,
+// where feature pairs are chosen.
 const autoJob = `
 model: %[1]s
 stream: {topic: columns}
@@ -56,8 +56,9 @@ func autoData(seed uint64, n int) []byte {
 	return b.Bytes()
 }
 
-// A single owner updates the state of architecture auto from the batches, in partition order. The result is therefore
-// bit-identical for any number of slots, snapshot times and restarts, and versions can be rebuilt.
+// A single parameter server updates the state of the architecture "auto" from the batches, in partition order. The
+// result is therefore bit-identical for any number of training loops, snapshot times and restarts, and versions can be
+// rebuilt.
 func TestAutoSameDigest(t *testing.T) {
 	t.Parallel()
 	const seed = 30

@@ -131,7 +131,7 @@ func TestTooManyBadRowsPause(t *testing.T) {
 			t.Errorf("paused because: %s; it lacks %q", st.Reason, part)
 		}
 	}
-	// The paused job gets no further grants, so its newest snapshot stays the same, even across a restart.
+	// The paused job trains no further batches, so its newest snapshot stays the same, even across a restart.
 	s.stop()
 	s = start(t, dir, node.Config{})
 	s.until("the ps stands where it stood", func() bool { st = s.status("bad"); return st.State == tidemill.JobPaused && st.Progress.Examples > 0 })

@@ -36,7 +36,8 @@ var devices = []string{"laptop", "phone", "tablet", "tv", "car"}
 
 const deviceHeader = "width,maker,note,device\n"
 
-// deviceRows returns n rows about the first kinds device types. The width column identifies the type.
+// deviceRows returns n rows about devices. The argument kinds is the number of device types that occur. The width
+// column identifies the type.
 func deviceRows(r *rand.Rand, n, kinds int) (text string) {
 	for range n {
 		k := r.IntN(kinds)
@@ -137,8 +138,9 @@ func (s *system) checkConversions(job string, rows arrow.RecordBatch) (conversio
 	return conversions
 }
 
-// Two new classes appear in turn, and the node is stopped after each conversion, before the job's record is updated.
-// The job ends with the same bits as one that was never stopped, and its versions can be rebuilt.
+// Two new classes appear in turn. Each time, the node is stopped after a snapshot was converted for the new class, but
+// before the job's record is updated. The job ends with the same bits as one that was never stopped, and its versions
+// can be rebuilt.
 func TestNewClassesAcrossCrashes(t *testing.T) {
 	t.Parallel()
 	const seed, n = 59, 1200

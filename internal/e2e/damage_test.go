@@ -91,8 +91,8 @@ func TestDamagedSnapshotIsNotTrainedOn(t *testing.T) {
 	}
 }
 
-// champions returns a model's champion records, starting at number from. It omits fences, and returns their count
-// separately.
+// champions returns the records of a model's champions, starting at the given record number. It omits the records that
+// only fence off a former leader, and returns their count separately.
 func (s *system) champions(model string, from int64) (out []tidemill.Champion, fences int) {
 	s.t.Helper()
 	chain, err := registry.Champions(s.Bucket(), model)
@@ -117,8 +117,8 @@ func (s *system) champions(model string, from int64) (out []tidemill.Champion, f
 	return out, fences
 }
 
-// serves waits until the serving version has a number greater than above and was trained on all rows. It returns the
-// champion record.
+// serves waits until the serving version was trained on all rows and its number exceeds the argument above. It returns
+// the champion record.
 func (s *system) serves(job string, above, rows int64) tidemill.Champion {
 	s.t.Helper()
 	var last tidemill.Champion
@@ -135,8 +135,9 @@ func (s *system) serves(job string, above, rows int64) tidemill.Champion {
 }
 
 // A version's files are damaged while the node is down. If that version is the champion, the previous champion serves
-// until a newer version is published, and a decision records the reason. If it is only the anchor, the champion becomes
-// the anchor. If no champion is intact, a new version serves.
+// until a newer version is published, and a decision records the reason. If it is only the anchor, the earlier version
+// that the gate compares new ones with, the champion becomes the anchor. If no champion is intact, a new version
+// serves.
 func TestDamagedChampion(t *testing.T) {
 	yaml, csv := power(t, powerRows)
 	dir := t.TempDir()

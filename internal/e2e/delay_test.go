@@ -87,7 +87,8 @@ func TestWarmStartChangesTheDelay(t *testing.T) {
 	}
 }
 
-// A label join implies the delay and its time column, unless the job states a delay or has an older edition.
+// A label join implies the label delay and its time column, unless the job states a delay or uses an older edition of
+// the training rules.
 func TestLabelJoinImpliesTheDelay(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{})
 	s.produce("pay", 1, []byte("id,amount,ts\n1,10,2026-01-01T00:00:00Z\n2,20,2026-01-02T00:00:00Z\n3,30,2026-01-09T00:00:00Z\n"))

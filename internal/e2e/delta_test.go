@@ -61,7 +61,7 @@ type followed struct {
 	held   int64 // largest number of rows in any shard of a size-limited table
 }
 
-// statesAt returns how many of the given cuts have a collected state.
+// statesAt returns how many of the given stream positions have a model state that was built from deltas.
 func (f *followed) statesAt(cuts []tidemill.Cut) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -86,8 +86,8 @@ type state struct {
 	answers    []float32
 }
 
-// follow applies each delta to the previous state, or after a gap to the newest version that the delta continues. It
-// records each state's predictions for rows.
+// follow applies each delta of a model to the previous state. After a gap, it starts again from the newest version to
+// which the delta applies. It records each state's predictions for rows.
 func (s *system) follow(ctx context.Context, model string, rows arrow.RecordBatch, f *followed) {
 	var now *predict.Model
 	var generation uint64
@@ -139,7 +139,8 @@ func (s *system) follow(ctx context.Context, model string, rows arrow.RecordBatc
 	}
 }
 
-// A version with deltas applied up to the cut of a later version gives bit-identical predictions to that later version.
+// A version that is updated with deltas up to the offsets of a later version gives bit-identical predictions to that
+// later version.
 func TestDeltasMakeTheNextVersion(t *testing.T) {
 	const seed = 17
 	t.Logf("seed %d", seed)
@@ -182,8 +183,8 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 			}
 			defer some.Rows.Release()
 
-			// rows is the size of a burst. enough is the number of collected states that must lie exactly at a
-			// version's cut.
+			// The first constant is the number of rows in a burst. The second is the number of states built from deltas
+			// that must end exactly at a version's offsets.
 			const rows, enough = 400, 4
 			least, total := testrun.Size(4, 8), 0
 			burst := func(n int) {
@@ -205,7 +206,7 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 			}
 			end := begin()
 			defer func() { end() }()
-			var cuts []tidemill.Cut // cuts of the versions made so far
+			var cuts []tidemill.Cut // offsets up to which each version so far was trained
 			for i, began := 1, time.Now(); time.Since(began) < 2*waitTimeout; i++ {
 				s.until("a version has all rows", func() bool { return s.newest(c.name).Rows() == int64(total) })
 				cuts = append(cuts, s.newest(c.name))
@@ -218,7 +219,7 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 				if i < least || c.expires && !f.expired() {
 					burst(rows)
 				} else if f.statesAt(cuts) < enough {
-					burst(1) // A busy machine produces few deltas. Adding single rows makes each delta end at a version's cut.
+					burst(1) // A busy machine produces few deltas. Adding single rows makes each delta end at a version's offsets.
 				} else {
 					break
 				}
@@ -239,7 +240,7 @@ func TestDeltasMakeTheNextVersion(t *testing.T) {
 	}
 }
 
-// newest returns the cut of the newest version of a model.
+// newest returns the offsets up to which a model's newest version was trained.
 func (s *system) newest(model string) tidemill.Cut {
 	numbers, err := registry.ListVersions(s.ctx, s.Bucket(), model)
 	if err != nil || len(numbers) == 0 {
@@ -252,7 +253,8 @@ func (s *system) newest(model string) tidemill.Cut {
 	return v.Cut
 }
 
-// compare checks each version against the collected state at the same cut, and returns the number of comparisons.
+// compare checks each version against the state that deltas produced at the same offsets, and returns the number of
+// comparisons.
 func (s *system) compare(model string, rows arrow.RecordBatch, f *followed) (n int) {
 	s.t.Helper()
 	numbers, err := registry.ListVersions(s.ctx, s.Bucket(), model)

@@ -36,8 +36,9 @@ func levelRows(series []float64, first, step int) arrow.RecordBatch {
 	return b.NewRecordBatch()
 }
 
-// A job on three partitions gets earlier labels as inputs only if it states its label delay. Replicas then read new
-// labels from the job's topic, even though the job has ended and its other windows follow a topic without labels.
+// A job on three partitions gets earlier labels as inputs only if it states its label delay. Serving replicas then read
+// new labels from the job's topic. They do so even though the job has ended, and its other windowed aggregates are
+// updated from a topic without labels.
 func TestEarlierLabels(t *testing.T) {
 	const n = 1500
 	r, series := rand.New(rand.NewPCG(1, 0)), make([]float64, n)
@@ -69,7 +70,7 @@ func TestEarlierLabels(t *testing.T) {
 		t.Errorf("a warm start without a delay: %v", err)
 	}
 
-	// The level jumps to the other side of 0, and stays there.
+	// The mean of the series jumps to the other side of 0, and stays there.
 	moved := -math.Copysign(5, series[n-1])
 	series = slices.Concat(series, slices.Repeat([]float64{moved}, 12))
 	topic, err := s.Stream().Open(s.ctx, "levels")

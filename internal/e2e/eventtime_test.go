@@ -150,7 +150,8 @@ func TestStartByEventTime(t *testing.T) {
 	}
 }
 
-// In every edition and order, a partition without new rows does not hold the watermark back.
+// A partition without new rows does not hold the watermark back, whether or not the job merges its partitions by time,
+// and also under older training rules.
 func TestIdlePartition(t *testing.T) {
 	r, now := rand.New(rand.NewPCG(3, 0)), time.Now()
 	s := start(t, t.TempDir(), node.Config{})

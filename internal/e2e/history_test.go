@@ -12,7 +12,8 @@ import (
 	"github.com/tidemill/tidemill/trainer/link"
 )
 
-// Each typed call of the History service gives the same answer as its verb, on the leader and on a node that forwards it.
+// Each typed call of the History service gives the same answer as the equivalent untyped command, on the leader and on
+// a node that forwards it.
 func TestHistoryCallsEqualTheirVerbs(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{Gossip: "127.0.0.1:0", Stream: "127.0.0.1:0"})
 	yaml, csv := power(t, 3000)
@@ -39,7 +40,7 @@ func TestHistoryCallsEqualTheirVerbs(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = conn.Close() })
-		c := history.NewClient(conn, nil) // without a Commander, the client cannot fall back to the verbs
+		c := history.NewClient(conn, nil) // without a Commander, the client cannot fall back to untyped commands
 		for verb, typed := range map[string]func() string{
 			history.VerbJudged:  func() string { return encode(c.Judged(s.ctx, model, 0, 0)) },
 			history.VerbLearned: func() string { return encode(c.Learned(s.ctx, model)) },

@@ -207,8 +207,8 @@ func drawnFrom(t *testing.T, rng *rand.Rand, said [][]float64, classes []string,
 	return b.String(), places, labels
 }
 
-// A non-serving import and a version with a version label are measured on new rows while no job runs, even after a
-// restart. The figures match those of the library's own predictions.
+// An imported version that does not serve, and a version with a name such as canary, are measured on new rows while no
+// job runs, even after a restart. The metrics match those of the library's own predictions.
 func TestFollowed(t *testing.T) {
 	testrun.Slow(t, "versions are followed over a restart")
 	rng, dir, two := rand.New(rand.NewPCG(41, 3)), t.TempDir(), []string{"0", "1"}

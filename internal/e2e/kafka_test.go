@@ -110,7 +110,8 @@ func TestKafka(t *testing.T) {
 			t.Errorf("%s: the manifest has topic %q, identity %q", name, m.StreamTopic, m.StreamIdentity)
 		}
 	}
-	// Offset gaps change the rounds, but every row still counts once, and a restart gives the same result.
+	// Offset gaps change how rows are grouped into training steps, but every row still counts once, and a restart gives
+	// the same result.
 	gaps := func(model string) func(*tidemill.Spec) {
 		return func(sp *tidemill.Spec) {
 			job("gaps", plain())(sp)

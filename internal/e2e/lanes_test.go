@@ -139,8 +139,8 @@ func TestWindowsOverAnotherKey(t *testing.T) {
 	s := start(t, t.TempDir(), node.Config{HTTP: "127.0.0.1:0"})
 	s.byShop("log", "0", 12, text)
 	s.byShop("table", "0", 12, table)
-	// The default gate evaluates the line of versions. Timing determines which versions exist, so only the last one is
-	// compared. The second gate in this test judges each version on all later rows.
+	// The default gate evaluates a job's sequence of versions as a whole. Timing determines which versions exist, so
+	// only the last one is compared. The second gate in this test judges each version on all later rows.
 	for name, gate := range map[string]string{"line": "", "each": "gate: {prove: not_worse, min_examples: 5000}\ntrain: {snapshot: {every: 500 rows}}\n"} {
 		losses := func(model, topic, job string) (jobs.Status, map[string]float64) {
 			s.submit(shopJob(t, model, topic, job+gate, nil))
@@ -219,7 +219,8 @@ func TestTopicGainsPartitionsUnderAWindow(t *testing.T) {
 		s.exact("m", (i+1)*part)
 	}
 	s.rebuilds("m")
-	// The stored counts do not depend on the order of rows, so their pages must equal those of a job on one partition.
+	// The windowed counts do not depend on the order of rows, so their stored state must equal that of a job on one
+	// partition.
 	s.byShop("one", "0", 1, text)
 	s.submit(shopJob(t, "one", "one", countsByCard, nil))
 	s.finish("one")

@@ -17,8 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// If a trainer dies after a bounded job ends but before it offers the last snapshot, the job is finished without a
-// version of that snapshot. The next trainer must make that version.
+// If a trainer dies after a bounded job ends but before it makes a version from the last snapshot, the job is finished
+// without that version. The next trainer must make it.
 func TestLastSnapshotIsOfferedByTheSuccessor(t *testing.T) {
 	for _, every := range []time.Duration{0, 24 * time.Hour} {
 		t.Run(every.String(), func(t *testing.T) { lastOffered(t, every) })

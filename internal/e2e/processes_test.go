@@ -20,7 +20,8 @@ func TestSameDigestOnSeveralNodes(t *testing.T) {
 	testrun.Slow(t, "each job runs on several clusters")
 	yaml, csv := power(t, powerRows)
 	t.Run("power", func(t *testing.T) { sameOnSeveralNodes(t, "power", yaml, csv, powerRows) })
-	// Repeat the test with architecture auto, whose learned state in the home shard must also move between servers.
+	// Repeat the test with the architecture "auto". It keeps learned state besides its parameters in one shard, and
+	// that state must also move between servers.
 	yaml = fmt.Appendf(nil, autoJob, "columns", "column: y, positive: 1")
 	t.Run("columns", func(t *testing.T) { sameOnSeveralNodes(t, "columns", yaml, autoData(32, autoRows), autoRows) })
 }

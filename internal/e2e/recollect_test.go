@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// A warm start may have windows that its source job lacked, or had with another length, name or set of rows. Its
-// aggregates must equal those of a job that had these windows from the first row on.
+// A warm-started job may have windowed aggregates that its source job lacked, or had with another length, name or set
+// of rows. Their values must equal those of a job that had these aggregates from the first row on.
 func TestWarmStartsKnowTheirWindows(t *testing.T) {
 	for _, from := range []string{tidemill.OrderOff, tidemill.OrderTime} {
 		for _, to := range []string{tidemill.OrderOff, tidemill.OrderTime} {

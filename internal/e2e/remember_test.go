@@ -100,7 +100,7 @@ func (s *system) fill(topic string, parts []arrow.RecordBatch) {
 	}
 }
 
-// paged collects the pages of windowed aggregates in a snapshot, by table and id.
+// paged collects the parameter rows in which a snapshot stores its windowed aggregates, by table and id.
 type paged struct {
 	layout snapshot.Layout
 	pages  map[string]string
@@ -300,8 +300,8 @@ func (s *system) evidence(name string) map[string]float64 {
 	return out
 }
 
-// The final pages of windowed aggregates do not depend on the batch size, the staleness, the number of slots, or
-// restarts.
+// The final stored state of windowed aggregates does not depend on the batch size, the staleness, the number of
+// training loops, or restarts.
 func TestSamePages(t *testing.T) {
 	const seed, n = 41, 700
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -309,7 +309,7 @@ func TestSamePages(t *testing.T) {
 	for p := range 3 {
 		logs = append(logs, paid(r, p, n))
 	}
-	want := map[string]map[string]string{} // expected pages, by value of train.order
+	want := map[string]map[string]string{} // expected state of the aggregates, by value of train.order
 	for _, c := range []struct {
 		slots, batch, staleness int
 		order                   string

@@ -59,8 +59,8 @@ func (s *system) champion(model string) judge.VersionStatus {
 	return judge.VersionStatus{}
 }
 
-// A rival with other windowed aggregates takes over automatically. Its later versions also serve under the model's
-// name, even after a restart and after the model's own job has ended.
+// A competing job (a rival) with other windowed aggregates takes over serving automatically. Its later versions also
+// serve under the model's name, even after a restart and after the model's own job has ended.
 func TestRival(t *testing.T) { rivalTakesOver(t, 1) }
 
 // TestRivalOnSeveralPartitions repeats TestRival with the rows of each card and shop spread over all partitions.
@@ -103,7 +103,8 @@ func rivalTakesOver(t *testing.T, partitions int) {
 		all := s.versions("fraud-rival")
 		return all[len(all)-1]
 	}
-	// more adds rows, and waits until the rival has learned them and its judge has seen the version.
+	// The function more adds rows, and waits until the competing job has learned them and its judge has seen the
+	// version.
 	more := func() {
 		t.Helper()
 		add()

@@ -49,7 +49,7 @@ func TestSameDigest(t *testing.T) {
 	}
 }
 
-// A worker with many partitions per slot shares buffers between them. That must not change the model.
+// A worker with many partitions per training loop shares buffers between them. That must not change the model.
 func TestSameDigestWithManyPartitions(t *testing.T) {
 	const partitions = 64
 	yaml, csv := power(t, powerRows)
@@ -65,14 +65,14 @@ func TestSameDigestWithManyPartitions(t *testing.T) {
 	}
 }
 
-// stopped runs a job to its end on one data directory, and restarts the node once for each count in rows. Each restart
-// comes when a snapshot has gained that number of examples since the previous start.
+// stopped runs a job to its end on one data directory, with one restart of the node for each element of rows. Each
+// restart comes when a snapshot has gained that number of examples since the previous start.
 func stopped(t *testing.T, partitions int, csv []byte, topic string, doc *spec.Document, rows ...int64) jobs.Status {
 	t.Helper()
 	return stoppedIn(t, t.TempDir(), partitions, csv, topic, doc, rows...)
 }
 
-// stoppedIn is like stopped, but uses the given data directory.
+// stoppedIn runs a job to its end in the given data directory, and restarts the node as the function stopped does.
 func stoppedIn(t *testing.T, dir string, partitions int, csv []byte, topic string, doc *spec.Document, rows ...int64) jobs.Status {
 	t.Helper()
 	model := doc.Spec.Model
@@ -87,8 +87,8 @@ func stoppedIn(t *testing.T, dir string, partitions int, csv []byte, topic strin
 		ctx, cancel := context.WithCancel(t.Context())
 		s = start(t, dir, node.Config{Slots: 2, Trainer: trainer.Events{
 			Committed: func(_ string, _ int64, _ tidemill.Cut, examples int64, _, _ time.Duration) {
-				// The job cannot finish yet: no snapshot is taken until this callback returns, and batches are granted
-				// only up to the next one.
+				// The job cannot finish yet: no snapshot is taken until this callback returns, and workers may train
+				// only up to the next snapshot.
 				if examples >= least && ctx.Err() == nil {
 					cancel()
 					<-half

@@ -47,7 +47,7 @@ func wideData(r *rand.Rand, n int) string {
 	return b.String()
 }
 
-// wideRun feeds wideJob.
+// wideRun holds the state of a test that appends rows for wideJob, a job with a large embedding table.
 type wideRun struct {
 	*system
 	rng       *rand.Rand
@@ -104,8 +104,8 @@ func sameAnswers(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// nextVersion trains 100 rows. It checks that the resulting version is thin, serves, and predicts the same bits as a
-// full export.
+// nextVersion trains 100 rows. It checks that the resulting version is thin (shares table files with earlier versions),
+// serves, and predicts the same bits as a full export.
 func (w *wideRun) nextVersion() *snapshot.VersionManifest {
 	w.t.Helper()
 	m := w.train(100)
@@ -123,8 +123,8 @@ func (w *wideRun) nextVersion() *snapshot.VersionManifest {
 	return v
 }
 
-// The versions of a large model share their layers, even across a restart. They can be rebuilt and inspected. A lost or
-// damaged shared file does not affect later versions.
+// The versions of a large model share their table files, even across a restart. They can be rebuilt and inspected. A
+// lost or damaged shared file does not affect later versions.
 func TestThinVersions(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -15,7 +15,8 @@ type Ability struct {
 	Kinds []string
 	// Precisions lists the precisions that the engine supports for matrix products.
 	Precisions []string
-	// Everywhere is true if every program includes the engine, even a node that does not announce its engines.
+	// Everywhere is true if every build includes the engine, so that even a node that does not announce its engines has
+	// it.
 	Everywhere bool
 	// Isolated is true if the engine runs code that may crash its process. A role that must survive such a crash runs
 	// the engine in a separate process.

@@ -1,7 +1,7 @@
 package engine
 
-// ClassAdder is a Learner that can warm-start from an older model that is identical except that it lacks the last
-// classes. The parameter was is the older model's number of classes.
+// ClassAdder is a Learner that can warm-start from an older model that differs only by lacking the last classes. In
+// both methods, the argument named "was" is the older model's number of classes.
 type ClassAdder interface {
 	Learner
 	// Places maps each position in a table row of the older model to its position in a row of this model.

@@ -2,8 +2,9 @@ package engine
 
 import "github.com/tidemill/tidemill/ps/optim"
 
-// Dated is a Tally whose rows also keep the sums that they had when an epoch began. Readers can then leave out everything that was added
-// in the current epoch. A row is
+// Dated is an update rule for rows of running sums, like optim.Tally. Its rows also keep the sums that they had when
+// the current epoch, a stretch of the stream, began. Readers can then leave out everything that was added in that
+// epoch. A row is
 //
 //	[current sums | sums when the row's epoch began | stamp of the row's epoch]
 //
@@ -31,7 +32,8 @@ func reached(row, stamp float32) bool {
 // DatedDim returns the length of a row that has dim sums.
 func DatedDim(dim int) int { return 2*dim + 1 }
 
-// Apply implements optim.Rule. The gradient of a batch from an earlier epoch counts for the row's epoch.
+// Apply implements optim.Rule. The gradient of a batch from an earlier epoch is treated as part of the row's current
+// epoch.
 func (r Dated) Apply(w, state, g []float32, scale float32) {
 	dim := len(w) / 2
 	if stamp := g[2*dim]; stamp != 0 && !reached(w[2*dim], stamp) {

@@ -28,7 +28,7 @@ type Inputs struct {
 	Offsets []int32   // start of each field in IDs; has length N*Fields+1
 	Labels  []float32 // label of each example: 0 or 1, a number, or a class index; empty when predicting
 	Weights []float32 // weight of each example; empty means that all weights are 1
-	// Start holds the label statistics from which scores start. Only Starting models read it.
+	// Start holds the label statistics that define the constant baseline. Only a model wrapped in Starting reads it.
 	Start Start
 	// HuberDelta overrides the model's Huber delta for this batch. 0 keeps the model's value.
 	HuberDelta float32

@@ -3,8 +3,8 @@ package engine
 import "github.com/tidemill/tidemill/ps/optim"
 
 // Learner is a Model that has learned state besides its parameters, such as weights solved from sums over rows, and
-// statistics that determine a row's ids. The job's home shard owns that state and merges each batch's update into it in
-// partition order. The state is stored in snapshots and versions.
+// statistics that determine a row's ids. One parameter shard of the job, the home shard, owns that state and merges
+// each batch's update into it in partition order. The state is stored in snapshots and versions.
 type Learner interface {
 	Model
 	// NewLearned returns the initial state.
@@ -19,7 +19,8 @@ type Learner interface {
 	ConvertRow(table int, dst, src []float32)
 }
 
-// Learned is the state that a home shard keeps in addition to parameters. It has one writer at a time.
+// Learned is the state that a Learner keeps in addition to its parameters. It lives in one parameter shard, the home
+// shard, and has one writer at a time.
 type Learned interface {
 	// Merge applies one batch's update. The same deltas in the same order give the same bits. Merge rejects a malformed
 	// delta with tidemill.ErrCorrupt and leaves the state unchanged.
@@ -35,8 +36,8 @@ type Freezer interface {
 	// Frozen returns a fingerprint of the frozen parts, or 0 if there are none yet. Equal parts have equal
 	// fingerprints.
 	Frozen() uint64
-	// AppendPublicSince is like AppendPublic, but omits the frozen parts if the reader already has them. known is the
-	// reader's fingerprint.
+	// AppendPublicSince appends the part of the state that steppers need. It omits the frozen parts if the reader
+	// already has them, that is, if the argument known equals their fingerprint.
 	AppendPublicSince(dst []byte, known uint64) ([]byte, error)
 }
 
@@ -51,7 +52,7 @@ type RecentKeeper interface {
 	LoadRecent(data []byte) error
 }
 
-// Deriver is the Stepper of a Learner.
+// Deriver is the Stepper of a Learner. It also loads the learned state, and derives the ids of its inputs from it.
 type Deriver interface {
 	Stepper
 	// Use loads the learned state for subsequent calls. data is the encoding of the whole state or of its public part.

@@ -85,8 +85,8 @@ func (m *Starting) NewStepper() Stepper { return &startingStepper{Stepper: m.Mod
 // numeric reports whether the model has a regression loss, in which case its labels are standardized.
 func (m *Starting) numeric() bool { return m.loss == LossSquared || m.loss == LossHuber }
 
-// Add returns dense with the baseline added to the bias. A version can do this once, because its baseline is the same
-// for all requests.
+// Add returns the dense parameters with the baseline added to the bias. For a stored version this is needed only once,
+// because its baseline is the same for all requests.
 func (m *Starting) Add(dense [][]float32, st *Start) [][]float32 {
 	if m.numeric() || st.Rows == 0 {
 		return dense

@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/sql"
 )
 
-// jobText returns the file of a job in the cluster.
+// jobText fetches the job file of a job that runs or ran in the cluster.
 func (in *resolver) jobText(ctx context.Context, job string) ([]byte, error) {
 	if in.cluster == nil {
 		c, err := in.Target.Connect()
@@ -72,7 +72,7 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 	return c, attachFiles(c, text, name)
 }
 
-// attachFiles gives a job the graph file and the model files that its file names.
+// attachFiles reads the graph file and the model files that a job file refers to, and attaches them to c.
 func attachFiles(c *backtest.Contender, text []byte, name string) error {
 	yaml, located, err := jobfile.AsYAML(text, name)
 	if err != nil {

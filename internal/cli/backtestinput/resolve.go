@@ -37,7 +37,8 @@ type Options struct {
 	Console   display.Console
 }
 
-// Resolve sets the contenders and the sources of cfg. Unless it fails, the caller calls done after the backtest to close the connections.
+// Resolve fills in cfg with the jobs and models to compare, and the sources of their rows. Unless it fails, the caller
+// calls done after the backtest to close the connections.
 func Resolve(ctx context.Context, o Options, cfg *backtest.Config) (done func(), err error) {
 	in := &resolver{Options: o}
 	if err := in.resolve(ctx, o.Args, cfg); err != nil {
@@ -61,7 +62,7 @@ func (in *resolver) close() {
 	}
 }
 
-// resolve fills in the contenders and the sources of cfg.
+// resolve fills in cfg with the jobs and models to compare, and the sources of their rows.
 func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.Config) error {
 	rows := in.Rows
 	if last := len(given) - 1; rows == "" && last > 0 {

@@ -41,7 +41,7 @@ func Take(ctx context.Context, o TakeOptions) (none backup.Taken, err error) {
 	return backup.Take(ctx, backup.Source{Stream: nc, Store: store, Records: node.RecordsBucket, Cluster: id, Place: o.Place}, to)
 }
 
-// Prune deletes the backups in place that keep does not select.
+// Prune deletes the backups that the policy keep does not select. The argument place is their directory or bucket URL.
 func Prune(ctx context.Context, place string, keep backup.Keep) (none backup.Pruned, err error) {
 	b, err := openDestination(ctx, place, snapshot.FullAccess)
 	if err != nil {

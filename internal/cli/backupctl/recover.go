@@ -9,9 +9,9 @@ import (
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
 )
 
-// Recover copies rows from the stream in the data directory dir to the active stream at url. It appends only the rows
-// that the active stream lacks, and returns their number. If url is empty, Recover uses the stream that the cluster
-// chose when it refused dir.
+// Recover copies rows from the stream in the data directory dir to the cluster's active stream at url. It appends only
+// the rows that the active stream lacks, and returns their number. If url is empty, Recover uses the address that was
+// recorded in dir when the cluster refused that directory in favour of another copy of the stream.
 func Recover(ctx context.Context, p *connect.Target, url, dir string) (int64, error) {
 	rival, _, err := node.ReadRival(dir)
 	if err != nil {

@@ -101,7 +101,7 @@ func prepare(dir, name string) (_, binary string, err error) {
 	return dir, binary, err
 }
 
-// kept prints a note that the directory of a failed run is kept, and returns err.
+// kept tells the user that the logs and data of a failed run remain in dir, and returns err.
 func kept(con display.Console, dir string, err error) error {
 	con.Notef("logs and data are kept in %s", dir)
 	return err

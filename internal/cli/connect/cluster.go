@@ -42,8 +42,8 @@ func (p *Target) Connect() (*Cluster, error) {
 // Close closes the connection.
 func (c *Cluster) Close() { _ = c.Conn.Close() }
 
-// Command sends a verb through the untyped Command RPC, and decodes the JSON answer into v. It retries while the cluster
-// has no leader.
+// Command sends the named operation (verb) through the untyped Command RPC, and decodes the JSON answer into v. It
+// retries while the cluster has no leader.
 func (c *Cluster) Command(ctx context.Context, job, verb string, args map[string]string, v any) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -75,13 +75,14 @@ func Call[T any](ctx context.Context, c *Cluster, f func(ctx context.Context) (T
 	return v, err
 }
 
-// CallJob is like Call for a method that takes the name of a job or model.
+// CallJob calls f with the name of a job or model. As in Call, it applies a time limit and retries while the cluster
+// has no leader.
 func CallJob[T any](ctx context.Context, c *Cluster, job string, f func(ctx context.Context, job string) (T, error)) (T, error) {
 	return Call(ctx, c, func(ctx context.Context) (T, error) { return f(ctx, job) })
 }
 
-// CallJudge is like Call for a method of the judge. If the node is too old to have that service, CallJudge sends verb and
-// args through Command instead.
+// CallJudge runs f, a call to the judge's service, with a time limit, and retries while the cluster has no leader. If
+// the node is too old to have that service, CallJudge sends verb and args through the untyped Command RPC instead.
 func CallJudge[T any](ctx context.Context, c *Cluster, verb string, args map[string]string, f func(ctx context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()

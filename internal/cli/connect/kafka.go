@@ -21,8 +21,8 @@ func (p *Target) KafkaRouter(own source.Stream) *kafka.Router {
 	return kafka.NewRouter(own, kafka.Config{Registry: p.DefaultRegistry()})
 }
 
-// OpenKafkaTopic opens a job's topic in Kafka with the columns that submit would infer, and passes the notes on its records
-// to con. The caller calls disconnect to close the connections.
+// OpenKafkaTopic opens a job's topic in Kafka, with the columns that the command submit would infer. It passes any
+// notes about the topic's records to the console. The caller calls disconnect to close the connections.
 func (p *Target) OpenKafkaTopic(ctx context.Context, con display.Console, job *tidemill.Spec) (t source.Topic, disconnect func(), err error) {
 	router, stream := p.KafkaRouter(nil), job.Stream
 	var notes []string

@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/topics"
 )
 
-// OnlyRights returns the rights of the command's certificate. It returns nil if the certificate has a role that the
-// embedded stream admits.
+// OnlyRights returns the permissions that the command's TLS certificate lists. It returns nil if the certificate has a
+// role that may connect directly to the embedded stream.
 func (p *Target) OnlyRights() rights.Set {
 	own, _, err := p.Security.Own()
 	if err != nil || slices.ContainsFunc(own.Roles, func(role string) bool { return role != rpc.RoleClient }) {
@@ -25,8 +25,8 @@ func (p *Target) OnlyRights() rights.Set {
 	return own.Rights
 }
 
-// OpenTopics is like OpenStream for commands that only write. If the certificate has rights instead of a role, the writes
-// go through a node.
+// OpenTopics opens the stream for a command that only writes. If url is empty and the TLS certificate lists permissions
+// instead of a role, the writes go through a node. Otherwise it connects directly, with OpenStream.
 func (p *Target) OpenTopics(ctx context.Context, url string) (stream source.Stream, disconnect func(), err error) {
 	if url != "" || len(p.OnlyRights()) == 0 {
 		return p.OpenStream(ctx, url)

@@ -57,7 +57,7 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 		return
 	}
 
-	// A last column that has only its heading is not worth a further part.
+	// Drop an empty last column if the table is too wide, rather than split the table for a heading alone.
 	if header != nil && n > 1 && span(widths) > Width && !slices.ContainsFunc(cells[1:], func(row []string) bool { return row[n-1] != "" }) {
 		n, widths, sentences = n-1, widths[:n-1], false
 	}
@@ -129,7 +129,7 @@ func printRow(w io.Writer, row []string, columns, widths []int) {
 	}
 }
 
-// fit is like Wrap, but also cuts a word that is wider than width.
+// fit wraps text into lines of at most width characters. Unlike Wrap, it also splits a word that is too long.
 func fit(text string, width int) (lines []string) {
 	for _, line := range Wrap(text, width) {
 		for r := []rune(line); len(r) > 0; r = r[min(len(r), width):] {

@@ -50,7 +50,7 @@ func Figure(v *float64) string {
 	return strconv.FormatFloat(*v, 'g', 4, 64)
 }
 
-// Signed is like Figure, but puts a plus sign before a non-negative number.
+// Signed formats x as Figure does, with four significant digits, and puts a plus sign before a non-negative number.
 func Signed(x float64) string {
 	if x < 0 {
 		return Figure(&x)

@@ -17,14 +17,14 @@ import (
 	"github.com/tidemill/tidemill/jobs/api"
 )
 
-// builtIn is the earliest plausible time. A clock before it is wrong.
+// builtIn is the earliest plausible time. A clock that shows an earlier time is wrong.
 var builtIn = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// skew is the difference between two clocks above which doctor warns. No decision depends on the clocks of two
-// machines, but the times in records would mislead readers.
+// skew is the difference between two machines' clocks above which doctor warns. Correctness does not depend on
+// synchronized clocks, but recorded times would mislead readers.
 const skew = 2 * time.Second
 
-// cluster checks the leader, the members and the jobs through a node.
+// cluster connects to a node, and checks the cluster's leader, members and jobs.
 func (e *exam) cluster(ctx context.Context) {
 	addr := e.cfg.RPC
 	switch {
@@ -66,7 +66,7 @@ func (e *exam) cluster(ctx context.Context) {
 	e.members(members)
 	e.reach(members)
 	for _, j := range all {
-		// List does not check the snapshots of a running job for gaps, but Get does.
+		// Fetch each running job separately, because only Get checks its snapshots for gaps; List does not.
 		if !tidemill.JobOver(j.State) {
 			if whole, err := withTimeout(ctx, func(ctx context.Context) (jobs.Status, error) { return api.Get(ctx, j.Job) }); err == nil {
 				j = whole
@@ -103,7 +103,7 @@ func withTimeout[T any](ctx context.Context, f func(context.Context) (T, error))
 	return f(ctx)
 }
 
-// members checks that the cluster has a node for every role.
+// members verifies that the cluster has a node for every role.
 func (e *exam) members(members []wire.Session) {
 	var roles []string
 	for _, m := range members {
@@ -130,7 +130,7 @@ func (e *exam) members(members []wire.Session) {
 	e.note("members", OK, "%s, all roles present", "", nodes)
 }
 
-// reach reports the pairs of members that cannot connect to each other.
+// reach adds a finding for the pairs of members that cannot connect to each other.
 func (e *exam) reach(members []wire.Session) {
 	for _, b := range jobrecord.Blocked(members) {
 		if b.To == wire.StoreNode {
@@ -153,7 +153,7 @@ func protocols(members []wire.Session) []string {
 	return out
 }
 
-// job checks that the owners of a job's partitions and shards are alive.
+// job verifies that the nodes which own a job's partitions and shards are alive.
 func (e *exam) job(j jobs.Status, members []wire.Session) {
 	check := "job " + j.Job
 	alive := func(id string) bool {
@@ -198,7 +198,7 @@ func (e *exam) job(j jobs.Status, members []wire.Session) {
 	e.note(check, OK, "running; all of its nodes are alive", "")
 }
 
-// clock checks that this machine's time is plausible, and compares it with the node's time if the node answers.
+// clock verifies that this machine's time is plausible, and compares it with the node's time if the node answers.
 func (e *exam) clock(ctx context.Context) {
 	now := e.cfg.Now()
 	if now.Before(builtIn) {

@@ -15,8 +15,8 @@ import (
 // compareTimeout is the time limit for comparing two copies of a stream.
 const compareTimeout = 2 * time.Minute
 
-// copies reports the rows that exist only in this data directory's stream. It applies if the cluster refused the
-// directory because another node hosts a copy of the same stream.
+// copies adds a finding about the rows that exist only in this data directory's stream. It applies if the cluster
+// refused the directory because another node hosts a copy of the same stream.
 func (e *exam) copies(ctx context.Context) {
 	const check = "copy of the stream"
 	rival, ok, err := node.ReadRival(e.cfg.DataDir)

@@ -25,7 +25,7 @@ const (
 	verySlowSync = 200 * time.Millisecond
 )
 
-// directory checks the data directory and its lock.
+// directory examines the data directory and its lock.
 func (e *exam) directory() {
 	const check = "data directory"
 	dir := e.cfg.DataDir
@@ -83,7 +83,7 @@ func (e *exam) directory() {
 	}
 }
 
-// fresh checks that a data directory that does not exist yet can be created.
+// fresh examines a data directory that does not exist yet, and verifies that it can be created.
 func (e *exam) fresh(check string) {
 	parent := filepath.Dir(e.cfg.DataDir)
 	for {
@@ -107,7 +107,7 @@ func (e *exam) fresh(check string) {
 	e.note(check, OK, "it does not exist yet; the first start creates it", "")
 }
 
-// format checks that this program can read the store's format.
+// format reports whether this program can read the object store's format, and adds a finding if it cannot.
 func (e *exam) format(check, file string) bool {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
@@ -125,7 +125,7 @@ func (e *exam) format(check, file string) bool {
 	return false
 }
 
-// disk checks the free space and the latency of a flush.
+// disk examines the disk's free space and the latency of a flush.
 func (e *exam) disk(ctx context.Context) {
 	dir := e.cfg.DataDir
 	for {
@@ -193,7 +193,7 @@ func flush(ctx context.Context, dir string) (time.Duration, error) {
 	return took[len(took)/2], nil
 }
 
-// ports checks the default ports.
+// ports tests whether a node's default ports are free, or are in use by this node or by another program.
 func (e *exam) ports() {
 	own := map[string]bool{}
 	if e.running {

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// stream checks the free space of the stream, using the metrics of the node in the data directory.
+// stream examines the free space for topics, using the metrics of the node in the data directory.
 func (e *exam) stream(ctx context.Context) {
 	if !e.running || e.info.HTTP == "" {
 		return

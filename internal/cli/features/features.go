@@ -58,8 +58,10 @@ type Result struct {
 	// NotNumbers counts, per column, the values that are missing because they were not numbers or could not be parsed.
 	NotNumbers map[string]int64 `json:"not_numbers,omitempty"`
 	Future     int64            `json:"future,omitempty"`
-	// Forgotten, Late, Beyond and Long count the values and rows that the windowed aggregates could not handle fully.
-	// Each is the total of the windowed.Counts field with the same name.
+	// These fields count the problems of the windowed aggregates, as in windowed.Counts. Forgotten counts values that
+	// are null because there was no space for their key. Late counts rows that arrived after part of their window may
+	// have been evicted. Beyond counts numbers that were not finite or too large, and Long counts texts that were too
+	// long.
 	Forgotten int64 `json:"forgotten,omitempty"`
 	Late      int64 `json:"late,omitempty"`
 	Beyond    int64 `json:"beyond,omitempty"`

@@ -154,7 +154,8 @@ func (l *rowLog) merge(t source.Topic, info source.Info, s tidemill.Spec) {
 	}
 }
 
-// readPartition calls f with the rows of a range of offsets, and stops after most rows.
+// readPartition calls f with the rows of partition p in a range of offsets. The argument most limits the number of
+// rows.
 func readPartition(ctx context.Context, t source.Topic, p int, held tidemill.Range, most int64, f func(int64, arrow.RecordBatch) error) error {
 	if held.Empty() {
 		return nil

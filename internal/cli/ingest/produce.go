@@ -154,7 +154,8 @@ func untilStopped(ctx context.Context, run func() (produce.Result, error)) (prod
 	}
 }
 
-// ValueFlags returns the flags in o that change the values of rows, but not the identity of the input.
+// ValueFlags returns the names of the flags set in o that change how values are parsed. They do not affect the
+// detection of an input that was already appended, so they have no effect on the rows that are skipped as repeats.
 func ValueFlags(o *file.Options) (flags []string) {
 	for name, set := range map[string]bool{
 		"--dates": o.Dates != "", "--decimal": o.Decimal != 0, "--encoding": o.Encoding != "", "--missing": len(o.Missing) > 0, "--schema": len(o.Columns) > 0,

@@ -45,7 +45,8 @@ func ReadWhole(name, kind string, limit int64) ([]byte, error) {
 	return readAtMost(f, name, kind, info.Size(), limit)
 }
 
-// readAtMost is like ReadWhole for an open input. size is its expected length, or 0 if that is unknown.
+// readAtMost reads all of r, and fails if it holds more than limit bytes. size is the expected length, or 0 if that is
+// unknown.
 func readAtMost(r io.Reader, name, kind string, size, limit int64) ([]byte, error) {
 	if size <= limit {
 		b := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))

@@ -65,7 +65,7 @@ type Job struct {
 	Intact int64 `json:"intact,omitempty"`
 }
 
-// Snapshot is one record of a job's chain.
+// Snapshot describes one of a job's numbered snapshot records.
 type Snapshot struct {
 	Number     int64        `json:"snapshot"`
 	Fence      bool         `json:"fence,omitempty"` // whether the record only fences a former leader, and holds no snapshot
@@ -278,7 +278,7 @@ func (l *scan) job(ctx context.Context, name string) error {
 	return nil
 }
 
-// reaches reports whether a cut is at or beyond the given end in every partition.
+// reaches reports whether the offsets in cut are at or beyond those in end, in every partition.
 func reaches(cut, end tidemill.Cut) bool {
 	for p, o := range end {
 		if o > 0 && !cut.Covers(p, o-1) {
@@ -288,7 +288,8 @@ func reaches(cut, end tidemill.Cut) bool {
 	return true
 }
 
-// snapshot reads one record of a chain. The manifest is nil for a fence and for a damaged record.
+// snapshot reads a job's snapshot record number n. The manifest is nil if the record is damaged, or only fences off a
+// former leader.
 func (l *scan) snapshot(ctx context.Context, chain *snapshot.Chain, n int64) (Snapshot, *snapshot.Manifest, error) {
 	s := Snapshot{Number: n}
 	m, err := snapshot.ReadManifest(ctx, chain, n)

@@ -27,8 +27,8 @@ func (l *scan) files(ctx context.Context) ([]string, error) {
 	return out, listErr()
 }
 
-// rest verifies the files that no snapshot or version has covered: records, graph files, and the remaining blobs of
-// damaged or collected snapshots.
+// rest verifies the files that were not verified as part of a snapshot or version: records, graph files, and the
+// remaining blobs of damaged or garbage-collected snapshots.
 func (l *scan) rest(ctx context.Context, files []string) error {
 	for _, name := range files {
 		if l.verified[name] {
@@ -62,7 +62,7 @@ func (l *scan) rest(ctx context.Context, files []string) error {
 	return nil
 }
 
-// reported reports whether the report's damage already mentions a file.
+// reported reports whether a message in Report.Damage already mentions the named file.
 func (l *scan) reported(name string) bool {
 	return slices.ContainsFunc(l.r.Damage, func(d string) bool { return strings.Contains(d, name) })
 }

@@ -61,8 +61,8 @@ func (u *Condition) met(st jobs.Status) (ok, never bool) {
 }
 
 // mayChange reports whether a model whose job has ended may still get a champion with the given version number or a
-// higher one. That is possible if a version is under test, or the model has a rival. It also reports true if the answer
-// cannot be determined.
+// higher one. That is possible if a version is under test, or another job competes to serve the model. It also reports
+// true if the answer cannot be determined.
 func mayChange(ctx context.Context, c *connect.Cluster, model string, champion int64) bool {
 	versions, err := c.Versions(ctx, model, false)
 	if err != nil && !errors.Is(err, tidemill.ErrNotFound) {

@@ -17,8 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// AsYAML returns a job file as YAML, translating it if it is SQL. located converts the positions in an error from the YAML
-// to the original file.
+// AsYAML returns a job file as YAML, translating it if it is SQL. The returned function converts the positions in an
+// error from the YAML to the original file.
 func AsYAML(data []byte, file string) (yaml []byte, located func(error) error, err error) {
 	if !sql.Is(file, data) {
 		return data, func(err error) error { return err }, nil

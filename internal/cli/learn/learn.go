@@ -92,7 +92,7 @@ func (l *learner) learn(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	if _, err := connect.Call(ctx, c, c.Jobs.List); err != nil { // wait until a trainer leads
+	if _, err := connect.Call(ctx, c, c.Jobs.List); err != nil { // wait until the cluster has elected a leading trainer
 		return err
 	}
 	stream, closeStream, err := l.Target.OpenTopics(ctx, l.StreamURL)

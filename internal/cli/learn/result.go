@@ -22,9 +22,9 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// Result is the outcome of Run, and the JSON output of learn. Served is the headline figure. The other figures are
-// progressive: means over all rows, each predicted before it was trained on. A figure that does not apply to the task is
-// null.
+// Result is the outcome of Run, and the JSON output of the command learn. The main metric is Served, the loss of the
+// served predictions. The other metrics are progressive: means over all rows, each predicted before it was trained on.
+// A metric that does not apply to the task is null.
 type Result struct {
 	Model         string            `json:"model"`
 	Rows          int64             `json:"rows"`
@@ -180,7 +180,8 @@ func (l *learner) files() string {
 	return strings.Join(words, " ")
 }
 
-// verdict compares the model with the baseline in a sentence. It uses the progressive loss only if there is no headline figure.
+// verdict returns a sentence that compares the model with the baseline. It uses the loss of the job's versions
+// (r.Served), or the progressive loss if no version was scored.
 func (l *learner) verdict(r Result) string {
 	const worth = 0.005 // a relative difference in loss below this counts as no difference
 	loss, baseline := r.Loss, r.ConstantLoss

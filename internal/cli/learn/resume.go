@@ -97,8 +97,8 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 }
 
 // start submits the job. If the cluster refuses the default label delay, start submits the job again without it. That
-// happens if the cluster runs an older release, or the job continues one with an older edition of the rules. An older
-// trainer reports the delay only as an unknown key.
+// happens if the cluster runs an older release, or the job continues an earlier job whose training rules predate label
+// delays. An older trainer reports the delay only as an unknown key.
 func (l *learner) start(ctx context.Context, c *connect.Cluster, job *jobs.Submission) (jobs.Status, error) {
 	job.YAML = l.Job.YAML()
 	sub, err := c.Submit(ctx, job)
@@ -113,8 +113,8 @@ func (l *learner) start(ctx context.Context, c *connect.Cluster, job *jobs.Submi
 	return sub.Status, err
 }
 
-// sameDelay reports whether a job has the requested label delay. Without --delay, it is also true for a job whose edition
-// of the rules has no delays.
+// sameDelay reports whether a job has the requested label delay. Without --delay, it is also true for a job whose
+// training rules predate label delays.
 func (l *learner) sameDelay(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
 	s, err := submittedSpec(ctx, c, st.Job)
 	if err != nil {

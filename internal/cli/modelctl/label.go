@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/judge"
 )
 
-// awaitLabel waits until the local serving node accepts requests for a label, so that the next command can use it. It
-// returns at once if the target is not a local node.
+// awaitLabel waits until the local serving node accepts requests for a version label, such as canary, so that the next
+// command can use it. It returns at once if the target is not a local node.
 func awaitLabel(ctx context.Context, p *connect.Target, model, label string) {
 	if p.Server != "" {
 		return

@@ -31,7 +31,7 @@ type Explanation struct {
 	// Stale is true if the windowed aggregates are no longer updated, or the version is older than the node's
 	// --max-staleness.
 	Stale      bool `json:"stale,omitempty"`
-	Prediction any  `json:"prediction"` // same as Prediction.Prediction
+	Prediction any  `json:"prediction"` // a probability, a number, or one probability per class
 	// Contributions holds the contribution of each column, the largest first. Together with the base value they add up to
 	// the score. The score is the log-odds of a binary model, each class's score relative to the mean over classes, or the
 	// predicted number.
@@ -40,7 +40,8 @@ type Explanation struct {
 	// Class is the positive class of a binary model, or the likeliest of several. Classes names the entries of a multiclass model's lists.
 	Class   string   `json:"class,omitempty"`
 	Classes []string `json:"classes,omitempty"`
-	// Background is "recent", or "probes" if the serving node could not read the topic.
+	// Background names the reference rows against which contributions are measured. It is "recent" for a sample of the
+	// topic's recent rows, or "probes" for the rows stored with the version, if the node could not read the topic.
 	Background string           `json:"background,omitempty"`
 	Words      []oipclient.Word `json:"words,omitempty"` // Words holds the contribution of each word in the text columns, the largest first.
 

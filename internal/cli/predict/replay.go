@@ -196,8 +196,8 @@ func openTable(con display.Console, name string, in io.Reader, opts file.Options
 	}}, closeAll, nil
 }
 
-// replayInput computes the windowed aggregates along the input, and calls send with each chunk of rows and their
-// aggregates.
+// replayInput computes the windowed aggregates of each input row from the input itself, and calls send with each chunk
+// of rows and their aggregates.
 func (q *session) replayInput(ctx context.Context, send func(file.Chunk) error) error {
 	_, r, disconnect, err := q.openReplay(ctx, false)
 	if err != nil {

@@ -38,7 +38,7 @@ type session struct {
 
 	explains  bool                  // whether the requests are for explanations
 	pins      bool                  // whether one stored version answers all rows
-	pinned    *oipclient.Pinned     // the version that predicts all rows; describe sets it, and only if the session pins a version
+	pinned    *oipclient.Pinned     // the version that predicts all rows, if the session pins one; set by describe
 	signature oipclient.Description // the version's inputs and computed columns; set by describe
 }
 
@@ -81,7 +81,7 @@ func newSession(ctx context.Context, r *Options) (context.Context, *session, err
 	return ctx, q, nil
 }
 
-// fileSession is like newSession for an exported model, which this process serves to itself.
+// fileSession returns a session for an exported model file, whose predictions this process computes itself.
 func fileSession(ctx context.Context, r *Options, path string) (*session, error) {
 	f, err := exported.Open(ctx, path)
 	if err != nil {

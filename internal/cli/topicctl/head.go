@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Head calls the function each for the first n rows of a topic, passing a batch and the row's index in it. It takes one
-// row from each partition in turn, which is the order in which produce distributes the rows of a file.
+// Head passes the first n rows of a topic to the callback, each as a batch and an index into it. It takes one row from
+// each partition in turn, which is the order in which the command produce distributes the rows of a file.
 func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatch, i int) error) error {
 	info := t.Info
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)

@@ -116,7 +116,7 @@ func Open(ctx context.Context, o Options) (*Topic, error) {
 	return t, nil
 }
 
-// openInStream is Open for a topic of the cluster's stream.
+// openInStream applies o.Change to a topic in the cluster's own stream, and opens the topic.
 func openInStream(ctx context.Context, o *Options) (*Topic, error) {
 	stream, closeStream, err := o.Target.OpenStream(ctx, o.StreamURL)
 	if err != nil {

@@ -69,7 +69,7 @@ func (f *fleet) start(name string, roles ...string) *member {
 	return m
 }
 
-// launch is like start, but does not wait until the node is ready.
+// launch starts a node's process, and returns without waiting until the node is ready.
 func (f *fleet) launch(name string, roles ...string) *member {
 	f.t.Helper()
 	args := []string{"start", "--json", "--data-dir", f.dataDir(name), "--listen", "127.0.0.1:0"}
@@ -180,7 +180,8 @@ func (f *fleet) submitYAML(text string, untilEnd bool) {
 	}
 }
 
-// fullRounds returns the edits that make all lanes of the power job share every round, each with one row.
+// fullRounds returns edits to the power example's job. They split each optimizer step into the given number of parallel
+// batches (lanes), each of one row.
 func fullRounds(lanes int, more ...string) []string {
 	return append([]string{"batch: 1,", fmt.Sprintf("batch: 1, lanes: %d, round: %[1]d, first_batch: %[1]d,", lanes)}, more...)
 }

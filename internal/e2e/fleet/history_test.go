@@ -36,8 +36,9 @@ type viewed struct {
 	}
 }
 
-// testHistories spreads each user's rows over 16 partitions. A job that is killed must learn the same as one that is
-// not. Serving must have the histories of the whole log, both before and after the kill.
+// testHistories trains on each user's recently viewed items, with the user's rows spread over 16 partitions. A job that
+// is killed must learn the same as one that is not. Serving must know the recent items from the whole topic, both
+// before and after the kill.
 func testHistories(t *testing.T, bin *proctest.Binary) {
 	const rows, users = 8000, 20
 	r, want := rand.New(rand.NewPCG(63, 0)), make([]viewed, users)

@@ -60,9 +60,9 @@ features:
 	question: "user_id=259,item_id=255,gender=M,occupation=student,genres=Comedy",
 }
 
-// TestKafkaLanes trains DeepFM with 8 lanes on backlogs of JSON records that were produced by key into 32 partitions. A
-// cluster of three workers and two parameter servers must end with the digest of a single node, although one of each is
-// killed.
+// TestKafkaLanes trains DeepFM with 8 parallel batches per step (lanes), on backlogs of JSON records that were produced
+// by key into 32 partitions. A cluster of three workers and two parameter servers must end with the digest of a single
+// node, although one worker and one server are killed.
 //
 // It needs a real broker's jars: see brokertest. MovieLens may not be redistributed, so it is read from the directory
 // shared/data next to the repository, or from the directory that TIDEMILL_TEST_DATA names.
@@ -92,7 +92,7 @@ type keyedJob struct {
 	name   string
 	broker string
 	end    tidemill.Cut // the end offsets of the topic
-	round  int          // rows per round; 0 selects the default, in which rounds grow over time
+	round  int          // rows per optimizer step; 0 selects the default, which grows over time
 }
 
 // yaml returns the job, which commits its offsets to a consumer group.

@@ -19,7 +19,7 @@ var cuts = []struct {
 	how  func(n *proctest.Network, far ...string)
 	long bool // true if the case runs only in the long run
 }{
-	// The job continues on the remaining nodes, and uses the others again after the cut.
+	// The job continues on the remaining nodes, and uses the others again once the network has healed.
 	{"half", []string{"ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, false},
 	// With the trainer cut off, the job has no leader until the network is healed.
 	{"half with the trainer", []string{"trainer", "ps2", "worker2", "serving"}, func(n *proctest.Network, far ...string) { n.Cut(far...) }, true},

@@ -13,8 +13,9 @@ import (
 type codec struct {
 	data    []byte
 	writing bool
-	aged    bool // true if the format includes the renewal fields
-	// restarted is true if the format includes the restarts (restart.go). A writer sets it before it calls plan.begin.
+	aged    bool // true if the format includes the job's age and the other fields for renewals (renew.go)
+	// restarted is true if the format records when each column's statistics were reset (restart.go). A writer sets it
+	// before it calls plan.begin.
 	restarted bool
 	err       error
 }
@@ -140,7 +141,7 @@ func (c *codec) floats32(v []float32) {
 	}
 }
 
-// sized is like floats, but first resizes the slice to n when reading.
+// sized reads or writes a slice of n float64 values. When reading, it first resizes the slice to n.
 func (c *codec) sized(v *[]float64, n int) {
 	if !c.writing {
 		if c.err != nil || len(c.data) < 8*n {
@@ -163,7 +164,7 @@ func (c *codec) sized32(v *[]float32, n int) {
 	c.floats32(*v)
 }
 
-// sizedWords is like sized, for uint32 values.
+// sizedWords reads or writes a slice of n uint32 values. When reading, it first resizes the slice to n.
 func (c *codec) sizedWords(v *[]uint32, n int) {
 	if !c.writing {
 		if c.err != nil || len(c.data) < 4*n {

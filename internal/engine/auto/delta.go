@@ -1,6 +1,6 @@
 package auto
 
-// delta is the update that one batch sends to the home shard.
+// delta is the update that one batch sends to the home shard, the parameter shard that holds the learned state.
 type delta struct {
 	rows    int
 	unset   bool // true if a regression had seen no label yet; the delta then carries only the rows' data, and no scores
@@ -10,7 +10,7 @@ type delta struct {
 	numbers []float32    // dense numbers, [rows × numbers]
 	labels  []float32    // label of each row
 	weights []float64    // weight of each row, relative to the average row
-	gains   []float64    // loss that each column's label average saves on its own; empty once the choice of pairs is final
+	gains   []float64    // loss that each column's label average saves on its own; empty once the column pairs are final
 	codes   []uint32     // category codes of the fields that the trees use, [rows × treeGroups]
 	heads   []classDelta // the update for each class; not encoded if the regression had seen no label yet
 
@@ -29,9 +29,9 @@ type classDelta struct {
 	pairs           sums
 }
 
-// sums is a batch's input to a solver. If the flag every is set, x holds the inputs of each row. Otherwise x holds
-// three vectors: the sum of weight·residual·x, one representative row, and the sum of weight·x². In that case info is
-// the representative row's Hessian times the batch's total weight.
+// The type sums holds a batch's input to a solver, in one of two forms. If sums.every is true, x holds the inputs of
+// each row. Otherwise x holds three vectors: the sum of weight·residual·x, one representative row, and the sum of
+// weight·x². In that case info is the representative row's Hessian times the batch's total weight.
 type sums struct {
 	every bool
 	x     []float64 // n solver inputs for each row, or three summary vectors of length n

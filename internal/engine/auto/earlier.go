@@ -12,8 +12,8 @@ import (
 // it, which loses too much if the last label nearly predicts the next. So the ensembles also take such a number as a
 // direct input.
 
-// mostEarlier is the maximum number of earlier labels in an ensemble, and mostMixed the maximum number of all its
-// inputs.
+// mostEarlier is the maximum number of earlier rows' labels that an ensemble takes as inputs. mostMixed is the maximum
+// number of all inputs of an ensemble.
 const (
 	mostEarlier = 4
 	mostMixed   = 1 + mostParts + mostEarlier
@@ -23,7 +23,7 @@ const (
 // inputs. Without scaling, an ensemble would need many thousands of rows to learn its weight.
 const earlierScale = 8
 
-// earlier identifies a dense number that holds an earlier label, or a mean of earlier labels.
+// The type earlier identifies a dense feature that holds the label of an earlier row, or a mean of such labels.
 type earlier struct {
 	number int
 	shift  float64 // offset that converts the dense number to the label as the engine receives it

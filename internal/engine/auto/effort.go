@@ -9,7 +9,7 @@ type effort struct {
 	leastRate float64 // minimum learning rate of a tree; a smaller total rate results in fewer trees
 	share     int     // number of rows, out of every 256, that are sampled for a tree
 	tried     int     // number of columns sampled for a tree
-	mostCells int     // maximum number of cells per column in one tree
+	mostCells int     // maximum number of histogram cells (merged bins) per column in one tree
 }
 
 const (
@@ -24,7 +24,7 @@ const (
 	minPeriodicTrees, maxPeriodicTrees = 50, 100
 	fewTrees                           = 15
 	periodicTotalRate                  = 15
-	periodicCells                      = 1536 // total number of cells in all columns of a tree
+	periodicCells                      = 1536 // total number of histogram cells in all columns of a tree
 
 	// finalWork bounds trees · rows · columns · classes for a job's final trees, so that they take about half a second.
 	finalWork      = 64 << 20
@@ -57,7 +57,7 @@ func (p *plan) finalEffort(n int) effort {
 	}
 }
 
-// cellsFor clamps n to the valid range for a column's number of cells.
+// cellsFor clamps n to the valid range for a column's number of histogram cells.
 func cellsFor(n int) int { return min(max(n, 16), mostEdges+1) }
 
 // spread divides a total learning rate among trees. It returns their number and the rate of each.

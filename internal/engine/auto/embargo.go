@@ -10,8 +10,8 @@ import "github.com/tidemill/tidemill/internal/engine"
 // were when the current epoch began (epochs.go). The job has no fast weights, and the served ensemble makes its
 // progressive predictions.
 
-// settle returns params with plain table rows, which exclude the labels of the current epoch. The result is valid until
-// the next call. If the job has no embargo, settle returns params itself.
+// settle returns params with table rows that exclude the newest labels, those of the current epoch. The result is valid
+// until the next call. If the job has no label delay, settle returns params itself.
 func (s *stepper) settle(params *engine.Params) *engine.Params {
 	if !s.plan.embargo() {
 		return params
@@ -28,13 +28,15 @@ func (s *stepper) settle(params *engine.Params) *engine.Params {
 	return &s.settled
 }
 
-// withEmbargo replaces stepInOrder and scoreWords in a job with an embargo. dated holds the parameters as pulled, and
-// settled is the result of settle.
+// withEmbargo scores a batch and computes the updates for class k in a job with a label delay. It replaces stepInOrder
+// and scoreWords there. The argument dated holds the parameters as pulled, and settled holds them without the labels of
+// the current epoch.
 func (s *stepper) withEmbargo(k int, in *engine.Inputs, look []engine.Lookup, dated, settled *engine.Params) {
 	p, h := s.plan, &s.view.heads[k]
 	if len(p.texts) > 0 {
-		// Gradient steps computed from the settled word weights would add up over an epoch and overshoot. So the steps
-		// use the current weights, and only the ensemble's score uses the settled ones.
+		// Gradient steps computed from the word weights at the start of the epoch would add up over the epoch and
+		// overshoot. So the steps use the current weights, and only the ensemble's score uses those from the epoch's
+		// start.
 		s.scoreWords(k, in, look, dated.Rows[words], engine.DatedDim(p.dim(words)), true)
 		s.scoreWords(k, in, look, settled.Rows[words], p.dim(words), false)
 	}
@@ -74,7 +76,7 @@ func (s *stepper) dateGradients() {
 	}
 }
 
-// switchEmbargo converts the state to plan p, which differs from the current plan in whether it has an embargo.
+// switchEmbargo converts the state to plan p, which adds a label delay to the current plan or removes it.
 func (l *learned) switchEmbargo(p *plan) {
 	l.plan, l.epoch, l.epochs = p, 0, epochs{began: l.rows}
 	l.schedule = newTreeSchedule(p)

@@ -2,8 +2,8 @@ package auto
 
 import "github.com/tidemill/tidemill"
 
-// grown holds the active trees. They change rarely, so they have a fingerprint, and are not sent again to a reader that
-// already has them.
+// The type grown holds the trees that are in use. They change rarely, so they have a fingerprint, and are not sent
+// again to a reader that already has them.
 type grown struct {
 	number  uint64   // fingerprint of the encoded trees; 0 if there are no trees yet
 	forests []forest // one forest per class

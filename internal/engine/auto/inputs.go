@@ -153,8 +153,8 @@ func (s *stepper) inputs(k int, in *engine.Inputs, look []engine.Lookup, params 
 	}
 }
 
-// residuals fills s.z [N × headSize] for class k. A row holds 1, the slow learner's score, and that learner's mean
-// residual for each pair.
+// residuals fills s.z [N × headSize] with the inputs of the pairs learner for class k. A row holds 1, the score of the
+// linear base learner (slow), and that learner's mean residual for each column pair.
 func (s *stepper) residuals(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	h := &s.view.heads[k]
 	s.z = grow(s.z, in.N*headSize)

@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
-// forEachEdition runs f as a subtest for each edition of the rules.
+// forEachEdition runs f as a subtest for each edition (version) of the training rules.
 func forEachEdition(t *testing.T, f func(t *testing.T, rules int)) {
 	for rules := tidemill.RulesStart; rules <= tidemill.RulesNow; rules++ {
 		t.Run(fmt.Sprintf("rules %d", rules), func(t *testing.T) {
@@ -211,8 +211,8 @@ func nothingToLearn(t *testing.T, rules int) {
 		}
 		got := n * loss(t, rules, tidemill.Binary, r, 1, 1, 0)
 		t.Logf("seed %d: %.1f, of the mean %.1f", seed, got, mean)
-		// The margin of 6 nats covers 2.1 for the prior odds, and the cost of predicting a batch's rows without each
-		// other's labels.
+		// The margin of 6 nats has two parts: 2.1 for the initial odds between the model and the baseline, and the cost
+		// of predicting a batch's rows without each other's labels.
 		if !(got < mean+6) {
 			t.Errorf("seed %d: all rows cost %.1f, with the mean label %.1f", seed, got, mean)
 		}

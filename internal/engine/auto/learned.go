@@ -20,7 +20,7 @@ type learned struct {
 	next     int64        // row count at which pairs are chosen next; 0 means never
 	skipped  int64        // number of batches that were computed with outdated pairs
 	schedule treeSchedule // schedule and rows for growing trees; used only if the job has trees
-	epochs   epochs       // progress of the current epoch; used only with an embargo
+	epochs   epochs       // progress of the current epoch; used only with a label delay
 	born     int64        // row count from which the job's age is measured
 
 	delta   delta
@@ -36,7 +36,7 @@ type column struct {
 	ring  []float32
 }
 
-// class holds the state of one class that is not in its public head.
+// The type class holds the part of one class's state that is not sent to steppers. The type head holds the rest.
 type class struct {
 	weight, sum float64 // total row weight, and weighted label sum (the mean label for regression)
 	m2          float64 // sum of squared deviations from the mean label; regression only
@@ -106,9 +106,10 @@ func (l *learned) walk(c *codec) {
 	}
 }
 
-// Every encoded state and delta begins with one of these format numbers. Jobs with trees use the Grown formats, and
-// jobs with an embargo the Dated formats. A job that renews writes the Aged formats, and also reads the others.
-// From the first restart of a column or a pair on, it writes the Restarted formats.
+// Every encoded state and delta begins with one of these format numbers. Their names show what they add. "Grown"
+// formats are for jobs with trees, and "Dated" formats for jobs with a label delay. A job that can reset its age after
+// drift (renew.go) writes the "Aged" formats, and also reads the others. Once it has reset the statistics of a column
+// or a column pair (restart.go), it writes the "Restarted" formats.
 const (
 	formatState       = 1
 	formatDelta       = 2
@@ -126,7 +127,8 @@ const (
 	formatRestartedDatedState = 12
 )
 
-// aged returns the variant of format that includes the renewal fields, or format itself if there is no such variant.
+// aged returns the variant of a format number that also stores the job's age (renew.go), or the same number if there is
+// no such variant.
 func aged(format uint64) uint64 {
 	switch format {
 	case formatGrownState:
@@ -139,8 +141,8 @@ func aged(format uint64) uint64 {
 	return format
 }
 
-// restarted returns the variant of an Aged format that includes the restarts, or format itself if there is no
-// such variant.
+// restarted returns the variant of an "Aged" format number that also stores when columns were reset (restart.go), or
+// the same number if there is no such variant.
 func restarted(format uint64) uint64 {
 	switch format {
 	case formatAgedState:
@@ -225,7 +227,7 @@ func (l *learned) LoadRecent(data []byte) error {
 }
 
 // loadLearned decodes a state for plan p. It also converts the state of a job without trees, and that of a job that
-// differs in whether it has an embargo.
+// differs in whether it has a label delay.
 func loadLearned(p *plan, data []byte) (*learned, error) {
 	var format uint64
 	if len(data) >= 8 {
@@ -256,7 +258,7 @@ func loadLearned(p *plan, data []byte) (*learned, error) {
 	if err := c.end(); err != nil {
 		return nil, err
 	}
-	for k := range l.classes { // make each head share its weights with the solvers again
+	for k := range l.classes { // make each class's public weights alias those of its solvers again
 		l.publish(k)
 	}
 	l.postponeTrees()
@@ -445,7 +447,8 @@ func (l *learned) countLabels(k int, d *delta) {
 	}
 }
 
-// publish updates the public head of class k from the class's solvers and label statistics.
+// publish updates the weights and label statistics that steppers see for class k (its head), from the class's solvers
+// and counts.
 func (l *learned) publish(k int) {
 	c, h := &l.classes[k], &l.heads[k]
 	h.slow, h.pairs, h.served = c.slow.w, c.pairs.w, c.served.w
@@ -467,7 +470,7 @@ func (l *learned) publish(k int) {
 	}
 }
 
-// Forgetting rates of the solvers. The first applies to the slow learner and the pairs learner, and the other two to
+// Forgetting rates of the solvers. The first applies to the base learners named slow and pairs, and the other two to
 // the ensembles.
 const (
 	forget       = 1e-4

@@ -47,8 +47,8 @@ func (m *Model) NewLearned() engine.Learned { return newLearned(m.plan) }
 // LoadLearned implements engine.Learner.
 func (m *Model) LoadLearned(data []byte) (engine.Learned, error) { return loadLearned(m.plan, data) }
 
-// memory limits how much past data counts in a table row (optim.Tally.Memory). Its unit is the information of one
-// example.
+// memory is the number of examples beyond which old ones fade from a table row (optim.Tally.Memory). For the averages
+// of a class with frequency m, the limit is memory/(m·(1-m)).
 const memory = 500
 
 // TableRule implements engine.Learner.

@@ -23,14 +23,15 @@ const (
 	units         = 32 // number of hidden units in the network
 	inBatch       = 32 // number of rows in a full batch
 
-	// headSize is the number of inputs of the pairs learner: a bias, the slow learner's score and the pairs.
+	// headSize is the number of inputs of the pairs learner: a bias, the score of the linear base learner (slow), and
+	// one input per column pair.
 	headSize = mostPairs + 2
 
 	// mostInputs bounds the slow learner's inputs, because its cost is quadratic in their number. Above fewInputs, each
 	// dense number contributes fewer inputs.
 	mostInputs = 2048
 	fewInputs  = 256
-	// mostSolved bounds classes · inputs².
+	// mostSolved bounds the total size of the solvers' covariance matrices, classes · inputs².
 	mostSolved = 1 << 24
 )
 
@@ -53,15 +54,17 @@ type plan struct {
 	fold                       uint64   // size of the id space for pairs, a power of two
 	seeds                      []uint64 // hash seed of each column, derived from its name
 	bucketIDs                  []uint64 // table id of each bucket, [numbers × codes]
-	// plain disables the safeguards against few or unusual rows, which the reference implementation in the tests lacks.
+	// plain, if true, disables the safeguards against few or unusual rows. Tests set it to compare with a reference
+	// implementation that lacks them.
 	plain bool
 	delay tidemill.Delay // the job's label.delay
-	// renews is true from edition 3 on. A rise of the loss then renews the job (renew.go), and its last trees are limited (final.go).
+	// renews is true from edition 3 of the training rules on. A rise of the loss then makes the job adapt as quickly as
+	// a young one (renew.go), and the total learning rate of its final trees is limited (final.go).
 	renews  bool
 	earlier []earlier // dense numbers that hold earlier labels; in both ensembles their inputs follow the base learners' scores
 }
 
-// embargo reports whether table rows hold back their newest labels (embargo.go).
+// embargo reports whether the job has a label delay, so that its table rows hide their newest labels (embargo.go).
 func (p *plan) embargo() bool { return !p.delay.IsZero() }
 
 // firstEdges returns the number of values from which a dense number's first bucket edges are computed.
@@ -160,7 +163,7 @@ func (p *plan) pairID(a, b uint64) uint64 { return tidemill.Mix(a*golden+b) & (p
 
 // Indexes of the model's tables.
 const (
-	values = iota // a row holds [weight, label sum, fast weight] per class; with an embargo it has no fast weight
+	values = iota // a row holds [weight, label sum, fast weight] per class; with a label delay it has no fast weight
 	pairs         // a row holds [Hessian sum, sum of the slow learner's residuals] per class
 	words         // a row holds a word's row count and one weight per class; the table exists only if the job has text columns
 )
@@ -179,7 +182,7 @@ func (p *plan) valueDim() int {
 	return valueDim
 }
 
-// dim returns the length of a table's plain rows, which the base learners use. With an embargo, the stored rows are
+// dim returns the length of a table's rows as the base learners see them. With a label delay, the stored rows are
 // longer.
 func (p *plan) dim(table int) int {
 	return [...]int{values: p.valueDim() * p.classes, pairs: pairDim * p.classes, words: 1 + p.classes}[table]

@@ -9,7 +9,8 @@ const pruneAt = 1 << 17
 // pruneLoss is the largest fraction of the loss that the dropped pairs together may have saved.
 const pruneLoss = 0.005
 
-// dropped reports whether a pair was dropped. A dropped pair names the same column twice.
+// dropped reports whether a column pair was pruned from the model. Such a pair is marked by naming the same column
+// twice.
 func dropped(pair [2]int32) bool { return pair[0] == pair[1] }
 
 // prune drops pairs by backward elimination. Removing an input with weight w and variance P from the pairs learner

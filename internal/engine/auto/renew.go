@@ -8,11 +8,12 @@ import "math"
 
 const (
 	youngRows = 8192
-	// A job's budget grows by one renewal per renewEvery rows, up to renewSaved renewals. That bounds the cost on
-	// streams that change all the time.
+	// A renewal resets a job's age so that it adapts quickly. A job earns one renewal per renewEvery rows, and can save
+	// up to renewSaved of them. That bounds the cost on streams that change all the time.
 	renewEvery = 1 << 19
 	renewSaved = 4
-	// After a renewal, the column pairs are chosen again twice. These constants are the two delays, in rows.
+	// After a job's age is reset, its column pairs are chosen again twice: after againFirst rows, and after againLast
+	// rows.
 	againFirst, againLast = 4096, 20480
 	// maxTreeInterval is the maximum number of rows between two builds of the trees. It covers changes that do not
 	// raise the loss.

@@ -102,7 +102,7 @@ func TestOldJobAdapts(t *testing.T) {
 	}
 }
 
-// A pair has new ids also if it restarts at the same row as its second column.
+// A restart gives a column pair new ids, even if the pair's second column restarts at the same row.
 func TestRestartsAtOneRow(t *testing.T) {
 	r := changes[2].stream(1, 300, 0)
 	g := delayedRig(t, tidemill.Delay{}, tidemill.Binary, r)
@@ -141,7 +141,8 @@ func TestRise(t *testing.T) {
 	}
 }
 
-// A stream that changes all the time gets the saved renewals, and then one for each renewEvery rows.
+// On a stream that changes all the time, a job first spends its saved renewals (resets of its age), and then gets one
+// for each renewEvery rows.
 func TestRenewalsHaveABudget(t *testing.T) {
 	l := delayedRig(t, tidemill.Delay{}, tidemill.Binary, &rows{width: 1}).learned.(*learned)
 	const total, step = 10 * renewEvery, 1 << 16
@@ -158,8 +159,8 @@ func TestRenewalsHaveABudget(t *testing.T) {
 	}
 }
 
-// A job that is restored repeatedly across a renewal and a restart of columns ends with the same bits as an
-// uninterrupted job. A job of edition 2 is never renewed.
+// A job is restored from snapshots repeatedly while drift resets its age and some of its columns. It ends with the same
+// bits as an uninterrupted job. Under edition 2 of the training rules, the age is never reset.
 func TestRestoredAcrossARenewal(t *testing.T) {
 	testrun.Slow(t, "it trains 150,000 rows")
 	r, delay := changes[0].stream(1, 36_000, 12_000), tidemill.Delay{Rows: 500}
@@ -188,7 +189,8 @@ func TestRestoredAcrossARenewal(t *testing.T) {
 	if _, got := reload(restored, g.m.plan); l.born == 0 || !bytes.Equal(got, want) {
 		t.Errorf("born at row %d; the same state: %v", l.born, bytes.Equal(got, want))
 	}
-	// Only the three numbers that lost their effect, and the ids without any, may restart.
+	// Only columns that do not predict the label may restart: the three numbers that lost their effect, and the ids
+	// that never had one.
 	if len(l.restarts) == 0 || slices.Contains(l.restarts[:3], 0) || slices.Max(l.restarts[3:9]) > 0 {
 		t.Errorf("the columns restarted at rows %v", l.restarts)
 	}

@@ -13,31 +13,32 @@ import (
 // that is chosen after a renewal restarts too, because it may have rows from an earlier choice.
 
 const (
-	// After a renewal, a column's gain is that of its label average multiplied by testedShare. The gain is then negative
-	// only if less than a quarter of the average still holds, so noisy but useful averages pass.
+	// After a renewal, a column is tested by the loss that its label average saves when scaled by testedShare. That
+	// gain is negative only if less than a quarter of the average's effect remains, so noisy but useful averages pass.
 	testedShare = 0.5
-	// A column restarts if its averages have lost more than restartLoss nats in the test.
+	// A column's label averages are discarded if they have raised the loss by more than restartLoss nats in the test.
 	restartLoss = 3
 )
 
-// restartColumns restarts the columns whose label averages have failed the test, each at most once per renewal. Texts
-// are exempt, because the sum of their words' averages overshoots even if each of them holds. It also adjusts the gains
-// for the choice of pairs that follows.
+// restartColumns discards the label averages of the columns whose averages have raised the loss on new rows, at most
+// once per column and renewal. Texts are exempt, because the sum of their words' averages overshoots even if each
+// average is still right. It also adjusts the gains by which column pairs are chosen next.
 func (l *learned) restartColumns() {
 	for j, gain := range l.gains {
 		fails := gain < -restartLoss && !slices.Contains(l.plan.texts, j-l.plan.numbers) && (l.restarts == nil || l.restarts[j] <= l.born)
 		if fails {
 			l.restart(j)
 		}
-		// A loss shows that the column mattered before the change. It is likely to matter again, so the choice of pairs
-		// ranks it by the size of that loss.
+		// A negative gain shows that the column mattered before the change. It is likely to matter again, so the choice
+		// of pairs ranks it by the gain's magnitude.
 		if fails || l.rows < l.gather {
 			l.gains[j] = math.Abs(gain)
 		}
 	}
 }
 
-// restart gives new ids to a field of the derived inputs, which is a column or a pair.
+// restart gives new ids, and thus empty table rows, to a column or a column pair. field is its index in the derived
+// inputs.
 func (l *learned) restart(field int) {
 	if l.restarts == nil {
 		l.restarts = make([]int64, l.plan.columns+mostPairs)
@@ -54,7 +55,8 @@ func (v *view) salt(field int) uint64 {
 	return tidemill.Mix(uint64(v.restarts[field]) + uint64(field)*golden)
 }
 
-// walkRestarts reads or writes the rows at which the fields have restarted, if the format has them.
+// walkRestarts reads or writes the row counts at which each column and column pair was last reset, if the format has
+// them.
 func (v *view) walkRestarts(c *codec) {
 	switch {
 	case c.writing:

@@ -62,13 +62,13 @@ func newRig(t testing.TB, label string, r *rows, classes, workers int) *rig {
 	return newRigBy(t, tidemill.RulesStart, label, r, classes, workers)
 }
 
-// newRigBy is like newRig, for the given edition of the rules.
+// newRigBy returns a simulated job that uses the given edition of the training rules.
 func newRigBy(t testing.TB, rules int, label string, r *rows, classes, workers int) *rig {
 	t.Helper()
 	return newRigOf(t, &tidemill.Spec{Rules: rules, Label: tidemill.LabelSpec{Type: label}}, r, classes, workers)
 }
 
-// newRigOf is like newRig, for any spec.
+// newRigOf returns a simulated job for the spec s.
 func newRigOf(t testing.TB, s *tidemill.Spec, r *rows, classes, workers int) *rig {
 	t.Helper()
 	shape := engine.Shape{Width: r.width, Fields: r.fields, Outputs: classes, IsCross: make([]bool, r.fields)}

@@ -26,7 +26,7 @@ type treeSchedule struct {
 	// born is the row count (lastRows.seen) from which the job's age is measured. After a warm start it differs from
 	// learned.born, because lastRows.seen then differs from the number of rows learned.
 	born int64
-	paid int64 // row count up to which the budget for renewals is spent
+	paid int64 // row count up to which the budget for resetting the job's age is spent (renew.go)
 	rise rise
 
 	correlations []autocorrelation // autocorrelation of the trees' residuals, indexed by class

@@ -51,7 +51,8 @@ func (s *stepper) Step(in *engine.Inputs, look []engine.Lookup, params *engine.P
 	return &s.res
 }
 
-// gainRows is the row count after which the choice of pairs needs no more column gains.
+// gainRows is the row count after which batches stop reporting the loss that each column saves, because the column
+// pairs have been chosen.
 const gainRows = lastChoice + inBatch
 
 // begin starts the batch's delta.
@@ -182,7 +183,8 @@ func (s *stepper) addGains(k int, in *engine.Inputs) {
 // pairSumsFrom is the row count after which the pairs learner receives sums instead of single rows.
 const pairSumsFrom = 600
 
-// sumForSolvers fills in the delta's inputs for the slow and pairs solvers of class k.
+// sumForSolvers fills in the part of the batch's update that trains the base learners named slow and pairs, for class
+// k.
 func (s *stepper) sumForSolvers(k int, in *engine.Inputs) {
 	p, h, rows := s.plan, &s.view.heads[k], s.view.rows
 	update := &s.delta.heads[k]

@@ -40,7 +40,7 @@ type stepper struct {
 	mix         solver    // private copy of the online ensemble
 	px          []float64
 
-	settled    engine.Params // buffer for the result of settle
+	settled    engine.Params // buffer for the parameters without the newest labels; see settle
 	plainGrads []float32     // scratch buffer of dateGradients
 	times      []int64       // scratch buffer of medianTime
 
@@ -66,7 +66,7 @@ func (s *stepper) Final(last bool) { s.final = last }
 // Err implements engine.Stepper.
 func (s *stepper) Err() error { return nil }
 
-// forward computes the scores of the slow, pairs, network and tree learners for class k.
+// forward computes the scores of four base learners for class k: slow, pairs, the network and the trees.
 func (s *stepper) forward(k int, in *engine.Inputs, look []engine.Lookup, params *engine.Params) {
 	p, h, reach := s.plan, &s.view.heads[k], s.plan.maxScore()
 	s.scores = grow(s.scores, in.N)

@@ -29,7 +29,7 @@ type split struct {
 	column uint16 // index into the tree inputs: dense numbers first, then the plan's treeGroups
 }
 
-// order is a float32 mapped to an integer with the same ordering, so that values can be compared without a branch.
+// An order is a float32 mapped to an integer with the same ordering, so that values can be compared without a branch.
 type order int32
 
 func orderOf(x float32) order {

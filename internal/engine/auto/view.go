@@ -2,7 +2,7 @@ package auto
 
 import "math"
 
-// view is the public part of the state, which steppers need for computing.
+// view is the public part of the learned state: the part that steppers need to compute predictions and updates.
 type view struct {
 	plan        *plan
 	rows        int64     // number of rows learned so far
@@ -17,8 +17,8 @@ type view struct {
 	pairs       [mostPairs][2]int32
 	heads       []head // fitted weights and label statistics of each class
 	grown       grown
-	epoch       int64 // current epoch; used only with an embargo
-	gather      int64 // row count up to which batches report column gains after a renewal
+	epoch       int64 // current epoch; used only with a label delay
+	gather      int64 // row count up to which batches report each column's gain, after the job's age was reset
 	// restarts holds the row count at which each column, and then each pair, last restarted, or 0. It is nil until the
 	// first restart (restart.go).
 	restarts []int64
