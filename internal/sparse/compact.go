@@ -3,8 +3,8 @@ package sparse
 // MaxLayers bounds the layers of a stored table, and so the cost of a lookup.
 const MaxLayers = 8
 
-// Compact merges layers of a table that is about to be stored, so that it has at most MaxLayers, and at most a quarter more entries
-// than current rows. It returns t itself if that holds already.
+// Compact merges layers of a table that is about to be stored. The result has at most MaxLayers layers, and their
+// entries outnumber the table's current rows by at most a quarter. Compact returns t itself if that holds already.
 func (t *Table) Compact() (*Table, error) {
 	for {
 		var entries []int64

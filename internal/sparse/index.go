@@ -80,8 +80,8 @@ func (x *index) find(id uint64) int {
 // cachedIDs is the number of ids up to which an index fits in the CPU caches and needs no prefetching.
 const cachedIDs = 1 << 12
 
-// prefetch loads into the CPU cache the memory that find will read, so that the cache misses overlap. The bit mask open
-// selects the ids.
+// prefetch loads into the CPU cache the memory that index.find will read for several ids, so that the cache misses
+// overlap. ids[i] is included if bit i of the argument open is set.
 func (x *index) prefetch(ids []uint64, open uint64) {
 	if len(x.ids) <= cachedIDs {
 		return

@@ -92,7 +92,7 @@ func sameBits(a, b []float32) bool {
 	return slices.EqualFunc(a, b, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) })
 }
 
-// Memory provides the memory of large arrays, and paces the work on them.
+// Memory allocates large arrays, and can throttle the loops that process them.
 type Memory interface {
 	// Words returns n words with unspecified contents.
 	Words(n int) []uint64
@@ -100,7 +100,7 @@ type Memory interface {
 	Rest()
 }
 
-// Heap allocates from Go's heap. Its Rest calls Pause, unless that is nil.
+// Heap implements Memory on Go's heap. Its Rest method calls the function Pause, unless that is nil.
 type Heap struct{ Pause func() }
 
 // hugeWords is the minimum array size, in words, for which huge pages are requested.
@@ -191,7 +191,7 @@ func Merge(dim int, runs []Rows, mem Memory) Rows {
 	return out
 }
 
-// take appends the entries of a cursor up to end.
+// take appends to r the rows, or the deleted ids, from the cursor's position up to the index end.
 func (r *Rows) take(c *cursor, end int) {
 	if c.rows == nil {
 		r.Gone = append(r.Gone, c.ids[c.at:end]...)

@@ -14,7 +14,8 @@ import (
 	"github.com/tidemill/tidemill/internal/quant"
 )
 
-// Table is a layer on top of a lower table. It is immutable and safe for concurrent use. A nil Table is empty.
+// Table is an embedding table, stored as one layer of changed rows on top of an older Table. It is immutable and safe
+// for concurrent use. A nil Table is empty.
 type Table struct {
 	*layer
 	below *Table
@@ -162,11 +163,12 @@ func (t *Table) holder(id uint64) *Table {
 // Has reports whether t has a row for id.
 func (t *Table) Has(id uint64) bool { return t.holder(id) != nil }
 
-// FallbackID returns the id of the row that is shared by the unknown ids of a full shard. Each shard has its own, so that a
-// version keeps them apart.
+// FallbackID returns the id of a shard's fallback row, which is shared by all ids that the shard had no space for. Each
+// shard has a different id, so that a model version can hold the fallback rows of all shards in one table.
 func FallbackID(shard int) uint64 { return math.MaxUint64 - uint64(shard) }
 
-// ShardOf is tidemill.ShardOf for the id of any row, including a fallback row.
+// ShardOf returns the shard that holds the row with this id. Unlike tidemill.ShardOf, it also handles the ids that
+// FallbackID returns.
 func ShardOf(id uint64, shards int) int {
 	if id > FallbackID(shards) {
 		return int(math.MaxUint64 - id)

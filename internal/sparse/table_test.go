@@ -173,7 +173,8 @@ func TestNonFinite(t *testing.T) {
 	}
 }
 
-// Over a day of versions that each add a thousandth to a table, a row is written only a few times.
+// The test simulates a day of model versions that each grow a table by about 0.1 %. Merging layers must rewrite each
+// row only a few times.
 func TestMergesAreCheap(t *testing.T) {
 	const versions, added = 1440, 1000
 	entries, current, written := []int64{1_000_000}, int64(1_000_000), int64(0)

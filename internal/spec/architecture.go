@@ -23,12 +23,12 @@ var (
 		tidemill.DLRM, tidemill.DCN, tidemill.Graph, tidemill.Auto}
 )
 
-// linear reports whether kind has no embeddings and no hidden layers.
+// linear reports whether the architecture of the given kind has no embeddings and no hidden layers.
 func linear(kind string) bool {
 	return kind == tidemill.Linear || kind == tidemill.Logistic || kind == tidemill.Softmax
 }
 
-// deep reports whether kind has hidden layers.
+// deep reports whether the architecture of the given kind has hidden layers.
 func deep(kind string) bool {
 	return slices.Contains([]string{tidemill.MLP, tidemill.WideDeep, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN}, kind)
 }
@@ -142,7 +142,7 @@ func (c *checker) graph() {
 	}
 }
 
-// sizes checks dim, hidden, init and init_scale of a known kind.
+// sizes validates the keys dim, hidden, init and init_scale of an architecture whose kind is known.
 func (c *checker) sizes() {
 	a := &c.s.Architecture
 	if linear(a.Kind) {
@@ -185,7 +185,7 @@ func (c *checker) layers(key string, widths []int) {
 	}
 }
 
-// parts checks the keys that apply only to some deep architectures.
+// parts validates the spec keys that only some of the architectures with hidden layers accept.
 func (c *checker) parts() {
 	a := &c.s.Architecture
 	for _, p := range []struct {

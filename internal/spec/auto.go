@@ -12,7 +12,8 @@ import (
 const minAutoBatch = 8
 
 // ShareBatch divides the default batch sizes of architecture auto among the partitions, down to minAutoBatch. This
-// keeps rounds small, which matters because a row does not benefit from other rows of the same round.
+// keeps a round, one batch from each partition, small. That matters because all rows of a round are computed on the
+// same parameters, so none benefits from the others.
 func ShareBatch(t *tidemill.TrainSpec, partitions int) {
 	t.Batch = max(minAutoBatch, t.Batch/partitions)
 	t.Rest = max(minAutoBatch, t.Rest/partitions)
@@ -20,7 +21,7 @@ func ShareBatch(t *tidemill.TrainSpec, partitions int) {
 
 // Defaults of architecture auto.
 const (
-	autoRest  = 32  // batch size at which growth by single rows stops (default of TrainSpec.Rest)
+	autoRest  = 32  // the batch size grows by one row at a time up to this size, and then doubles (default of TrainSpec.Rest)
 	autoBatch = 128 // batch size in later training
 	// autoGrowth is the number of learned rows after which a batch grows by one row. The first rows are thus learned
 	// one at a time.
@@ -43,7 +44,7 @@ func automatic(s *tidemill.Spec) {
 	}
 }
 
-// auto rejects the settings that architecture auto chooses itself.
+// auto reports a problem for each key that the spec sets although the architecture "auto" chooses its value.
 func (c *checker) auto() {
 	s := c.s
 	for _, p := range []struct {

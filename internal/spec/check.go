@@ -74,8 +74,8 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	return append(c.problems, feature.Problems(s, schema)...)
 }
 
-// times rejects time columns that would be used as plain numbers. Unix milliseconds are so much larger than other
-// inputs that the model could not learn.
+// times reports a problem for each feature that would use a time column as a plain number. Unix milliseconds are so
+// much larger than other inputs that the model could not learn.
 func (c *checker) times(schema *arrow.Schema) {
 	for i, f := range c.s.Features {
 		at := schema.FieldIndices(f.Column)

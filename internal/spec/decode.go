@@ -35,7 +35,7 @@ var (
 	typeOptimizer = reflect.TypeFor[tidemill.OptimizerChoice]()
 	typeTables    = reflect.TypeFor[map[string]tidemill.OptimizerChoice]()
 	typeChoices   = reflect.TypeFor[map[string]tidemill.TableChoice]()
-	// These types may also be written with true or false.
+	// In YAML, a value of these struct types may also be written as just true or false.
 	typeStandardize = reflect.TypeFor[*tidemill.Standardize]()
 	typeGate        = reflect.TypeFor[tidemill.GateSpec]()
 )
@@ -89,12 +89,12 @@ func inside(path, outer string) bool {
 
 func (d *decoder) place(n ast.Node) tidemill.Place { return placeOf(n.GetToken(), d.doc.File) }
 
-// wrong reports a value of the wrong type.
+// wrong records the problem that the YAML value at path has the wrong type.
 func (d *decoder) wrong(path string, n ast.Node, want, remedy string) {
 	d.fail(path, d.doc.Place(path), fmt.Sprintf("%s must be %s, not %s", label(path), want, kindOf(n)), remedy)
 }
 
-// label names a path in a message.
+// label returns the text by which an error message refers to the key at path.
 func label(path string) string {
 	if path == "" {
 		return "the spec"
@@ -386,7 +386,7 @@ func (d *decoder) scalar(path string, n ast.Node, v reflect.Value) {
 	d.wrong(path, n, want, remedy)
 }
 
-// line records the source text of an expression that is written on one line.
+// line saves the YAML source of the expression at path, including its quotes, if it is written on one line.
 func (d *decoder) line(path string, n ast.Node) {
 	if !expression(path) || d.place(n).Line != d.doc.Place(path).Line {
 		return
@@ -415,7 +415,7 @@ func number(s string) (float64, bool) {
 	return f, err == nil && !math.IsInf(f, 0) && !math.IsNaN(f)
 }
 
-// whole parses an integer, which may also be written like 1e6.
+// whole converts text to an integer, which may also be written like 1e6.
 func whole(s string) (int64, bool) {
 	if i, err := strconv.ParseInt(digits(s), 10, 64); err == nil {
 		return i, true
@@ -514,7 +514,7 @@ func (d *decoder) budget(path string, n ast.Node, v *tidemill.BadBudget) {
 	*v = b
 }
 
-// tables reads {TABLE: OPTIMIZER, …}.
+// tables decodes a mapping from table names to their optimizers.
 func (d *decoder) tables(path string, n ast.Node, v *map[string]tidemill.OptimizerChoice) {
 	pairs, ok := entries(n)
 	if !ok {
@@ -533,7 +533,7 @@ func (d *decoder) tables(path string, n ast.Node, v *map[string]tidemill.Optimiz
 	})
 }
 
-// choices reads {TABLE: {admit: …}, …}.
+// choices decodes a mapping from table names to their settings, such as {embeddings: {admit: {after: 3}}}.
 func (d *decoder) choices(path string, n ast.Node, v *map[string]tidemill.TableChoice) {
 	pairs, ok := entries(n)
 	if !ok {

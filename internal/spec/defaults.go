@@ -9,14 +9,14 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Defaults fills in every default that s omits. If s names no rules edition, it gets the current edition. Calling
-// Defaults again changes nothing.
+// Defaults fills in every default that s omits. If s names no edition of the learning rules (Spec.Rules), it gets the
+// current one. Calling Defaults again changes nothing.
 func Defaults(s *tidemill.Spec) {
 	or(&s.Rules, tidemill.RulesNow)
 	complete(s)
 }
 
-// complete fills in the defaults of the rules edition that s names.
+// complete fills in the defaults of s. They depend on the edition of the learning rules in s.Rules.
 func complete(s *tidemill.Spec) {
 	if s.Stream.From == "" && s.Stream.Offsets == nil {
 		s.Stream.From = "earliest"

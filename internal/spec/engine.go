@@ -32,7 +32,7 @@ func (c *checker) engine() {
 		}
 	} else if s.Device != "" && !slices.Contains(engine.Devices, s.Device) {
 		remedy := suggest(s.Device, engine.Devices)
-		if strings.HasPrefix(strings.ToLower(s.Device), "gpu") { // for "gpu", the spelling suggestion would be "cpu"
+		if strings.HasPrefix(strings.ToLower(s.Device), "gpu") { // for "gpu", the closest valid spelling would be "cpu", which is bad advice
 			remedy = "write device: " + tidemill.DeviceCUDA
 		}
 		c.add("device", remedy, "unknown device %q", s.Device)

@@ -6,7 +6,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// gateClip is the default of gate.clip.
+// gateClip is the default of the key gate.clip, which is still accepted but has no effect.
 const gateClip = 0.5
 
 func gateDefaults(g *tidemill.GateSpec) {

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// kafka checks where and how a topic is read. The driver checks an Avro or Protobuf schema
-// when the job is submitted.
+// kafka validates the spec's Kafka settings, which say where and how a topic is read. The driver checks an Avro or
+// Protobuf schema when the job is submitted.
 func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 	formats := []string{tidemill.KafkaArrow, tidemill.KafkaJSON, tidemill.KafkaCSV, tidemill.KafkaAvro, tidemill.KafkaProtobuf}
 	if len(k.Brokers) == 0 {

@@ -17,7 +17,7 @@ const MaxBytes = 1 << 20
 // time or memory.
 const (
 	maxDepth     = 64
-	maxPerLine   = 1000 // maximum number of nesting marks and tags on one line
+	maxPerLine   = 1000 // maximum number of list dashes, explicit key marks (?), anchors and tags on one line
 	maxKeys      = 1000 // maximum number of keys in a mapping without braces; for each key the parser copies all later keys
 	maxPath      = 512  // maximum total bytes of the keys that enclose a value; the parser copies them for each value
 	maxDocuments = 100  // maximum number of document markers (--- or ...)
@@ -151,7 +151,7 @@ func (s *shape) enter(column, key int) *level {
 type allowance struct {
 	nodes   int
 	text    int // remaining bytes of text
-	columns int // remaining bytes of text under the key columns, which has a lower limit because it is compiled
+	columns int // remaining bytes of text under the key "columns"; its limit is lower because that text is compiled
 }
 
 func allowanceOf(size int) allowance {

@@ -9,8 +9,9 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Moments sets part: weekday on each feature that reads a time column without any transform, and returns one note per
-// changed feature. A raw time never repeats, and as a plain number it is so large that the model could not learn.
+// Moments adds the setting "part: weekday" to each feature that reads a time column without any transform, and returns
+// one note per changed feature. A raw time never repeats, and as a plain number it is so large that the model could not
+// learn.
 func (d *Document) Moments(schema *arrow.Schema) []string {
 	var notes []string
 	if d.Open() || d.Spec.Architecture.Kind == tidemill.Graph {

@@ -38,8 +38,8 @@ func (d *Document) Change(f func(s *tidemill.Spec)) {
 	}
 }
 
-// By reinterprets the file under the given rules edition, which is that of another job. It does nothing if the file
-// names its own edition.
+// By reinterprets the file under the given edition of the learning rules (Spec.Rules), so that the spec gets the same
+// defaults as another job. It does nothing if the file names its own edition.
 func (d *Document) By(rules int) {
 	if d.written == nil || d.Says("rules") || d.Spec.Rules == rules || d.Open() {
 		return
@@ -50,7 +50,8 @@ func (d *Document) By(rules int) {
 	d.Spec = s
 }
 
-// Within lowers the file's rules edition to at most rules. It does nothing if the file names its own edition.
+// Within lowers the spec's edition of the learning rules (Spec.Rules) to the given one, if it is higher. It does
+// nothing if the file names its own edition.
 func (d *Document) Within(rules int) {
 	if d.written == nil || d.Says("rules") || d.Spec.Rules <= rules {
 		return

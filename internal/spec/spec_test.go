@@ -60,7 +60,7 @@ func parse(t *testing.T, text string) *spec.Document {
 	return doc
 }
 
-// The job of the documentation reads into the spec that one would write by hand.
+// The example job from the documentation is parsed into the expected Spec value.
 func TestParse(t *testing.T) {
 	doc := parse(t, elec2)
 	want := &tidemill.Spec{
@@ -131,7 +131,7 @@ func TestDefaultsAreStable(t *testing.T) {
 	}
 }
 
-// with returns the elec2 job with text replaced. edits holds pairs of old and new text.
+// with returns the YAML of the example job elec2 after replacing text in it. edits holds pairs of old and new text.
 func with(t *testing.T, edits ...string) string {
 	t.Helper()
 	text := elec2
@@ -221,7 +221,7 @@ func TestForms(t *testing.T) {
 	}
 }
 
-// refusals lists edits of elec2, each with the expected error and its position.
+// refusals lists edits that make the example job elec2 invalid, each with the expected error and its position.
 var refusals = []struct {
 	name     string
 	old, new string

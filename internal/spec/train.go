@@ -79,10 +79,11 @@ func (c *checker) train() {
 	c.atLeast("train.ps", int64(t.PS), 0)
 }
 
-// maxLanes is the upper limit of train.lanes.
+// maxLanes is the upper limit of train.lanes, the number of batches that workers can train in parallel.
 const maxLanes = 256
 
-// lanes checks the keys of a job that reads its topic as one log.
+// lanes validates train.order, train.lanes and train.round, the keys of a job that merges its topic's partitions into
+// one log.
 func (c *checker) lanes() {
 	t := &c.s.Train
 	c.between("train.lanes", t.Lanes, 0, maxLanes)
@@ -110,7 +111,7 @@ func (c *checker) lanes() {
 	}
 }
 
-// hot checks the settings for the parameter rows that workers cache.
+// hot validates the settings for hot rows, the parameter rows that workers cache.
 func (c *checker) hot() {
 	t := &c.s.Train
 	c.between("train.hot_rows", t.HotRows, 0, 10_000_000)

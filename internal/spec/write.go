@@ -21,8 +21,8 @@ import (
 // resolves them again.
 func Write(s *tidemill.Spec) []byte { return write(s, false) }
 
-// WriteZeroDelay is like Write, but writes label.delay: 0 explicitly. Use it for a job that has no label delay although
-// its topic would imply one.
+// WriteZeroDelay formats s as a job file, as Write does, and adds an explicit "label.delay: 0". Use it for a job that
+// has no label delay although its topic would imply one.
 func WriteZeroDelay(s *tidemill.Spec) []byte { return write(s, true) }
 
 func write(s *tidemill.Spec, zeroDelay bool) []byte {
@@ -216,7 +216,8 @@ func FeaturePairs(f *tidemill.FeatureSpec) []Pair {
 	return pairs(nil, reflect.ValueOf(c), false)
 }
 
-// pairs returns the pairs for v, descending into structs. A zero value yields no pair unless zero is set.
+// pairs flattens v, the value at path, into one Pair per key, descending into structs. A zero value yields no Pair
+// unless the argument zero is true.
 func pairs(path []string, v reflect.Value, zero bool) []Pair {
 	if v.IsZero() && !zero {
 		return nil

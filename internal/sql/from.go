@@ -63,7 +63,7 @@ var unsupportedClauses = map[string]string{
 	"EMIT": "leave it out: each row gives its values at once", "SETTINGS": "write WITH (…) before AS", "FORMAT": "leave it out", "PREWHERE": "write WHERE",
 }
 
-// clauses fails if an unsupported, misplaced or misspelled clause comes next.
+// clauses reports a syntax error if the next token begins an unsupported, misplaced or misspelled clause.
 func (r *reader) clauses() {
 	t := r.Peek()
 	if t.Kind != expr.Word {

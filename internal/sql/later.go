@@ -36,7 +36,7 @@ const valueForm = "COALESCE((SELECT SUM(c.amount) FROM chargebacks c WHERE c.pay
 // laterFunctions maps the aggregate functions that a label subquery may use to their join functions.
 var laterFunctions = map[string]join.Function{"COUNT": join.Count, "SUM": join.Sum, "AVG": join.Mean, "MIN": join.Min, "MAX": join.Max}
 
-// atLater reports whether a label from another topic comes next.
+// atLater reports whether the next tokens begin a subquery that takes a delayed label from another topic.
 func (r *reader) atLater() bool {
 	return r.Is("EXISTS", "(") || (r.Is("(", "SELECT") || r.Is("COALESCE", "(", "(", "SELECT")) && r.hasWhere()
 }
@@ -63,7 +63,7 @@ func isToken(t expr.Token, text string) bool {
 	return (t.Kind == expr.Word || t.Kind == expr.Symbol) && strings.EqualFold(t.Text, text)
 }
 
-// later reads EXISTS (…), (SELECT value …) or COALESCE((SELECT value …), number).
+// later parses the subquery of a delayed label: EXISTS (…), (SELECT value …) or COALESCE((SELECT value …), number).
 func (r *reader) later() *Later {
 	if !r.Accept("COALESCE", "(") {
 		return r.subquery()
@@ -84,7 +84,7 @@ func (r *reader) later() *Later {
 	return l
 }
 
-// selected reads the SELECT list of a subquery that has a value.
+// selected parses the SELECT list of a subquery that returns the value of a delayed label.
 func (r *reader) selected() (q join.Query) {
 	tables := r.Tables
 	defer func() { r.Tables = tables }()
@@ -112,8 +112,8 @@ func (r *reader) selected() (q join.Query) {
 	return q
 }
 
-// otherTopic searches the next condition or value for a column of another topic. own lists the names that do not count
-// as another topic.
+// otherTopic searches the next condition or value for a column of another topic. The argument own lists the names that
+// do not count as another topic.
 func (r *reader) otherTopic(own []string) (t expr.Token, found bool) {
 	for i, open, between := 0, 0, false; ; i++ {
 		switch t = r.PeekAt(i); {
@@ -138,7 +138,7 @@ func (r *reader) otherTopic(own []string) (t expr.Token, found bool) {
 	}
 }
 
-// condition reads a condition on the label's columns.
+// condition parses a condition on the columns of the label topic.
 func (r *reader) condition(own string) string {
 	tables := r.Tables
 	defer func() { r.Tables = tables }()
@@ -150,7 +150,7 @@ func (r *reader) condition(own string) string {
 	return n.String()
 }
 
-// order reads ORDER BY c.ts [ASC | DESC] LIMIT 1, which chooses among the labels of a row.
+// order parses the clause ORDER BY c.ts [ASC | DESC] LIMIT 1, which selects one label if a row has several.
 func (r *reader) order(l *Later, own string) {
 	form := "write ORDER BY " + own + "." + expr.Quote(l.Time) + " LIMIT 1, with DESC for the latest label"
 	if by := r.side(own); !by.label || !strings.EqualFold(by.column, l.Time) {
@@ -215,7 +215,7 @@ func (r *reader) subquery() *Later {
 	return l
 }
 
-// relation reads a comparison of the label with the row: of their keys, or of their times.
+// relation parses a condition that joins the label topic to the row's topic by comparing their keys or their times.
 func (r *reader) relation(l *Later, own string) {
 	const remedy = "compare only the key and the time with the row, and write other conditions on the label alone: " + laterForm
 	if r.Is("(") || r.Is("NOT") || isToken(r.PeekAt(1), "(") {
@@ -245,7 +245,8 @@ func (r *reader) relation(l *Later, own string) {
 	}
 }
 
-// between parses the rest of c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY.
+// between parses a BETWEEN condition on the label's time, whose first column has been read already. An example is c.ts
+// BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY.
 func (r *reader) between(l *Later, first side, own string) {
 	const form = "write c.ts BETWEEN payments.ts AND payments.ts + INTERVAL '7' DAY"
 	from := r.side(own)

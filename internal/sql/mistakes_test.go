@@ -18,7 +18,7 @@ var payments = arrow.NewSchema([]arrow.Field{
 	{Name: "fraud", Type: arrow.PrimitiveTypes.Int64},
 }, nil)
 
-// read reads a statement as tidemill submit does, against a topic's columns.
+// read parses a statement and checks it against the columns of the topic payments, as `tidemill submit` does.
 func read(text string) (*spec.Document, error) { return readFor(text, payments) }
 
 func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
@@ -26,7 +26,7 @@ func readFor(text string, topic *arrow.Schema) (*spec.Document, error) {
 	if err != nil {
 		return nil, err
 	}
-	if rows := t.Rows(); rows != nil { // add the label column, as the pipe would
+	if rows := t.Rows(); rows != nil { // add the label column, which the pipe that joins rows with their delayed labels would add
 		topic = arrow.NewSchema(append(topic.Fields(), arrow.Field{Name: rows.Label, Type: arrow.FixedWidthTypes.Boolean}), nil)
 	}
 	doc, err := spec.Parse(t.YAML, "job.sql")
@@ -230,7 +230,7 @@ var mistakes = []struct{ text, want string }{
 	{"CREATE ¦TEMP MODEL fraud AS SELECT amount FROM payments", "leave it out"},
 }
 
-// whole completes a fragment from mistakes to a full statement.
+// whole expands a fragment of SQL from the table of mistakes to a full statement.
 func whole(text string) string {
 	plain := strings.TrimPrefix(text, "¦")
 	if strings.HasPrefix(plain, "SELECT") && !strings.Contains(text, "-- no label") && !strings.HasPrefix(text, "¦") {

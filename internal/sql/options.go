@@ -10,7 +10,7 @@ import (
 // maxPath is the maximum number of parts in an option's key. No job key has nearly as many.
 const maxPath = 16
 
-// options reads ( path = value, … ).
+// options parses the parenthesized list of "key = value" options that follows WITH.
 func (r *reader) options(s *statement) {
 	const form = "write WITH (architecture.kind = 'deepfm', gate.margin = 0.01)"
 	r.Expect("(", form)

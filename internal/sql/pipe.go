@@ -24,7 +24,7 @@ type Pipe struct {
 	Into       string        // name of the output topic
 	Key        string        // column by which the output is partitioned; "" keeps rows of one input partition together
 	Partitions int           // number of partitions of the output topic; 0 if not specified
-	Silence    time.Duration // longest gap in the label topic before rows are held back; 0 if not specified
+	Silence    time.Duration // a longer gap between labels counts as an outage of the label topic, which holds rows back; 0 if not specified
 	Items      []Item
 
 	Dedup       string        // column with a row's id; "" if duplicates are kept
@@ -43,7 +43,7 @@ type Item struct {
 	at     int
 }
 
-// Parts of a Pipe whose position is recorded, for use with Wrong.
+// Names of the parts of a pipe's statement at which Pipe.Wrong can position an error.
 const (
 	AtName       = "name"
 	AtInto       = "into"
@@ -55,7 +55,7 @@ const (
 	AtDedupWithin = "dedup.within"
 )
 
-// Fills reports whether a text begins like a statement that fills a topic.
+// Fills reports whether a text begins with INSERT, and so is a statement that fills a topic.
 func Fills(data []byte) bool { return filling.Match(data) }
 
 var filling = regexp.MustCompile(`(?i)^(\s|--[^\n]*\n|/\*(?s:.*?)\*/)*insert\s`)
@@ -135,7 +135,8 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 // is a prefix.
 var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "columns.", "train.until_end", "train.max_rows"}
 
-// own stores the pipe's own options in p, and returns the remaining options, which are job keys.
+// own stores in p the options of the pipe itself, such as its output's key. It returns the remaining options, which
+// are keys of a job file.
 func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 	for _, o := range s.options {
 		full := strings.Join(o.path, ".")

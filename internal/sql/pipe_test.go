@@ -102,7 +102,8 @@ FROM payments AS p`
 	}
 }
 
-// fillers is like mistakes, for statements that fill a topic.
+// fillers lists invalid statements for filling a topic, each with a substring of the expected message. ¦ marks the
+// position that the message must name.
 var fillers = []struct{ text, want string }{
 	{"¦CREATE MODEL fraud AS SELECT amount, fraud AS label FROM payments", "write INSERT INTO large SELECT"},
 	{"INSERT ¦large SELECT * FROM payments", "write INSERT INTO large"},

@@ -49,7 +49,7 @@ func LabelsLater(data []byte, file string) bool {
 	return err == nil && t.rows != nil
 }
 
-// late returns the item with a delayed label, or nil.
+// late returns the item of the SELECT list that is a delayed label, or nil if there is none.
 func (r *reader) late(s *statement) *item {
 	if i := slices.IndexFunc(s.items, func(it item) bool { return it.late != nil }); i >= 0 {
 		return &s.items[i]
@@ -124,7 +124,7 @@ func (w *Rows) Located(err error) error {
 	return &located{w.Text(err.Error()), err}
 }
 
-// offset is the inverse of expr.Position.
+// offset converts a line and column in text to a byte offset. It is the inverse of expr.Position.
 func offset(text string, line, column int) int {
 	at := 0
 	for ; line > 1; line-- {

@@ -65,7 +65,7 @@ func (r *reader) item(s *statement) {
 	s.items = append(s.items, it)
 }
 
-// predict reads PREDICT(fraud), and returns the model.
+// predict parses a call such as PREDICT(fraud), and returns the model's name.
 func (r *reader) predict() name {
 	r.Next()
 	r.Next()
@@ -80,7 +80,7 @@ func (r *reader) predict() name {
 	return n
 }
 
-// as parses the name of an item. A plain column needs no AS and keeps its own name.
+// as parses the AS clause that names an item of the SELECT list. A plain column needs no AS and keeps its own name.
 func (r *reader) as(it *item, first expr.Token) name {
 	if r.Accept("AS") {
 		return r.name("the column", "write LN(1 + amount) AS amount")
@@ -157,10 +157,10 @@ func (r *reader) aggregate(s *statement) item {
 	return it
 }
 
-// historyForm is the remedy for a malformed history.
+// historyForm is the advice in the error for a malformed MAX_BY call, which lists a key's last n values.
 const historyForm = "write MAX_BY(item, ts, 20) OVER h for the last 20 items"
 
-// history reads the arguments of MAX_BY that follow the value.
+// history parses the second and third arguments of MAX_BY(value, time, n), which lists a key's last n values.
 func (r *reader) history(it *item) {
 	r.Expect(",", historyForm)
 	p := r.part()

@@ -204,7 +204,7 @@ var commands = map[string]string{
 // intoForm is the remedy that shows a complete statement for filling a topic.
 const intoForm = "write INSERT INTO large SELECT * FROM payments WHERE amount > 100"
 
-// insert reads INTO and the topic.
+// insert parses the keyword INTO and the topic name that follow INSERT.
 func (r *reader) insert(s *statement) {
 	if r.Is("OVERWRITE") || r.Is("OR") || r.Is("IGNORE") {
 		r.Fail(r.Peek().At, "leave it out: rows are always appended to the topic", "there is no INSERT %s", strings.ToUpper(r.Peek().Text))
@@ -219,7 +219,7 @@ func (r *reader) insert(s *statement) {
 	}
 }
 
-// rows rejects the keywords that other SQL dialects allow before the SELECT of an INSERT.
+// rows reports a syntax error for the keywords that other SQL dialects allow before the SELECT of an INSERT.
 func (r *reader) rows() {
 	t := r.Peek()
 	switch {

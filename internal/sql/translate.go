@@ -19,7 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// Is reports whether a file holds a statement: by its name, or by its first word.
+// Is reports whether a file holds a SQL statement rather than YAML, judging by the file's name or its first word.
 func Is(file string, data []byte) bool {
 	if strings.HasSuffix(strings.ToLower(file), ".sql") {
 		return true
@@ -101,7 +101,7 @@ func (n *node) add(key, value string, at int) *node {
 	return p
 }
 
-// find returns the part with a key, or nil.
+// find returns the child node with the given key, or nil.
 func (n *node) find(key string) *node {
 	if len(n.parts) > 16 {
 		return n.lookUp(key, func(p *node) string { return p.key })
@@ -114,7 +114,7 @@ func (n *node) find(key string) *node {
 	return nil
 }
 
-// named returns the item of a list that has a name, or nil.
+// named returns the item of a YAML list whose "name" key has the given value, or nil.
 func (n *node) named(name string) *node {
 	return n.lookUp(spec.Quote(name), func(p *node) string {
 		if own := cmp.Or(p.find("name"), p.find("column")); own != nil {
@@ -183,14 +183,15 @@ func (r *reader) tree(s *statement) *node {
 	if label.find("column") == nil {
 		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict", "no column is the label")
 	}
-	// The type cannot be inferred from the rows, because the job may start before its pipe has written any.
+	// The label's type cannot be inferred from the rows, because the job may start before the pipe that joins rows with
+	// their delayed labels has written any.
 	if it := r.late(s); it != nil && it.late.Query.Function != join.Exists && label.find("type") == nil && label.find("positive") == nil && label.find("classes") == nil {
 		label.add("type", tidemill.Regression, it.at)
 	}
 	if root.find("architecture") == nil {
 		root.add("architecture", "", s.model.at).add("kind", tidemill.Auto, s.model.at)
 	}
-	for _, f := range features.parts { // a history is a list, which only multi_hot reads
+	for _, f := range features.parts { // a column of a key's last n values is a list, and multi_hot is the only transform that reads lists
 		if c := f.find("column"); c != nil && histories[c.value] && f.find("multi_hot") == nil {
 			f.add("multi_hot", "{}", f.origin.at)
 		}
@@ -285,8 +286,8 @@ func (r *reader) expression(to *node, key string, p *part) {
 	}
 }
 
-// measured adds the argument of an aggregate to the tree. An expression must contain a space or a parenthesis, which
-// distinguishes it from a column name.
+// measured adds the argument of an aggregate to the YAML tree. An expression without a space or a parenthesis is put in
+// parentheses, because it would otherwise be read as a column name.
 func (r *reader) measured(to *node, key string, it *item) {
 	if it.ignoreNulls && it.arg.node == nil {
 		to.add(key, spec.Quote(it.of.text+ignoreNulls), it.of.at)
@@ -384,8 +385,8 @@ func (r *reader) option(root *node, o *option) {
 	at.value, at.origin = o.value, origin{at: o.from}
 }
 
-// unused removes from the features the columns that an option names as the weight or the label, because they are not
-// inputs.
+// unused deletes the features whose columns an option names as the weight or the label, because these columns are not
+// inputs of the model.
 func (r *reader) unused(root, features *node, listed bool) {
 	value := func(path ...string) string {
 		n := root
@@ -445,8 +446,8 @@ func (t *Translation) write(r *reader, root *node) {
 	t.YAML = []byte(b.String())
 }
 
-// from returns o with the YAML column at which the copied text begins. That text follows head, which holds the key, and
-// then a space and a quote.
+// from returns a copy of o that records the YAML column at which the text copied from the statement begins. On its
+// line, that text is preceded by head, which holds the key, and then by a space and a quote.
 func (o origin) from(head string) origin {
 	if o.column > 0 {
 		o.column = len([]rune(head)) + 3

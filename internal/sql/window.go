@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
-// over reads the window of an item.
+// over parses the OVER clause of an aggregate in the SELECT list.
 func (r *reader) over(s *statement, fn expr.Token, it *item) {
 	if !r.Accept("OVER") {
 		r.Fail(fn.At, "write "+it.fn+"("+it.of.text+") OVER ("+example+")", "%s has no window: an aggregate needs an OVER clause", it.fn)

@@ -240,7 +240,7 @@ func interval(d time.Duration) string {
 	return fmt.Sprintf("INTERVAL '%d' SECOND", d/time.Second)
 }
 
-// text writes the statement.
+// text returns the complete SQL statement.
 func (w *writer) text() string {
 	var b strings.Builder
 	b.WriteString("CREATE MODEL " + expr.Quote(w.s.Model))

@@ -104,8 +104,8 @@ func (t *Table) SameTypes(schema *arrow.Schema) bool {
 	return true
 }
 
-// Put appends the table's rows to a topic, skipping the first have rows, and creates the topic if necessary. After an
-// interruption, call Compare and then Put again to resume.
+// Put appends the table's rows to a topic, which it creates if necessary. The argument have is the number of leading
+// rows to skip because the topic already holds them. After an interruption, call Compare and then Put again to resume.
 func (t *Table) Put(ctx context.Context, stream source.Stream, name string, have int64, progress func(produce.Progress)) error {
 	if have == t.rows {
 		return nil

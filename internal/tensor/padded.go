@@ -32,7 +32,8 @@ func Pad(lists array.ListLike) (elements arrow.Array, width int64, err error) {
 	return elements, width, err
 }
 
-// Unpad returns n lists of the elements that Pad returned. A row without elements is null. The caller releases the result.
+// Unpad is the inverse of Pad: it divides the flattened, null-padded elements into n lists, one per row. A row without
+// elements is null. The caller releases the result.
 func Unpad(elements arrow.Array, n int) (arrow.Array, error) {
 	var (
 		parts   = []arrow.Array{array.NewSlice(elements, 0, 0)}

@@ -109,7 +109,7 @@ func (s *grpcService) Produce(stream grpc.BidiStreamingServer[topicspb.Rows, top
 	}
 }
 
-// put appends the rows of one message to the feed.
+// put decodes the Arrow IPC stream in one message, and appends its rows to the topic through feed.
 func put(ctx context.Context, feed *produce.Feed, data []byte) error {
 	r, err := rows.NewStreamReader(bytes.NewReader(data), maxBytes, nil)
 	if err != nil {

@@ -191,7 +191,7 @@ func TestAppendOfADamagedStream(t *testing.T) {
 	}
 }
 
-// A source.Write that is sent through a node reaches the stream.
+// The source.Write that a client attaches to an append over gRPC is stored with the rows in the node's stream.
 func TestClientSendsWrites(t *testing.T) {
 	ctx, s := t.Context(), mem.New(mem.Config{})
 	r, err := ipc.NewReader(bytes.NewReader(table(t, 0, 3, "a")))

@@ -32,7 +32,7 @@ const (
 	maxRecent  = 64
 )
 
-// Config configures a Desk.
+// Config configures a Desk, the receiver of uploaded files.
 type Config struct {
 	Bucket *blob.Bucket
 	Logger *slog.Logger
@@ -75,8 +75,9 @@ func (d *Desk) Has(ctx context.Context, graph string) (bool, error) {
 	return snapshot.HasGraph(ctx, d.cfg.Bucket, graph)
 }
 
-// Take stores a graph file of size bytes, which next returns in chunks until io.EOF. If the store already has the file,
-// next is not called. file is the name to use in error messages.
+// Take receives and stores a graph file of the given size in bytes. It reads the file in chunks by calling the function
+// next until that returns io.EOF. If the store already has the file, next is not called. file is the name to use in
+// error messages.
 func (d *Desk) Take(ctx context.Context, graph, file string, size int64, next func() ([]byte, error)) error {
 	if has, err := d.Has(ctx, graph); has || err != nil {
 		return err

@@ -16,8 +16,9 @@ import (
 // This file handles a new spec that appends classes. All values of the old classes are carried over, and those of the
 // new classes are initialised.
 
-// AddClasses converts snapshot m for the model to, whose spec differs only by additional classes, and writes the new
-// parts. It returns a manifest with the number name.Number that continues m's lineage at the same cut.
+// AddClasses converts snapshot m for a new model, the argument to, whose spec differs only by additional label classes.
+// It writes the converted parts and returns their manifest. The new snapshot has the number name.Number, and the same
+// lineage and stream offsets as m.
 func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *model.Model, name snapshot.PartName) (*snapshot.Manifest, error) {
 	from, err := Compile(ctx, b, m)
 	if err != nil {
@@ -38,7 +39,8 @@ func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *m
 	return &out, nil
 }
 
-// addClasses plans for a new list of classes that extends the old one.
+// addClasses adds the plan item for a label whose new list of classes extends the old one. It refuses the warm start if
+// the job cannot add classes.
 func (p *Plan) addClasses() {
 	a, b := p.from.Spec, p.to.Spec
 	added := b.Label.Classes[len(a.Label.Classes):]
@@ -55,7 +57,8 @@ func (p *Plan) addClasses() {
 	}
 }
 
-// scales reports whether the change from the old size, was, to the new size, now, is due only to the added classes.
+// scales reports whether a size has grown in exact proportion to the number of classes. The arguments are the old and
+// the new size. It returns false if no classes were added.
 func (p *Plan) scales(was, now int) bool {
 	return p.oldClasses > 0 && was*len(p.to.Spec.Label.Classes) == now*p.oldClasses
 }
@@ -87,9 +90,9 @@ func (p *Plan) placesOf(table int) []int {
 	return places
 }
 
-// hasClasses reports whether new tensor t, whose previous shape was old, has grown only by values for the new classes.
-// In architecture auto these are its last rows; otherwise they are at the end of each row. The number of rows that
-// belong to inputs may differ.
+// hasClasses reports whether tensor t of the new model has grown only by values for the new classes. The argument old
+// is its previous shape. In architecture auto the new values are the tensor's last rows; otherwise they are at the end
+// of each row. The number of rows that belong to inputs may differ.
 func (p *Plan) hasClasses(t int, old []int) bool {
 	now := p.to.Layout.Tensors[t].Shape
 	if p.oldClasses == 0 || len(old) != len(now) {
@@ -156,7 +159,8 @@ func (c *converter) widen(table int, id uint64, row []float32) (snapshot.TableLa
 	return wide, out
 }
 
-// learnedWithClasses returns the engine's learned state with the new classes, and adds its recent rows to aux.
+// learnedWithClasses returns the engine's learned state, extended for the new classes. If the snapshot has the engine's
+// short-term state (snapshot.AuxRecent), it stores the converted form of that state in aux.
 func (c *converter) learnedWithClasses(adder engine.ClassAdder, aux map[string][]byte) (engine.Learned, error) {
 	recent := c.aux[snapshot.AuxRecent]
 	state, err := adder.AddClasses(c.aux[snapshot.AuxTransforms], recent, c.p.oldClasses)

@@ -60,8 +60,8 @@ type Target struct {
 	Identity string
 	// First and Next give the range of offsets that the topic holds.
 	First, Next tidemill.Cut
-	// Begin is the starting position from the spec. Says is set if the spec states it explicitly rather than by
-	// default.
+	// Begin is the starting position from the spec. The field Says is set if the spec states it explicitly rather than
+	// by default.
 	Begin   tidemill.Cut
 	Says    bool
 	Offsets bool // whether the spec gives Begin as explicit offsets
@@ -153,7 +153,7 @@ func (p *Plan) add(action, what, why string, args ...any) {
 	p.Items = append(p.Items, Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
 }
 
-// lose adds an item for discarded learned state.
+// lose adds an item to the plan that tells the user that some learned state is discarded.
 func (p *Plan) lose(what, why string, args ...any) {
 	p.Items = append(p.Items, Item{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
 }
@@ -207,7 +207,7 @@ func (p *Plan) position(from Source, to Target) {
 	p.add(Carried, what, "training resumes at offsets %v", []int64(p.begin))
 }
 
-// label checks that both jobs predict the same target.
+// label compares the labels of the old and the new job, to check that both predict the same target.
 func (p *Plan) label() {
 	const what = "label"
 	a, b := p.from.Spec, p.to.Spec
@@ -249,7 +249,8 @@ func (p *Plan) label() {
 	}
 }
 
-// widened reports whether b accepts label values that were bad rows under a, while all other values keep their meaning.
+// widened reports whether the label spec b accepts values that the spec a rejected as bad rows, while all other values
+// keep their meaning.
 func widened(a, b tidemill.LabelSpec) bool {
 	holds := func(all, some []string) bool {
 		return !slices.ContainsFunc(some, func(v string) bool { return !slices.Contains(all, v) })
@@ -260,7 +261,8 @@ func widened(a, b tidemill.LabelSpec) bool {
 		len(b.Positive)+len(b.Negative) > len(a.Positive)+len(a.Negative)
 }
 
-// features plans each feature by comparing its meaning in the two specs.
+// features decides whether each feature's learned state is carried over, by comparing the feature's meaning in the two
+// specs.
 func (p *Plan) features(retired []snapshot.RetiredFeature) {
 	was, err := feature.Senses(p.from.Spec, windowed.Extend(p.from.Spec, p.from.Schema))
 	if err == nil {
@@ -362,7 +364,7 @@ func (p *Plan) compare(was, now []feature.Sense, retired []snapshot.RetiredFeatu
 	}
 }
 
-// learners plans the engine's learned state other than parameters.
+// learners decides whether the engine's learned state other than parameters is carried over.
 func (p *Plan) learners() {
 	if !p.from.Solves() || !p.to.Solves() {
 		return
@@ -394,7 +396,8 @@ func (p *Plan) learners() {
 	p.delayChanged = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
 }
 
-// converts reports whether the engine converts the rows of an old table.
+// converts reports whether the engine must convert the rows of a table of the old job. That is the case if only one of
+// the jobs has a label delay, except for tables of windowed aggregates.
 func (p *Plan) converts(table int) bool {
 	return p.delayChanged && p.from.Layout.Tables[table].Lasts == 0
 }
@@ -404,7 +407,7 @@ func absent(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
 }
 
-// layoutTables plans each sparse table.
+// layoutTables decides how the warm start treats each sparse table.
 func (p *Plan) layoutTables() {
 	p.tables = make([]int, len(p.from.Layout.Tables))
 	for i, old := range p.from.Layout.Tables {
@@ -516,7 +519,7 @@ func choice(o tidemill.OptimizerSpec, table string) tidemill.OptimizerChoice {
 	return o.Sparse
 }
 
-// averages plans the averaged weights.
+// averages decides whether the averaged weights are carried over.
 func (p *Plan) averages() {
 	const what = "averaged weights"
 	a, b := p.from.Spec.Optimizer.Average, p.to.Spec.Optimizer.Average
@@ -533,7 +536,7 @@ func (p *Plan) averages() {
 	}
 }
 
-// planMetrics plans the progressive metrics and the watermark.
+// planMetrics decides whether the progressive validation metrics and the watermark are carried over.
 func (p *Plan) planMetrics() {
 	if !p.sameStream {
 		p.add(Initialised, "progressive metrics", "they were measured on a different stream")

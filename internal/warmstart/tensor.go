@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// layoutTensors plans each dense tensor.
+// layoutTensors decides, for each dense tensor, which values are carried over from the old job.
 func (p *Plan) layoutTensors() {
 	was, now := inputRows(p.from), inputRows(p.to)
 	wasColumns, nowColumns := inputColumns(p.from), inputColumns(p.to)

@@ -9,11 +9,11 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// windowPlan is the part of a Plan that covers windowed aggregates. The pages of a group that both jobs have are
-// carried over. Other groups are backfilled from the rows before the snapshot, which the caller reads (see Backfill and
-// AddPages).
+// windowPlan is the part of a Plan that covers windowed aggregates. Aggregates with the same key and time bucket form a
+// group, whose state is stored in pages (package windowed). The pages of a group that both jobs have are carried over.
+// Other groups are backfilled from the rows before the snapshot, which the caller reads (see Backfill and AddPages).
 type windowPlan struct {
-	dropPages bool           // whether all pages of the snapshot are dropped
+	dropPages bool           // whether all of the snapshot's state for windowed aggregates is dropped
 	backfill  *windowed.Plan // plan of the aggregates that must be backfilled; nil if there are none
 	pages     map[int]*windowed.Pages
 }
@@ -24,7 +24,8 @@ func (p *Plan) planWindows(from Source, to Target) {
 		return // on a different stream, the job fills its aggregates by starting one window earlier
 	}
 	names, all := p.to.Memory.Lacks(p.from.Memory)
-	// A job with lanes has one set of pages for all partitions. Any other job has one set per partition.
+	// A job that merges its partitions into one log (train.lanes > 0) has one state of the windowed aggregates for all
+	// partitions. Any other job has one per partition.
 	if len(from.Cut) > 1 && (p.from.Spec.Train.Lanes > 0) != (p.to.Spec.Train.Lanes > 0) {
 		names, all = p.to.Memory.Made(), true
 	}
@@ -51,7 +52,8 @@ func (p *Plan) planWindows(from Source, to Target) {
 // computes their pages from the rows before the new job's starting cut, and passes them to AddPages.
 func (p *Plan) Backfill() *windowed.Plan { return p.backfill }
 
-// AddPages supplies the backfilled pages for one partition of the new job. Write includes them in the snapshot.
+// AddPages supplies the backfilled state of the windowed aggregates for one partition of the new job. Plan.Write
+// includes it in the snapshot.
 func (p *Plan) AddPages(partition int, pages *windowed.Pages) {
 	if p.pages == nil {
 		p.pages = map[int]*windowed.Pages{}

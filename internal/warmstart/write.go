@@ -82,7 +82,7 @@ type converter struct {
 	row                  []float32
 	wide                 []float32                  // reusable buffer for a row that was extended for new classes
 	seen                 map[blockAt]snapshot.Block // dense blocks of the old snapshot; complete after the first pass
-	aux                  map[string][]byte          // aux entries of the old home shard
+	aux                  map[string][]byte          // named state other than parameters (aux entries), from the old job's home shard
 	backfilled           map[uint64]bool            // ids of the backfilled pages in the current shards
 }
 
@@ -207,7 +207,7 @@ func (c *converter) Aux(shard int, name string, data []byte) error {
 	return nil
 }
 
-// images returns the images of the new shards in [lo, hi).
+// images returns the contents of the new shards in [lo, hi), in the form in which they are written to a snapshot.
 func (c *converter) images() ([]snapshot.ShardImage, error) {
 	var images []snapshot.ShardImage
 	blocks := map[int][]snapshot.Block{}
@@ -392,7 +392,8 @@ func (c *converter) remap(t int) *tensorValues {
 // auxNotes is the name of the aux entry with the home shard's notes, a JSON object.
 const auxNotes = "notes"
 
-// home returns the aux entries of the new home shard.
+// home returns the new job's state other than parameters, as aux entries by name. One shard, the home shard, stores
+// them.
 func (c *converter) home() (map[string][]byte, error) {
 	out := map[string][]byte{}
 	state := c.p.to.NewLearned()
@@ -407,7 +408,8 @@ func (c *converter) home() (map[string][]byte, error) {
 		if state, err = c.p.to.LoadLearned(data); err != nil {
 			return nil, err
 		}
-		// Recent rows from a job without a label delay have label averages that leak their own labels, so drop them.
+		// The engine's short-term state holds recent rows with their label averages. If the old job had no label delay,
+		// these averages include each row's own label, so a new job with a delay drops the state.
 		leaky := c.p.delayChanged && !c.p.to.Spec.Label.Delay.IsZero()
 		if recent, ok := c.aux[snapshot.AuxRecent]; ok && !leaky {
 			out[snapshot.AuxRecent] = recent

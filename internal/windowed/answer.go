@@ -7,14 +7,15 @@ import (
 )
 
 // This file computes the aggregates of a whole batch from pages that were pulled from parameter servers. It gives the
-// same result as processRow, but works measure by measure instead of row by row. A short loop body lets the CPU
-// prefetch the pages of the next rows. Groups share no state, so they can be computed in parallel.
+// same result as processRow, but works on one input column (measure) at a time instead of one row at a time. A short
+// loop body lets the CPU prefetch the pages of the next rows. Groups share no state, so they can be computed in
+// parallel.
 
 // answerScratch is one goroutine's scratch space in Answer. It covers consecutive rows of one tile.
 type answerScratch struct {
 	Counts
-	// at holds, for each row, the offsets of its earlier pages and then of its own page. A missing page has the offset
-	// absent (a constant).
+	// at holds offsets into the buffer of pulled pages. For each row it lists the earlier pages that the row reads, and
+	// then the page that the row is added to. The constant absent marks a missing page.
 	at    []int32
 	found []total // totals of the current measure, indexed by row and then by window
 	cover []cover // tile ranges that the current measure's windows cover
@@ -29,13 +30,13 @@ type cover struct {
 	summed                 bool
 }
 
-// shareRows is the amount of work, in rows times groups, that justifies one more goroutine. It takes far longer than
-// waking the goroutine.
+// shareRows is the amount of work, in rows times groups, that justifies one more goroutine. That much work takes far
+// longer than waking the goroutine.
 const shareRows = 1024
 
-// Answer returns rows with their windowed aggregates, and adds the rows to pages. Ask must have been called with a and
-// the same rows. For each table, pages holds the pages of a.IDs, concatenated. The caller releases the result; rows is
-// not changed.
+// Answer returns rows with their windowed aggregates, and adds the rows to pages. The argument a must come from a call
+// to Ask with the same rows. For each table, pages holds the pages of a.IDs, concatenated. The caller releases the
+// result; rows is not changed.
 func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	if a.scratch == nil {
 		a.scratch = make([]answerScratch, a.Cores.N())
@@ -68,7 +69,7 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 	return p.join(&a.batchState, rows)
 }
 
-// group computes the columns of group k.
+// group computes the output columns of the plan's k-th group of aggregates.
 func (p *Plan) group(a *Asked, w *answerScratch, k int, pages []float32) {
 	g, n := &p.groups[k], len(a.times)
 	if g.readsFirst() {
@@ -96,8 +97,8 @@ func (p *Plan) group(a *Asked, w *answerScratch, k int, pages []float32) {
 	}
 }
 
-// find converts the page indexes in the slices own and before to offsets in the pages buffer. It initializes each page
-// that gets its first row.
+// find converts page indexes to offsets in the pages buffer. The slice own has the page that each row is added to, and
+// the slice before has the earlier pages that each row reads. find also initializes each page that gets its first row.
 func (w *answerScratch) find(g *group, x *span, own, before []int32, pages []float32, wide, partition int) {
 	dim, each := int32(wide), int(x.last-x.first)
 	w.at = resize(w.at, len(own)*(each+1))
@@ -123,7 +124,8 @@ func (w *answerScratch) find(g *group, x *span, own, before []int32, pages []flo
 	}
 }
 
-// measure adds the rows' values for measure k to their pages, and computes the totals of the measure's windows.
+// measure adds the rows' values of the group's k-th input column to their pages, and computes each row's count and sum
+// for every window over that column.
 func (w *answerScratch) measure(g *group, k int, x *span, r *groupInput, from, to int, pages []float32) {
 	m, own, values := &g.measures[k], int(x.last-x.first), r.values[k]
 	tile, windows := int(x.tile-x.last*pageTiles), 0
@@ -165,7 +167,8 @@ func (w *answerScratch) measure(g *group, k int, x *span, r *groupInput, from, t
 	}
 }
 
-// keep does the work of the methods measure and fill for a measure that stores values instead of sums.
+// keep adds the rows to their pages and computes the output columns for measure k, if that measure stores values, such
+// as a minimum, instead of sums.
 func (w *answerScratch) keep(p *Plan, a *Asked, group, k int, x *span, from, to int, all []float32) {
 	g, own := &p.groups[group], int(x.last-x.first)
 	m, tile := &g.measures[k], int(x.tile-x.last*pageTiles)
@@ -200,7 +203,8 @@ func (w *answerScratch) keep(p *Plan, a *Asked, group, k int, x *span, from, to 
 	}
 }
 
-// fill computes the columns of measure k from its totals.
+// fill computes the output columns that aggregate the group's k-th input column, from the counts and sums of their
+// windows.
 func (w *answerScratch) fill(p *Plan, all []output, g *group, k, from, to int) {
 	windows := len(w.found) / (to - from)
 	each := len(w.at) / (to - from)

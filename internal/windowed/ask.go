@@ -83,13 +83,13 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 	return nil
 }
 
-// listEarlierPages lists the pages that the rows of group k read before their own page. Rows with the same own page and
-// the same tile share these pages.
+// listEarlierPages lists, for each row, the pages of group k that the row's windows cover before the page that it is
+// added to. Rows that are added to the same tile of the same page share these pages.
 func (p *Plan) listEarlierPages(a *Asked, k int, mix uint64) {
 	g, keys, own := &p.groups[k], a.groups[k].keys, a.last[k*len(a.times):]
 	a.known = resize(a.known, a.own[g.table])
 	clear(a.known)
-	tile, since := int64(0), 0 // an entry of a.known is valid for the current tile only if it is >= since
+	tile, since := int64(0), 0 // entries of a.known below the variable since belong to another tile and are stale
 	for i, ms := range a.times {
 		x := a.span(k, g, ms)
 		if x.tile != tile || i == 0 {

@@ -63,7 +63,7 @@ func (s *fakeServer) batch(t *testing.T, a *windowed.Asked, partition int, rows 
 	return out
 }
 
-// same compares the aggregate columns bit for bit.
+// same checks that the aggregate columns of got and want are identical, bit for bit.
 func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.RecordBatch, lo int) {
 	t.Helper()
 	for _, name := range p.Made() {
@@ -75,8 +75,9 @@ func same(t *testing.T, what string, p *windowed.Plan, at int, got, want arrow.R
 	}
 }
 
-// Workers, whose pages are remote, and requests, which only read, get the same values as a single reader of the log.
-// The final pages do not depend on batch boundaries. Partitions do not affect each other.
+// Three callers compute the same aggregates: a single reader of the log, a worker whose pages are on parameter servers,
+// and a prediction request, which only reads pages. The final pages do not depend on batch boundaries. Partitions do
+// not affect each other.
 func TestOneFunction(t *testing.T) {
 	oneFunction(t, tidemill.RulesTrees)
 	oneFunction(t, tidemill.RulesLanes)

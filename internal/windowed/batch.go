@@ -34,8 +34,9 @@ func (c *Counts) Add(others Counts) {
 // batchState holds the inputs read from a batch, and the columns being computed from them.
 type batchState struct {
 	Counts
-	// WholeSums rounds each summed value to a whole number of units, and limits a tile's sum to 2⁴⁸ units. Jobs whose snapshots have
-	// format 4 need it, because older programs read such sums as integers.
+	// WholeSums rounds each summed value to an integer, after floats are scaled by the constant units, and limits a
+	// tile's sum to 2⁴⁸ units. Jobs whose snapshots have format 4 need it, because older programs read such sums as
+	// integers.
 	WholeSums bool
 
 	times   []int64
@@ -107,8 +108,8 @@ func (p *Plan) Batch(m *Pages, rows arrow.RecordBatch) (arrow.RecordBatch, error
 	return p.join(&m.batchState, rows)
 }
 
-// Columns is like Batch, but returns only the aggregate columns, in the order of Made. rows needs only its time column
-// and the columns that Needs returns. The caller releases the result.
+// Columns adds the rows to m, as Batch does, and returns only their aggregate columns, in the order that Plan.Made
+// lists. rows needs only its time column and the columns that Plan.Needs returns. The caller releases the result.
 func (p *Plan) Columns(m *Pages, rows arrow.RecordBatch) ([]arrow.Array, error) {
 	if err := p.ingest(m, rows); err != nil {
 		return nil, err
@@ -179,7 +180,7 @@ func (p *Plan) read(m *batchState, rows arrow.RecordBatch) error {
 	return p.prepare(m, rows)
 }
 
-// prepare is like read, but expects m.times to be filled already.
+// prepare extracts the keys and values that the plan needs from rows. The rows' times must already be in m.times.
 func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 	n := int(rows.NumRows())
 	if m.outputs == nil {

@@ -11,7 +11,7 @@ import (
 // plan's first column, and has the first group and the first table to itself. A duplicate row is not added to any other
 // group, and feature.Plan.Check reports it.
 
-// idTable names the table that holds the pages of ids.
+// idTable is the name of the parameter table that counts the occurrences of each row id, for dedup.
 const idTable = "dedup"
 
 // Needed reports whether a job keeps state per key, for windowed aggregates or for dedup.

@@ -7,8 +7,9 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Follow is like Batch for unchecked rows from the log. It drops the rows that have no time or do not satisfy the job's
-// condition. The argument of is the job's feature plan. Follow releases the rows of b, even if it fails.
+// Follow adds a batch from the log to m, and returns its rows with their windowed aggregates. Unlike Plan.Batch, it
+// first drops the rows that have no time or do not satisfy the job's condition. The first argument is the job's feature
+// plan. Follow releases the rows of b, even if it fails.
 func (p *Plan) Follow(of *feature.Plan, m *Pages, b tidemill.Batch) (tidemill.Batch, error) {
 	rows := b.Rows
 	defer func() { rows.Release() }()
@@ -33,7 +34,8 @@ func (p *Plan) Follow(of *feature.Plan, m *Pages, b tidemill.Batch) (tidemill.Ba
 	return b, err
 }
 
-// Note adds unchecked rows to m as Follow does, but returns no columns. It releases the rows of b.
+// Note adds a batch from the log to m without returning its aggregates. It skips the rows that have no time or do not
+// satisfy the job's condition. It releases the rows of b.
 func (p *Plan) Note(of *feature.Plan, m *Pages, b tidemill.Batch) error {
 	bad := append(of.Excluded(b.Rows), p.Check(b.Rows)...)
 	slices.SortStableFunc(bad, func(a, b feature.BadRow) int { return a.Row - b.Row })
@@ -43,7 +45,8 @@ func (p *Plan) Note(of *feature.Plan, m *Pages, b tidemill.Batch) error {
 	return p.ingest(m, good)
 }
 
-// Alone is like Follow, but starts from empty pages, as if no rows came before b.
+// Alone returns the rows of b with their windowed aggregates, computed as if no rows came before b. Like Follow, it
+// drops the rows that have no time or do not satisfy the job's condition, and releases the rows of b.
 func (p *Plan) Alone(of *feature.Plan, b tidemill.Batch) (tidemill.Batch, error) {
 	return p.Follow(of, p.Pages(1<<20), b)
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// A history is a group with one column: recent, or lag, first or last of text. Its pages span a whole window, so a row reads two of them,
-// or three. A page has no tiles. It holds values with their times, newest first:
+// A history stores the individual recent values of a key. It is a group with one column: the aggregate "recent", or
+// "lag", "first" or "last" of a text. Each of its pages spans a whole window, so a row reads two or three pages. A page
+// has no tiles. It holds values with their times, newest first:
 //
 //	the number of slots in use | 1 if an older value was dropped | the slots
 //
@@ -104,8 +105,8 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	return nil
 }
 
-// meaning describes all settings that determine the content of the pages. It is hashed into their ids. The column's
-// name is included so that two identical columns get separate pages.
+// meaning returns a text that lists all settings that determine the content of a history's pages. The text is hashed
+// into the page ids. It includes the column's name, so that two identical columns get separate pages.
 func (h *history) meaning(name string, t arrow.DataType) string {
 	return fmt.Sprintf(" history %q %v %q %d %v %d %d %d %d %d", name, t, h.of.column, h.of.keep, h.of.nulls, h.n, h.slots, h.bytes, h.tile, h.age)
 }
@@ -207,7 +208,7 @@ scan:
 				break scan
 			}
 		}
-		if page[1] != 0 { // this page has dropped values, so earlier pages would leave a gap
+		if page[1] != 0 { // this page has evicted older values, so continuing with earlier pages would leave a gap in the history
 			break
 		}
 	}

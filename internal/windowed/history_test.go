@@ -56,7 +56,8 @@ func recent(log []payment, i, n int, from, to int64, value func(payment) string)
 	return all
 }
 
-// steady returns a log with times around 1970, including equal times, pauses and a few late rows. Its cents exceed 2⁵³.
+// steady returns a log with times around 1970, including equal times, pauses and a few late rows. The values in its
+// column cents exceed 2⁵³, so a float64 cannot hold them all exactly.
 func steady(r *rand.Rand, n int) []payment {
 	log, now := make([]payment, n), int64(-3*3600_000)
 	for i := range log {

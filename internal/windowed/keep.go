@@ -12,7 +12,7 @@ import (
 
 // This file implements the measures that keep a value or a set of values per tile, instead of a sum.
 
-// keep selects which value a measure keeps of each tile.
+// keep is the kind of value, such as the minimum, that an aggregate stores for each time bucket (tile).
 type keep uint8
 
 const (
@@ -68,7 +68,8 @@ func keptOf(w []float32) (bits uint64, null bool) {
 	return low&(nullWord-1) | uint64(w[1])<<wordBits | uint64(w[2])<<(2*wordBits), low >= nullWord
 }
 
-// raws holds the row values for a measure that keeps values. Each is the bits of an integer, of a float, or of a hash.
+// raws holds one input value per row, for an aggregate that stores values instead of summing them. Each value is given
+// as the bits of an integer, a float or a hash.
 type raws struct {
 	bits  []uint64
 	null  []bool // whether each row's value is null
@@ -146,7 +147,8 @@ func (m *measure) put(page []float32, tile int, r *raws, i int) {
 	*count = 1
 }
 
-// kept is the result of one window for a measure that keeps values.
+// kept is the result of one window for an aggregate that stores values instead of summing them, such as a minimum or a
+// distinct count.
 type kept struct {
 	bits     uint64
 	has      bool
@@ -207,7 +209,8 @@ func (k *kept) join(m *measure, o kept) {
 	}
 }
 
-// keep sets the value of row i, whose time is ms, from its window's result.
+// keep sets row i of an output column from the result of its window, for an aggregate that stores values instead of
+// summing them. ms is the row's time.
 func (to *output) keep(i int, m *measure, of kept, ms int64) {
 	to.valid[i] = m.keep == keepDistinct || of.has && !of.null
 	switch {

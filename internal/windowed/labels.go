@@ -20,8 +20,8 @@ import (
 // A window in event time uses tiles, and ends with the newest tile that is entirely older than the delay. All windows
 // in rows share one page, a ring of the last labels (ring.go).
 //
-// A row also reads a history before it is added, so all histories use the functions in this file, whether or not they
-// read the label.
+// A history (history.go) is also read before the current row is added to it. All histories therefore use the functions
+// in this file, whether or not they read the label.
 
 // OverLabel reports whether a column of s is a window over the label.
 func OverLabel(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
@@ -171,7 +171,8 @@ func (p *Plan) delayRows() int {
 	return int(p.labels.delay.Rows)
 }
 
-// ingestLabel does the work of ingest for row i and group k, which is over the label or a history.
+// ingestLabel computes the columns of group k for row i, and adds the row to m. The group must be a history or
+// aggregate the label.
 func (p *Plan) ingestLabel(m *Pages, k, i int) {
 	g := &p.groups[k]
 	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labelSpan(g, m.times[i])
@@ -187,16 +188,16 @@ func (p *Plan) ingestLabel(m *Pages, k, i int) {
 	}
 }
 
-// lookupLabel does the work of Look for row i and group k, which is over the label or a history. It reads the first
-// partition that has the row's key.
+// lookupLabel computes the columns of group k for row i without changing any page. The group must be a history or
+// aggregate the label. lookupLabel reads the first partition that has the row's key.
 func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 	if p.repeatHistory(&l.batchState, k, i) {
 		return
 	}
 	g := &p.groups[k]
 	x, skip := p.labelSpan(g, l.times[i]), p.delayRows()
-	// In a request, the last row lies a full label delay after the newest label. Each earlier row lies one row closer
-	// to that label.
+	// If label.delay is measured in rows, it has fully elapsed for the last row of a request, which therefore sees the
+	// newest label. Each earlier row of the request ignores one more of the newest labels, up to the delay.
 	if l.Request {
 		skip = max(0, min(len(l.times), skip+1)-1-i)
 	}
@@ -214,8 +215,8 @@ func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 	p.readLabels(&l.batchState, k, i, x, pages[:x.last-x.first+1], skip)
 }
 
-// listLabelPages is like listEarlierPages, for a group over the label or a history. It lists all pages that each row
-// reads.
+// listLabelPages lists in a all pages of group k that each row reads. The group must be a history or aggregate the
+// label.
 func (p *Plan) listLabelPages(a *Asked, k int, mix uint64) {
 	g := &p.groups[k]
 	for i, ms := range a.times {

@@ -123,8 +123,8 @@ func TestWindowsOverTheLabel(t *testing.T) {
 				same(t, "worker", p, at, s.batch(t, &asked, 0, record(log[at:at+n])), want, 0)
 				at += n
 			}
-			// A replica has the rows whose labels have arrived. A request of one or more rows ends a full delay after
-			// them.
+			// A serving replica has read only the rows whose labels have arrived. The last row of a request, of one or
+			// more rows, comes a full label delay after them.
 			overLabel, _, err := p.Split()
 			if err != nil {
 				t.Fatal(err)

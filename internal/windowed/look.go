@@ -9,19 +9,20 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
-// Looker holds the buffers for Look. It is not safe for concurrent use.
+// Looker holds the reusable buffers of Plan.Look, which computes aggregates without changing their state. It is not
+// safe for concurrent use.
 type Looker struct {
 	batchState
-	// Request indicates that the rows are one request, and that the pages hold only labels that have arrived. A delay
-	// in rows has then already elapsed for the request's last row.
+	// Request indicates that the rows are one prediction request, and that the pages hold only labels that have
+	// arrived. If label.delay is measured in rows, it then counts as elapsed for the request's last row.
 	Request bool
 	own     []float32 // copy of the row's own page, with the row added
 }
 
-// Look returns rows with the aggregates that they lack, each computed as if the row came next in the log. of holds the
-// pages of all partitions. Look does not change them, so concurrent calls may share them as long as there is no writer.
-// A row without a time gets the time now, in Unix milliseconds. rows needs only the columns that Needs returns, and is
-// not changed. The caller releases the result.
+// Look returns rows with the aggregates that they lack, each computed as if the row came next in the log. The slice
+// named "of" holds the pages of all partitions. Look does not change them, so concurrent calls may share them as long
+// as there is no writer. A row without a time gets the value of the argument now, in Unix milliseconds. rows needs only
+// the columns that Needs returns, and is not changed. The caller releases the result.
 func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (arrow.RecordBatch, error) {
 	n := int(rows.NumRows())
 	if l.times = p.Times(l.times, rows); len(l.times) != n {

@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// With rules 3, lag and since refer to the latest earlier row by event time. They are null if three later rows of the tile came first.
+// From edition 3 of the learning rules on, the aggregates "lag" and "since" refer to the latest earlier row by event
+// time. They are null if three rows with later times in the same tile arrived first.
 func TestLagByEventTime(t *testing.T) {
 	const within, tile = time.Hour, 300_000
 	seed := testrun.Seed(t)

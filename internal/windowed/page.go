@@ -12,7 +12,7 @@ const (
 	// maxCount is the limit of a tile's count. A float32 represents all integers up to it exactly.
 	maxCount = 1 << 24
 	// maxWhole is the limit of a tile's integer sum, chosen so that the sum over a window fits in 64 bits. maxReal is
-	// the limit for other sums, in units.
+	// the limit for a sum of floats, after they are scaled by the constant units.
 	maxWhole, maxReal = 1 << 56, 1e45
 	// maxExact is the limit below which the two words of a sum represent every integer exactly.
 	maxExact = 1 << 48
@@ -143,7 +143,7 @@ func (t *table) drop(old func(until int64) bool) {
 	}
 }
 
-// high is the factor by which the first of a sum's two words is multiplied.
+// high is the weight of the upper word of a sum. A sum is stored in two float32 words, as upper*high + lower.
 const high = 1 << 24
 
 // sumOf reads a sum from its two words.

@@ -66,7 +66,7 @@ type group struct {
 	horizon  int64 // how long after its end a page is still read, in milliseconds
 	seed     uint64
 	measures []measure
-	words    int // number of words per page, excluding the tail
+	words    int // number of float32 words per page, excluding the two at its end that hold the expiry time and the owner
 	table    int // index into the plan's tables
 	columns  []int
 	windows  []window
@@ -151,7 +151,8 @@ func timed(columns []tidemill.MemorySpec) bool {
 // places maps the description of each group, measure and window to its index while a plan is compiled.
 type places map[string]int
 
-// indexOf returns the index for the formatted description. A new description gets the index next.
+// indexOf returns the index for the formatted description. A description that is not yet in the map gets the index
+// given as the first argument.
 func (p places) indexOf(next int, format string, args ...any) int {
 	key := fmt.Sprintf(format, args...)
 	if _, ok := p[key]; !ok {

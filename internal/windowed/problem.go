@@ -41,7 +41,8 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	return c.problems
 }
 
-// check is like Problems, but also reports problems with the time column.
+// check returns all problems in the windowed aggregates of s, and also those with the time column that they or dedup
+// need.
 func check(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	all := Problems(s, schema)
 	if s.Dedup.Column != "" && s.Time.Column == "" {
@@ -137,7 +138,7 @@ func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 	}
 }
 
-// limits checks n and max_bytes.
+// limits validates the keys n (number of values) and max_bytes (length of a text) of an aggregate.
 func (c *checker) limits(path string, m *tidemill.MemorySpec, x tidemill.Measure) {
 	switch recent := x.Kind == tidemill.MeasureRecent; {
 	case !recent && m.N != 0:
@@ -158,7 +159,7 @@ func (c *checker) limits(path string, m *tidemill.MemorySpec, x tidemill.Measure
 	}
 }
 
-// recent checks a history.
+// recent validates an aggregate of the kind "recent", which lists a key's last n values.
 func (c *checker) recent(path string, m *tidemill.MemorySpec) {
 	at := path + ".recent"
 	if m.Recent == AllRows {
@@ -197,7 +198,8 @@ func (c *checker) overLabel(path string, m *tidemill.MemorySpec, kind string) {
 	}
 }
 
-// measured is like inputType, but also accepts an expression over the topic's columns.
+// measured returns the type of an aggregate's argument, which is a column of the topic or an expression over such
+// columns. It returns nil if the schema is unknown, or after reporting a problem.
 func (c *checker) measured(path, of string) arrow.DataType {
 	n := Expression(of, c.s.Stream.Topic, c.schema)
 	if n == nil {
@@ -224,7 +226,7 @@ func (c *checker) value(path, of string) arrow.DataType {
 	return p.Type.Arrow()
 }
 
-// window checks how far the column looks back.
+// window validates the settings that say how far back an aggregate looks.
 func (c *checker) window(path string, m *tidemill.MemorySpec) {
 	switch {
 	case m.Recent != "" && m.Rows != 0:

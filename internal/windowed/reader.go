@@ -82,7 +82,8 @@ func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64
 	return out, nil
 }
 
-// raws reads the row values for measure k, which keeps values.
+// raws reads each row's input value for measure k into dst. The measure must store values, such as a minimum, instead
+// of summing them.
 func (r *reader) raws(dst *raws, k int, m *measure, rows arrow.RecordBatch, times []int64) error {
 	if m.column == AllRows {
 		return dst.read(m, &r.Reader, nil, times)

@@ -2,8 +2,8 @@ package windowed
 
 import "math"
 
-// A ring is the page that all windows in rows share. It holds the labels of the most recent rows, enough for
-// label.delay plus the longest window:
+// A ring is a ring buffer in one page, shared by all windows whose length is a number of rows. It holds the labels of
+// the most recent rows, enough for label.delay plus the longest window:
 //
 //	the slot that is written next | the number of slots in use | three words for each slot, as putKept writes them
 //
@@ -57,7 +57,8 @@ func readRing(to *output, i int, c *column, page []float32, size, skip int) {
 	}
 }
 
-// RowsBack returns how many rows back the plan's windows in rows reach, including the label delay.
+// RowsBack returns how many rows back the plan looks, including the label delay. Only windows whose length is a number
+// of rows count.
 func (p *Plan) RowsBack() int64 {
 	most := 0
 	for i := range p.groups {

@@ -14,7 +14,7 @@ import (
 // hour is the number of milliseconds in an hour.
 const hour = 3600_000
 
-// tail is the number of words after the measures in a page.
+// tail is the number of float32 words at the end of a page that hold its expiry time and its owner.
 const tail = 2
 
 // Table is a parameter table that holds pages.

@@ -47,8 +47,8 @@ func (p *Plan) Spread(topic string) *Spread {
 	return s
 }
 
-// See checks rows of a partition. It returns an error if more than 5 % of the rows with a known key are in a different
-// partition than the key's first row. A smaller share is tolerated as a producer's stray rows.
+// See records which keys occur in a batch of a partition. It returns an error if more than 5 % of the rows with a known
+// key are in a different partition than the key's first row. A smaller share is tolerated as a producer's stray rows.
 func (s *Spread) See(partition int, batch arrow.RecordBatch) error {
 	for _, x := range s.sets {
 		keys, err := s.reader.keys(x.by, 0, batch)
@@ -79,7 +79,7 @@ func (s *Spread) See(partition int, batch arrow.RecordBatch) error {
 	return nil
 }
 
-// thin halves the sample of tracked keys until at most maxKeys remain.
+// thin repeatedly discards about half of the tracked keys, until at most maxKeys remain.
 func (x *spreadSet) thin() {
 	for len(x.home) > maxKeys {
 		x.mask = x.mask<<1 | 1

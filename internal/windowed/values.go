@@ -148,8 +148,8 @@ func (v *values) put(w []float32, i int) {
 	}
 }
 
-// listed is a history column under construction. Each row has a list of values; for lag, first and last it has at most
-// one.
+// listed builds the output column of a history. Each row has a list of values; for the aggregates "lag", "first" and
+// "last" the list has at most one.
 type listed struct {
 	rows []int32  // offset of each row's first value
 	bits []uint64 // bits of the numeric values

@@ -13,9 +13,9 @@ type AdoptRequest struct {
 	Generation uint64
 	Routes     uint64
 	Shard      int
-	// Rest selects the final phase of a handover, in which the new owner fetches the remaining changes. All parameter
-	// servers are then paused after Round, at Cut, and no worker pushes. If Rest is false, the shard is copied while
-	// training continues.
+	// Rest is set to select the final phase of a handover, in which the new owner fetches the remaining changes. All
+	// parameter servers are then paused after the round in Round, at the offsets in Cut, and no worker pushes. If Rest
+	// is false, the shard is copied while training continues.
 	Rest  bool
 	Round int64
 	Cut   tidemill.Cut
@@ -30,7 +30,8 @@ type CopyRequest struct {
 	// Copy is 0 to request the whole shard, or the number of a previous response to request the changes since then.
 	// Only the newest response can be continued.
 	Copy uint64
-	// Rest requests the final changes and the remaining state, as of Round and Cut.
+	// Rest is set to request the final phase of a handover: the last changes and the remaining state. Training is
+	// paused after the round in Round, at the offsets in Cut.
 	Rest  bool
 	Round int64
 	Cut   tidemill.Cut
@@ -66,8 +67,9 @@ type Ledger struct {
 	Examples int64    `json:"examples"`
 	Marks    []Mark   `json:"marks"`  // applied offsets, indexed by partition
 	Epochs   []uint64 `json:"epochs"` // for each partition, the newest epoch whose owner has fenced the previous owner
-	// Committed and Tried are the numbers of the snapshots that the server's Since values refer to. Tried is the
-	// server's last capture, and Committed is the snapshot on which that capture was based. 0 means none.
+	// Committed and Tried are the numbers of the two snapshots relative to which the server tracks changed rows (see
+	// the type Since). Tried is the snapshot that the server captured last, and Committed is the one on which that
+	// capture was based. 0 means none.
 	Committed int64 `json:"committed,omitempty"`
 	Tried     int64 `json:"tried,omitempty"`
 }
@@ -77,11 +79,11 @@ type Ledger struct {
 type Since struct {
 	Rows []uint64 `json:"-"` // ids of the rows changed since the last capture, in row order
 	Gone []uint64 `json:"-"` // ids of the rows deleted since the last capture
-	// Was is the digest of the values that the changed rows had in the base snapshot. It leaves out the rows that are
-	// listed in Tried.
+	// Was is the digest of the old values of the changed rows, as they are in the base snapshot. It leaves out the rows
+	// that are listed in the field Tried.
 	Was snapshot.Digest `json:"was"`
-	// Again covers the changed rows that are also listed in Tried. It is the digest of the values that they had at the
-	// last capture.
+	// Again is the digest of the changed rows that are also listed in the field Tried. It uses the values that they had
+	// when that snapshot was captured.
 	Again snapshot.Digest `json:"again"`
 	Base  *Stored         `json:"base,omitempty"`
 	Tried *Tried          `json:"tried,omitempty"` // the last captured snapshot; nil once it is known to be committed

@@ -52,8 +52,8 @@ type Room struct {
 	Tables map[string]int64 `json:"tables,omitempty"` // current memory size of each job's tables; small jobs are omitted
 }
 
-// Knows returns the newest edition of the rules that the process can train and serve. Older releases report their
-// protocols but no edition, and support at most tidemill.RulesStart.
+// Knows returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
+// Older releases report their protocols but no edition, and support at most tidemill.RulesStart.
 func (l *Lease) Knows() int {
 	switch {
 	case l.Rules > 0:
@@ -70,7 +70,7 @@ type JobOrder struct {
 	Resume *ResumeJob
 	End    *EndJob
 	Cut    bool              // if set, the job takes a snapshot now
-	Read   []tidemill.Origin // additional logs for the job to read from now on
+	Read   []tidemill.Origin // additional topic partitions for the job to read from now on
 }
 
 // Reason returns the reason given for pausing or ending the job.
@@ -97,8 +97,8 @@ type JobLive struct {
 	// Notices describe how the newest rows differ from the job's expectations.
 	Notices []Notice
 	Lag     []Lag // lag of each partition, measured within the last few seconds
-	// Offsets converts a parameter server's cut in generation OffsetsOf to offsets in the job's partitions. It is nil
-	// if the job has no lanes.
+	// Offsets converts a position that a parameter server reports to offsets in the job's partitions. It is valid for
+	// the job generation in OffsetsOf. It is nil unless the job merges its partitions into one log (train.lanes > 0).
 	Offsets   func(tidemill.Cut) tidemill.Cut
 	OffsetsOf uint64
 	// Blocked lists pairs of nodes that cannot connect to each other, and therefore do not share the job's work.

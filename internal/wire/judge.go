@@ -16,8 +16,9 @@ const (
 // Leader is the value of the leading trainer's lease.
 type Leader struct {
 	tidemill.Member
-	// Offers lists the models that may still get new versions. Each cut, indexed by the topic's partitions, is a lower
-	// bound on the cuts of those versions. A nil cut means that no bound is known.
+	// Offers lists the models that may still get new versions. For each model it gives offsets, one per partition of
+	// the topic, up to which any such version will at least have been trained. A nil value means that no bound is
+	// known.
 	Offers map[string]tidemill.Cut `json:"offers,omitempty"`
 }
 
@@ -26,7 +27,8 @@ type Judging struct {
 	Judge tidemill.Member `json:"judge"`
 	// Seen is the newest version that the other fields take into account.
 	Seen int64 `json:"seen,omitempty"`
-	// Record is the number of the last champion record that the judge has seen. Readers of the chain can start there.
+	// Record is the number of the last champion record that the judge has seen. These records form a numbered chain,
+	// and a reader can start at this one to find the newest.
 	Record int64 `json:"record,omitempty"`
 	// From is the offset, in each partition of the topic, of the first row still needed for evaluating versions.
 	From tidemill.Cut `json:"from,omitempty"`
@@ -44,10 +46,11 @@ type Judging struct {
 	Drift []Notice `json:"drift,omitempty"`
 	// Distributions has the reference and recent distributions of the first alarms in Drift.
 	Distributions []Distribution `json:"distributions,omitempty"`
-	// Contenders lists the model's followed versions and rivals, and the model's own job for comparison with them.
+	// Contenders lists what is being scored on the newest rows: imported and labelled versions, rival jobs that compete
+	// for the model, and the model's own job for comparison.
 	Contenders []Contender `json:"contenders,omitempty"`
-	// Pending is the newest version if it is not serving; it may already be held. Lacks describes the evidence that it
-	// still needs.
+	// Pending is the number of the newest version if that version is not serving, and otherwise 0. It may already have
+	// the verdict "held". Lacks describes the evidence that it still needs.
 	Pending int64  `json:"pending,omitempty"`
 	Lacks   string `json:"lacks,omitempty"`
 }
@@ -55,7 +58,7 @@ type Judging struct {
 // Kinds of Contender.
 const (
 	ContenderJob      = "job"      // the newest versions of the model's own job
-	ContenderRival    = "rival"    // the newest versions of a rival job
+	ContenderRival    = "rival"    // the newest versions of a rival, which is another job that competes to serve as this model
 	ContenderImport   = "import"   // a version imported from a model file
 	ContenderLabelled = "labelled" // any other version that has a label
 )

@@ -17,7 +17,7 @@ type Header struct {
 	Generation uint64
 	Partition  int
 	Epoch      uint64 // epoch of the partition's owner
-	Round      int64  // round that the request belongs to; used at staleness 0
+	Round      int64  // training round that the request belongs to; used only in synchronous training (staleness 0)
 	Routes     uint64 // version of the shard map that the sender used (Assignment.Routes)
 }
 
@@ -39,8 +39,8 @@ type PullRequest struct {
 type PullReply struct {
 	Rows   [][]float32 // weights for each table, with shape [len(ids) × dim], in the order of the ids
 	Blocks []Block     // dense blocks that this server owns; their Values are copies
-	// Home is the transform state that workers need. It is set only by the owner of the home shard, and only if the job
-	// learns transforms.
+	// Home is the state of the feature transforms that workers need. It is set only by the server that stores this
+	// state (the owner of the home shard), and only if the job learns transforms.
 	Home []byte
 }
 
@@ -70,7 +70,8 @@ type PushRequest struct {
 	Done func()
 }
 
-// Tag holds a batch's updates to state other than parameters (PROTOCOL 12). That state is kept in the home shard.
+// Tag holds a batch's updates to state other than parameters, such as learned transforms and metrics (PROTOCOL 12). One
+// shard of the job, the home shard, holds that state.
 type Tag struct {
 	Transforms []byte // update to the learned transforms; empty if there is none
 	Outcomes   []byte // prediction outcomes, encoded by progress.AppendOutcomes
@@ -120,7 +121,7 @@ type ChangesRequest struct {
 	Routes     uint64
 	Number     int64
 	// Base is the number of the previous delta, from which changes are counted. If it is 0, changes are counted from
-	// the last snapshot, whose number is Since or lower.
+	// the last snapshot, whose number is at most the field Since.
 	Base  int64
 	Since int64
 	Round int64
@@ -189,7 +190,8 @@ type PS interface {
 	// succeeds, at the latest after the next snapshot.
 	Changes(ctx context.Context, req *ChangesRequest, marked func()) (*delta.Delta, error)
 	Status(ctx context.Context, job string) (Status, error)
-	// Counts is Status for callers that poll. It may leave out Progress, which is most of the bytes.
+	// Counts is a cheaper form of Status, for callers that poll. It may leave out Status.Progress, which is most of the
+	// bytes.
 	Counts(ctx context.Context, job string) (Status, error)
 	Handover
 }

@@ -36,8 +36,8 @@ type Report struct {
 	Fault string `json:"fault,omitempty"`
 }
 
-// Grant is the trainer's message to a partition's owner that permits it to train a run. The trainer answers every
-// Joined report with at least one Grant, whose Run is empty if nothing is granted.
+// Grant is the trainer's message to a partition's owner that permits it to train the consecutive batches in Run. The
+// trainer answers every Report that has Joined set with at least one Grant, whose Run is empty if nothing is granted.
 type Grant struct {
 	Job        string       `json:"job"`
 	Generation uint64       `json:"generation"`
@@ -48,15 +48,16 @@ type Grant struct {
 	// Next is the offset below which all of the partition's rows are granted, to this or an earlier owner. New offers
 	// start there.
 	Next int64 `json:"next"`
-	// Order is set in a grant to a lane. It gives the order of the rows that all lanes train in Run. All ranks below
-	// Floor have been trained.
+	// Order is set if the job merges its partitions into one log, which workers train in parallel lanes. It gives the
+	// order of the rows that all lanes train in Run. All rows before the position Floor in the merged log have been
+	// trained.
 	Order order.Span `json:"order,omitzero"`
 	Floor int64      `json:"floor,omitempty"`
 }
 
 // Window returns the number of rows of a partition that the trainer grants ahead of the acknowledged offset. With small
 // batches, it is large enough for the next grant to arrive well before the worker runs out. With large batches, it is
-// small enough that a cut, which must wait for all granted rows, is reached quickly.
+// small enough that the position of a snapshot, which must lie after all granted rows, is reached quickly.
 func Window(batch int) int64 { return max(1024, 4*int64(batch), min(16*int64(batch), 16384)) }
 
 // Coordinator is the leading trainer's interface for workers.

@@ -9,7 +9,7 @@ const key = "tidemill.zone"
 
 var without, moments = arrow.NewMetadata([]string{key}, []string{"none"}), arrow.NewMetadata([]string{key}, []string{"UTC"})
 
-// Without marks a column as holding local times that were written without a zone.
+// Without returns f with metadata that marks its values as local times, written with no time zone.
 func Without(f arrow.Field) arrow.Field { f.Metadata = without; return f }
 
 // Moments marks a column as holding instants, even if its type has no time zone.

@@ -147,7 +147,7 @@ func (a *prefetcher) next(ctx context.Context) (fetched, error) {
 	}
 	if a.fetch.gaps.seen > 0 {
 		retry.Sleep(ctx, longPoll)
-		return got, ctx.Err() // only repeated direct fetches can confirm a gap, so do not join the shared requests yet
+		return got, ctx.Err() // repeated direct fetches must first confirm the suspected gap in the offsets, so do not rejoin the shared fetch requests yet
 	}
 	a.sub.hidesOffsets = a.fetch.hidesOffsets
 	a.polls.join(a.sub, a.fetch.leader, got.next)

@@ -20,8 +20,8 @@ import (
 )
 
 // acquireProducer returns the producer that holds the partition's transactional id, and creates it if necessary. Taking
-// over the id ends any transaction that the previous holder left open, and fences that holder. fresh reports that the
-// id was just taken over, so cached index state may be stale.
+// over the id ends any transaction that the previous holder left open, and fences that holder. The result fresh reports
+// that the id was just taken over, so cached index state may be stale.
 func (p *partition) acquireProducer(ctx context.Context) (prod *kgo.Client, fresh bool, err error) {
 	p.mu.Lock()
 	prod = p.prod
@@ -98,8 +98,8 @@ func (p *partition) transact(ctx context.Context, prod *kgo.Client, records ...*
 	return nil
 }
 
-// lead calls f as the partition's only writer. It takes the append lock, acquires the producer and brings the index up
-// to date. It retries f after transient errors, such as a lost reply or a takeover by another producer.
+// lead runs the callback f as the partition's only writer. It takes the append lock, acquires the producer and brings
+// the index up to date. It retries f after transient errors, such as a lost reply or a takeover by another producer.
 func (p *partition) lead(ctx context.Context, f func(prod *kgo.Client) error) error {
 	select {
 	case <-p.turn:
@@ -160,7 +160,7 @@ func isFenced(err error) bool {
 }
 
 // withLock calls f while holding the index's lock, without refreshing the index. The caller must be the partition's
-// only writer (see lead), so the index is already current.
+// only writer (see the method partition.lead), so the index is already current.
 func (x *index) withLock(ctx context.Context, f func() error) error {
 	select {
 	case <-x.busy:
@@ -259,7 +259,8 @@ func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	return nil
 }
 
-// run makes one try of the append. The caller is the partition's only writer (see lead).
+// run makes one attempt to store the rows of the append. The caller must be the partition's only writer, which the
+// method partition.lead ensures.
 func (a *attempt) run(ctx context.Context, prod *kgo.Client) (tidemill.Range, error) {
 	x := a.p.index
 	var next int64
@@ -344,8 +345,9 @@ func (a *attempt) findStored(ctx context.Context, next int64) (tidemill.Range, b
 	return tidemill.Range{}, false, nil
 }
 
-// rangeOf returns the offsets of the earlier append with this key. The key's number must not exceed that of last, the
-// prefix's last key. For an older key, it scans the log from the beginning.
+// rangeOf returns the offsets at which an earlier append with this key stored its rows. The argument last describes the
+// newest append with the same key prefix, and the key's number must not exceed its number. For an older key, rangeOf
+// scans the log from the beginning.
 func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (tidemill.Range, error) {
 	if key.Number == last.Number {
 		return last.Rows, nil
@@ -382,8 +384,8 @@ func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (
 	return got, key.OutOfOrder(p.t.name, p.p, last.Number)
 }
 
-// edit replaces the topic's record with the result of f, as the only writer of partition 0. f may be called several
-// times.
+// edit replaces the topic's metadata record in the index with the result of f. It acts as the only writer of partition
+// 0 while it does so. f may be called several times.
 func (t *arrowTopic) edit(ctx context.Context, f func(old *record) (*record, error)) error {
 	p, x := t.zero, t.zero.index
 	return p.lead(ctx, func(prod *kgo.Client) error {
@@ -415,8 +417,8 @@ func (t *arrowTopic) edit(ctx context.Context, f func(old *record) (*record, err
 	})
 }
 
-// begin writes the record of a new topic, unless there already is one. stale reports that the index belongs to an
-// earlier topic of the same name.
+// begin writes the metadata record of a new topic to its index, unless there already is one. The result stale is true
+// if the index belongs to an earlier topic of the same name.
 func (t *arrowTopic) begin(ctx context.Context, data, ix meta, schema schemaEdit) (stale bool, err error) {
 	err = t.edit(ctx, func(old *record) (*record, error) {
 		switch {
@@ -435,7 +437,8 @@ func (t *arrowTopic) begin(ctx context.Context, data, ix meta, schema schemaEdit
 
 var errStale = fmt.Errorf("the index belongs to an earlier topic: %w", tidemill.ErrConflict)
 
-// adoptRecord updates the handle from r. It returns tidemill.ErrNotFound if r belongs to another topic.
+// adoptRecord updates the handle's partitions and schemas from the metadata record r. It returns tidemill.ErrNotFound
+// if r belongs to another topic.
 func (t *arrowTopic) adoptRecord(r *record) error {
 	if !t.owns(r) {
 		return gone(t.name)

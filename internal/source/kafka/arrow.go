@@ -20,7 +20,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// arrowTopic implements source.Topic for messages that are frames.
+// arrowTopic implements source.Topic for a topic that Tidemill writes. Each message is a frame: a batch of Arrow rows
+// with a header (package frame).
 type arrowTopic struct {
 	s       *Stream
 	name    string
@@ -41,7 +42,8 @@ type arrowTopic struct {
 	fitter     *rows.Fitter             // guarded by mu; converts rows to the current schema
 }
 
-// partition is one log of frames, and its index.
+// partition is one partition of an arrowTopic. It consists of the Kafka partition with the rows and the matching
+// partition of the index topic.
 type partition struct {
 	t     *arrowTopic
 	p     int
@@ -460,8 +462,8 @@ func (t *arrowTopic) Reader(ctx context.Context, p int, offset int64) (source.Re
 }
 
 // Retain implements source.Topic. Kafka's retention depends only on the topic's settings, and `tidemill produce`
-// creates topics with unlimited retention. Retain therefore only checks that the holder's rows still exist, and commits
-// the cut to the spec's consumer group, if there is one.
+// creates topics with unlimited retention. Retain therefore only checks that the rows from the offsets in cut on still
+// exist, and commits these offsets to the spec's consumer group, if there is one.
 func (t *arrowTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut) error {
 	if err := errors.Join(source.CheckName("holder", holder), t.s.check()); err != nil {
 		return err

@@ -273,7 +273,7 @@ func (t *avroType) describe() *shape {
 		if t.elem.kind == "string" {
 			s.kind = kindTexts
 		}
-		if t.elem.kind == "int" || t.elem.kind == "long" { // this includes time types, which are read as their raw numbers
+		if t.elem.kind == "int" || t.elem.kind == "long" { // this includes Avro's time types, which are read as plain integers in an array
 			s.kind = kindInts
 		}
 	case t.isVariableDecimal() || t.kind == "bytes" && t.logical == "big-decimal":

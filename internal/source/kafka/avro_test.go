@@ -190,7 +190,8 @@ func FuzzAvro(f *testing.F) {
 	})
 }
 
-// FuzzHole checks that hole terminates and returns a valid range for any bytes from a broker.
+// FuzzHole checks that the function hole, which finds missing offsets in record batches, terminates and returns a valid
+// range for any bytes from a broker.
 func FuzzHole(f *testing.F) {
 	f.Add(make([]byte, 2*batchHeader), int64(3))
 	f.Fuzz(func(t *testing.T, b []byte, offset int64) {

@@ -58,7 +58,8 @@ func (r *avroReader) bytes() ([]byte, error) {
 	return r.take(n)
 }
 
-// field reads a field into the slots of its binding b. b is nil for a field that is not needed.
+// field decodes one field of a record, and stores its value in the decoder slots that b lists. If b is nil, the field
+// is skipped.
 func (r *avroReader) field(t *avroType, b *binding, depth int) error {
 	if b == nil || len(b.slots) == 0 {
 		return r.value(t, nil, b, depth)
@@ -68,8 +69,8 @@ func (r *avroReader) field(t *avroType, b *binding, depth int) error {
 	return err
 }
 
-// value reads a value into c, or skips it if c is nil. For a record, the argument within holds the bindings of its
-// fields, and may be nil.
+// value decodes one Avro value into c, or skips it if c is nil. If the value is a record, the argument within says
+// which decoder slots receive its fields; it may be nil.
 func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) error {
 	if depth > 2*maxAvroDepth {
 		return errors.New("it nests too deeply")

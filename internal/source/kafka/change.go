@@ -65,8 +65,9 @@ func (s *shape) isChange() bool {
 		(s.member("before") != nil || s.member("source") != nil)
 }
 
-// locate returns the field for a column, like find. In a change record, a name that is not a value of the envelope is
-// looked up in the changed row ("after"), and inRow is then true.
+// locate returns the record field from which a column is read, and the field's position at each level of nesting. In a
+// Debezium change record, a name that is not a value of the envelope is looked up in the changed row ("after"), and
+// inRow is then true.
 func (s *shape) locate(column string, reader *shape) (path []int, found *shape, inRow bool) {
 	path, found = s.find(column, reader)
 	if (found == nil || found.kind == kindRecord) && s.isChange() {

@@ -162,7 +162,8 @@ func (c *client) all(ctx context.Context, names ...string) (cluster string, topi
 	return cluster, topics, nil
 }
 
-// one fetches the metadata of one topic. It returns tidemill.ErrNotFound if the topic does not exist.
+// one fetches the metadata of a single topic from the brokers. It returns tidemill.ErrNotFound if the topic does not
+// exist.
 func (c *client) one(ctx context.Context, name string) (meta, error) {
 	_, topics, err := c.all(ctx, name)
 	if err != nil {
@@ -175,7 +176,7 @@ func (c *client) one(ctx context.Context, name string) (meta, error) {
 	return m, nil
 }
 
-// Special timestamps for list, which select the end and the start of the log.
+// Special timestamps of a ListOffsets request (client.list), which select the end and the start of the log.
 const (
 	latest   = -1
 	earliest = -2
@@ -259,8 +260,9 @@ func (c *client) bounds(ctx context.Context, topic string, p int) (start, end in
 	return s[0], e[0], nil
 }
 
-// settled is like bounds, but first waits until the transactions that are open at the time of the call have ended. An
-// append is acknowledged shortly before its rows become readable.
+// settled returns the range [start, end) of a partition's committed records, after waiting for the transactions that
+// are open at the time of the call to end. The wait is needed because an append is acknowledged shortly before its rows
+// become readable.
 func (c *client) settled(ctx context.Context, topic string, p int) (start, end int64, err error) {
 	written, err := c.list(ctx, topic, []int{p}, latest, false)
 	if err != nil {
@@ -395,8 +397,8 @@ func (c *client) remove(ctx context.Context, topic string) error {
 	return wrap(err, "delete topic %q", topic)
 }
 
-// until polls a topic's metadata until ok returns true, because changes reach the brokers at different times. m.leaders
-// is nil while the topic does not exist.
+// until fetches a topic's metadata repeatedly, and returns once the callback ok accepts it. Polling is needed because
+// changes reach the brokers at different times. m.leaders is nil while the topic does not exist.
 func (c *client) until(ctx context.Context, topic string, ok func(m meta) bool) (meta, error) {
 	for wait := (retry.Backoff{First: 2 * time.Millisecond, Most: 200 * time.Millisecond}); ; {
 		m, err := c.one(ctx, topic)

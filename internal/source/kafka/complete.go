@@ -124,8 +124,8 @@ func (t *plainTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
 	return records, nil
 }
 
-// shapeOf returns the shape of a topic's records. In order of preference, it uses the schema in the spec, the sampled
-// records, or the topic's subject in the registry.
+// shapeOf returns the field structure (shape) of a topic's records. In order of preference, it uses the schema in the
+// spec, the sampled records, or the topic's subject in the registry.
 func (f *recordFormat) shapeOf(ctx context.Context, topic string, records []*kgo.Record) (*shape, error) {
 	const remedy = "list the columns under stream.kafka.schema"
 	s, why := f.sampleShape(records)
@@ -151,7 +151,8 @@ func (f *recordFormat) shapeOf(ctx context.Context, topic string, records []*kgo
 	return t.describe(), nil
 }
 
-// sampleShape is like shapeOf, but does not consult the registry's subject. Both results are nil if there is no record.
+// sampleShape returns the field structure of a topic's records, taken from the schema in the spec or else from the
+// sampled records. If neither is available, both results are nil.
 func (f *recordFormat) sampleShape(records []*kgo.Record) (s *shape, why error) {
 	switch {
 	case f.ownType != nil:
@@ -284,7 +285,8 @@ func (tr *trial) reason(f *recordFormat, records []*kgo.Record) string {
 	return "they have no value in any of the columns, such as " + f.missing(tr.empty[0], records)
 }
 
-// missing returns the quoted name of a column without values, with a suggestion based on the records' fields.
+// missing formats the name of a column that has no value in the sample, for an error message. If the records have no
+// such field, it adds a suggestion based on the fields that they have.
 func (f *recordFormat) missing(column string, records []*kgo.Record) string {
 	if s, _ := f.sampleShape(records); s != nil {
 		if _, found, _ := s.locate(strings.TrimPrefix(column, "payload."), nil); found == nil {

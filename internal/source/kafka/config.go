@@ -36,7 +36,8 @@ type Config struct {
 	Registry string
 	// Dial connects to a broker. If it is nil, TCP is used, with TLS if the spec configures it.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Rand generates the marks by which an append recognizes its own message. nil means rand.Uint64 of math/rand/v2.
+	// Rand generates the random number that each append stores in its message, in order to recognize the message after
+	// a lost reply. nil means rand.Uint64 of math/rand/v2.
 	Rand func() uint64
 	// Mem allocates the arrays that readers create; nil means the Go heap.
 	Mem memory.Allocator

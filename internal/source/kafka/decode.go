@@ -16,8 +16,9 @@ import (
 
 // A writerSchema is the Avro or Protobuf schema that records were written with. It is safe for concurrent use.
 type writerSchema interface {
-	// pick returns the type of a record. b holds the bytes after the schema id in the registry's prefix, and is empty
-	// if the record has no prefix. n is the number of bytes of b that still belong to the prefix.
+	// pick returns the type with which to decode a record. b holds the bytes after the record's schema id, and is empty
+	// if the record has no schema registry prefix. n is the number of leading bytes of b that select the type and are
+	// not part of the record.
 	pick(b []byte) (t recordType, n int, err error)
 }
 
@@ -25,11 +26,13 @@ type writerSchema interface {
 // because they are used as map keys.
 type recordType interface {
 	describe() *shape
-	// read decodes a record, and stores the fields that b names in values.
+	// read decodes a record. It stores each field that b selects in the elements of values that b assigns to that
+	// field.
 	read(record []byte, b *binding, values []value) error
 }
 
-// A binding maps a field to the decoder slots that receive its value. It is nil for a field that is not read.
+// A binding says where the decoder stores the value of a record's field: in one or more slots, which are elements of
+// its slice of values. The binding is nil for a field that is not read.
 type binding struct {
 	slots  []int      // indexes of the decoder slots that receive the field's value
 	fields []*binding // the bindings of a record's fields, by position; trailing nils are omitted
@@ -55,7 +58,7 @@ func (b *binding) field(i int) *binding {
 	return b.fields[i]
 }
 
-// share copies the value in the binding's first slot to its other slots.
+// share copies a decoded field from the first element of values that b lists to the other elements that b lists.
 func (b *binding) share(values []value) {
 	for _, slot := range b.slots[1:] {
 		values[slot].set(&values[b.slots[0]])

@@ -47,7 +47,7 @@ func decoderOf(t *testing.T, k tidemill.KafkaSpec) recordDecoder {
 	return d
 }
 
-// chosen returns the columns that submit chooses for a spec that contains the records' schema.
+// chosen returns the columns that `tidemill submit` selects by default if the spec contains the records' schema.
 func chosen(t *testing.T, k tidemill.KafkaSpec, named ...string) []tidemill.ColumnSpec {
 	t.Helper()
 	f, err := newRecordFormat(&k, "")
@@ -183,7 +183,7 @@ func TestChangeRecords(t *testing.T) {
 			{all, "", keep, "d", 1, 0, "1|web|(null)|1|db|d"},
 			{all, "", keep, "t", 0, 0, tidemill.Deleted},
 			{"op:text", "", skip, "d", 1, 0, tidemill.Deleted},
-			{"op:text", "", "", "d", 1, 0, "d"}, // a stored job that reads only the envelope keeps training on deletes
+			{"op:text", "", "", "d", 1, 0, "d"}, // an existing job that reads only fields of Debezium's envelope still gets a row for a delete record
 		} {
 			k := tidemill.KafkaSpec{Format: strings.Replace(format, "connect", "json", 1), Avro: avroChange, Proto: protoChange, Schema: columnList(c.columns), Updates: c.updates, Deletes: c.deletes}
 			expect(t, k, changeRecord(format, c.op, c.before, c.after), c.want)

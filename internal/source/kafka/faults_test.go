@@ -30,7 +30,8 @@ import (
 
 var idSchema = arrow.NewSchema([]arrow.Field{{Name: "id", Type: arrow.PrimitiveTypes.Int64}}, nil)
 
-// frames opens or creates the topic "t" of format arrow on a new stream, as another process would.
+// frames returns a handle of the topic "t" of format arrow, which it creates if necessary. It uses a new Stream, as
+// another process would.
 func frames(t *testing.T, brokers []string) source.Topic {
 	t.Helper()
 	top, err := stream(t, kafka.Config{Spec: arrowSpec(brokers)}).Create(within(t), "t", 1, idSchema)

@@ -27,7 +27,7 @@ type fetcher struct {
 	holes        bool // whether rows may be missing from the middle of the log, as after compaction
 	leader       leader
 	leaderKnown  bool // whether the partition's leader is known
-	hidesOffsets bool // whether the brokers are Redpanda, which hides some offsets; see gaps
+	hidesOffsets bool // whether the brokers are Redpanda, which hides the offset of a transaction's start from clients; see the type gaps
 	gaps         gaps
 	maxBytes     int32
 	wait         time.Duration
@@ -162,8 +162,8 @@ func (g *gaps) next(offset, next, end int64) int64 {
 	if g.seen == 0 || g.at != offset {
 		*g = gaps{at: offset, end: end}
 	}
-	// Skip only up to the end seen by the first empty fetch, because every later fetch could have returned those
-	// offsets.
+	// Skip only up to the end of the log as the first empty fetch saw it. All later fetches were able to return the
+	// offsets below that end, and none did.
 	if g.seen++; g.seen <= gapFetches || g.end-offset > maxGap {
 		return next
 	}

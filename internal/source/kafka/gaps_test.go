@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// batch returns the header of a record batch with the given number of records. hole reads only the header.
+// batch returns the header of a record batch with the given number of records. The records are omitted because the
+// function under test, hole, reads only headers.
 func batch(base int64, records int) []byte {
 	b := make([]byte, batchHeader)
 	binary.BigEndian.PutUint64(b, uint64(base))

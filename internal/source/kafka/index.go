@@ -84,7 +84,7 @@ func (x *index) read(ctx context.Context, f func()) error {
 	return nil
 }
 
-// refresh reads the index topic up to its current end. The caller holds the lock (busy).
+// refresh reads the index topic up to its current end. The caller holds the index's lock, x.busy.
 func (x *index) refresh(ctx context.Context) error {
 	end, err := x.c.list(ctx, x.topic, []int{x.p}, latest, false)
 	if err != nil {
@@ -122,7 +122,7 @@ func (x *index) refresh(ctx context.Context) error {
 	return nil
 }
 
-// apply updates the index with one record. It is idempotent. The caller holds the lock (busy).
+// apply updates the index with one record. It is idempotent. The caller holds the index's lock, x.busy.
 func (x *index) apply(r *kgo.Record) error {
 	switch key := string(r.Key); {
 	case key == keyTopic:

@@ -96,7 +96,8 @@ func changeOf(record []byte) jsonChange {
 	return c
 }
 
-// converters are the functions that decode the logical types of one Connect schema, for each layer of its records.
+// converters holds the functions that decode the logical types, such as decimals and times, of one Kafka Connect
+// schema. There is one map each for the whole record, its payload, and the row before and after a change.
 type converters struct {
 	whole, payload, before, after map[string]func([]byte) ([]byte, error)
 }

@@ -133,8 +133,8 @@ func (t *plainTopic) OffsetAt(ctx context.Context, p int, at time.Time) (int64, 
 	return got[0], err
 }
 
-// Retain implements source.Topic. The topic's owner controls retention, so Retain only checks that the rows still exist
-// and commits the cut to the spec's consumer group.
+// Retain implements source.Topic. The topic's owner controls retention, so Retain only checks that the rows from the
+// offsets in cut on still exist, and commits these offsets to the spec's consumer group.
 func (t *plainTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut) error {
 	if err := source.CheckName("holder", holder); err != nil {
 		return err

@@ -53,7 +53,7 @@ type subscription struct {
 	p     int32
 	wake  chan struct{} // signaled when a response arrives or the subscription is dropped; capacity 1
 
-	hidesOffsets bool     // whether the brokers are Redpanda, which hides some offsets; see gaps
+	hidesOffsets bool     // whether the brokers are Redpanda, which hides the offset of a transaction's start from clients; see the type gaps
 	poller       *poller  // poller that fetches this partition, or nil; this and the following fields are guarded by polls.mu
 	epoch        int32    // leader epoch of the partition
 	at           int64    // next offset to request
@@ -141,8 +141,8 @@ func (s *polls) drop(pl *subscription) {
 	pl.poller = nil
 }
 
-// take returns the next unread response. If there is none, ok is false. The result named on reports whether the
-// subscription is still active.
+// take removes and returns the subscription's next unread fetch response. If there is none, ok is false. The third
+// result reports whether the subscription is still active.
 func (s *polls) take(pl *subscription) (a answer, ok, on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,8 +208,8 @@ type requested struct {
 	subs  []*subscription
 }
 
-// next builds a request for all partitions that have buffer space. over is true if the poller should stop, because it
-// has no subscriptions or the stream is closed.
+// next builds a request for all partitions that have buffer space. The result over is true if the poller should stop,
+// because it has no subscriptions or the stream is closed.
 func (l *poller) next() (out []requested, req *kmsg.FetchRequest, over bool) {
 	s := l.polls
 	s.mu.Lock()
@@ -329,7 +329,7 @@ func (l *poller) deliver(all []requested, resp *kmsg.FetchResponse, err error) {
 	}
 }
 
-// in returns the partition's part of a response, nil where there is none.
+// in returns the part of a fetch response that belongs to the requested partition, or nil if there is none.
 func (a *requested) in(resp *kmsg.FetchResponse) *kmsg.FetchResponseTopicPartition {
 	if resp == nil {
 		return nil

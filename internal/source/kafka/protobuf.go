@@ -140,7 +140,7 @@ func (t *protoType) read(record []byte, b *binding, values []value) error {
 	return readMessage(m, t.shape, b, values)
 }
 
-// readMessage stores the fields of m that b names.
+// readMessage copies the fields of the Protobuf message m that b selects into their elements of values.
 func readMessage(m protoreflect.Message, s *shape, b *binding, values []value) error {
 	if err := checkWireTypes(m); err != nil {
 		return err

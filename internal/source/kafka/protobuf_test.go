@@ -47,7 +47,7 @@ message Refund { int32 label = 2; }`
 const fullOrder = `label: 1 price: 0 status: PAID at {seconds: 1706702400 nanos: 500000000} took {seconds: 1 nanos: 250000000} note {value: "n"}
 	day {year: 2024 month: 1 day: 31} amount {value: "\x04\xd2" scale: 2} items: [-1, 2] card {country: "DE"} hash: 7 robot: false parent {label: 3}`
 
-// order encodes an Order that is given in the text format.
+// order converts an Order message from the Protobuf text format to the binary format.
 func order(t testing.TB, text string) []byte {
 	t.Helper()
 	_, typ, err := parseProto(protoWide, "")

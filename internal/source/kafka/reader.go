@@ -83,7 +83,8 @@ func writeOf(rec *kgo.Record) string {
 	return ""
 }
 
-// lost logs that the rows [first, next) are lost, and returns an empty batch that marks them as bad.
+// lost handles the rows [first, next) that are missing from the log. It logs them, and returns an empty batch that
+// lists their offsets as bad records.
 func (r *arrowReader) lost(first, next int64, why string) decoded {
 	r.part.t.s.cfg.Logger.Warn("rows of the stream are lost", "partition", r.part.String(), "first", first, "next", next, "why", why)
 	none := array.NewRecordBuilder(memory.DefaultAllocator, r.part.t.schema())

@@ -87,8 +87,8 @@ const valueSchemaHeader = "__value_schema_id"
 // registryHeader is the size in bytes of a prefix with a numeric schema id.
 const registryHeader = 5
 
-// named returns the schema that a record refers to, and the bytes after the schema id. These bytes come from the header
-// if inHeader is true, and from the value otherwise.
+// named returns the id of the schema that a record refers to, and the bytes that follow the id. They are taken from a
+// record header if inHeader is true, and from the record's value otherwise.
 func named(r *kgo.Record) (name schemaName, rest []byte, inHeader, ok bool) {
 	rest = r.Value
 	for _, h := range r.Headers {

@@ -52,7 +52,7 @@ type field struct {
 	shape   *shape
 }
 
-// listOf returns the kind of a list of items, or kindNone.
+// listOf returns the kind of a list whose elements have the given kind, or kindNone if no column can hold such a list.
 func listOf(item kind) kind {
 	switch item {
 	case kindInt32, kindInt64:
@@ -133,7 +133,7 @@ func (s *shape) index(name string, reader *shape) int {
 	return slices.IndexFunc(s.fields, func(f field) bool { return slices.Contains(f.aliases, name) || slices.Contains(former, f.name) })
 }
 
-// member returns the shape of a field, or nil.
+// member returns the type of the record's field with the given name, or nil if there is no such field.
 func (s *shape) member(name string) *shape {
 	if i := s.index(name, nil); i >= 0 {
 		return s.fields[i].shape

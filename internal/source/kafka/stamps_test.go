@@ -16,7 +16,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
 )
 
-// A plain row has its record's timestamp, and a bad record has no stamp.
+// A row decoded from a plain record is stamped with the record's Kafka timestamp. A record that cannot be decoded has
+// no stamp.
 func TestPlainStamps(t *testing.T) {
 	c, ctx := cluster(t), within(t)
 	for _, format := range []string{tidemill.KafkaJSON, tidemill.KafkaCSV, tidemill.KafkaAvro} {
@@ -48,7 +49,7 @@ func TestPlainStamps(t *testing.T) {
 	}
 }
 
-// If the broker refuses a record with its header as too large, the rows are stored once, without the Write.
+// If the source.Write header makes a record too large for the broker, the rows are stored once, without that header.
 func TestWriteTooLargeForTheBroker(t *testing.T) {
 	c, ctx := cluster(t), within(t)
 	top := frames(t, c.ListenAddrs())

@@ -44,7 +44,7 @@ func New(cfg Config) (*Stream, error) {
 	return s, nil
 }
 
-// newStream is like New, but does not set the columns of plain records.
+// newStream returns a Stream that has not connected yet. Unlike New, it leaves the columns of plain records unset.
 func newStream(cfg Config) (*Stream, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err

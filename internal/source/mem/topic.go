@@ -196,7 +196,8 @@ func (t *topic) append(p int, rs arrow.RecordBatch, key, write string) (tidemill
 	return r, nil
 }
 
-// drop frees the pieces of this topic that no holder needs. If the topic has no holders, it frees nothing.
+// drop frees the stored batches of this topic that no retention holder, such as a job, still needs. If the topic has no
+// holders, it frees nothing.
 func (t *topic) drop() {
 	if len(t.holders) == 0 {
 		return

@@ -72,7 +72,7 @@ func covering(batches []tidemill.Batch, rng tidemill.Range) []tidemill.Batch {
 	return slices.Clone(batches[first:next])
 }
 
-// Drop releases the rows below a cut.
+// Drop releases the cached rows below the given offsets, one offset per partition.
 func (c *Cache) Drop(below tidemill.Cut) {
 	if c == nil {
 		return

@@ -19,7 +19,8 @@ import (
 // opened.
 const skipRows = 1 << 15
 
-// A Fetcher returns the rows of spans of the merged log. It reads each partition once for all callers, as long as they
+// A Fetcher returns the rows of the merged log, which is all partitions in time order, one order.Span at a time. A
+// row's rank is its position in that log. The Fetcher reads each partition once for all callers, as long as they
 // request spans in rank order and above the rank given to Forget. Other requests are slower but return the same rows.
 // It is safe for concurrent use.
 type Fetcher struct {
@@ -29,7 +30,7 @@ type Fetcher struct {
 	cancel context.CancelFunc
 
 	mu    sync.Mutex
-	marks []order.Span // guarded by mu; the Rank and From of each opened span, in rank order
+	marks []order.Span // guarded by mu; for each opened span, its start in the merged log (Rank) and in the partitions (From); sorted by Rank
 }
 
 // fetched holds the reader of one partition and the batches that it has read.
@@ -83,7 +84,8 @@ func (q *fetched) drop(below int64) {
 	q.batches = slices.Delete(q.batches, 0, n)
 }
 
-// Forget frees the rows below a rank. The caller will request no more spans that begin below that rank.
+// Forget frees the rows before a position (rank) in the merged log. The caller will request no more spans that begin
+// before that position.
 func (f *Fetcher) Forget(rank int64) {
 	var below tidemill.Cut
 	f.mu.Lock()
@@ -102,7 +104,7 @@ func (f *Fetcher) Forget(rank int64) {
 }
 
 // load reads the offsets rng of a partition and returns their batches, which the caller releases. The caller holds the
-// partition's lock (turn).
+// partition's lock, the channel turn.
 func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (_ []tidemill.Batch, err error) {
 	q := &f.parts[p]
 	for {
@@ -140,8 +142,8 @@ func (f *Fetcher) load(ctx context.Context, p int, rng tidemill.Range) (_ []tide
 	}
 }
 
-// Open waits for the rows of a span, and returns a View of the given share of them. Rows found in cache are not read
-// from the topic. The caller closes the View.
+// Open waits for the rows of a span of the merged log, and returns a View of the subset that share selects, such as one
+// worker's batches. Rows found in cache are not read from the topic. The caller closes the View.
 func (f *Fetcher) Open(ctx context.Context, cache *Cache, span order.Span, share order.Share) (*View, error) {
 	f.mu.Lock()
 	if n := len(f.marks); n == 0 || f.marks[n-1].Rank < span.Rank {
@@ -186,7 +188,8 @@ func (f *Fetcher) Open(ctx context.Context, cache *Cache, span order.Span, share
 	return v, nil
 }
 
-// A View yields a share of a span in rank order. It is not safe for concurrent use.
+// A View iterates over the rows that an order.Share selects from a span of the merged log, in the order of that log. It
+// is not safe for concurrent use.
 type View struct {
 	share order.Share
 	parts []viewed

@@ -19,7 +19,8 @@ import (
 
 var schema = arrow.NewSchema([]arrow.Field{{Name: "ts", Type: arrow.PrimitiveTypes.Int64, Nullable: true}}, nil)
 
-// byTime is a job that merges by the column ts, and holds rows for 100 ms.
+// byTime is a job that merges by the column ts, and holds new rows back for 100 ms, in case earlier ones are still to
+// arrive.
 var byTime = tidemill.Spec{Train: tidemill.TrainSpec{OrderBy: "ts", Linger: 200 * time.Millisecond}}
 
 func record(times ...int64) arrow.RecordBatch {
@@ -71,8 +72,8 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 				runs = append(runs, run{span, order.Share{Skip: lane * rows, Rows: rows, Every: rows * lanes}})
 			}
 		}
-		// Each lane gets the rows whose times equal its ranks, regardless of the order of the requests and of calls to
-		// Forget.
+		// In this test a row's time equals its position in the merged log. Each share must get the rows at its
+		// positions, regardless of the order of the requests and of calls to Forget.
 		f := NewFetcher(borrowed{topic}, partitions)
 		defer f.Close()
 		for _, r := range rapid.Permutation(runs).Draw(t, "order") {
@@ -169,7 +170,8 @@ func TestCompleteWriteWaitsForAnEarlierOne(t *testing.T) {
 	})
 }
 
-// A reader that begins inside a write of the backlog never sees all rows of that write.
+// A reader may begin in the middle of a source.Write that was stored before the job was submitted. It never sees all
+// rows of that write, so later writes must not wait for it.
 func TestNoWriteWaitsForTheBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()

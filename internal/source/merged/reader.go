@@ -48,8 +48,8 @@ func (r *Reader) Close() {
 func (r *Reader) Cut() tidemill.Cut { return r.queue.Cut() }
 
 // Next waits for the next rows and returns them. The argument most is an approximate limit on their number. The batch's
-// offsets are the ranks in the returned span, counted from the Reader's first row. The caller releases the rows. At the
-// end of a bounded Reader the error is io.EOF.
+// offsets are the rows' positions in the merged log (the ranks of the returned span), counted from the Reader's first
+// row. The caller releases the rows. At the end of a bounded Reader the error is io.EOF.
 func (r *Reader) Next(ctx context.Context, most int64) (b tidemill.Batch, span order.Span, err error) {
 	next, err := r.seq.Next(ctx, most, time.Time{})
 	if err != nil {

@@ -41,11 +41,12 @@ const (
 	scannedRows = 1 << 18
 )
 
-// Sample is like source.Sample, but for the merged log. It calls f with rows from several places, in rank order. The
-// argument most is the maximum number of rows. For a small topic, Sample picks the same rows as source.Sample would if
-// they were all in one partition. f does not release the rows.
+// Sample calls f with rows from several places in the merged log, in the order of that log. The argument most is the
+// maximum number of rows. For a small topic, Sample picks the same rows as source.Sample would if they were all in one
+// partition. f does not release the rows.
 func Sample(ctx context.Context, topic source.Topic, info source.Info, s *tidemill.Spec, most int64, f func(arrow.RecordBatch)) error {
-	// scan passes the rows with the wanted ranks to f. Ranks are counted from the given cut.
+	// scan passes the rows at the wanted positions of the merged log to f. Positions are counted from the offsets in
+	// from.
 	scan := func(from tidemill.Cut, wanted []tidemill.Range) error {
 		err := Scan(ctx, topic, info, s, from, info.Next, func(b tidemill.Batch, _ order.Span) (bool, error) {
 			defer b.Rows.Release()
@@ -80,8 +81,8 @@ func Sample(ctx context.Context, topic source.Topic, info source.Info, s *tidemi
 		for p := range from {
 			from[p] += (info.Next[p] - from[p]) * k / samplePlaces
 		}
-		// At this cut the partitions are at slightly different times. Skip the first rows, which would all come from a
-		// few partitions.
+		// At these starting offsets the partitions are at slightly different times. Skip the first rows, which would
+		// all come from a few partitions.
 		const skip = 1 << 14
 		if err := scan(from, []tidemill.Range{{First: skip, Next: skip + most/samplePlaces}}); err != nil {
 			return err

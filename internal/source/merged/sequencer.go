@@ -27,10 +27,11 @@ const (
 	// writeTimeout is how long the rows of an incomplete write are held back after the last of them arrived. The wait
 	// is limited because the producer may have died.
 	writeTimeout = 2 * time.Second
-	// readerSkew is how long a complete write is held back, in case no row of an earlier write has arrived yet.
+	// readerSkew is how long the rows of a source.Write are held back after all of them have arrived. The partitions'
+	// readers lag by different amounts, so an earlier Write may not have been seen yet.
 	readerSkew = 20 * time.Millisecond
-	// clockSlack is the largest amount by which a row's event time may exceed its stamp. A later time is assumed to
-	// come from a wrong clock.
+	// clockSlack is the largest amount by which a row's event time may exceed the time at which it was written (its
+	// stamp). A later time is assumed to come from a wrong clock.
 	clockSlack = time.Minute
 	// pause is the minimum time between two results of a Sequencer that has caught up with the topic.
 	pause = 20 * time.Millisecond
@@ -39,7 +40,7 @@ const (
 // Config specifies which rows a Sequencer orders, and how.
 type Config struct {
 	order.MergeConfig
-	// Clock reads the rows' event times; nil orders the rows by their stamps alone.
+	// Clock reads the rows' event times; nil orders the rows only by the time at which they were written.
 	Clock *feature.Clock
 	// Hold is how long a new row that belongs to no source.Write waits for earlier rows to arrive in other partitions.
 	// The rows of a Write wait until all of them have arrived.
@@ -112,8 +113,8 @@ type write struct {
 	time    int64 // source.Write.Time, which identifies the write
 	missing int32
 	last    time.Time // time at which rows of this write last arrived
-	// old is set if some rows of the write were released without waiting. Its other rows may lie before the starting
-	// cut, so no row waits for this write.
+	// old is set if some rows of this source.Write were passed to the merge without waiting. Its other rows may lie
+	// before the Sequencer's starting offsets and never arrive, so no row waits for this Write.
 	old bool
 }
 
@@ -319,7 +320,8 @@ func (s *Sequencer) add(a arrival) error {
 			}
 			h.write.missing, h.write.last = h.write.missing-part.rows, now
 		}
-		// Some rows of an old write may lie before the cut at which the Sequencer began.
+		// A source.Write from before the Sequencer started may have rows below the starting offsets, which never
+		// arrive.
 		backlog := p < len(s.cfg.Backlog) && part.next <= s.cfg.Backlog[p]
 		if backlog || part.next <= s.initialEnd[p] && (s.cfg.Bounded || now.Sub(time.Unix(0, part.Time)) > writeTimeout) {
 			s.merge.Release(p, part.next)
@@ -338,9 +340,9 @@ func (s *Sequencer) add(a arrival) error {
 // release releases the offsets that have been held long enough. It returns the time at which the next held offsets are
 // due, or zero if there are none.
 func (s *Sequencer) release(now time.Time) (next time.Time) {
-	full := s.merge.Buffered() >= maxAheadRows // with a full buffer, the awaited rows might never be read, so release everything
-	// Readers lag by different amounts, so a write can be complete here before an earlier write is. The later write
-	// then waits for the earlier one.
+	full := s.merge.Buffered() >= maxAheadRows // if the read-ahead buffer is full, the awaited rows might never be read, so pass all held rows to the merge
+	// The partitions' readers lag by different amounts, so all rows of a source.Write can arrive before those of an
+	// earlier Write have. The later Write then waits for the earlier one.
 	firstIncomplete := int64(math.MaxInt64)
 	for id, w := range s.writes {
 		if w.missing <= 0 || now.Sub(w.last) >= writeTimeout {

@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// A message's headers take a multiple of 8 bytes on the wire, for sequences of up to 13 digits.
+// A message's headers take a multiple of 8 bytes on the wire, for sequence numbers of up to 13 digits.
 func TestHeaderIsAligned(t *testing.T) {
 	for i, seq := range []uint64{0, 7, 123456, 1e13 - 1} {
 		h := headers(seq, strings.Repeat("A", 7*i))

@@ -51,8 +51,8 @@ func (s *Stream) Apart(ctx context.Context, other *Stream) ([]Apart, error) {
 	return all, err
 }
 
-// Bring appends the rows that Apart lists to the other stream, and returns their number. It is idempotent: repeated
-// calls copy each row only once.
+// Bring copies the rows that s has and the other stream lacks, as listed by Stream.Apart, to the other stream. It
+// returns their number. It is idempotent: repeated calls copy each row only once.
 func (s *Stream) Bring(ctx context.Context, other *Stream) (n int64, err error) {
 	decoders := map[string]frame.Decoders{}
 	defer func() {

@@ -24,8 +24,9 @@ import (
 //
 // The offset comes from the last message, and the new message is published on the condition that the last message has
 // not changed. Producers in different processes therefore never take the same offset. If the acknowledgement is lost,
-// Append looks for its mark at the expected sequence, and resends the message only if it is not there. A repeated key
-// is detected from the last message of its prefix, and an older key by a search among the prefix's messages.
+// Append checks whether the message at the expected sequence carries its own random number (the mark), and resends the
+// message only if it does not. A repeated key is detected from the last message of its prefix, and an older key by a
+// search among the prefix's messages.
 func (t *topic) Append(ctx context.Context, p int, rs arrow.RecordBatch, key string) (tidemill.Range, error) {
 	return t.append(ctx, p, rs, key, "")
 }
@@ -130,8 +131,8 @@ func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
 	return nil
 }
 
-// run publishes the message and retries until the outcome is final. The caller holds the partition's append lock
-// (turn).
+// run publishes the message and retries until the outcome is final. The caller holds the partition's append lock,
+// p.turn.
 func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 	p := a.p
 	wait := retry.Backoff{First: time.Millisecond, Most: time.Second}
@@ -148,7 +149,8 @@ func (a *attempt) run(ctx context.Context) (tidemill.Range, error) {
 			}
 		}
 		if a.key.Number >= 0 {
-			// Read the last key after the tail, so that a key appended in between makes the publish fail.
+			// Read the prefix's last key after reading the end of the log. If another producer appends a key in
+			// between, the conditional publish then fails.
 			k, err := p.lastKey(ctx, a.key.Prefix)
 			if err != nil {
 				return tidemill.Range{}, err

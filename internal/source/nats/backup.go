@@ -17,7 +17,7 @@ import (
 
 // This file supports backups. It suspends retention while a backup runs, and interprets a copy of the topics bucket.
 
-// backupHold is the bucket's entry for a running backup.
+// backupHold is the entry in the key-value bucket by which a running backup keeps partitions from dropping rows.
 type backupHold struct {
 	// Seconds is how long the hold lasts, counted from when the server stored the entry.
 	Seconds float64 `json:"seconds"`
@@ -40,7 +40,7 @@ func (s *Stream) HoldAll(ctx context.Context, id string, lasts time.Duration, co
 	return wrap(s.try(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, backupPrefix+id, b); return err }), "hold rows for a backup")
 }
 
-// ReleaseAll ends the hold of HoldAll.
+// ReleaseAll lets the partitions drop rows again after a call to HoldAll with the same id.
 func (s *Stream) ReleaseAll(ctx context.Context, id string) error {
 	kv, err := s.bucket(ctx)
 	if err != nil {
@@ -76,7 +76,7 @@ func (p *partition) heldByBackup(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// Entries is a copy of the bucket TopicsBucket.
+// Entries is a copy of the keys and values in TopicsBucket, the key-value bucket with the topics' metadata.
 type Entries map[string][]byte
 
 // Identity returns the identity of a topic, or "" if there is no such topic.

@@ -34,8 +34,8 @@ type Config struct {
 	// FullWait is how long an append to a full stream waits for jobs to train on the stored rows, which frees space.
 	// With 0 the append is refused at once.
 	FullWait time.Duration
-	// Rand generates topic identities and the marks by which an append recognizes its own message. nil means
-	// rand.Uint64 of math/rand/v2.
+	// Rand generates topic identities and the random number that each append stores in its message, in order to
+	// recognize the message after a lost reply. nil means rand.Uint64 of math/rand/v2.
 	Rand func() uint64
 	// Mem allocates the arrays that readers create; nil means the Go heap.
 	Mem memory.Allocator

@@ -110,8 +110,8 @@ func (p *partition) note(ctx context.Context, link uint64, at end, keys map[stri
 	return raise(ctx, p.t.s, link, endKey(p.t.name, p.t.identity, p.p), at, func(old end) bool { return old.Seq >= at.Seq })
 }
 
-// raise writes v under key, unless the callback enough reports that the stored value is at least as new. link is a
-// connection number, and raise fails if that connection is no longer the current one.
+// raise writes v under key in the key-value bucket, unless the stored value is at least as new, which the callback
+// decides. It fails if the client has reconnected, that is, if link is no longer the number of the current connection.
 func raise[T any](ctx context.Context, s *Stream, link uint64, key string, v T, enough func(old T) bool) error {
 	kv, err := s.bucket(ctx)
 	if err != nil {

@@ -29,7 +29,7 @@ type purgedKey struct {
 // maxKeys limits the number of prefixes whose last key is cached between appends. A cache miss only costs a request.
 const maxKeys = 1024
 
-// remember caches the last key of a prefix. The caller holds the append lock (turn).
+// remember caches the last key of a prefix. The caller holds the partition's append lock, p.turn.
 func (p *partition) remember(prefix string, k lastKey) {
 	if p.keys == nil || len(p.keys) >= maxKeys {
 		p.keys = make(map[string]lastKey)
@@ -37,7 +37,8 @@ func (p *partition) remember(prefix string, k lastKey) {
 	p.keys[prefix] = k
 }
 
-// lastKey returns the last key of a prefix as of the cached tail. The caller holds the append lock (turn).
+// lastKey returns the last append key with a prefix, as of the cached end of the log. The caller holds the partition's
+// append lock, p.turn.
 func (p *partition) lastKey(ctx context.Context, prefix string) (lastKey, error) {
 	if k, ok := p.keys[prefix]; ok {
 		return k, nil
@@ -81,8 +82,8 @@ func (p *partition) readLastKey(ctx context.Context, prefix string) (lastKey, er
 	return p.orPurged(ctx, prefix, token, lastKey{number: number, rows: tidemill.Range{First: m.First, Next: m.Next()}, seq: m.seq})
 }
 
-// orPurged returns a prefix's last key. That is the last key found in the log (held), unless the bucket has a later key
-// whose message was purged or deleted manually.
+// orPurged returns the last append key with a prefix. That is the argument held, which was found in the log, unless the
+// key-value bucket has a later key whose message was purged or deleted manually.
 //
 // The bucket's key is ignored if the log cannot have lost that message. A producer of an earlier release may have
 // written the key to a stream that was restored from a backup. Trusting it would skip its rows as duplicates.
@@ -150,7 +151,7 @@ func (p *partition) rangeOf(ctx context.Context, last lastKey, key source.Key) (
 	if key.Number == last.number {
 		return last.rows, nil
 	}
-	if isRequest(key.Prefix) { // request prefixes share a subject, so the search below does not apply
+	if isRequest(key.Prefix) { // the keys of different requests share a subject, so the binary search below does not apply
 		return tidemill.Range{}, key.OutOfOrder(p.t.name, p.p, last.number)
 	}
 	// Key numbers increase with sequences, so binary-search the prefix's messages for the first number at or above the

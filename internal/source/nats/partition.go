@@ -27,7 +27,7 @@ type partition struct {
 	turn        chan struct{} // append lock; holds one token, which a goroutine takes before it appends
 	highestNext atomic.Int64  // highest end offset of the log that this process has seen
 
-	// The following fields are guarded by the append lock (turn).
+	// The following fields are guarded by the append lock, the channel turn.
 	tail    *tail
 	link    uint64             // number of the connection on which the cached tail was read
 	keys    map[string]lastKey // last key of each prefix, valid as of the cached tail
@@ -136,14 +136,14 @@ func Appended(h nats.Header, at time.Time) time.Time {
 // errNone is returned if the requested message does not exist.
 var errNone = errors.New("no such message")
 
-// at returns the first message at or after sequence seq.
+// at reads the first stored message whose sequence number is seq or higher.
 func (p *partition) at(ctx context.Context, seq uint64) (message, error) {
 	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
 		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: p.subjects()})
 	})
 }
 
-// under returns the first message at or after sequence seq that has the given subject token.
+// under reads the first stored message whose subject ends in token and whose sequence number is seq or higher.
 func (p *partition) under(ctx context.Context, seq uint64, token string) (message, error) {
 	return p.get(ctx, func(ctx context.Context) (*jetstream.RawStreamMsg, error) {
 		return p.fetchMessage(ctx, msgRequest{Seq: seq, NextFor: subject(p.t.name, p.t.identity, p.p, token)})
@@ -231,8 +231,8 @@ func (s *Stream) shuttingDown(ctx context.Context, refusal error, reconnects uin
 	return s.link() != reconnects || info.Limits.MaxStore == 0 && info.Limits.MaxMemory == 0
 }
 
-// try is like persist, but gives up after a few attempts even if ctx has no deadline. A retry may repeat a write that
-// succeeded, so f must be idempotent or report the repetition as an error.
+// try calls f and retries it after transient failures, but gives up after a few attempts even if ctx has no deadline. A
+// retry may repeat a write that succeeded, so f must be idempotent or report the repetition as an error.
 func (s *Stream) try(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := s.withRetryTimeout(ctx)
 	defer cancel()

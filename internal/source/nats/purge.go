@@ -34,8 +34,8 @@ func (s *Stream) open(ctx context.Context, topicName string, number int) (*parti
 // Relieve drops the oldest rows that no job needs, until the given number of bytes is free or no such rows are left. It
 // returns the bytes freed. diskspace.Claims defines which rows may be dropped.
 //
-// exclusive means that no other process uses the server, which may be completely full. Rows are then purged before the
-// purge is recorded in the bucket.
+// The argument exclusive means that no other process uses the server, which may be completely full. Rows are then
+// purged before the purge is recorded in the bucket.
 func (s *Stream) Relieve(ctx context.Context, bytes int64, exclusive bool) (int64, error) {
 	parts, err := s.Use(ctx, 0)
 	if err != nil {
@@ -79,8 +79,8 @@ type dropOptions struct {
 	exclusive bool  // no other process uses the server; see Relieve
 }
 
-// drop purges messages that lie entirely below every holder's cut, but never the last message. It returns their
-// approximate size in bytes.
+// drop purges messages that lie entirely below the offset from which each retention holder needs rows, but never the
+// last message. It returns their approximate size in bytes.
 func (p *partition) drop(ctx context.Context, d dropOptions) (int64, error) {
 	floor, err := p.retentionFloor(ctx, d.unread)
 	if err != nil || floor == 0 {
@@ -127,8 +127,9 @@ func (p *partition) drop(ctx context.Context, d dropOptions) (int64, error) {
 // errHeld means that a new holder or a running backup needs the rows selected for dropping.
 var errHeld = errors.New("held")
 
-// purgeBelow drops the messages before a sequence. The argument keep is that sequence, and floor is the offset of its
-// first row. purgeBelow first raises the partition's floor and then rechecks the holders; see Retain.
+// purgeBelow drops the messages before the sequence number in the argument keep. floor is the offset of that message's
+// first row. purgeBelow first records floor as the partition's lowest offset, and then checks again that no retention
+// holder needs the rows; see Retain.
 func (p *partition) purgeBelow(ctx context.Context, keep uint64, floor int64, d dropOptions) error {
 	if !d.exclusive {
 		if held, err := p.heldByBackup(ctx); err != nil {
@@ -182,8 +183,8 @@ func (p *partition) retentionFloor(ctx context.Context, unread bool) (int64, err
 	return c.Floor(), nil
 }
 
-// done returns the furthest cut that a topic's former holders reached, or nil if there were none. It also returns the
-// entry's revision.
+// done returns the highest offsets that a topic's former retention holders, such as finished jobs, had reached, or nil
+// if there were none. It also returns the revision of the bucket entry that stores them.
 func (s *Stream) done(ctx context.Context, name, identity string) (tidemill.Cut, uint64, error) {
 	data, rev, err := s.value(ctx, doneKey(name, identity))
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
@@ -199,7 +200,8 @@ func (s *Stream) done(ctx context.Context, name, identity string) (tidemill.Cut,
 	return cut, rev, nil
 }
 
-// recordProgress merges the cut of a holder that is about to be removed into the progress of former holders.
+// recordProgress saves the offsets of a retention holder that is about to be removed. It merges them into the highest
+// offsets that the topic's former holders reached.
 func (t *topic) recordProgress(ctx context.Context, key string) error {
 	data, _, err := t.s.value(ctx, key)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {

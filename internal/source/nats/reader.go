@@ -87,7 +87,7 @@ func (r *reader) Next(ctx context.Context, limit int) (tidemill.Batch, error) {
 		err, empty := r.err, len(r.queue) == 0
 		r.mu.Unlock()
 		if !empty {
-			continue // a piece was queued after the cursor found the queue empty
+			continue // a message was queued after the cursor found the queue empty
 		}
 		if err != nil {
 			return tidemill.Batch{}, err
@@ -264,7 +264,7 @@ func (r *reader) accept(ctx context.Context, seq uint64, at time.Time, write str
 	return nil
 }
 
-// put queues a piece, which must contain the offset r.expect.
+// put queues the rows of one message for the caller. They must include the next expected offset, r.expect.
 func (r *reader) put(p rows.Piece, size int) {
 	next := p.Next()
 	r.p.reached(r.nextSeq-1, next)
@@ -285,8 +285,8 @@ func (r *reader) lose(next int64, why string) {
 	r.put(rows.Piece{First: r.expect, Lost: next - r.expect, Why: why}, 0)
 }
 
-// missing returns an error if the rows that the reader expects next were purged. The server sends no message about
-// that, so an idle reader has to check.
+// missing checks for purged rows. It returns an error if the rows that the reader expects next were purged. The server
+// sends no message about that, so an idle reader has to check.
 func (r *reader) missing(ctx context.Context) error {
 	if r.expect >= r.p.highestNext.Load() {
 		return nil

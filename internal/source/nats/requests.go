@@ -20,7 +20,7 @@ import (
 
 const (
 	requestSlots = 256
-	// requestToken is the prefix of a slot's subject token. No other token contains an '='.
+	// requestToken begins the last token of the subjects that request keys share. No other token contains an '='.
 	requestToken = "request="
 	// requestWindow is the number of later messages in a partition after which a request's key is forgotten.
 	requestWindow = 100_000
@@ -84,8 +84,8 @@ func (p *partition) slot(token string) *requestSlot {
 	return p.requests[token]
 }
 
-// indexOwn indexes a message that this process has just appended on connection link. The append has already indexed the
-// slot up to the previous message, so no message is skipped.
+// indexOwn indexes a message that this process has just appended on the connection with the number link. The append has
+// already indexed the subject up to the previous message, so no message is skipped.
 func (p *partition) indexOwn(link uint64, prefix string, k lastKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

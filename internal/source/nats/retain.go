@@ -14,10 +14,10 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// Retain implements source.Topic. Rows below the lowest cut of all holders may be dropped. If no holders are left, rows
-// below the cut that former holders reached may be dropped. Rows are dropped only when space is short: when a partition
-// is above 80 % of its limit, or the server is nearly full. If rows at or after cut were already dropped, the error is
-// tidemill.ErrNotFound.
+// Retain implements source.Topic. It records that a holder, such as a job, needs the rows from the offsets in cut on.
+// Rows below the lowest cut of all holders may be dropped. If no holders are left, rows below the cut that former
+// holders reached may be dropped. Rows are dropped only when space is short: when a partition is above 80 % of its
+// limit, or the server is nearly full. If rows at or after cut were already dropped, the error is tidemill.ErrNotFound.
 func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) error {
 	if err := source.CheckName("holder", holder); err != nil {
 		return err
@@ -52,8 +52,8 @@ func (t *topic) Retain(ctx context.Context, holder string, cut tidemill.Cut) err
 	if err := t.s.try(ctx, func(ctx context.Context) error { _, err := kv.Put(ctx, key, b); return err }); err != nil {
 		return wrap(err, "hold topic %q for %q", t.name, holder)
 	}
-	// A purge raises the floor and then rechecks the holders. Retain writes the holder and then rechecks the floor. In
-	// a race, at least one of the two sees the other's write.
+	// A purge records the new lowest offset (the floor) and then rechecks the retention holders. Retain writes the
+	// holder and then rechecks the floor. In a race, at least one of the two sees the other's write.
 	if err := t.checkFloor(ctx, cut); err != nil {
 		if derr := kv.Delete(ctx, key); derr != nil {
 			return errors.Join(err, wrap(derr, "release holder %q of topic %q", holder, t.name))
@@ -204,7 +204,7 @@ func (p *partition) purge(ctx context.Context) (bool, error) {
 	return n > 0, err
 }
 
-// raiseFloor raises the partition's floor in the topic's record, to announce a purge.
+// raiseFloor announces a purge by raising the partition's lowest retained offset in the topic's record.
 func (p *partition) raiseFloor(ctx context.Context, floor int64) error {
 	for {
 		r, rev, err := p.t.record(ctx)

@@ -34,7 +34,7 @@ type Stream struct {
 	reading atomic.Int64   // number of open readers
 	loads   loads
 
-	reclaims singleflight.Group // lets partitions that run out of space at the same time share one reclaim
+	reclaims singleflight.Group // lets partitions that run out of space at the same time share one attempt to reclaim unused reservations
 
 	mu        sync.Mutex
 	kv        jetstream.KeyValue // guarded by mu; the topics bucket, or nil until it is first used

@@ -136,7 +136,7 @@ func (s *Stream) readers(ctx context.Context, name, identity string) (readers, e
 	return r, err
 }
 
-// claims returns the retention claims on partition p.
+// claims returns the constraints that retention holders and the retention policy put on dropping rows of partition p.
 func (r readers) claims(p int) diskspace.Claims {
 	c := diskspace.Claims{Yields: r.yields}
 	if p < len(r.done) {

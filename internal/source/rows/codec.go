@@ -145,7 +145,7 @@ func schemaMessage(schema *arrow.Schema, mem memory.Allocator) (*ipc.Message, er
 	return ipc.NewMessage(own, memory.NewBufferBytes(nil)), nil
 }
 
-// feed hands one message at a time to an ipc.Reader.
+// feed is an ipc.MessageReader that hands one message at a time to an ipc.Reader.
 type feed struct{ next, cur *ipc.Message }
 
 func (f *feed) put(m *ipc.Message, err error) error {

@@ -135,7 +135,8 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 	}, true, nil
 }
 
-// lost returns a batch that lists the offsets in rng as bad records. The current piece must be a lost one.
+// lost returns a batch that lists the offsets in rng as bad records. The cursor's current Piece must stand for rows
+// that the log has lost.
 func (c *Cursor) lost(rng tidemill.Range, schema *arrow.Schema) tidemill.Batch {
 	none := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 	defer none.Release()

@@ -53,9 +53,9 @@ func (f *Fitter) plan(s *arrow.Schema) (idx []int, same bool, err error) {
 	return idx, false, nil
 }
 
-// Fit returns rows with the columns of the target: reordered, widened, and null where rows has none.
-// A column that the target lacks, any other type, or a null in a column that is not nullable
-// is refused with tidemill.ErrInvalid. The caller releases the result; rows is untouched.
+// Fit converts rows to the target schema. It reorders and widens columns, and fills absent columns with nulls. It
+// returns tidemill.ErrInvalid for a column that the target lacks, a type that cannot be widened to the target's, or a
+// null in a column that is not nullable. The caller releases the result; rows is untouched.
 func (f *Fitter) Fit(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 	idx, same, err := f.plan(rows.Schema())
 	if err != nil {

@@ -94,7 +94,7 @@ func (g *gatherer) column(from []arrow.Array, refs []Ref) (arrow.Array, error) {
 			return nil, err
 		}
 		buffers = []*memory.Buffer{nil, g.buffer(offsets), g.buffer(text)}
-		buffers[2].ResizeNoShrink(size) // the buffer still frees all bytes that were allocated
+		buffers[2].ResizeNoShrink(size) // this only shortens the buffer's length; releasing it still frees the whole allocation
 	case typ.ID() == arrow.BOOL:
 		buffers = []*memory.Buffer{nil, g.buffer(g.bits(from, 1, refs))}
 	case fixed && typ.ID() != arrow.DICTIONARY && w.BitWidth() > 0 && w.BitWidth()%8 == 0 && len(from[0].Data().Children()) == 0:
@@ -151,7 +151,7 @@ func (g *gatherer) bits(from []arrow.Array, buffer int, refs []Ref) []byte {
 	return out
 }
 
-// fixed gathers fixed-width values of width bytes each.
+// fixed copies the values that refs select from a column of a fixed-width type. width is the size of a value in bytes.
 func (g *gatherer) fixed(from []arrow.Array, refs []Ref, width int) []byte {
 	g.values = g.values[:0]
 	for _, a := range from {

@@ -32,8 +32,8 @@ func NewStreamReader(r io.Reader, maxBytes int64, mem memory.Allocator) (*Stream
 	return newStreamReader(r, maxBytes, mem, false)
 }
 
-// NewFileReader is like NewStreamReader, but for files from other programs. It also reads dictionaries and does not
-// apply Check to the schema. The caller must validate the batches.
+// NewFileReader returns a StreamReader for an Arrow file from another program. Unlike NewStreamReader, it also reads
+// dictionaries and accepts schemas that a topic cannot have. The caller must validate the batches.
 func NewFileReader(r io.Reader, maxBytes int64, mem memory.Allocator) (*StreamReader, error) {
 	return newStreamReader(r, maxBytes, mem, true)
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// stamps records which pieces the rows of a batch came from. A piece's Write is decoded only when AppendStamps is
-// called.
+// stamps records which appends (Piece values) the rows of a batch came from, so that each row's source.Stamp can be
+// computed. An append's source.Write is decoded only when AppendStamps is called.
 type stamps struct {
 	spans []span
 
@@ -57,7 +57,8 @@ func (c *Cursor) AppendStamps(dst []source.Stamp) []source.Stamp {
 	return dst
 }
 
-// UnixNano returns t as the Time of a stamp. Times before 1970 give 0: they stand for an unknown time in Go and in Kafka.
+// UnixNano returns t in Unix nanoseconds, for source.Stamp.Time. Times before 1970 give 0, because they stand for an
+// unknown time in Go and in Kafka.
 func UnixNano(t time.Time) int64 {
 	if t.Unix() < 0 {
 		return 0

@@ -64,7 +64,8 @@ func RecordTypeNames() []string {
 	return append(TypeNames(), "bytes", "int64_list", "float64_list", "text_list")
 }
 
-// RecordTypeOf is like TypeOf, but for the columns of Kafka records, which may also be bytes and lists.
+// RecordTypeOf returns the Arrow type for the type name of a column of Kafka records, or nil if the name is unknown. It
+// accepts bytes and lists in addition to the names that TypeOf accepts.
 func RecordTypeOf(name string) arrow.DataType {
 	switch name {
 	case "bytes":

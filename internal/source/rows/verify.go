@@ -51,7 +51,8 @@ func verifyBatch(meta []byte, body []byte, maxExpanded int64) error {
 	return verifyValues(meta, body, maxExpanded, false)
 }
 
-// verifyDictionary is like verifyBatch, but for a dictionary batch.
+// verifyDictionary checks the lengths stated in a dictionary batch message before the Arrow reader sees it. The limits
+// are those of verifyBatch.
 func verifyDictionary(meta []byte, body []byte, maxExpanded int64) error {
 	return verifyValues(meta, body, maxExpanded, true)
 }

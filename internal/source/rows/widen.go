@@ -6,9 +6,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 )
 
-// Widens reports whether a column's type may change from from to to without changing the meaning of its values.
-// Integers and float32 widen to float64, small integers to int64, and dates to timestamps. Integers beyond 2⁵³ lose
-// digits as float64, so the caller must check the column's values.
+// Widens reports whether a column of the first type may be converted to the second type without changing the meaning of
+// its values. Integers and float32 widen to float64, small integers to int64, and dates to timestamps. Integers beyond
+// 2⁵³ lose digits as float64, so the caller must check the column's values.
 func Widens(from, to arrow.DataType) bool {
 	switch to.ID() {
 	case arrow.FLOAT64:

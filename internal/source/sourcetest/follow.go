@@ -11,7 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 )
 
-// testFollow checks that an append with an AFTER..NUMBER key succeeds only directly after the key numbered AFTER.
+// testFollow checks append keys of the form PREFIX/AFTER..NUMBER. Such an append succeeds only if the last key with
+// that prefix has the number AFTER.
 func testFollow(e *env) {
 	t := e.topic("t", 2)
 	conflict := func(p int, key string) {
@@ -24,7 +25,7 @@ func testFollow(e *env) {
 			e.Fatalf("refused, and appended at %v", r)
 		}
 	}
-	conflict(0, "in/3..9") // the prefix has no key 3
+	conflict(0, "in/3..9") // this append must follow key number 3, which was never appended
 	r1 := e.append(t, 0, 0, 4, "in/0..4")
 	conflict(0, "in/0..6") // overlaps the stored rows and extends beyond them
 	conflict(0, "in/0..2") // lies entirely within the stored rows

@@ -140,7 +140,8 @@ func testEvolve(e *env) {
 	e.checkExtra(t, 8, 5)
 }
 
-// checkExtra reads n rows and checks that the extra column is null in the first known rows, and in no others.
+// checkExtra reads n rows and checks that the extra column is null in the leading rows, and in no others. The argument
+// known is the number of these leading rows.
 func (e *env) checkExtra(t source.Topic, n, known int) {
 	e.Helper()
 	r, err := t.Reader(e.ctx, 0, 0)

@@ -100,7 +100,7 @@ func (e *env) must(err error) {
 	}
 }
 
-// is fails the test unless errors.Is(err, kind).
+// is asserts that err matches kind, as errors.Is defines it, and fails the test otherwise.
 func (e *env) is(err, kind error) {
 	e.Helper()
 	if !errors.Is(err, kind) {

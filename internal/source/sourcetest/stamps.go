@@ -79,7 +79,7 @@ func testStamps(e *env) {
 		}
 		w := source.Write{Time: int64(100 + i), Of: 1000, Index: index}
 		want = append(want, StampsOf(w)...)
-		for range 2 { // a repeated key keeps the first Write
+		for range 2 { // the second append repeats the key, so the rows keep the source.Write of the first
 			r, err := e.appendWrite(t, e.rows(baseSchema, first, len(index), 0), key, w)
 			e.must(err)
 			if r != (tidemill.Range{First: first, Next: int64(len(want))}) {
@@ -100,7 +100,7 @@ func testStamps(e *env) {
 	}
 }
 
-// testLargeWrites checks that a Write does not make an append of almost the largest size fail.
+// testLargeWrites checks that an append of almost the maximum size still succeeds if a source.Write is attached to it.
 func testLargeWrites(e *env) {
 	const n = 112_000
 	schema := arrow.NewSchema(baseSchema.Fields()[:1], nil)
