@@ -23,7 +23,8 @@ func needsTime(s *tidemill.Spec) bool {
 	return s.Label.Delay.Time > 0 || s.Stream.FromEventTime != "" || s.Dedup.Column != ""
 }
 
-// findBegin finds the offsets from which the job reads, unless it continues at a snapshot's cut.
+// findBegin finds the offsets at which the job starts reading. A warm start that continues its snapshot's stream uses
+// the snapshot's offsets instead.
 func (j *newJob) findBegin(ctx context.Context) error {
 	s := &j.doc.Spec.Stream
 	j.offsets = len(s.Offsets) > 0
@@ -50,8 +51,8 @@ func (j *newJob) findBegin(ctx context.Context) error {
 	return nil
 }
 
-// unseenCut returns the cut after which an imported model is evaluated, and a note that describes it. from is
-// Import.UnseenFrom.
+// unseenCut returns the offsets from which an imported model is evaluated, and a note for the user that describes them.
+// The argument from is Import.UnseenFrom, the time at which the model's training data ends.
 func unseenCut(ctx context.Context, from string, s tidemill.Spec, topic source.Topic, info source.Info) (tidemill.Cut, string, error) {
 	if from == "" {
 		return info.Next.Clone(), "", nil

@@ -19,7 +19,7 @@ import (
 const defaultMaxClasses = 100
 
 // limitClasses sets label.max_classes if the job file neither sets it nor lists the classes. A warm-started job
-// inherits the limit of its origin, and a rival inherits the limit of its model.
+// inherits the limit from its snapshot, and a rival job inherits it from the model that it competes with.
 func (j *newJob) limitClasses(context.Context) error {
 	s, written := j.doc.Spec, &j.writtenLabel
 	l := &s.Label
@@ -67,7 +67,8 @@ func (j *newJob) fitClasses(ctx context.Context) error {
 	return nil
 }
 
-// keepWrittenClasses applies the class list of the job file to s, whose label was copied from the job's origin.
+// keepWrittenClasses adds to s the further classes that the job file lists. The label settings of s were copied from
+// the snapshot of a warm start.
 func (j *newJob) keepWrittenClasses(s *tidemill.Spec) {
 	if listed := j.writtenLabel.Classes; classes.Extends(listed, s.Label.Classes) {
 		*s = *autospec.WithClasses(s, listed[len(s.Label.Classes):])
@@ -75,8 +76,8 @@ func (j *newJob) keepWrittenClasses(s *tidemill.Spec) {
 	s.Label.MaxClasses = 0 // limitClasses sets the limit later
 }
 
-// ReplayClasses is like ReplayDead, but replays only the rows that became dead letters because their label was not yet
-// in label.Classes.
+// ReplayClasses sends dead letters to training again. It selects only the rows that were rejected because their label
+// was an unknown class, and whose class has since been added to label.Classes.
 func (svc *Service) ReplayClasses(ctx context.Context, job string, label tidemill.LabelSpec) error {
 	_, err := svc.replayLetters(ctx, job, 0, func(l *deadletter.Letter) bool {
 		v, ok := classes.Value(&label, l.Reason)

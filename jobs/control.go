@@ -9,8 +9,8 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// Pause stops training and keeps the job's state. Here and in the other methods, by names the user who gave the
-// command.
+// Pause stops training and keeps the job's state. Here and in the other methods, the argument by is the name of the
+// user who gave the command.
 func (svc *Service) Pause(ctx context.Context, job, by string) (Status, error) {
 	return svc.control(ctx, job, wire.JobOrder{Pause: "paused by " + by}, tidemill.JobPaused)
 }

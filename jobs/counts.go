@@ -55,8 +55,9 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 	return nil
 }
 
-// keepFollowedKeys removes the keys that replicas could not count. This applies if replicas follow a topic other than
-// the job's: that topic must have the key and time columns with the same types.
+// keepFollowedKeys removes the key columns for which serving replicas could not compute windowed counts. If replicas
+// read their events from a topic other than the job's, that topic must have the key and time columns with the same
+// types.
 func (svc *Service) keepFollowedKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
 	name := s.Stream.Follow
 	if name == "" && s.Stream.Kafka == nil {

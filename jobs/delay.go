@@ -42,9 +42,9 @@ func (svc *Service) topicDelay(ctx context.Context, s *tidemill.StreamSpec) (lab
 	return longest, err
 }
 
-// implyDelay gives a rival the label delay of its model, and any other job the delay of the label join that fills its
-// topic. A value in the job file takes precedence, even 0. A delay in event time also sets the time column from the
-// same source, unless the file names one.
+// implyDelay sets label.delay unless the job file sets it, even to 0. A rival job gets the delay of the model that it
+// competes with. Any other job gets the delay of the label join that writes its topic. If the delay is in event time
+// and the file names no time column, that column is taken from the same source.
 func (j *newJob) implyDelay(ctx context.Context) (err error) {
 	doc, implied := j.doc, j.join
 	switch {
@@ -103,8 +103,8 @@ func (j *newJob) topicColumn(name string) string {
 	return f.Name
 }
 
-// rules returns the edition of the rules that the job will have. A warm-started job keeps the edition of its snapshot,
-// unless its file names one.
+// rules returns the edition of the learning rules (Spec.Rules) that the job will have. A warm-started job keeps the
+// edition of its snapshot, unless its job file names one.
 func (j *newJob) rules() int {
 	if j.origin != nil && (!j.doc.Says("rules") || j.doc.Open() && j.origin.Spec.Rules < tidemill.RulesTrees) {
 		return j.origin.Spec.Rules

@@ -108,8 +108,8 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 	if err != nil {
 		return d, err
 	}
-	// The snapshot chain ends with a fence record that is kept. A new job of this name continues the numbering from
-	// there, and a late write by a stale process fails because its number is taken.
+	// Keep one last record in the job's numbered sequence of snapshots, as a fence. A new job of this name continues
+	// the numbering from there, and a late write by a stale process fails because its number is taken.
 	last, m, err := snapshot.Latest(ctx, chain)
 	if err != nil && !errors.Is(err, tidemill.ErrCorrupt) {
 		return d, err

@@ -13,8 +13,8 @@ import (
 // A job's edition of the rules decides the formats of its snapshots and versions. While a cluster is being upgraded,
 // new jobs get the newest edition that every node supports, so every node can read their files.
 
-// lowerRules limits a job's rules to the edition that the oldest member supports. It does not affect warm starts, or
-// jobs whose file names an edition.
+// lowerRules lowers the job's edition of the learning rules (Spec.Rules) to the newest one that all cluster members
+// support. It does not affect warm starts, or jobs whose file names an edition.
 func (j *newJob) lowerRules(ctx context.Context) (err error) {
 	if j.oldest, err = jobrecord.OldestMembers(ctx, j.svc.cfg.Sessions); err != nil {
 		return err
@@ -33,14 +33,14 @@ func (j *newJob) lowerRules(ctx context.Context) (err error) {
 	return nil
 }
 
-// newerPart reports whether a feature uses a time part (week or month) that releases before tidemill.RulesTrees do not
-// support.
+// newerPart reports whether a feature extracts the week or the month from a time. Releases that predate the rules
+// edition tidemill.RulesTrees do not support these parts.
 func newerPart(f tidemill.FeatureSpec) bool {
 	return f.Part == tidemill.PartWeek || f.Part == tidemill.PartMonth
 }
 
-// newerKey returns a key of s that releases before tidemill.RulesTrees would reject or ignore, or "". It checks only
-// the keys that can be set by inference, without the job file naming them.
+// newerKey returns a job-file key that s uses and that releases before the rules edition tidemill.RulesTrees would
+// reject or ignore, or "". It checks only the keys that inference can set without the job file naming them.
 func newerKey(s *tidemill.Spec) string {
 	if s.Label.Offset != 0 {
 		return "label.offset"
@@ -56,8 +56,8 @@ func newerKey(s *tidemill.Spec) string {
 	return ""
 }
 
-// rankingKey returns a ranking-model key that s uses, or "". Releases before tidemill.RulesLanes would ignore such
-// keys.
+// rankingKey returns a job-file key for ranking models that s uses, or "". Releases before the rules edition
+// tidemill.RulesLanes would ignore such keys.
 func rankingKey(s *tidemill.Spec) string {
 	if i := feature.Attends(s); i >= 0 {
 		return fmt.Sprintf("features[%d].multi_hot.attend", i)

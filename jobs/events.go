@@ -98,7 +98,8 @@ func (svc *Service) versionsMade(ctx context.Context, a *tidemill.Assignment) ([
 	return out, nil
 }
 
-// changeNoun returns the words that precede the version's number in the event for a champion record of the given kind.
+// changeNoun returns the words that describe a change of champion of the given kind in a job's event history, such as
+// "promotion of". The caller appends the version.
 func changeNoun(kind string) string {
 	switch kind {
 	case gate.KindWithdraw:

@@ -22,8 +22,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// importExported is Import for a file that `tidemill export` wrote. If the uploaded file is of another kind, it does nothing and
-// handled is false. The caller holds svc.submits.
+// importExported imports a model file that `tidemill export` wrote. If the uploaded file is of another kind, it does
+// nothing and returns false for handled. The caller holds svc.submits.
 func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported, handled bool, err error) {
 	svc.uploads.Note(o.Sum)
 	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum)
@@ -91,7 +91,9 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 			return nil, withFilePlace(err, o.File)
 		}
 	}
-	if windowed.Needed(s) && info.Partitions > 1 { // use one lane, because this topic may be partitioned by a key other than the aggregates'
+	// Compute the aggregates over all partitions as one log (train.lanes: 1), because this topic may be partitioned by
+	// a key other than theirs.
+	if windowed.Needed(s) && info.Partitions > 1 {
 		s.Train.Lanes = 1
 	}
 	cut, note, err := unseenCut(ctx, o.UnseenFrom, *s, topic, info)

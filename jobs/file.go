@@ -95,8 +95,8 @@ func (svc *Service) Spec(ctx context.Context, job string) (string, error) {
 	return string(text), err
 }
 
-// parseJobFile parses a job given as YAML or as an SQL statement. Pass later errors through located, which maps
-// positions in the generated YAML back to the submitted text.
+// parseJobFile parses a job given as YAML or as an SQL statement. The returned function located maps an error's
+// position in the YAML generated from SQL back to the submitted text; the caller applies it to later errors.
 //
 // rows describes the label join if the job's labels arrive later in another topic. Otherwise it is nil.
 func parseJobFile(text []byte, file string) (doc *spec.Document, rows *sql.Rows, located func(error) error, err error) {

@@ -112,8 +112,8 @@ func (svc *Service) manifestOf(ctx context.Context, job string, number int64) (*
 	return m, err
 }
 
-// planFrom plans the warm start of the job in doc from the snapshot m. offsets reports whether the job file gives
-// explicit start offsets.
+// planFrom plans the warm start of the job in doc from the snapshot m. The argument offsets is true if the job file
+// gives explicit start offsets.
 func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info source.Info, m *snapshot.Manifest, offsets bool) (*warmstart.Plan, error) {
 	from, err := warmstart.Compile(ctx, svc.cfg.Bucket, m)
 	if err != nil {
@@ -134,9 +134,10 @@ func (svc *Service) planFrom(ctx context.Context, doc *spec.Document, info sourc
 	return p, p.Err()
 }
 
-// inherit makes the job a continue the additional topics, such as replay topics, that the job of snapshot m was
-// reading. It keeps the job's partition numbers, because a snapshot's state is indexed by them. Earlier bad rows no
-// longer count against the budget. next is the end of the topic. On entry, a.Cut is indexed by the topic's partitions.
+// inherit makes a warm-started job continue to read the additional topics, such as replay topics, that the job of
+// snapshot m was reading. It keeps that job's partition numbers, because a snapshot's state is indexed by them. Earlier
+// bad rows no longer count against the bad-row budget. The argument next holds the end offsets of the main topic. On
+// entry, a.Cut is indexed by that topic's partitions.
 func (svc *Service) inherit(ctx context.Context, a *tidemill.Assignment, m *snapshot.Manifest, next tidemill.Cut) error {
 	a.Pardon = tidemill.Pardon{Bad: m.Bad(), Read: m.Examples + m.Bad()}
 	begin := a.Cut
@@ -204,8 +205,8 @@ func checkLossAccepted(p *warmstart.Plan, yes bool) error {
 	return tidemill.Invalid("this would be lost:\n%s", "agree with --yes", strings.Join(lines, "\n"))
 }
 
-// seed writes the first snapshot of the job's new lineage, by applying the plan p to the snapshot m. It then updates a
-// to start from that snapshot. The job must not be running.
+// seed writes the first snapshot of a warm-started job, by applying the plan p to the snapshot m. It then updates the
+// job record a to start from the new snapshot. The job must not be running.
 func (svc *Service) seed(ctx context.Context, a *tidemill.Assignment, m *snapshot.Manifest, label string, p *warmstart.Plan) (*snapshot.Manifest, error) {
 	b := svc.cfg.Bucket
 	if label == "" {

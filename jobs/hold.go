@@ -15,7 +15,8 @@ const holdTries = 10
 // holdRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
 // since findBegin. A job that names no offsets and continues no other job then begins at the oldest row that is left.
 func (j *newJob) holdRows(ctx context.Context) error {
-	// The stream refuses to retain rows shortly before it deletes them, so Info may still list them at first.
+	// Retain already fails for rows that the stream is about to delete, while Info may still list them. So retry with
+	// back-off.
 	wait := retry.Backoff{First: 10 * time.Millisecond, Most: time.Second}
 	for try := 1; ; try++ {
 		err := j.topic.Retain(ctx, j.a.Job, j.a.Cut)

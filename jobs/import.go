@@ -152,8 +152,8 @@ func (svc *Service) Import(ctx context.Context, o *Import) (Imported, error) {
 	return out, nil
 }
 
-// addImported stores v and notifies the judge. store writes the graph and model files of v again, because they may have
-// been garbage-collected while no version referred to them.
+// addImported stores the version v and notifies the judge. It calls the callback store to write the graph and model
+// files of v again, because they may have been garbage-collected while no version referred to them.
 func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.VersionFiles, out *Imported, store func(context.Context) error) error {
 	rec, err := registry.Serving(ctx, svc.cfg.Bucket, o.Model)
 	if err != nil {
@@ -361,7 +361,8 @@ func importedFiles(m *model.Model) (*snapshot.VersionFiles, error) {
 	return v, nil
 }
 
-// importVersion builds the imported version, including its cut and its probe rows.
+// importVersion builds the imported version. It includes the offsets from which the version is evaluated, and sample
+// rows with their predictions (probe rows), by which the judge verifies it.
 func (svc *Service) importVersion(ctx context.Context, o *Import, m *model.Model, cut tidemill.Cut, info source.Info) (*snapshot.VersionFiles, error) {
 	s := m.Spec
 	v, err := importedFiles(m)

@@ -35,8 +35,8 @@ type Leader interface {
 	Tell(ctx context.Context, job string, o wire.JobOrder) error
 	// Between calls f, and keeps the job from committing a snapshot until f returns.
 	Between(ctx context.Context, job string, f func(context.Context) error) error
-	// Wrote returns a job's record from memory if the leader wrote that revision. It saves decoding the record when
-	// jobs are listed.
+	// Wrote returns a job's record from memory if the leading trainer wrote that revision itself. This avoids decoding
+	// the stored record when jobs are listed.
 	Wrote(job string, revision uint64) (a tidemill.Assignment, ok bool)
 	// Live returns the job state that exists only in the leader's memory, or nil if the leader does not run the job. If
 	// the leader cannot run the job, unknown gives the reason.

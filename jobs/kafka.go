@@ -18,7 +18,8 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 		return nil
 	}
 	if j.origin != nil && !j.doc.Says("rules") {
-		// a warm start's features expect the columns that the source job's rules edition inferred
+		// infer the columns by the rules edition of the warm start's snapshot, because its features expect those
+		// columns
 		job.Rules = min(job.Rules, j.origin.Spec.Rules)
 	}
 	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
@@ -42,7 +43,8 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	return nil
 }
 
-// newerKafkaKey returns a key of k that releases before tidemill.RulesLanes would reject or ignore, or "".
+// newerKafkaKey returns a Kafka setting that k uses and that releases before the rules edition tidemill.RulesLanes
+// would reject or ignore, or "".
 func newerKafkaKey(k *tidemill.KafkaSpec) string {
 	switch {
 	case k.Format == tidemill.KafkaProtobuf:

@@ -10,11 +10,13 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// defaultLanes is the default of train.lanes for a topic with at least as many partitions. It does not depend on the cluster,
-// so that one node and many compute the same bits.
+// defaultLanes is the default of train.lanes, the number of parts of a job that workers can train in parallel. A topic
+// with fewer partitions gets one lane per partition. The default does not depend on the cluster, so that one node and
+// many compute bit-identical models.
 const defaultLanes = 8
 
-// setLanes sets the job's lanes, and the column by which it merges the partitions.
+// setLanes sets train.lanes, the number of parts of the job that workers can train in parallel. It also chooses the
+// time column by which the topic's partitions are merged into one log.
 func (j *newJob) setLanes(ctx context.Context) (err error) {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
 	if t.OrderBy, t.Backlog = "", nil; !merged.InTimeOrder(s) {
@@ -23,8 +25,9 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 	switch {
 	case t.Lanes > 0:
 	case s.Architecture.Kind == tidemill.Auto, windowed.Needed(s), s.Optimizer.ClipNorm > 0:
-		// These jobs need a single lane. Architecture auto learns row by row within a batch. A row's windowed
-		// aggregates need the rows just before it. Gradient clipping uses the norm of a single push.
+		// These jobs cannot be split among parallel workers (lanes). Architecture auto learns row by row within a
+		// batch. A row's windowed aggregates need the rows just before it. Gradient clipping uses the norm of a single
+		// push.
 		t.Lanes = 1
 	default:
 		t.Lanes = min(j.info.Partitions, defaultLanes)

@@ -198,7 +198,8 @@ func (svc *Service) submitLateRival(ctx context.Context, s *Submission, doc *spe
 	return st, err
 }
 
-// hostRows returns the name that the topic of joined rows would have if the statement's model were named host.
+// hostRows returns the name of the topic of joined rows and labels for the model named by the argument host. It
+// replaces the model's name in the topic name that the SQL statement implies.
 func hostRows(doc *spec.Document, rows *sql.Rows, host string) string {
 	return host + strings.TrimPrefix(rows.Name, doc.Spec.Model)
 }

@@ -17,8 +17,8 @@ import (
 // Pipes manages the jobs that have no model and fill topics. Package pipe runs them. The leading trainer accepts the
 // same commands for pipes as for training jobs, so users need not distinguish them. Jobs and pipes share one namespace.
 type Pipes interface {
-	// Submit validates a statement and starts the pipe. free returns an error if the name is taken. Submit returns the
-	// pipe's status and notes for the user.
+	// Submit validates a statement and starts the pipe. It returns the pipe's status and notes for the user. The
+	// callback free must return an error if the pipe's name is taken.
 	Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error)
 	List(ctx context.Context) ([]wire.PipeStatus, error)
 	// Get returns a pipe's status. Like the other methods, it returns tidemill.ErrNotFound if the pipe does not exist.
@@ -145,7 +145,8 @@ func (svc *Service) withPipes(ctx context.Context, jobs []Status) ([]Status, err
 	return jobs, nil
 }
 
-// controlPipe is the counterpart of control for pipes. done is false if there is no pipe of this name.
+// controlPipe sets the state of a pipe, for example to paused, and returns its new status. The result done is false if
+// there is no pipe of this name.
 func (svc *Service) controlPipe(ctx context.Context, name, state, reason string) (st Status, done bool, err error) {
 	if _, err := svc.pipe(ctx, name); errors.Is(err, tidemill.ErrNotFound) {
 		return st, false, nil

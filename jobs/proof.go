@@ -26,8 +26,9 @@ func tenthOf(s *tidemill.Spec, rows int64) int64 {
 	return (rows + 9) / 10
 }
 
-// tenths returns Assignment.Proofs for a topic that ends at next: the positions after one tenth of the rows, two
-// tenths, and so on. It returns only the end if gate.every is set or there are too few rows.
+// tenths returns the positions at which a job takes extra snapshots for the gate (Assignment.Proofs): after one tenth
+// of the existing rows, after two tenths, and so on. The argument next holds the topic's end offsets. If gate.every is
+// set or there are too few rows, the end is the only position.
 func tenths(s *tidemill.Spec, next tidemill.Cut) []int64 {
 	next = next.Clone()
 	for p, end := range s.Train.End[:min(len(s.Train.End), len(next))] { // the job's end may lie beyond the existing rows
@@ -44,17 +45,18 @@ func tenths(s *tidemill.Spec, next tidemill.Cut) []int64 {
 	return []int64{end}
 }
 
-// With a label delay, the last closeTenths tenths of the existing rows get extra cuts, half a delay apart. There are at
-// most closePerTenth cuts in a tenth, and they are at least minCloseRows rows apart.
+// A job with a label delay takes extra snapshots, half a delay apart, in the last closeTenths tenths of the existing
+// rows. It takes at most closePerTenth of them per tenth, at least minCloseRows rows apart.
 const (
 	closeTenths   = 5
 	closePerTenth = 10
 	minCloseRows  = 50
 )
 
-// cutsForDelay adds cuts to the result of tenths if the label delay is not much longer than a tenth of the rows. The
-// gate can score a row at the delay only if a version is about one delay older than the row. The gate's headline loss
-// covers the last third of the rows.
+// cutsForDelay adds snapshot positions between the given ones, which are a tenth of the rows apart, unless the label
+// delay is much longer than such a tenth. To measure the loss at the label delay, the gate needs a version that is
+// about one delay older than each row. Only the later rows get more positions, because the reported loss covers the
+// last third of the rows.
 func (j *newJob) cutsForDelay(ctx context.Context, tenths []int64) ([]int64, error) {
 	s := j.doc.Spec
 	if len(tenths) <= closeTenths || s.Label.Delay.IsZero() || s.Label.Delay.Forever {
@@ -128,9 +130,10 @@ func (j *newJob) closeSpan(ctx context.Context) (float64, error) {
 	return medians[1] - medians[0], nil
 }
 
-// proofAt returns Assignment.Proof for a topic that ends at next. It leaves a fifth of the rows to evaluate the
-// version, or the gate's minimum if that is more. It returns 0 if that would be more than half of the rows, or if a
-// regular snapshot already leaves as many.
+// proofAt returns the position of an extra snapshot (Assignment.Proof) whose version is evaluated on the remaining rows
+// of the topic. The argument next holds the topic's end offsets. A fifth of the rows is held out, or the gate's minimum
+// if that is more. proofAt returns 0 if that would be more than half of the rows, or if a regular snapshot already
+// leaves as many.
 func proofAt(s *tidemill.Spec, next tidemill.Cut) int64 {
 	if s.Train.End != nil {
 		next = s.Train.End

@@ -49,8 +49,8 @@ func (svc *Service) ReplayDead(ctx context.Context, job, reason, limit string) (
 	return svc.replayLetters(ctx, job, most, func(l *deadletter.Letter) bool { return l.Cause == reason || strings.Contains(l.Reason, reason) })
 }
 
-// replayLetters is like ReplayDead, but selects the letters with matches. It replays up to most letters; 0 means no
-// limit.
+// replayLetters sends to training again the dead letters for which the callback matches returns true. The argument most
+// limits their number; 0 means no limit.
 func (svc *Service) replayLetters(ctx context.Context, job string, most int, matches func(*deadletter.Letter) bool) (out ReplayStatus, err error) {
 	out.Partition = -1
 	defer svc.replays.lock(job)()
@@ -81,7 +81,8 @@ func (svc *Service) replayLetters(ctx context.Context, job string, most int, mat
 	return out, err
 }
 
-// ancestors returns the lineages from which the job's lineage descends, each with the cut at which it was left.
+// ancestors returns the earlier training runs (lineages) from which the job descends through warm starts, each with the
+// offsets at which its successor branched off.
 func (svc *Service) ancestors(ctx context.Context, a *tidemill.Assignment) ([]snapshot.Line, error) {
 	if a.Snapshot == 0 { // a job without a snapshot was not warm-started
 		return nil, nil
@@ -97,7 +98,7 @@ func (svc *Service) ancestors(ctx context.Context, a *tidemill.Assignment) ([]sn
 type replay struct {
 	svc     *Service
 	a       *tidemill.Assignment // the job's record at the start of the replay
-	lines   []snapshot.Line      // lineages from which the job's lineage descends
+	lines   []snapshot.Line      // earlier training runs from which the job descends through warm starts
 	matches func(*deadletter.Letter) bool
 	limit   int // maximum number of letters to replay; 0 means no limit
 	out     *ReplayStatus
@@ -194,8 +195,9 @@ func (r *replay) copyLetter(ctx context.Context, to *deadletter.Box, row arrow.R
 	return nil
 }
 
-// skippedByLineage reports whether the job's lineage has skipped the letter's row. That is the case if this lineage
-// wrote the letter, or an ancestor wrote it before the two diverged.
+// skippedByLineage reports whether the dead letter's row is missing from the job's training. That is the case if the
+// current training run (lineage) wrote the letter, or if a run from which it was warm-started wrote the letter for a
+// row before the branch point.
 func (r *replay) skippedByLineage(l deadletter.Letter) bool {
 	if l.Lineage == r.a.Lineage {
 		return true

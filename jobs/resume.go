@@ -78,7 +78,8 @@ func (svc *Service) reopen(ctx context.Context, job string, budget tidemill.BadB
 	return nil
 }
 
-// mayCompeteAgain refuses to resume a rival if jobs submitted after its failure have taken its place.
+// mayCompeteAgain returns an error if a failed rival job cannot resume competing with its model, because jobs submitted
+// since the failure have taken its place or conflict with it.
 func (svc *Service) mayCompeteAgain(ctx context.Context, a *tidemill.Assignment) error {
 	if a.RivalOf == "" {
 		return nil

@@ -63,11 +63,11 @@ type Status struct {
 	Behind   []int64         `json:"behind,omitempty"` // untrained rows per partition; set only while the job runs
 	// Lag is each partition's lag in rows and seconds, measured within the last few seconds.
 	Lag []wire.Lag `json:"lag"`
-	// Partitions names the worker of each partition. With lanes, entry p names the worker of lane p modulo the number
-	// of lanes.
+	// Partitions names the worker of each partition. If the job is divided into Lanes instead, entry p is entry p of
+	// Lanes, modulo the length of Lanes.
 	Partitions []string `json:"partitions,omitempty"`
-	// Lanes names the worker of each lane. Lanes share the rows of all partitions. It is empty if each partition is
-	// trained separately.
+	// Lanes names the worker of each lane. A lane is a part of the job that one worker trains, and takes rows from all
+	// partitions. The list is empty if each partition is trained separately.
 	Lanes []string `json:"lanes,omitempty"`
 	// SnapshotAt and ChampionAt are when the newest snapshot was taken, and when the champion began to serve.
 	SnapshotAt time.Time `json:"snapshot_at,omitzero"`
@@ -231,8 +231,8 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			if ps, err := svc.cfg.PS(ctx, home); err == nil {
 				if s, err := ps.Status(ctx, job); err == nil && s.Ready && s.Generation == a.Generation {
 					st.Examples, asked = s.Examples, true
-					// Read the leader's state after the server has responded, so that the leader has already sequenced
-					// every rank in that response.
+					// Read the leader's state after the parameter server has responded. The leader can then convert
+					// every position in that response from the merged log to partition offsets.
 					now, _ := svc.cfg.Leader.Live(a.Job)
 					if cut := now.Trained(a, &s); cut != nil {
 						st.Behind = source.Behind(ctx, a, cut, func(ctx context.Context, topic string) (source.Info, error) {
@@ -310,8 +310,8 @@ func owners(a *tidemill.Assignment) (partitions, lanes []string) {
 	return partitions, byPart[:parts.Lanes]
 }
 
-// newestSnapshot returns the newest snapshot of a lineage, or nil. known is the newest snapshot according to the
-// leader. If its manifest is intact, the manifest is not decoded, and m is nil.
+// newestSnapshot returns the newest snapshot of a training run (lineage), or nil. The argument known is the newest
+// snapshot according to the leader. If its manifest is intact, the manifest is not decoded, and the result m is nil.
 func newestSnapshot(ctx context.Context, chain *snapshot.Chain, lineage string, known *wire.SnapshotSummary) (s *wire.SnapshotSummary, m *snapshot.Manifest, err error) {
 	if known != nil && known.Lineage == lineage {
 		if record, err := chain.Read(ctx, known.Number); err == nil && snapshot.CheckSeal(record) == nil {

@@ -99,7 +99,9 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.findBegin,
 		j.checkDuplicates,
 		j.findEvents,
-		j.readOrigin, // Read the origin again: feature inference can take long, and only a savepoint is sure to outlast it.
+		// Read the warm start's snapshot again. Feature inference can take long, and a snapshot without a savepoint may
+		// have been deleted meanwhile.
+		j.readOrigin,
 		j.planWarmStart,
 		j.readBack,
 		j.setPace,
@@ -188,8 +190,8 @@ func (j *newJob) readOrigin(ctx context.Context) (err error) {
 	return err
 }
 
-// followEvents applies the edition of the rules under which the origin's spec was written. It then makes windowed
-// aggregates follow the original event topic, if a label join fills the job's topic.
+// followEvents reinterprets a warm start's job file under the rules edition of its snapshot. Then, if a label join
+// writes the job's topic, it makes serving replicas compute windowed aggregates from the join's input topic.
 func (j *newJob) followEvents(ctx context.Context) error {
 	if j.origin != nil {
 		j.doc.By(j.origin.Spec.Rules)
@@ -245,7 +247,8 @@ func (j *newJob) checkDuplicates(ctx context.Context) error {
 	return err
 }
 
-// findEvents sets stream.events for a job without an end: the topic that holds its rows before their labels are joined.
+// findEvents sets stream.events to the input topic of the label join that writes the job's topic. It skips jobs that
+// stop at the end of their topic.
 func (j *newJob) findEvents(ctx context.Context) (err error) {
 	if s := j.doc.Spec; s.Rules >= tidemill.RulesLanes && s.Stream.Kafka == nil && !s.Train.UntilEnd {
 		s.Stream.Events, err = j.svc.eventTopic(ctx, s.Stream.Topic)
@@ -270,7 +273,8 @@ func (j *newJob) planWarmStart(ctx context.Context) (err error) {
 	return nil
 }
 
-// continuesStream reports whether the job continues the same stream from the position where its origin ended.
+// continuesStream reports whether a warm-started job reads the same stream as its snapshot, from the snapshot's
+// position on.
 func (j *newJob) continuesStream() bool { return j.plan != nil && j.plan.SameStream() }
 
 func (j *newJob) readBack(ctx context.Context) error {

@@ -15,8 +15,9 @@ import (
 // trialBatch is the number of rows in each batch of a trialLog except the last.
 const trialBatch = 512
 
-// trialLog collects the rows of a trial in batches of equal length. A reader's batches depend on how the producer split
-// its writes. A trial's training steps and its limit in bytes follow the batches, so they would depend on that too.
+// trialLog collects the rows for a trial training in batches of equal length. The batches that a reader returns depend
+// on how the producer split its writes. Without rebatching, so would the trial's training steps and the point at which
+// it reaches its byte limit.
 type trialLog struct {
 	batches []arrow.RecordBatch
 	size    int // bytes in batches

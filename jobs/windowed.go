@@ -159,7 +159,8 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 	return notes, err
 }
 
-// maxPages limits the pages kept per partition and window length if the job sets no train.max_rows.
+// maxPages limits the state entries (pages) that windowed aggregates keep per partition and window length, if the job
+// sets no train.max_rows.
 const maxPages = 1 << 26
 
 // addToWindows adds a partition's rows in [from, to) to the windowed aggregates in pages.

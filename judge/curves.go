@@ -61,8 +61,9 @@ func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, 
 	return j.evaluateUnseen(ctx, log, v)
 }
 
-// versionWithUnseenRows goes back from newest in doubling steps, until a version of the same training run has enough unseen rows. numbers
-// lists the model's versions up to newest.
+// versionWithUnseenRows searches for a version that is followed by enough rows that it was not trained on. It goes back
+// from the newest version in doubling steps, within the same training run. The argument numbers lists the model's
+// versions up to the newest.
 func (j *Judge) versionWithUnseenRows(ctx context.Context, log *replay.Log, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
 	wanted := min(max(log.Info.Next.Rows()/20, 5*minCurveRows), wantedCurveRows)
 	v, last := newest, len(numbers)-1

@@ -108,7 +108,8 @@ func (s *lateStream) figure(j *Judge) *tidemill.ServedLoss {
 	return all[0].Served
 }
 
-// steady and turning return the rotation of the model that labels a step's rows.
+// The functions steady and turning give the rotation of the model that generates the labels of a step: none, or 30
+// degrees more with each step.
 func steady(int64) int64       { return 0 }
 func turning(step int64) int64 { return step }
 

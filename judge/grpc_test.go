@@ -119,7 +119,8 @@ func TestRemote(t *testing.T) {
 	filled(t, &k.story)
 	for i := range k.story.Decisions { // the client fills in each decision's model and version number
 		k.story.Decisions[i].Model, k.story.Decisions[i].Version = k.story.Model, k.story.Number
-		// these fields are not sent, because only the judge uses them; nor are Ready and Baseline
+		// Only the judge uses a decision's Line and Served, so they are not sent. Ready and Baseline are not sent
+		// either.
 		k.story.Decisions[i].Line, k.story.Decisions[i].Served = nil, nil
 	}
 	k.story.Ready, k.versions[0].Ready, k.story.Baseline, k.versions[0].Baseline = nil, nil, nil, nil

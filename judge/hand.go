@@ -20,7 +20,8 @@ import (
 type Order struct {
 	Kind  string // gate.KindPromote or gate.KindRollback
 	Model string
-	// Version 0 means the previous champion in a rollback. In a promote it means the newest version, and returns control to the gate.
+	// Version is the version that is to serve. In a rollback, 0 means the previous champion. In a promote, 0 means the
+	// newest version, and returns control to the gate.
 	Version int64
 	By, Why string
 }
@@ -57,7 +58,7 @@ func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) 
 	}
 }
 
-// order is one attempt of ByHand.
+// order makes one attempt to carry out an operator's promote or rollback. Judge.ByHand retries it.
 func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 	none := tidemill.Champion{}
 	late := func() error {
@@ -114,7 +115,7 @@ func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 	}
 }
 
-// byHand carries out an order.
+// byHand carries out an operator's promote or rollback, and returns the new champion record.
 func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 	if o.Version == 0 {
 		return r.release(ctx, o)
@@ -138,7 +139,7 @@ func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 	return tidemill.Champion{}, tidemill.Invalid("version %d was not made champion", "", o.Version)
 }
 
-// release makes the line's newest version serve, and returns control to the gate.
+// release ends an operator's choice of champion. The job's newest version serves, and the gate decides again.
 func (r *run) release(ctx context.Context, o Order) (tidemill.Champion, error) {
 	outs, err := r.policy.Step(ctx, gate.Release{By: o.By, Why: o.Why})
 	if err != nil {
@@ -180,7 +181,7 @@ func (j *Judge) predecessor(ctx context.Context, model string) (int64, error) {
 		return 0, err
 	}
 	var now int64
-	passed := map[int64]bool{0: true} // fences and damaged records have version 0
+	passed := map[int64]bool{0: true} // versions to skip; fence records and damaged records have version 0
 	var damage error
 	for _, n := range slices.Backward(numbers) {
 		c, err := registry.ReadChampion(ctx, chain, n)

@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// History returns a model's versions, served losses and changes of champion. It omits the versions up to the number after,
-// except for the newest one, and the champion records up to the number since.
+// History returns a model's versions, served losses and changes of champion. For incremental fetching, it omits the
+// versions with numbers ≤ after, except for the newest one, and the champion records with numbers ≤ since.
 func (j *Judge) History(ctx context.Context, model string, after, since int64) (*history.Judged, error) {
 	numbers, err := j.versionsAfter(ctx, model, after)
 	if err != nil {
@@ -89,8 +89,8 @@ func served(d *tidemill.Decision) []history.Served {
 	return nil
 }
 
-// versionsAfter returns a model's version numbers, starting at the number after, and always includes the newest. If
-// possible it probes consecutive numbers, because a listing visits every file of every version.
+// versionsAfter returns a model's version numbers from the given number on, and always includes the newest. If possible
+// it probes consecutive numbers, because a listing visits every file of every version.
 func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([]int64, error) {
 	if after > 0 {
 		newer, err := registry.VersionsAfter(ctx, j.cfg.Bucket, model, after-1)
@@ -101,8 +101,8 @@ func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([
 	return registry.ListVersions(ctx, j.cfg.Bucket, model)
 }
 
-// championRecordsSince reads the champion records from number after on, without searching for the last one. It returns
-// none if that record is gone, or too many follow it.
+// championRecordsSince reads consecutive champion records from the given number on, without searching for the last one.
+// It returns none if the first record is gone, or too many follow it.
 func championRecordsSince(ctx context.Context, c *snapshot.Chain, after int64) (out []tidemill.Champion, err error) {
 	for n := after; n > 0 && len(out) <= history.MostChanges; n++ {
 		rec, err := registry.ReadChampion(ctx, c, n)
@@ -119,8 +119,8 @@ func championRecordsSince(ctx context.Context, c *snapshot.Chain, after int64) (
 	return nil, nil // there are too many records, so the caller reads only the newest
 }
 
-// championRecords returns the newest champion records, oldest first, back to the last one at or before number after.
-// first is true if the model has no earlier record.
+// championRecords returns the newest champion records, oldest first. It goes back to the last record whose number is at
+// most the given one. The result first is true if the model has no earlier record.
 func (j *Judge) championRecords(ctx context.Context, model string, after int64) (out []tidemill.Champion, first bool, err error) {
 	c, err := registry.Champions(j.cfg.Bucket, model)
 	if err != nil {

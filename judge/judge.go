@@ -50,7 +50,8 @@ type Events struct {
 	Champion func(c tidemill.Champion)
 	// Labelled is called after a label of the model was set or removed.
 	Labelled func(model string)
-	// Gap is called when the live updates of a model no longer reach back to its serving version.
+	// Gap is called when a model's live updates cannot be applied to its serving version, because earlier updates are
+	// missing.
 	Gap func(model string)
 }
 
@@ -300,7 +301,8 @@ func backlog(a *tidemill.Assignment) int64 {
 	return a.Spec.Train.End.Rows()
 }
 
-// setLeader applies a change of the leader's lease, which names the models that may get more versions.
+// setLeader applies a change of the leading trainer's lease. The lease's value lists the models that may get more
+// versions.
 func (j *Judge) setLeader(e lease.Entry) {
 	var l wire.Leader
 	if !e.Deleted && json.Unmarshal(e.Value, &l) != nil {
@@ -322,7 +324,8 @@ func (j *Judge) setLeader(e lease.Entry) {
 	}
 }
 
-// backlogOf returns the backlog of a job that trained a model, or 0 if its record is gone.
+// backlogOf returns the sum of the topic's end offsets at the time the given job was submitted, or 0 if the job's
+// record is gone.
 func (j *Judge) backlogOf(ctx context.Context, model, job string) (int64, error) {
 	if t, known := j.jobOf(model); known && t.name == job {
 		return t.backlog, nil
@@ -356,7 +359,8 @@ func (j *Judge) leaderJudges(model string) bool {
 	return trains && j.leader.ID != j.cfg.Member.ID && j.members.Has(j.leader.ID) && !j.members.Yields(j.leader.ID)
 }
 
-// moreVersions reports whether a model may still get versions. If known, cut is a lower bound on their cuts.
+// moreVersions reports whether a model may still get versions. The result cut, if known, is a lower bound on the
+// offsets up to which those versions will have been trained.
 func (j *Judge) moreVersions(model string) (cut tidemill.Cut, more bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -408,7 +412,8 @@ func (j *Judge) deliver(a request) bool {
 	return true
 }
 
-// begin delivers a request, and starts a run for its model if there is none. moreRows sets run.moreRows of a new run.
+// begin passes a request to the run that judges its model, and starts such a run if there is none. moreRows tells a new
+// run that many rows have arrived since the model was last judged.
 func (j *Judge) begin(ctx context.Context, all *sync.WaitGroup, a request, moreRows bool) {
 	if snapshot.CheckName("model", a.model) != nil || j.deliver(a) {
 		return
@@ -437,7 +442,8 @@ func (j *Judge) Busy(model string) bool {
 	return j.runs[model] != nil
 }
 
-// leave removes a run and returns true, unless new work has arrived for it.
+// leave unregisters a run that has finished judging its model, and returns true. If new work has arrived for the run,
+// leave keeps it and returns false.
 func (j *Judge) leave(r *run, left idleModel) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -125,8 +125,8 @@ func (w *world) still() *run {
 	return newRun(j, "m")
 }
 
-// A run appends one fence to the champion chain, however often it restarts. It appends another only if another judge
-// has written to the chain since.
+// A judge appends one fence record to a model's champion records, however often it restarts judging. It appends another
+// only if another judge has written a record since.
 func TestFencesOnce(t *testing.T) {
 	w := newWorld(t, 1, mem.Config{})
 	fences := func(r *run, times int) int64 {
@@ -230,7 +230,8 @@ func labelled(t *testing.T, rows arrow.RecordBatch, files *snapshot.VersionFiles
 
 func bit(b bool) int64 { return map[bool]int64{true: 1}[b] }
 
-// drawn is like labelled, but calls label to turn each prediction into a label.
+// drawn replaces the rows' labels by labels derived from a version's predictions. The callback label turns each
+// prediction into a label. drawn takes ownership of rows.
 func drawn(t *testing.T, rows arrow.RecordBatch, files *snapshot.VersionFiles, label func(b *array.Int64Builder, p float32)) arrow.RecordBatch {
 	t.Helper()
 	defer rows.Release()

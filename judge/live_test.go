@@ -31,7 +31,8 @@ func (s *script) expect(kind string, version int64) {
 	}
 }
 
-// update gives the judge a delta from a cut to the topic's end, after which the model is scaled(factor). It returns the new cut.
+// update sends the judge a live update that covers the rows from the given offsets to the topic's end, and that sets
+// the weights to those of s.scaled(factor). It returns the topic's end offsets.
 func (s *script) update(from tidemill.Cut, factor float32) tidemill.Cut {
 	d := &delta.Delta{Facts: delta.Facts{Job: "m", Lineage: "1", Generation: 1, From: from, Cut: s.cut.Clone()}}
 	f := s.scaled(factor)
@@ -71,8 +72,8 @@ func (s *script) follow() (stop func() []tidemill.Cut) {
 	return func() []tidemill.Cut { cancel(); wg.Wait(); return cuts }
 }
 
-// The gate scores the live updates that clients get, not the stored version. After a withdrawal it goes on scoring them, and replicas get
-// the withheld ones as soon as they have proved themselves.
+// The gate scores the model with the live updates that clients get, not the stored version. After a withdrawal it goes
+// on scoring the updates, and replicas get the withheld updates as soon as these beat the baseline again.
 func TestLiveUpdatesAreScored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScript(t, 3, defaultGate)
@@ -176,7 +177,8 @@ func TestLoadIntoAnOldJob(t *testing.T) {
 	}
 }
 
-// After cancel and promote --newest a rival's copy does not return, although it is better, also if the judge restarts before any row.
+// After a rival job is cancelled and an operator runs promote --newest, the rival's version does not serve again,
+// although it is better. This also holds if the judge restarts before the next row.
 func TestCancelledRivalStaysOut(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

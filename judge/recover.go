@@ -136,7 +136,7 @@ func (r *run) offerAgain(ctx context.Context, n int64) error {
 		return err
 	}
 	if !errors.Is(err, tidemill.ErrNotFound) && d.Decision != tidemill.Held {
-		// a version that has already served was rolled back, so it is not offered again
+		// do not offer a version that has served before, because it must have been rolled back since
 		if served, err := registry.Crowned(ctx, b, r.model, n); err != nil || served != nil {
 			return err
 		}

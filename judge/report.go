@@ -70,9 +70,9 @@ func (r *report) update(s wire.Judging, rule gate.Rule) {
 	}
 }
 
-// Contenders lists a model's job, rivals and followed versions, with their quality on the newest rows. If model is "",
-// it lists those of all models. A job without other contenders is not listed. The list is empty for a few seconds after
-// the model's judge has died.
+// Contenders lists the predictors that compete for a model, with their quality on the newest rows: its own job, rival
+// jobs, and imported or labelled versions. If model is "", it lists those of all models. A job without competitors is
+// not listed. The list is empty for a few seconds after the model's judge has died.
 func (j *Judge) Contenders(ctx context.Context, model string) ([]wire.Contender, error) {
 	if model != "" {
 		if _, err := j.Newest(ctx, model, 1, false); err != nil {

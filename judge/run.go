@@ -65,7 +65,7 @@ type run struct {
 
 	job   job   // the job that trains the model; versions of earlier jobs with the same name are not candidates
 	seen  int64 // the newest version that was offered or skipped
-	ended bool  // the gate has received End, and the run continues only to measure contenders
+	ended bool  // the gate has received End; only the quality of rivals, imports and labelled versions is still measured
 	polls int   // number of times that the store was polled for versions
 
 	lastPoll   time.Time
@@ -111,7 +111,8 @@ func newRun(j *Judge, model string) *run {
 	return r
 }
 
-// onChampion notifies the relay, the event callback and the rival's target model of a new champion record.
+// onChampion announces a new champion record to the relay of live updates and to the event callback. If this model's
+// job is a rival, it also wakes the run of the model that the job competes with.
 func (r *run) onChampion(rec tidemill.Champion) {
 	r.j.relay(r.model).ChampionChanged()
 	if f := r.j.cfg.Events.Champion; f != nil {
@@ -348,7 +349,7 @@ func (r *run) caughtUp(d rows.Demand) bool {
 	return r.rows.End != nil && !d.Wanted
 }
 
-// status returns the value of the model's lease, without the gate's part.
+// status returns the judging status that is published in the model's lease. The caller adds the gate's state.
 func (r *run) status(d rows.Demand) wire.Judging {
 	return wire.Judging{
 		Judge: r.j.cfg.Member, Seen: r.seen, Record: r.records.Last, From: d.Retain, Contenders: r.policy.Contenders(),

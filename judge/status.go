@@ -152,7 +152,7 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 	return out, err
 }
 
-// follow adds the judge's figures for a followed version.
+// follow adds the judge's current measurements to the status of an imported or labelled version.
 func (s *VersionStatus) follow(judging *wire.Judging) {
 	for _, c := range judging.Contenders {
 		if c.Followed() && c.Version == s.Number {

@@ -77,7 +77,7 @@ func (s *script) restart() {
 	s.settle()
 }
 
-// scaled returns a version whose weights are those of opinion 1 times a factor.
+// scaled returns a version with the weights of the test model opinion(t, 1), multiplied by a factor.
 func (s *script) scaled(factor float32) *snapshot.VersionFiles {
 	f := opinion(s.t, 1)
 	for _, table := range f.Tables {
@@ -90,7 +90,8 @@ func (s *script) scaled(factor float32) *snapshot.VersionFiles {
 	return f
 }
 
-// load appends n rows to a partition. Their labels are drawn from the predictions of scaled(truth).
+// load appends n rows to a partition. Their labels are drawn from the predictions of the test model, with its weights
+// multiplied by the factor truth.
 func (s *script) load(partition, n int, truth float32) {
 	s.append(partition, drawn(s.t, predicttest.Rows(n, s.rng.Uint64()), s.scaled(truth), func(b *array.Int64Builder, p float32) { b.Append(bit(p > s.rng.Float32())) }))
 	s.cut[partition] += int64(n)

@@ -140,7 +140,8 @@ func TestLagOfOldAndNewPipes(t *testing.T) {
 	}
 }
 
-// Format 1 stored a day for a statement without labels.silence. Such a pipe derives the length of an outage, as a new one does.
+// Records of format 1 store one day as labels.silence if the statement does not set it. Such a pipe must ignore that
+// value and derive the outage threshold from the labels, as a new pipe does.
 func TestSilenceOfFormat1(t *testing.T) {
 	for with, want := range map[string]time.Duration{"": 0, "WITH (labels.silence = '1d')": 24 * time.Hour} {
 		rec := Record{Format: 1, Reads: Reads{Labels: &Labels{Silence: 24 * time.Hour}}}

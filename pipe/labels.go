@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A labelJoiner reads the label topic into a join.Join, which all lanes of a pipe share. Rows wait in the log until
-// their labels are final.
+// A labelJoiner reads the label topic into a join.Join, which all source partitions of a pipe share. Rows wait in the
+// source topic until their labels are final.
 type labelJoiner struct {
 	l       *Labels
 	query   join.Query
@@ -40,7 +40,7 @@ type labelJoiner struct {
 	mu      sync.Mutex
 	join    *join.Join
 	seen    tidemill.Cut  // end of the source topic just before the labels were last read; later rows wait for the next poll
-	blocked map[int]bool  // partitions whose lane is waiting for labels
+	blocked map[int]bool  // source partitions whose rows are waiting for labels
 	changed chan struct{} // closed and replaced after each poll, to wake the waiting lanes
 }
 
@@ -116,8 +116,8 @@ func (s *labelJoiner) times(ctx context.Context, p int, from, end int64) (all []
 	return all, err
 }
 
-// labelStart returns the offsets in the label topic at which reading must start, so that all source rows from the given
-// cut on find their labels. Each offset is then moved back by a number of labels, which the callback earlier returns.
+// labelStart returns the offsets at which to start reading the label topic, so that all source rows from the given
+// offsets on find their labels. It then moves each result back by a number of labels that the callback chooses.
 func (s *labelJoiner) labelStart(ctx context.Context, cut tidemill.Cut, earlier func(partitions int) int64) (tidemill.Cut, error) {
 	oldest := time.Now().UnixMilli() - s.l.Within.Milliseconds() // rows that have not arrived yet may have times in the past
 	info, err := s.from.Info(ctx)
@@ -316,7 +316,8 @@ func (s *labelJoiner) settle(ctx context.Context, p int, b tidemill.Batch) (out 
 	}
 }
 
-// errSettled ends a lane of a pipe with an end when none of its remaining rows can be written.
+// errSettled stops the processing of a partition when the pipe has an end offset and none of the remaining rows can be
+// written.
 var errSettled = errors.New("no further row has a final label")
 
 // A remainder is the tail of a partition, after the last row that a pipe with an end can write. The pipe stops before

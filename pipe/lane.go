@@ -24,7 +24,8 @@ const (
 )
 
 // lane transforms the rows of one source partition and appends them to the target. It belongs to one goroutine, which
-// calls step until step reports the end. Each step carries out one effect of the core.
+// calls the method step until that reports the end. Each step carries out one action that the protocol's state machine
+// (core.Core) requests.
 type lane struct {
 	q           *query
 	p           int
@@ -42,8 +43,8 @@ type lane struct {
 	versions    map[string]int64    // version that scored the current chunk, by model
 	notNumbers  map[string]int64    // non-numeric results in the current chunk, by column; nil once reported
 	leftOut     map[string]int64    // unwritten rows of the current chunk, by reason; nil once reported
-	// remainder describes the last rows of the partition, which a pipe with an end and a label join leaves unread. It
-	// is nil until a row cannot be written.
+	// remainder describes the last rows of the partition that stay unread because their labels are not known when the
+	// pipe reaches its end offset. It is nil until a row cannot be written.
 	remainder *remainder
 	appended  time.Time // time at which the newest row read was appended to the source
 
@@ -51,9 +52,10 @@ type lane struct {
 	moved func(l *lane, read, written int64)
 }
 
-// begin determines the offset at which the lane resumes. first is the oldest offset that the source still holds. noted
-// is the checkpoint from the record; it must be read before this call, so that the target already has every key that it
-// covers. begin returns the number of rows that the source dropped before they were read.
+// begin determines the offset at which the partition resumes, and returns the number of rows that the source dropped
+// before they were read. The argument first is the oldest offset that the source still holds. The argument noted is the
+// checkpoint from the pipe's record. It must be read before this call, so that the target already has every append that
+// it covers.
 func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, err error) {
 	cfg := core.Config{Noted: noted, End: end}
 	if o := l.q.spec.Stream.Offsets; l.p < len(o) {
@@ -79,10 +81,11 @@ func (l *lane) begin(ctx context.Context, first, noted, end int64) (gone int64, 
 	return max(0, gone), err
 }
 
-// target returns the target partition for this lane's rows if the pipe has no partitioning key.
+// target returns the target partition for this source partition's rows if the pipe has no partitioning key.
 func (l *lane) target() int { return l.p % l.q.rec.Fills.Partitions }
 
-// last returns the number of this lane's last append key in a target partition, or 0 if there is none.
+// last returns the source offset recorded in the key of this source partition's last append to a target partition, or 0
+// if there is no such append.
 func (l *lane) last(ctx context.Context, target int) (int64, error) {
 	key, err := l.into.LastKey(ctx, target, l.q.rec.prefix(l.p))
 	if err != nil || key == "" {

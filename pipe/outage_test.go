@@ -74,7 +74,7 @@ func (w *world) column(name, column string) (all []string) {
 	return all
 }
 
-// A process runs all lanes of a pipe, step by step.
+// process simulates a process that runs all partitions of a pipe, step by step.
 type process struct {
 	w     *world
 	later *labelJoiner
@@ -113,7 +113,7 @@ func (w *world) process(rec *Record, chunk int) *process {
 	return x
 }
 
-// run reads the labels, and advances each lane until it has to wait.
+// run reads the labels, and processes each partition until it has to wait.
 func (x *process) run() {
 	x.w.Helper()
 	if x.later != nil {
@@ -146,8 +146,8 @@ func (x *process) kill(rec *Record, note bool) {
 
 // The label topic starts late and has outages, whose labels are lost or arrive afterwards. Both topics have wrong times
 // and several partitions, and the process is killed at random. No row may get a wrong label, and every row that no
-// outage affects must be written. Outages have at least the length that the guide promises to detect: 80 mean gaps,
-// since a stray label may fall into them.
+// outage affects must be written. Each outage lasts at least 80 times the mean gap between labels. The guide promises
+// to detect outages of that length, even if a stray label falls into them.
 func TestOutagesAndWrongTimes(t *testing.T) {
 	seed := testrun.Seed(t)
 	for i := range testrun.Size[uint64](24, 600) {

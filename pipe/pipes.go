@@ -70,7 +70,7 @@ type pipeState struct {
 	rec    *Record // the pipe's record; nil if it has none
 	holder string  // member that holds the pipe's lease; "" if there is none
 	at     uint64  // revision of the pipe's lease
-	runs   string  // lineage of the pipe that runs in this process; "" if none runs
+	runs   string  // Record.Lineage, the submission id, of the pipe that runs in this process; "" if none runs
 	stop   context.CancelFunc
 }
 

@@ -82,7 +82,7 @@ type transformer struct {
 	models        map[string]*modelState // state of each scoring model, by name
 }
 
-// modelState is a lane's state for one scoring model.
+// modelState is the state of one scoring model for one source partition.
 type modelState struct {
 	v          *version // the version that the scorer was made for; no reference is held between batches
 	scorer     *predict.Scorer
@@ -295,8 +295,9 @@ func (h *transformer) windowsAt(ctx context.Context, plan *windowed.Plan, withou
 	return m, m.read(ctx, h.topic, h.p, offset)
 }
 
-// project builds the target's columns for the kept rows, and counts the non-numeric results by column. own holds the
-// statement's windowed columns for all rows. labels holds the join results for the kept rows.
+// project builds the target's columns for the rows whose indices are in kept, and counts the non-numeric results by
+// column. The argument own holds the statement's windowed columns for all rows, and the argument labels holds the join
+// results for the kept rows.
 func (h *transformer) project(all arrow.RecordBatch, own []arrow.Array, kept []int, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.windows != nil {

@@ -61,7 +61,8 @@ type Reads struct {
 	Identity string                `json:"identity"`           // identity of the source topic
 	Labels   *Labels               `json:"labels,omitempty"`   // join with labels that arrive later in another topic; nil if there is none
 	Dedup    *Dedup                `json:"dedup,omitempty"`    // definition of repeated rows; nil if the pipe keeps repeats
-	// Rules is the edition by which windows are computed, as in a job's spec. It is 0 for pipes that began with format 1.
+	// Rules is the edition of the rules for computing windows, like a job's Spec.Rules. It is 0 for pipes whose first
+	// record had format 1.
 	Rules int `json:"rules,omitempty"`
 }
 
@@ -72,8 +73,8 @@ type Dedup struct {
 	Within time.Duration `json:"within"`
 }
 
-// Labels describes a label join. A row of Topic labels a source row if it has the same key, and its time is between the
-// source row's time and Within later.
+// Labels describes a label join. A row of the label topic labels a source row if it has the same key, and its time is
+// in the interval of length Within that starts at the source row's time.
 type Labels struct {
 	Topic    string        `json:"topic"`
 	Identity string        `json:"identity"`
@@ -101,7 +102,8 @@ func (l *Labels) query() join.Query {
 	return q
 }
 
-// silence returns the labels.silence that the statement gives, or 0. Format 1 stored one day if it gave none.
+// silence returns the labels.silence that the statement gives, or 0 if it gives none. Records of format 1 store one day
+// in the latter case, so their statement is parsed again.
 func (r *Record) silence() time.Duration {
 	if r.Format == 1 {
 		if stmt, err := sql.TranslatePipe([]byte(r.SQL), r.Name); err == nil {
@@ -116,8 +118,8 @@ func (r *Reads) spec() *tidemill.Spec {
 	return &tidemill.Spec{Stream: r.Stream, Time: r.Time, Columns: r.Columns, Where: r.Where, Rules: r.Rules}
 }
 
-// Item is one column of the target. It copies the source column Column, or holds the prediction of Model, or else is
-// the entry of Reads.Columns called Name.
+// Item is one column of the target. It is a copy of a source column if Column is set, or a model's prediction if Model
+// is set. Otherwise it is the computed column in Reads.Columns with the same Name.
 type Item struct {
 	Name   string `json:"name"`
 	Column string `json:"column,omitempty"`

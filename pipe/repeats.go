@@ -16,10 +16,10 @@ import (
 
 // This file drops repeated rows. A row is a repeat if a windowed count of its id is greater than 1.
 
-// repeatReason is the key under which repeats are counted as left out.
+// repeatReason is the reason under which dropped duplicates are counted in Record.LeftOut.
 const repeatReason = tidemill.Repeated
 
-// idPlan returns the plan that counts the rows of each id, or nil if the pipe keeps repeats.
+// idPlan returns the windowed count per id that detects duplicate rows, or nil if the pipe keeps duplicates.
 func (r *Reads) idPlan(topic *arrow.Schema) (*windowed.Plan, error) {
 	if r.Dedup == nil {
 		return nil, nil
@@ -56,11 +56,11 @@ func (s *submission) dedup() error {
 	return nil
 }
 
-// noRows is a windowState.without function that excludes no row.
+// noRows is a row filter for windowed aggregates (windowState.without) that excludes no row.
 func noRows(arrow.RecordBatch) ([]int, error) { return nil, nil }
 
-// repeated adds the rows of b to a state whose plan is an idPlan, and returns the indices of the repeats in ascending
-// order.
+// repeated counts the ids of the rows of b, and returns the indices of the duplicates in ascending order. m must use
+// the plan that idPlan returns.
 func (m *windowState) repeated(b tidemill.Batch) (repeats []int, err error) {
 	columns, err := m.columns(b)
 	if err != nil {

@@ -54,7 +54,7 @@ type run struct {
 	written      int64            // approximate total number of rows written
 	notNumbers   map[string]int64 // approximate total of non-numeric results, by column
 	leftOut      map[string]int64 // approximate total of rows that were not written, by reason
-	remainder    map[string]int64 // number of rows left unread at the lanes' ends, by reason
+	remainder    map[string]int64 // number of rows left unread at the ends of the partitions, by reason
 	ids          *windowed.Plan   // plan that detects repeats; nil if the pipe keeps repeats
 	versions     map[string]int64
 	trouble      map[int]string // current error of each partition; the key -1 is for the whole pipe
@@ -144,8 +144,8 @@ func modelsOf(rec *Record) (models []string) {
 	return models
 }
 
-// main runs the pipe's lanes until all have ended, ctx ends, or an error occurs. It returns the pipe's new state:
-// finished, paused if an operator must act, or failed. The state is "" if the pipe can be retried.
+// main processes all partitions of the pipe until they have ended, ctx ends, or an error occurs. It returns the pipe's
+// new state: finished, paused if an operator must act, or failed. The state is "" if the pipe can be retried.
 func (r *run) main(ctx context.Context) (state string, err error) {
 	q, err := compile(r.rec)
 	if err != nil {
@@ -302,7 +302,7 @@ func stateAfterError(err error) string {
 	return ""
 }
 
-// drive steps a lane until it ends. It retries transient errors with back-off.
+// drive processes one source partition until it ends. It retries transient errors with back-off.
 func (r *run) drive(ctx context.Context, l *lane, first, noted, end int64) error {
 	wait, began, troubled := retry.Backoff{First: 20 * time.Millisecond, Most: maxBackoff}, false, false
 	for {
@@ -352,7 +352,8 @@ func (r *run) setTrouble(p int, err error) {
 	}
 }
 
-// laneStarted records a lane's start position, and reports any rows that the source dropped before they were read.
+// laneStarted records the offset at which a partition starts, and reports any rows that the source dropped before they
+// were read.
 func (r *run) laneStarted(l *lane, gone int64) {
 	r.mu.Lock()
 	r.cut[l.p] = max(r.cut[l.p], l.core.Position())
@@ -362,7 +363,7 @@ func (r *run) laneStarted(l *lane, gone int64) {
 	}
 }
 
-// laneEnded adds the remainder of a finished lane to the pipe's counts.
+// laneEnded adds the rows that a finished partition left unread to the pipe's counts.
 func (r *run) laneEnded(l *lane) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -371,7 +372,7 @@ func (r *run) laneEnded(l *lane) {
 	}
 }
 
-// moved records a lane's progress in the pipe's position and counters.
+// moved records a partition's progress in the pipe's position and counters.
 func (r *run) moved(l *lane, read, written int64) {
 	r.mu.Lock()
 	r.cut[l.p] = max(r.cut[l.p], l.core.Position())
@@ -548,8 +549,8 @@ func (k *checkpointer) runIfDue(ctx context.Context) error {
 	return nil
 }
 
-// needed returns the oldest offsets that the pipe would read if it restarted at cut. The windows of the plans add up:
-// each extends back from the start of the previous one.
+// needed returns the oldest offsets that the pipe would read to rebuild its windowed aggregates if it restarted at cut.
+// The window lengths of the plans add up: each window extends back from the start of the previous one.
 func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, plans []*windowed.Plan) (tidemill.Cut, error) {
 	if len(plans) == 0 {
 		return cut, nil

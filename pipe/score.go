@@ -49,7 +49,7 @@ type champions struct {
 
 // championSlot holds the loaded serving version of one model.
 type championSlot struct {
-	mu        sync.Mutex // held during the loading of a version, so that all lanes wait for it
+	mu        sync.Mutex // held while a version is loaded, so that all partitions wait for that one load
 	current   *version
 	seq       int64 // sequence number of the loaded champion record
 	checkedAt time.Time

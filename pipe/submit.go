@@ -49,8 +49,8 @@ type submission struct {
 }
 
 // Submit validates a statement against its topics and models, and starts the pipe. It creates the target topic if
-// necessary. free returns an error if a job has the pipe's name. Errors point to the faulty part of the statement.
-// Submit returns the pipe's status and notes for the user. Calls must not be concurrent.
+// necessary, and returns the pipe's status and notes for the user. Errors point to the faulty part of the statement.
+// The callback free must return an error if a job has the pipe's name. Calls must not be concurrent.
 func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (wire.PipeStatus, []string, error) {
 	s := submission{t: t}
 	var err error
@@ -90,7 +90,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := free(ctx, s.rec.Name); err != nil {
 		return err
 	}
-	// A pipe has no edition of the rules, so it uses the defaults of the first edition.
+	// The spec passed here sets no rules edition (Spec.Rules), so the defaults of the first edition apply.
 	kafka, notes, err := source.Complete(ctx, s.t.cfg.Source, &tidemill.Spec{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where})
 	if err == nil {
 		s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
@@ -457,7 +457,7 @@ func (s *submission) predictionType(ctx context.Context, i int, name string) (ar
 		m = &a.Spec
 		s.notes = append(s.notes, fmt.Sprintf("model %s has no version yet: the pipe waits for one that serves", name))
 	}
-	// A job with lanes computes its windows over all partitions, but a pipe computes them per partition.
+	// A job that sets train.lanes computes its windows over all partitions, but a pipe computes them per partition.
 	if plan, err := windowed.Compile(m, s.info.Schema, nil); err == nil && m.Remembers() && m.Train.Lanes > 0 {
 		if err := s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
 			return nil, err

@@ -44,7 +44,7 @@ func (s *labelJoiner) estimateWaiting(ctx context.Context, parts []diskspace.Par
 		if err != nil {
 			return waitingSize{}, err
 		}
-		// Binary search for the first waiting row. The variable from is its lower bound, and behind is its upper bound.
+		// Binary search for the first row that still waits for its labels, in the range [from, behind).
 		from, behind := first, end
 		for behind-from > join.ClockRows {
 			mid := from + (behind-from)/2

@@ -18,13 +18,12 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// windowState holds the windowed aggregates of one partition, up to the next row to read. A lane has one for the
-// statement's own windows and one for each scoring model. A model's state follows the log at the lane's position,
-// because the aggregates of the model's job may include later rows.
+// windowState holds the windowed aggregates of one partition, up to the next row to read. Each partition has one for
+// the statement's own windows and one for each scoring model. The pipe computes a model's aggregates itself, because
+// those of the model's job may include rows after the pipe's position.
 type windowState struct {
 	plan *windowed.Plan
-	// without returns the indices, in ascending order, of the rows that fail a condition and are therefore not
-	// aggregated.
+	// without is a filter that returns the indices of the rows to leave out of the aggregates, in ascending order.
 	without func(arrow.RecordBatch) ([]int, error)
 	pages   *windowed.Pages
 	next    int64 // offset of the next row to read
@@ -32,10 +31,11 @@ type windowState struct {
 
 	ids     *windowState // detects repeats, which are excluded from the aggregates; nil if the pipe keeps repeats
 	repeats []int        // indices of the repeats in the last batch
-	recent  []int64      // event times of the rows since pages were last expired; used only to detect repeats
+	recent  []int64      // event times of the rows since old state was last expired; used only to detect duplicates
 }
 
-// maxPages is the default limit on the pages kept per partition and window length.
+// maxPages is the default limit on the state entries (pages) that windowed aggregates keep per partition and window
+// length.
 const maxPages = 1 << 26
 
 // columns adds the rows of b to the aggregates and returns their windowed columns, in the order of plan.Made. Excluded
@@ -129,7 +129,7 @@ func (m *windowState) skip(r tidemill.Range) {
 	}
 }
 
-// read adds the rows of partition p to the aggregates, up to the offset to.
+// read reads partition p up to the given offset, and adds the rows to the aggregates.
 func (m *windowState) read(ctx context.Context, topic source.Topic, p int, to int64) error {
 	return scan(ctx, topic, p, m.next, to, func(b tidemill.Batch) error {
 		if b.Rows.NumRows() == 0 {
@@ -143,7 +143,7 @@ func (m *windowState) read(ctx context.Context, topic source.Topic, p int, to in
 }
 
 // snapshotWindows caches the windowed aggregates that were read from a snapshot for all partitions at once, until each
-// lane has taken its partition.
+// partition's goroutine has taken its part.
 type snapshotWindows struct {
 	store      *blob.Bucket
 	mu         sync.Mutex

@@ -87,7 +87,8 @@ func (a *admission) count(id uint64) int {
 // auxAdmission returns the name under which a snapshot stores a table's admission state.
 func auxAdmission(table int) string { return fmt.Sprintf("%s%02d", snapshot.AuxAdmission, table) }
 
-// appendTo appends the encoded state to b: seen and declined as 8 little-endian bytes each, followed by the counters.
+// appendTo appends the encoded state to b: the fields a.seen and a.declined as 8 little-endian bytes each, followed by
+// the Bloom filter's counters.
 func (a *admission) appendTo(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, a.seen)
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.declined))

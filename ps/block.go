@@ -12,7 +12,7 @@ import (
 // block holds up to tidemill.BlockSize values of a dense tensor.
 type block struct {
 	snapshot.Block
-	shared  bool   // a capture references the slices, so they must be copied before they change
+	shared  bool   // a snapshot in progress references the slices, so they must be copied before they change
 	checked uint64 // sequence number (job.checked) of the last push that included this block; it reveals duplicates in a push
 }
 

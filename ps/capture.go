@@ -74,7 +74,8 @@ func (j *job) capture(base core.Base, attempt int64) (*capture, error) {
 	return c, nil
 }
 
-// settle sets the base of every table's next capture. The caller holds mu.
+// settle tells every table which earlier snapshot, if any, its next incremental snapshot builds on. The caller holds
+// mu.
 func (j *job) settle(base core.Base) {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
@@ -95,7 +96,8 @@ func (j *job) release(c *capture) {
 	}
 }
 
-// wrote records the blobs that were written for a capture. They become the next base if the snapshot is committed.
+// wrote records the blobs that were written for a snapshot. If that snapshot is committed, the next incremental one
+// builds on them.
 func (j *job) wrote(c *capture, part *snapshot.Part) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -110,7 +112,7 @@ type loader struct {
 	shards []*shard
 	rows   [][]snapshot.Digest // digests of the loaded rows, indexed by shard and table
 	sums   []snapshot.Digest   // digests of the loaded state other than rows, indexed by shard
-	recent []byte              // encoded state about the home shard's recent rows, kept until the learned state that needs it is loaded
+	recent []byte              // the engine's encoded state about recent training rows; it can be loaded only after the learned state
 	bytes  atomic.Int64        // total size of the loaded rows
 }
 
@@ -140,8 +142,8 @@ func (l *loader) reserve(parts []snapshot.Part) {
 	}
 }
 
-// loaded verifies the digest of each loaded shard against the manifest man, and makes man the base of the next
-// snapshot.
+// loaded verifies the digest of each loaded shard against the snapshot's manifest. It also records that the next
+// incremental snapshot can build on this one.
 func (l *loader) loaded(man *snapshot.Manifest) error {
 	for i, s := range l.shards {
 		if s == nil {

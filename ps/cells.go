@@ -46,8 +46,8 @@ type cells struct {
 type holes struct {
 	dead dirty // all cells of removed rows
 	free []int // cells that new rows may reuse
-	// held lists the cells that may be reused only after all images are released, because images read ids from cells
-	// without a lock.
+	// held lists the cells of removed rows that may be reused only after all copy-on-write images of the table are
+	// released, because images read ids from cells without a lock.
 	held []int
 }
 
@@ -71,7 +71,7 @@ func (c *cells) cell(row int) []float32 {
 }
 
 // row returns the values of a row, valid until the next call. If the row is not packed, the result aliases its cell. A
-// caller that changes the values must call store.
+// caller that changes the values must write them back with cells.store.
 func (c *cells) row(row int) []float32 {
 	if c.format == quant.Float32 {
 		return c.cell(row)[idFloats:]
@@ -87,8 +87,8 @@ func (c *cells) copy(dst []float32, row int) {
 	copy(dst[c.dim:], cell[c.words:])
 }
 
-// store sets the values of a row. The weights must be representable in the table's format. values may be the slice that
-// the method row returned.
+// store sets the values of a row. The weights must be representable in the table's format. The argument values may be
+// the slice that cells.row returned.
 func (c *cells) store(row int, values []float32) {
 	cell := c.cell(row)[idFloats:]
 	if c.format != quant.Float32 {

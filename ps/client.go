@@ -31,8 +31,8 @@ func NewClient(conn grpc.ClientConnInterface) wire.PS {
 	return NewClientWithin(conn, rpc.DefaultMaxMessage)
 }
 
-// NewClientWithin is like NewClient for a connection with a message size limit, which the argument most gives in bytes.
-// A larger pull or push is sent in parts, and the server treats it as a single request.
+// NewClientWithin returns a parameter server client, as NewClient does, for a connection whose messages are limited to
+// the given number of bytes. A larger pull or push is sent in parts, and the server treats it as a single request.
 func NewClientWithin(conn grpc.ClientConnInterface, most int) wire.PS {
 	return &client{conn: conn, ps: pspb.NewPSClient(conn), maxMessage: most}
 }
@@ -90,7 +90,8 @@ func pullMessage(req *wire.PullRequest) *pspb.PullRequest {
 	return m
 }
 
-// pullReply validates the reply m and copies it to into, reusing the buffers of into if they are large enough.
+// pullReply validates the message m and copies it to the given wire.PullReply, whose buffers it reuses if they are
+// large enough.
 func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) error {
 	into.Home = bytes.Clone(m.Home)
 	if req.Bare {

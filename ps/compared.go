@@ -17,8 +17,8 @@ func (t *table) compared() *wire.Since {
 	if s.base == nil && s.tried == nil {
 		return nil
 	}
-	// The changed rows of the last capture matter only if that capture had a base snapshot. Without a base, a failed
-	// commit is followed by a full snapshot.
+	// The changed rows of the last, unconfirmed snapshot matter only if that snapshot was incremental. Otherwise a
+	// failed commit is followed by a full snapshot.
 	again := s.tried != nil && s.base != nil
 	n := s.rows.len() + len(s.gone)
 	if again {

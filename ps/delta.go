@@ -53,8 +53,8 @@ type piece struct {
 	rows  []uint32
 }
 
-// changes freezes the rows that have changed since the last delta or, if whole is set, since the last snapshot. It then
-// starts to track further changes. It copies no rows. The caller holds mu.
+// changes freezes the rows that have changed since the last delta. If the argument whole is true, it freezes those
+// changed since the last snapshot instead. It copies no rows, and starts to track further changes. The caller holds mu.
 func (j *job) changes(whole bool) (*changed, error) {
 	for _, s := range j.owned {
 		for _, t := range s.tables {
@@ -67,7 +67,7 @@ func (j *job) changes(whole bool) (*changed, error) {
 	c.out.Generation, _ = j.core.Generation()
 	c.out.Cut, c.out.Examples, c.out.Made = j.core.Cut(), j.core.Examples(), time.Now().UnixMilli()
 	for _, l := range j.model.Layout.Tables {
-		if l.Lasts == 0 { // deltas omit the page tables of windowed aggregates
+		if l.Lasts == 0 { // deltas omit the tables that hold the state of windowed aggregates
 			c.out.Tables = append(c.out.Tables, delta.Table{Dim: l.Dim})
 		}
 	}

@@ -55,9 +55,10 @@ func (t *table) unused(row int, least uint32) bool {
 	return false
 }
 
-// scanSlice calls the given predicate for each row of one slice, and removes the rows for which it returns true. The
-// low 4 bits of the slice number match the lowest bits of the hash, which select the index segment. The high 4 bits
-// match the upper bits of the tag. The scan therefore reads only some segments, and few rows outside the slice.
+// scanSlice calls the given predicate for each row in one slice, a 256th of the table chosen by id hash, and removes
+// the rows for which it returns true. The low 4 bits of the slice number match the lowest bits of the hash, which
+// select the index segment. The high 4 bits match the upper bits of the hash tag in the index entry. The scan therefore
+// reads only some segments, and few rows outside the slice.
 func (t *table) scanSlice(slice uint32, goes func(row int) bool) {
 	const low = 4 // number of slice bits that select the segment
 	c := candidates{t: t, low: uint64(slice & (1<<low - 1)), goes: goes}

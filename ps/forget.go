@@ -18,16 +18,19 @@ func (t *table) missingPage(dst []float32) {
 	}
 }
 
-// forgetEvery is the number of a partition's offsets during which each of its pages is scanned once.
+// forgetEvery is the period, in offsets of a partition, of the expiry scan over that partition's windowed aggregate
+// state (pages). Each page is scanned once per period.
 const forgetEvery = 1 << 18
 
-// unusedMark is stored in the state of a page that a scan found out of use. The next write to the page clears it.
+// unusedMark flags a row of windowed aggregate state (a page) that an expiry scan found out of use. The next write to
+// the page clears it.
 const unusedMark = 1
 
-// forget scans the pages of a partition that become due with the range rng, and removes those that are out of use. A
-// page is out of use if it has expired, or if it expires so far in the future that it must come from a wrong clock.
-// clock is the median event time of a single batch, so a page is removed only after two scans have found it out of use.
-// The time of removal depends only on the partition's batches.
+// forget scans a partition's windowed aggregate state (pages) and removes the pages that are out of use. The offset
+// range rng determines which pages are scanned. A page is out of use if it has expired, or if it expires so far in the
+// future that it must come from a wrong clock. The argument clock is the median event time of a single batch and may be
+// wrong, so a page is removed only after two scans have found it out of use. The time of removal depends only on the
+// partition's batches.
 func (t *table) forget(partition int, clock int64, rng tidemill.Range) {
 	if t.layout.Lasts == 0 || clock == 0 {
 		return

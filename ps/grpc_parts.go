@@ -45,7 +45,7 @@ func cut(b []byte, most int, send func(*pspb.Part) error) error {
 	}
 }
 
-// join reassembles the parts that cut sent. It returns an error unless all bytes arrive.
+// join reassembles a message that was split into parts. It returns an error unless all bytes arrive.
 func join(recv func() (*pspb.Part, error)) ([]byte, error) {
 	p, err := recv()
 	if errors.Is(err, io.EOF) {
@@ -182,7 +182,8 @@ func (c *client) send(m proto.Message, to sender) error {
 	return to.CloseSend()
 }
 
-// failedParts is like failed for the calls that send parts, which older servers do not implement.
+// failedParts converts the gRPC error of a call that is sent in parts. If the server is too old to implement such
+// calls, the error says so and gives the remedy.
 func failedParts(op string, err error) error {
 	if status.Code(err) == codes.Unimplemented {
 		return fmt.Errorf("%s: the batch exceeds the message size limit, and a parameter server of an earlier release does not accept split messages (upgrade it, or use smaller batches): %w", op, tidemill.ErrInvalid)

@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/ps/core"
 )
 
-// arrival is a shard that is being copied to this server. It belongs to the goroutine that is fetching it, of which
-// there is at most one, until the core installs or discards it.
+// arrival is a shard that is being copied to this server. At most one goroutine fetches it at a time, and owns it until
+// the shard is installed or discarded.
 type arrival struct {
 	model  *model.Model
 	shard  *shard
@@ -97,7 +97,8 @@ func (s *Server) Copy(ctx context.Context, req *wire.CopyRequest, piece func(*wi
 	return c.frozen.send(left, piece)
 }
 
-// give freezes the shard's rows that must be sent for the effect e. The caller holds mu.
+// give freezes the rows of a shard that must be sent to the server that is copying it, as the effect e requests. The
+// caller holds mu.
 func (j *job) give(e *core.Effect) (*frozenShard, error) {
 	sh := j.shards[e.Shard]
 	h := j.handouts[e.Shard]
@@ -320,7 +321,7 @@ func (s *Server) receive(ctx context.Context, r *arrival, m *model.Model, a *tid
 	}
 }
 
-// take adds a piece to the arriving shard.
+// take adds a received chunk of data to the shard that is being copied to this server.
 func (r *arrival) take(p *wire.Piece) error {
 	if p.Table < 0 || p.Table > len(r.shard.tables) || p.Table == len(r.shard.tables) && (len(p.IDs)+len(p.Removed) > 0 || p.Since != nil) {
 		return fmt.Errorf("ps: handover: rows for table %d, but the model has %d tables: %w", p.Table, len(r.shard.tables), tidemill.ErrCorrupt)

@@ -19,14 +19,14 @@ type image struct {
 	cells
 	dead dirty // cells that had no row at the time of the capture
 	t    *table
-	mu   *sync.RWMutex // guards the table and the fields touched, at and kept
+	mu   *sync.RWMutex // guards the table, and image.touched, image.at and image.kept
 
 	touched dirty            // rows that have changed since the capture
-	at      map[uint32]int32 // maps the number of a changed row to the position of its old values in the field kept
+	at      map[uint32]int32 // maps the number of a changed row to the position of its old values in image.kept
 	// kept holds the old values of changed rows, in chunks of keptRows rows. Adding a chunk copies nothing, so the cost
 	// of an update does not depend on earlier updates.
 	kept  [][]float32
-	keeps int // number of rows in kept
+	keeps int // number of rows whose old values are saved in image.kept
 }
 
 // keptRows is the number of rows in each chunk of image.kept.
@@ -121,12 +121,14 @@ func (m *image) Copy(dst []float32, rows []uint32) {
 // the base's digest, minus the old digests of the changed rows, plus their new digests. The first term is stored, the
 // second is accumulated here as rows change, and the snapshot writer computes the third.
 type since struct {
-	rows dirty           // rows changed since the last capture
-	was  snapshot.Digest // sum of the old digests of the changed rows, except the rows that the unconfirmed capture (field tried) lists
+	rows dirty // rows changed since the last capture
+	// was is the sum of the old digests of the changed rows. It omits the rows that are also part of the snapshot that
+	// is not yet committed (since.tried).
+	was snapshot.Digest
 	// again is the sum of the digests, as of the last capture, of the changed rows that this capture (field tried) also
 	// lists. The sum is added to the field was if the capture is committed, and dropped if it fails.
 	again snapshot.Digest
-	gone  []uint64 // ids removed since the last capture, which the base may still contain
+	gone  []uint64 // ids removed since the last capture, which the last committed snapshot may still contain
 
 	base  *base // the last committed snapshot; nil if unknown, in which case all rows must be written
 	tried *tried
@@ -140,7 +142,7 @@ type base struct {
 
 // tried describes a captured snapshot that is not yet known to be committed.
 type tried struct {
-	rows  *dirty // rows that differ from the base
+	rows  *dirty // rows that differ from the last committed snapshot
 	was   snapshot.Digest
 	sum   snapshot.Digest // digest of all rows, set once the snapshot writer has read them
 	gone  []uint64
@@ -179,8 +181,8 @@ func (s *since) loaded(b *base) { *s = since{base: b} }
 // forget drops the record of earlier snapshots, so that the next snapshot writes all rows.
 func (s *since) forget() { *s = since{} }
 
-// settle records the outcome of the previous capture. If it was committed, it becomes the base. Otherwise its rows must
-// be written again.
+// settle records the outcome of the previous snapshot. If it was committed, the next incremental snapshot builds on it.
+// Otherwise its rows must be written again.
 func (s *since) settle(committed bool) {
 	t := s.tried
 	s.tried = nil
@@ -199,7 +201,8 @@ func (s *since) settle(committed bool) {
 	s.again = snapshot.Digest{}
 }
 
-// take starts the next capture. The previous capture must have been settled.
+// take moves the recorded changes into a new, uncommitted snapshot. The outcome of the previous snapshot must have been
+// recorded with since.settle.
 func (s *since) take() *tried {
 	s.tried = &tried{rows: s.rows.take(), was: s.was, gone: s.gone}
 	s.was, s.gone = snapshot.Digest{}, nil
@@ -212,8 +215,8 @@ type tableImage struct {
 	tried *tried
 }
 
-// freeze captures a table for a snapshot. mu is the lock that guards the table, and the caller holds it. The previous
-// capture must have been settled.
+// freeze captures a table for a snapshot. mu is the lock that guards the table, and the caller holds it. The outcome of
+// the previous snapshot must have been recorded with since.settle.
 func (t *table) freeze(mu *sync.RWMutex) (snapshot.TableImage, tableImage) {
 	t.since.rows.minus(&t.dead) // a failed capture may have listed rows that were removed since
 	rows := tableImage{t.capture(mu), t.since.take()}
@@ -226,8 +229,8 @@ func (t *table) freeze(mu *sync.RWMutex) (snapshot.TableImage, tableImage) {
 	return out, rows
 }
 
-// List yields the number and id of every row or, if changed is set, of the rows that differ from the base. It needs no
-// lock.
+// List yields the number and id of every row. If the argument changed is true, it yields only the rows that differ from
+// the last committed snapshot. It needs no lock.
 func (m tableImage) List(changed bool) iter.Seq2[uint32, uint64] {
 	return func(yield func(uint32, uint64) bool) {
 		if changed {
@@ -246,10 +249,10 @@ func (m tableImage) List(changed bool) iter.Seq2[uint32, uint64] {
 	}
 }
 
-// Changed reports whether a row differs from the base.
+// Changed reports whether a row differs from the last committed snapshot.
 func (m tableImage) Changed(row uint32) bool { return m.tried.rows.has(int(row)) }
 
-// CountChanged returns the number of rows that differ from the base.
+// CountChanged returns the number of rows that differ from the last committed snapshot.
 func (m tableImage) CountChanged() int { return m.tried.rows.len() }
 
 // Done records the digest of the rows and releases the image, which the rest of the snapshot part does not need.

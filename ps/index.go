@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
-// lineSlots is the number of entries in an index line.
+// lineSlots is the number of entries in a bucket of the hash index. A bucket fills one cache line.
 const lineSlots = kernel.LineSlots
 
 // line is one cache line of an index. It has twelve entries, each with a tag from the id's hash and a row number. A
@@ -22,7 +22,7 @@ type line kernel.Line
 
 func (l *line) match(tag uint8) (lo, hi uint64) { return (*kernel.Line)(l).Match(tag) }
 
-// passed returns the number of rows that overflowed past this line because it was full.
+// passed returns the number of rows that overflowed to later buckets because this bucket was full.
 func (l *line) passed() uint32 { return uint32(l.Tags[1] >> 32) }
 
 func (l *line) set(entry int, tag uint8, row uint32) {
@@ -33,7 +33,7 @@ func (l *line) set(entry int, tag uint8, row uint32) {
 
 func (l *line) tag(entry int) uint8 { return uint8(l.Tags[entry>>3] >> (entry & 7 * 8)) }
 
-// place puts a row into the first free entry. It returns false if the line is full.
+// place puts a row into the bucket's first free entry. It returns false if the bucket is full.
 func (l *line) place(tag uint8, row uint32) bool {
 	lo, hi := l.match(0)
 	switch {
@@ -47,15 +47,16 @@ func (l *line) place(tag uint8, row uint32) bool {
 	return true
 }
 
-// segmentLines is the size at which a segment splits instead of growing, unless the ids were crafted to fall into one
-// segment. An insertion moves the entries of at most one segment.
+// segmentLines is the size, in cache lines, at which a segment of the hash index splits instead of growing, unless the
+// ids were crafted to fall into one segment. An insertion moves the entries of at most one segment.
 const segmentLines = 1024
 
-// crowded reports whether a segment with m lines and n rows must grow before it takes another row. With more than 7/8
-// of the entries in use, too many lookups need a second line.
+// crowded reports whether an index segment with m buckets (cache lines) and n rows must grow before it takes another
+// row. With more than 7/8 of the entries in use, too many lookups need a second bucket.
 func crowded(m int, n int32) bool { return int(n)*8 >= m*lineSlots*7 }
 
-// linesOf returns the lines of the segment that a directory entry points to. asLines is its inverse.
+// linesOf returns the buckets (cache lines) of the index segment that a directory entry points to. asLines is its
+// inverse.
 func linesOf(l *kernel.Lines) []line { return unsafe.Slice((*line)(l.First), l.N) }
 
 func asLines(in []line, segment uint32) kernel.Lines {
@@ -108,7 +109,7 @@ func (x *index) reserve(n int) {
 
 func tagOf(hash uint64) uint8 { return kernel.TagOf(hash) }
 
-// at returns the lines of the segment for a hash, and the index of the first line to probe.
+// at returns the buckets (cache lines) of the index segment for a hash, and the index of the first bucket to probe.
 func (x *index) at(hash uint64) (in []line, first int) {
 	in = linesOf(&x.dir[hash&uint64(len(x.dir)-1)])
 	return in, startOf(in, hash)
@@ -154,7 +155,7 @@ func (x *index) insert(c *cells, hash uint64, row int) {
 	put(linesOf(d), hash, uint32(row))
 }
 
-// put inserts a row into the lines of a segment, which must have a free entry.
+// put inserts a row into the buckets of an index segment, which must have a free entry.
 func put(in []line, hash uint64, row uint32) {
 	tag := tagOf(hash)
 	for i := startOf(in, hash); ; {
@@ -188,7 +189,7 @@ func (x *index) remove(hash uint64, row int) {
 	}
 }
 
-// grow doubles the lines of a crowded segment, or splits it.
+// grow doubles the number of buckets of an index segment that is too full, or splits the segment.
 func (x *index) grow(c *cells, number uint32) {
 	s := &x.segments[number]
 	old := linesOf(&x.dir[s.low])
@@ -238,8 +239,8 @@ func (x *index) grow(c *cells, number uint32) {
 	x.point(uint32(len(x.segments)-1), pair[1])
 }
 
-// linesFor returns the number of lines to allocate for n rows. It leaves them a fifth below the load at which they are
-// crowded.
+// linesFor returns the number of buckets (cache lines) to allocate for n rows. Their load is then a fifth below the
+// load at which a segment must grow.
 func linesFor(n int32) int { return int(n)*10/(lineSlots*7) + 1 }
 
 // moving is a scratch buffer for the rows of a segment that is growing.
@@ -250,7 +251,7 @@ type moving struct {
 
 var movings = sync.Pool{New: func() any { return new(moving) }}
 
-// collect returns the rows in the given lines and the hashes of their ids. The results use m's buffers.
+// collect returns the rows in the given index buckets and the hashes of their ids. The results use m's buffers.
 func (m *moving) collect(c *cells, in []line) (rows []uint32, hashes []uint64) {
 	rows, hashes = m.rows[:0], m.hashes[:0]
 	for i := range in {
@@ -277,7 +278,7 @@ func (m *moving) collect(c *cells, in []line) (rows []uint32, hashes []uint64) {
 	return rows, hashes
 }
 
-// point updates the directory entries of a segment to point to the given lines.
+// point makes the directory entries of an index segment point to the given buckets.
 func (x *index) point(number uint32, in []line) {
 	s := &x.segments[number]
 	for i := int(s.low); i < len(x.dir); i += 1 << s.depth {

@@ -25,7 +25,7 @@ func idOfHash(x uint64) uint64 {
 	return x ^ x>>30 ^ x>>60
 }
 
-// TestLines compares the matches of a line with a loop over its entries.
+// TestLines compares the tag matching of an index bucket with a plain loop over its entries.
 func TestLines(t *testing.T) {
 	const low7 = 0x7f7f7f7f7f7f7f7f
 	rapid.Check(t, func(t *rapid.T) {
@@ -123,7 +123,7 @@ func TestIndexIsAMap(t *testing.T) {
 		if len(ids) == len(want) { // nothing was removed
 			return
 		}
-		for _, d := range x.dir { // in an empty index, every line's overflow count must be 0
+		for _, d := range x.dir { // in an empty index, every bucket's overflow count must be 0
 			lines := linesOf(&d)
 			for i := range lines {
 				for e := range lineSlots {

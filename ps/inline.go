@@ -34,7 +34,8 @@ func NewInline(ctx context.Context, cfg Config, a tidemill.Assignment) (*Inline,
 	return &Inline{s, j}, ctx.Err()
 }
 
-// Learned returns the job's learned state other than parameters. known has the same meaning as in wire.PullRequest.
+// Learned returns the job's learned state other than parameters, such as feature statistics. It omits the frozen part
+// of that state if the argument shows that the caller already has it; see wire.PullRequest.
 func (s *Inline) Learned(known uint64) ([]byte, error) { return s.j.homeShard().since(known) }
 
 // Rows copies the served weights of ids in a table to dst [len(ids) × dim].

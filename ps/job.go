@@ -23,7 +23,7 @@ import (
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
-// auxNotes is the name under which a snapshot stores the home shard's notes.
+// auxNotes is the name under which a snapshot stores a job's event times and bad rows (type notes).
 const auxNotes = "notes"
 
 // job is the state of one job in this process. mu guards the fields after it. Every request builds an event, steps the
@@ -82,7 +82,8 @@ type home struct {
 // notes holds the event times and bad rows of a job. It is stored in snapshots.
 type notes struct {
 	EventMax []int64 `json:"event_max,omitempty"` // newest event time, indexed by partition
-	// EventTrials lets later batches undo an advance of EventMax. Only jobs with tidemill.RulesLanes or later have it.
+	// EventTrials lets later batches undo an advance of the newest event time (EventMax). Only jobs with the rules
+	// edition tidemill.RulesLanes or later have it.
 	EventTrials map[int]watermark.Trial `json:"event_trials,omitempty"`
 	// Bad lists the skipped bad rows that are not yet known to be in the dead-letter topic.
 	Bad []snapshot.BadRow `json:"bad,omitempty"`
@@ -264,7 +265,8 @@ func (j *job) lock() {
 	j.mu.Lock()
 }
 
-// begin steps an event whose answer will be sent to c. If it returns an error, c receives no answer.
+// begin passes a request's event to the job's state machine, whose answer will be sent to c. If begin returns an error,
+// c receives no answer.
 func (j *job) begin(ev *core.Event, c *call) (err error) {
 	j.lock()
 	defer j.mu.Unlock()
@@ -468,7 +470,8 @@ func (j *job) applyRound(round []core.Effect) {
 func (j *job) apply(req *Pushed, before int64, summed bool) {
 	k := req.Examples
 	dense, decay := optim.Scale(j.model.Dense.Schedule, before), j.model.DecayAt(before)
-	// Besides the table updates, there is one task for each dense block and one for the push's tag.
+	// Besides the table updates, there is one task for each dense block, and one for the push's updates to state other
+	// than parameters (wire.Tag).
 	others := len(req.Blocks) + 1
 	var failed error
 	other := func(i int) {
@@ -521,8 +524,8 @@ func (j *job) apply(req *Pushed, before int64, summed bool) {
 	}
 }
 
-// since encodes the part of the learned state that workers need. It omits the frozen part if the argument known shows
-// that the worker already has it. Replies share the cached result, so the cache is replaced and never modified in
+// since encodes the part of the learned state that workers need. It omits the frozen part if its argument shows that
+// the worker already has that part. Replies share the cached result, so the cache is replaced and never modified in
 // place.
 func (h *home) since(known uint64) (_ []byte, err error) {
 	if h.stale {
@@ -548,11 +551,14 @@ func (h *home) served() ([]byte, error) {
 	return h.learned.AppendBinary(nil)
 }
 
-// mergeTag merges the tag of a push into the home shard. The caller holds mu.
+// mergeTag applies a push's updates to state other than parameters: feature statistics, metrics, event time and bad
+// rows. The home shard holds that state. The caller holds mu.
 func (j *job) mergeTag(req *wire.PushRequest) error {
 	h, tag := j.homeShard(), req.Tag
 	log, position := req.Partition, req.Range.First
-	if lanes := len(j.assigned.Lanes); lanes > 1 && log < lanes { // progress is kept by rank, which is the sum of the lanes' offsets
+	// Metrics are kept by position in the merged log of all partitions. That position is the sum of the offsets of the
+	// job's parallel parts (lanes).
+	if lanes := len(j.assigned.Lanes); lanes > 1 && log < lanes {
 		log, position = 0, max(0, j.core.Cut()[:lanes].Rows()-req.Examples)
 	}
 	if len(tag.Transforms) > 0 {

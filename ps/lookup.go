@@ -13,7 +13,7 @@ const blockRows = 64
 // found is the result of looking up at most blockRows ids of one table, in any shards.
 type found struct {
 	runs   [blockRows]run
-	n      int // number of elements in use in the array runs
+	n      int // number of elements of found.runs that are in use
 	hashes [blockRows]uint64
 	// rows holds a candidate row number for each id. The user must verify it by comparing the id. -1 means that the id
 	// has no row, or that no hint was available.
@@ -63,8 +63,8 @@ func (j *job) route(f *found, t int, ids []uint64, push bool) bool {
 	return true
 }
 
-// probe finds the candidate rows of ids and prefetches the first size bytes of their cells. route must have been called
-// for ids.
+// probe finds the candidate rows of ids, and prefetches the given number of bytes from the start of each. found.route
+// must have been called for ids.
 func (f *found) probe(ids []uint64, size int) {
 	var lines [blockRows]*kernel.Line
 	for _, r := range f.runs[:f.n] {
@@ -81,8 +81,8 @@ func (f *found) probe(ids []uint64, size int) {
 	}
 }
 
-// probeKnown is like probe, but takes the row numbers from a recent lookup. For an id without a row number (-1), it
-// only prefetches the index line.
+// probeKnown prefetches rows whose numbers are known from a recent lookup, without searching the index. For an id
+// without a row number (-1), it only prefetches the index bucket.
 func (f *found) probeKnown(known []int32, size int) {
 	var lines [1]*kernel.Line
 	for _, r := range f.runs[:f.n] {

@@ -16,7 +16,8 @@ import (
 // session registers a proxy for the current one. r must be a server from internal/rpc.
 func Register(r grpc.ServiceRegistrar, p wire.PS) { RegisterWithin(r, p, rpc.DefaultMaxMessage) }
 
-// RegisterWithin is like Register for a server with a message size limit, which the argument most gives in bytes.
+// RegisterWithin exposes p over gRPC, as Register does, on a server whose messages are limited to the given number of
+// bytes.
 func RegisterWithin(r grpc.ServiceRegistrar, p wire.PS, most int) {
 	desc := pspb.PS_ServiceDesc
 	desc.Methods = slices.Clone(desc.Methods)

@@ -124,9 +124,9 @@ func (s *Server) assign(ctx context.Context, a tidemill.Assignment) {
 	}
 }
 
-// reload drops the job's shards and, if loads is set, starts to restore the shards of an assignment. No request is
-// answered from the old shards. Their memory, and that of an unfinished restore, is freed first, so that the server
-// never holds two states. The caller holds the job's mu.
+// reload drops the job's shards and, if the argument loads is true, starts to restore the shards of an assignment. No
+// request is answered from the old shards. Their memory, and that of an unfinished restore, is freed first, so that the
+// server never holds two states. The caller holds the job's mu.
 func (s *Server) reload(ctx context.Context, j *job, a *tidemill.Assignment, loads bool) {
 	large, stopEarlier := j.tableBytes() >= largeTables, j.stopRestore
 	j.shards, j.owned = nil, nil

@@ -16,11 +16,11 @@ import (
 // share.
 
 const (
-	// shareRows is the minimum number of ids in a share. It makes the work of a share much larger than the cost of
-	// waking a goroutine.
+	// shareRows is the minimum number of a request's ids in one parallel task (a share). It makes the task's work much
+	// larger than the cost of waking a goroutine.
 	shareRows = 256
-	// maxShares is the maximum number of shares, and sharesEach the maximum per processor. With several shares per
-	// processor, a late or slow processor simply takes fewer.
+	// maxShares is the maximum number of parallel tasks (shares) into which a table's ids are split, and sharesEach the
+	// maximum per processor. With several tasks per processor, a late or slow processor simply takes fewer.
 	maxShares  = 32
 	sharesEach = 8
 )
@@ -32,9 +32,9 @@ type shares struct {
 	cuts [maxShares + 1]int
 }
 
-// share divides each table's ids into shares, and appends the divisions to its first argument. v is the job's number of
-// shards, and written is true if the rows will be updated. share may scan all ids, so call it before taking the job's
-// lock.
+// share splits each table's ids into ranges for parallel processing, and appends the result for each table to its first
+// argument. v is the job's number of shards, and the argument written is true if the rows will be updated. It may scan
+// all ids, so call it before taking the job's lock.
 func share(to []shares, tables [][]uint64, v int, written bool) []shares {
 	for _, ids := range tables {
 		to = append(to, shares{})
@@ -160,8 +160,8 @@ func (g *taskGroup) call(i int) {
 	g.f(i)
 }
 
-// readTable runs readRows on each share of the ids, in parallel. It also runs the additional tasks other(0), …,
-// other(others-1). The caller holds mu.
+// readTable runs readRows on each of the given parts of the ids, in parallel. It also runs additional tasks, by calling
+// other(i) for each i in [0, others). The caller holds mu.
 func (j *job) readTable(t int, dst []float32, ids []uint64, parts *shares, rows []int32, others int, other func(i int)) bool {
 	dim := j.model.Layout.Tables[t].Dim
 	var missing atomic.Bool
@@ -173,8 +173,8 @@ func (j *job) readTable(t int, dst []float32, ids []uint64, parts *shares, rows 
 	return !missing.Load()
 }
 
-// updateTable runs updateRows on each share of the ids, in parallel. It also runs the additional tasks other(0), …,
-// other(others-1). The caller holds mu.
+// updateTable runs updateRows on each of the given parts of the ids, in parallel. It also runs additional tasks, by
+// calling other(i) for each i in [0, others). The caller holds mu.
 func (j *job) updateTable(t int, ids []uint64, parts *shares, grads []float32, rows []int32, scale float32, before, k int64, others int, other func(i int)) {
 	dim := j.model.Layout.Tables[t].Dim
 	j.byShares(parts, others, other, func(lo, hi int) {
@@ -186,8 +186,8 @@ func (j *job) updateTable(t int, ids []uint64, parts *shares, grads []float32, r
 	})
 }
 
-// byShares calls f with the bounds of each share, and runs the additional tasks other(0), …, other(others-1). The calls
-// run in parallel if there are several shares. The caller holds mu.
+// byShares calls f with the bounds of each part of a table's ids. It also runs additional tasks, by calling other(i)
+// for each i in [0, others). The calls run in parallel if there are several parts. The caller holds mu.
 func (j *job) byShares(parts *shares, others int, other func(i int), f func(lo, hi int)) {
 	n := parts.n
 	if n == 1 {
@@ -224,8 +224,9 @@ func (p *rowHints) begin(partition, t, n int) []int32 {
 	return *rows
 }
 
-// forPush returns the row numbers for a push of n ids to a table with the given rule. It returns nil if the partition's
-// last pull was for other ids, as happens when a worker pulls for several lanes at once.
+// forPush returns the row numbers that the last pull found, for a push of n ids to a table with the given optimizer
+// rule. It returns nil if the partition's last pull was for other ids, as happens when a worker pulls for several of
+// its batches at once.
 func (p rowHints) forPush(partition, t, n int, rule optim.Rule) []int32 {
 	if partition >= len(p) || t >= len(p[partition]) {
 		return nil

@@ -27,15 +27,16 @@ const (
 	// groupIDs is the desired minimum number of pushed ids in a group of shards. It keeps the group's fixed costs small
 	// by comparison.
 	groupIDs = 512
-	// spanIDs is the desired minimum for the average number of ids in a span. It limits the number of groups in rounds
-	// of many small pushes.
+	// spanIDs is the desired minimum for the average number of ids that one push has in one group of shards. It limits
+	// the number of groups in rounds of many small pushes.
 	spanIDs = 12
 	// parallelValues is a threshold on the number of pushed dense values. At or above it, the dense blocks alone
 	// justify running in parallel.
 	parallelValues = 1 << 17
 )
 
-// summable reports whether the values pushed for a rule are summed over a round. Counts and pages are applied push by push.
+// summable reports whether the values pushed for an optimizer rule are summed over a round. Counts and the state of
+// windowed aggregates are instead applied push by push.
 func summable(rule optim.Rule) bool {
 	switch rule.(type) {
 	case optim.Tally, engine.Dated, optim.Latest:
@@ -73,14 +74,14 @@ type term struct {
 
 // shardGroup lists the pushed ids of some consecutive shards.
 type shardGroup struct {
-	spans   [][]span // indexed by table; each list is in the order of the terms
+	spans   [][]span // indexed by table; each list is in the order of the round's pushes
 	updated int      // number of distinct ids in all tables
 }
 
-// span is the range [from, end) of a term's ids in one table.
+// span is the range [from, end) of one push's ids in one table.
 type span struct{ term, from, end int32 }
 
-// blockSum lists the gradients that were pushed for a dense block, in the order of the terms.
+// blockSum lists the gradients that were pushed for a dense block, in the order of the round's pushes.
 type blockSum struct {
 	tensor, index int
 	grads         [][]float32

@@ -332,8 +332,8 @@ func TestRoundEqualsOneBatch(t *testing.T) {
 	}
 }
 
-// Through the servers and their cores, each edition has the same bits on one server and on several. The editions have equal bits
-// only with one partition.
+// With real parameter servers, each edition of the learning rules gives bit-identical results on one server and on
+// several. The editions agree with each other only if there is one partition.
 func TestSumOnSeveralServers(t *testing.T) {
 	for seed := range uint64(seeds) {
 		w := randomWork(t, 300+seed, 0)
@@ -418,7 +418,8 @@ func TestSumByRule(t *testing.T) {
 	}
 }
 
-// Pages are written and forgotten push by push, also by pushes without examples, while the weights take one step.
+// The state of windowed aggregates (pages) is written and expired push by push, even by pushes without examples. The
+// weights take one step per round.
 func TestPagesAreNotSummed(t *testing.T) {
 	m := sumModel(t, 3, "architecture: {kind: logistic}")
 	m.Sparse = append(m.Sparse, model.Optimizer{Rule: optim.Latest{}})

@@ -78,7 +78,8 @@ func TestTwoWaysSameAnswer(t *testing.T) {
 	}
 }
 
-// TestAsynchronous is like TestTwoWaysSameAnswer for asynchronous training, with the pushes in a fixed order.
+// TestAsynchronous checks that asynchronous training, with the pushes in a fixed order, gives bit-identical results in
+// process and over gRPC.
 func TestAsynchronous(t *testing.T) {
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

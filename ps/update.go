@@ -40,7 +40,8 @@ type updates struct {
 // takenWords is the size of the bit set updates.taken. It is large enough that the rows of a block rarely share a slot.
 const takenWords = 64
 
-// slot returns the position of a row in updates.taken, as a word index and a bit mask.
+// slot returns the position of a row in the bit set of rows with buffered gradients (updates.taken), as a word index
+// and a bit mask.
 func (t *table) slot(row int) (word int, bit uint64) {
 	// the fallback id differs by shard, so equal row numbers of different shards are spread over the slots
 	at := uint(row) + 67*uint(^t.fallback)
@@ -49,8 +50,8 @@ func (t *table) slot(row int) (word int, bit uint64) {
 
 var updatesPool = sync.Pool{New: func() any { return &updates{} }}
 
-// newUpdates returns a buffer for gradients of tab and of the same table in other shards. It returns nil if the rows
-// are packed, because those are updated one by one. The caller must release the buffer.
+// newUpdates returns a buffer for gradients of tab and of the same table in other shards. It returns nil if the table
+// stores its weights in a packed format, because such rows are updated one by one. The caller must release the buffer.
 func newUpdates(tab *table, scale float32, before, k int64) *updates {
 	if tab.format != quant.Float32 {
 		return nil
@@ -102,8 +103,8 @@ func (u *updates) add(t *table, id uint64, row int, grad []float32) {
 	u.n++
 }
 
-// addPlain is a fast path of add. It handles the leading ids whose rows exist, have not moved since the lookup, and are
-// already marked as changed. t.plain() must be true. It returns the number of ids handled.
+// addPlain is a fast path of updates.add. It buffers the gradients of the leading ids whose rows exist, have not moved
+// since the lookup, and are already marked as changed. t.plain() must be true. It returns the number of ids handled.
 func (u *updates) addPlain(t *table, ids []uint64, rows []int32, weights []*float32, grads []float32) int {
 	n := kernel.ProbeMarked(weights, ids, rows, t.since.rows.words)
 	if t.sinceDelta != nil {
@@ -180,8 +181,8 @@ func (u *updates) apply() {
 	u.n, u.taken = 0, [takenWords]uint64{}
 }
 
-// gather packs the buffered rows into wide, with n values for the weights and for each group of state, and packs their
-// gradients into u.g. scatter copies the rows back.
+// gather copies the buffered narrow rows into one wide row, with n values for the weights and n for each group of
+// optimizer state. It copies their gradients into u.g. The method scatter copies the rows back.
 func (u *updates) gather(wide []float32, n int) {
 	for k := range u.dim {
 		for i, g := range u.grads[:u.n] {

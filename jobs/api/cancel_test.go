@@ -24,7 +24,8 @@ import (
 	"github.com/tidemill/tidemill/pipe"
 )
 
-// waitingLeader is a Leader that runs no job. It calls waits when a command begins to wait for a change.
+// waitingLeader is a Leader that runs no job. It calls the function in its field waits when a command begins to wait
+// for a change.
 type waitingLeader struct {
 	jobs.Leader
 	waits func()

@@ -51,7 +51,8 @@ type command struct {
 	answer    any
 }
 
-// call invokes the RPC f and passes its response to read. If the node lacks that RPC, it sends the command old instead.
+// call invokes the RPC f and passes its response to the callback read. If the node lacks that RPC, call falls back to
+// Trainer.Command, with the equivalent command in the argument old.
 func call[Q, A any](ctx context.Context, c *Client, f func(context.Context, *Q, ...grpc.CallOption) (*A, error), m *Q, read func(*A) error, old command) error {
 	a, err := f(ctx, m)
 	if rpc.Unimplemented(err) {

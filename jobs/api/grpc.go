@@ -31,8 +31,9 @@ const maxTextBytes = 1 << 14
 type Server struct {
 	// Lead returns this process's job service if its trainer leads, and otherwise a connection to the leader.
 	Lead func(ctx context.Context) (*jobs.Service, grpc.ClientConnInterface, error)
-	// Own returns this process's job service, whether or not its trainer leads, or nil if there is none. It handles
-	// calls that an older leader lacks and that need only the records and the store. Own itself may be nil.
+	// Own returns this process's job service, whether or not its trainer leads, or nil if there is none. That service
+	// answers calls that a leader of an older release does not implement, if they need only the job records and the
+	// store. The field may be nil.
 	Own func() *jobs.Service
 	// Done is called after every call that may have changed something, with the order and its outcome.
 	Done func(ctx context.Context, o Order, took time.Duration, err error)
@@ -72,8 +73,9 @@ func (s *grpcService) leader(ctx context.Context) (context.Context, *jobs.Servic
 	return rpc.Relay(ctx), nil, trainerpb.NewJobsClient(conn), nil
 }
 
-// query runs a read-only call on the leader. It uses the callback here if this process leads, and otherwise the
-// callback there. If the leader is unreachable, it returns tidemill.ErrNotReady so that the caller can retry.
+// query runs a read-only call on the leading trainer. If this process leads, query calls the function `here`; otherwise
+// it forwards the call with the RPC `there`. If the leader is unreachable, it returns tidemill.ErrNotReady so that the
+// caller can retry.
 func query[Q, A any](ctx context.Context, s *grpcService, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (*A, error) {
 	out, t, to, err := s.leader(ctx)
 	if err != nil {
@@ -102,8 +104,8 @@ func errLeaderUnreachable(err error) error {
 	return fmt.Errorf("the leading trainer has not answered (%v): %w", err, tidemill.ErrNotReady)
 }
 
-// order is like query, for calls that change something. Its errors are not marked as retryable, and the node that first
-// received the call reports it to Server.Done.
+// order runs a call that changes state on the leading trainer, either in this process or by forwarding it. Its errors
+// are not marked as retryable. The node that first received the call reports it to Server.Done.
 func order[Q, A any](ctx context.Context, s *grpcService, o Order, m *Q, there func(trainerpb.JobsClient, context.Context, *Q, ...grpc.CallOption) (*A, error), here func(*jobs.Service) (*A, error)) (a *A, err error) {
 	if len(o.By) > maxTextBytes || len(o.Why) > maxTextBytes {
 		return nil, tidemill.Invalid("the user name has %d bytes, and the reason has %d", "use at most 16384 for each", len(o.By), len(o.Why))
@@ -146,8 +148,8 @@ func (s *grpcService) Submit(ctx context.Context, m *trainerpb.SubmitRequest) (*
 	})
 }
 
-// fillWithStatus fills a response that embeds a job's status. st goes into the job field, and the other fields come
-// from the argument all.
+// fillWithStatus fills a response message that embeds a job's status. It copies st to the message's job field, and
+// takes the other fields from the Go response struct in the second argument.
 func fillWithStatus[M interface {
 	proto.Message
 	GetJob() *trainerpb.Job

@@ -1,7 +1,7 @@
 package gate
 
-// Account is a running sum of one model's excess loss over another's, in nats. It restarts whenever it falls to 0. e to
-// the power of Owed is the odds that the other model is better. Stopping as soon as these odds are high is rarely
+// Account is a CUSUM: a running sum of one model's excess loss over another's, in nats, that restarts whenever it falls
+// to 0. exp(Owed()) is the odds that the other model is better. Stopping as soon as these odds are high is rarely
 // wrong, however often the sum is tested (an e-detector, by Shin, Ramdas and Rinaldo).
 type Account struct {
 	Sum float64 `json:"sum,omitempty"`
@@ -44,8 +44,8 @@ func trailing(worse []float64) float64 {
 	return a.Sum - heavy[0] - heavy[1] - heavy[2]
 }
 
-// maxExcess is the most that one row's loss can count above the baseline's, in nats. A non-finite loss counts this
-// much. Four such rows reach the highest limit.
+// maxExcess caps how far one row's loss can count above the baseline's, in nats. A non-finite loss counts this much.
+// Four such rows are enough to reach the highest threshold for replacing a champion (mostLimit).
 const maxExcess = 50
 
 // nats converts losses to nats. Log losses are in nats already. Other losses are divided by twice the baseline's mean

@@ -17,7 +17,7 @@ type Serving struct {
 	Cut     tidemill.Cut
 }
 
-// Config is the initial state of a Book or a Line.
+// Config holds the settings and the initial state of either kind of gate, Book or Line.
 type Config struct {
 	Model      string
 	Partitions int
@@ -397,7 +397,8 @@ func (b *Book) scored(w *walk, from int64, versions ...int64) bool {
 	return true
 }
 
-// from returns the first offset of a partition that counts for c.
+// from returns the first offset of a partition that counts in the test of candidate c. Neither c, the champion nor the
+// anchor was trained on the rows from there on.
 func (b *Book) from(c *candidate, part int) int64 {
 	return max(c.cut[part], offsetAt(b.champion.Cut, part), offsetAt(b.anchor.Cut, part))
 }
@@ -485,8 +486,8 @@ func (b *Book) evictForWaiting() {
 	b.fill()
 }
 
-// countOf formats a count. It returns the singular text, one, if n is 1, and otherwise n followed by the plural text,
-// many.
+// countOf formats a count. It returns the given singular text if n is 1, and otherwise n followed by the given plural
+// text.
 func countOf(n int, one, many string) string {
 	if n == 1 {
 		return one
@@ -583,8 +584,8 @@ func (b *Book) fill() {
 	}
 }
 
-// choose makes a version the champion without a test. The argument instead is the evidence text that explains why the
-// test was skipped.
+// choose makes a version the champion without a test. The last argument explains why the test was skipped, and is
+// stored as evidence.
 func (b *Book) choose(e ByHand, instead string) error {
 	o, err := untestedOutcome(&b.cfg, e, instead)
 	if err != nil {

@@ -49,7 +49,7 @@ func TestPublishesWhenRowsEnd(t *testing.T) {
 	}
 }
 
-// Rows of a partition count although the line's stored cut does not have it yet.
+// Rows of a new partition count, although the gate's stored offsets do not include that partition yet.
 func TestRowsOfANewPartition(t *testing.T) {
 	l, err := NewLine(Config{Model: "m", Partitions: 3}, true, &LineState{Newest: 1})
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file handles the challengers of a Line: imported models and rival jobs (rival.go). Each is compared with the
-// champion on the rows after its cut, until one of the two proves better. A challenger never becomes the line's newest
-// version.
+// This file handles challengers: imported models and rival jobs (rival.go) that compete with the versions of a model's
+// own job. Each is compared with the champion on rows that it was not trained on, until one of the two proves better. A
+// challenger never counts as the job's newest version.
 
 // Challenger is the state of the comparison of an imported version or a rival with the champion. It is stored as part
 // of a LineState.
@@ -63,21 +63,22 @@ func (a *Margin) Proven(limit float64) int {
 	return 0
 }
 
-// mostChallengers is the maximum number of single versions that are compared at a time. A further one supersedes the
-// oldest.
+// mostChallengers is the maximum number of challengers, other than rival jobs, that are compared with the champion at a
+// time. A further one supersedes the oldest.
 const mostChallengers = 4
 
-// single returns the challengers that are single versions and not rivals, oldest first.
+// single returns the challengers that are individual versions, such as imports, and not rival jobs. The oldest comes
+// first.
 func (s *LineState) single() []Challenger {
 	return slices.DeleteFunc(slices.Clone(s.Challengers), func(c Challenger) bool { return c.Rival != "" })
 }
 
-// dropChallenger ends the comparison of a single version.
+// dropChallenger stops comparing an individual version, such as an import, with the champion.
 func (l *Line) dropChallenger(version int64) {
 	l.s.Challengers = slices.DeleteFunc(l.s.Challengers, func(c Challenger) bool { return c.Rival == "" && c.Version == version })
 }
 
-// challenge starts to compare a version from outside the line with the champion.
+// challenge starts to compare the champion with a version that the model's own job did not make, such as an import.
 func (l *Line) challenge(e *Offer) {
 	single := l.s.single()
 	if slices.ContainsFunc(single, func(c Challenger) bool { return c.Version == e.Version }) {
@@ -91,7 +92,8 @@ func (l *Line) challenge(e *Offer) {
 	l.s.Challengers = append(l.s.Challengers, Challenger{Version: e.Version, Cut: e.Cut})
 }
 
-// Challengers lists the single versions from outside the line that are being compared with the champion, oldest first.
+// Challengers lists the individual versions, such as imports, that are being compared with the champion, oldest first.
+// It omits rival jobs.
 func (l *Line) Challengers() []Serving {
 	var out []Serving
 	for _, c := range l.s.single() {

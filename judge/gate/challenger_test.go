@@ -95,7 +95,7 @@ func TestChallengersMakeRoom(t *testing.T) {
 	if !slices.EqualFunc(again.Challengers(), l.Challengers(), func(a, b Serving) bool { return a.Version == b.Version }) || len(again.Challengers()) != mostChallengers {
 		t.Errorf("%v, then %v", l.Challengers(), again.Challengers())
 	}
-	if outs := offered(t, again, 9); len(outs) != 0 || again.Newest().Version != 9 { // the line still accepts its own versions
+	if outs := offered(t, again, 9); len(outs) != 0 || again.Newest().Version != 9 { // the gate still accepts versions of the model's own job
 		t.Errorf("%+v", outs)
 	}
 }

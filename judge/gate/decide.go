@@ -59,11 +59,11 @@ type Rival struct {
 	There   bool
 	Version int64   // number of the version compared with; 0 for the constant baseline
 	Loss    float64 // the rival's weighted mean loss
-	Lead    float64 // the candidate's lead over the rival beyond the margin, in standard errors
-	Swings  int     // number of times that the block sums rose above their mean; see Lead.Errors
+	Lead    float64 // by how many standard errors the candidate beats the rival, allowing for the margin
+	Swings  int     // how often the loss difference per block of rows rose above its mean; see Lead.Errors
 }
 
-// lead returns r.Lead, or 0 if it rests on too few swings to be trusted.
+// lead returns r.Lead, or 0 if r.Swings is so low that one or two bursts of rows dominate the result.
 func (r *Rival) lead() float64 {
 	if r.Swings < leastSwings {
 		return 0
@@ -111,7 +111,8 @@ type Verdict struct {
 	at          string // name of the check that caused the decision, or the value undecided (see below)
 }
 
-// undecided is the Verdict.at of a candidate that is rejected because max_examples rows gave no proof.
+// undecided is recorded in place of a check's name (Verdict.at) if a candidate is rejected because its test is still
+// inconclusive after max_examples rows.
 const undecided = "undecided"
 
 // Decide returns the verdict on a candidate, the reason, and the checks in the order in which they are made. The result
@@ -265,7 +266,7 @@ func withDefaults(s tidemill.GateSpec) tidemill.GateSpec {
 // mostByDefault returns the default of max_examples.
 func mostByDefault(s tidemill.GateSpec) int64 { return defaultMost / defaultRows * s.MinExamples }
 
-// rival returns the name of a candidate's rival, for messages.
+// rival names the predictor that a candidate is compared with, for messages: the baseline, the champion or the anchor.
 func rival(name string, r *Rival) string {
 	if name == CheckPrior {
 		return "the constant baseline"

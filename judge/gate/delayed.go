@@ -7,8 +7,10 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// This file keeps the account of the marked versions (marks.go) against the baseline. It supplements the other
-// accounts, which catch a broken version at once, while this one reacts only one label delay later.
+// This file measures a job's loss at its label delay: each row is also scored by a version that is about one delay
+// older than the row (a marked version, see marks.go). If these versions fall behind the baseline, a veto stops the
+// job's versions from serving. This test reacts only one delay later, so it supplements the tests on the newest
+// version, which catch a broken version at once.
 
 // CheckDelayed names the evidence from rows that were scored at the label delay.
 const CheckDelayed = "at_delay"
@@ -17,9 +19,9 @@ const CheckDelayed = "at_delay"
 // that the preceding Answered event has counted, or a sample of the rows that existed before the first version.
 type Delayed struct {
 	By int64 // the scoring version, as returned by Line.Marked
-	// Early is true if By is not a marked version, but the newest version that was not trained on the rows. This is
-	// used for the initial backlog while no marked version is old enough, and for all of it if the delay is forever.
-	// Early rows do not affect the accounts.
+	// Early is true if the rows were scored by the newest version that was not trained on them, instead of a version
+	// that is one label delay older. This happens in the initial backlog while no version is old enough, and throughout
+	// it if the delay is forever. Such rows do not count towards a veto.
 	Early bool
 	Live  bool // the rows arrived after the first version was ready to serve
 	// Loss holds the scoring version's loss on each row. Prior holds the loss of the constant baseline as of that
@@ -35,23 +37,25 @@ func (Delayed) event() {}
 type delayed struct {
 	Marks    []Mark `json:"marks,omitempty"`
 	Examples int64  `json:"examples,omitempty"` // rows that the newest version was trained on
-	By       int64  `json:"by,omitempty"`       // the marked version that has scored the last rows
-	// Veto is true while the evidence is against the marked versions. No version of the line serves then.
+	By       int64  `json:"by,omitempty"`       // the version that last scored rows at the label delay
+	// Veto is true while the losses at the label delay show that the job's versions are worse than the baseline. None
+	// of these versions serves then.
 	Veto bool `json:"veto,omitempty"`
-	// Lost is the marked versions' excess loss over the baseline. During a veto it is the baseline's excess loss over
-	// the marked versions. Stretch, High, Record and Debt have the same meaning as in LineState.
+	// Lost sums the excess loss of the job's versions over the baseline at the label delay. During a veto it sums the
+	// baseline's excess loss instead. Stretch, High, Record and Debt have the same meaning as in LineState.
 	Lost    Account `json:"lost,omitzero"`
 	Stretch stretch `json:"stretch,omitzero"`
 	High    float64 `json:"high,omitempty"`
 	Record  float64 `json:"record,omitempty"`
 	Debt    float64 `json:"debt,omitempty"`
-	// Leads holds the marked versions' lead over the baseline in each interval between marks, in nats, newest first. It
-	// covers two delays.
+	// Leads holds by how many nats the job's versions beat the baseline at the label delay, for each interval between
+	// two entries of Marks, newest first. It covers two delays.
 	Leads [2 * marksPerDelay]float64 `json:"leads,omitzero"`
 }
 
-// ahead reports whether the marked versions have beaten the baseline over the last two delays as a whole. Their evidence is one delay
-// old, so a veto for a shorter bad stretch would start when that stretch is over.
+// ahead reports whether the job's versions, scored at the label delay, have beaten the baseline in total over the last
+// two delays. These losses come from versions that are one delay old, so a veto for a shorter bad period would start
+// only after that period is over.
 func (d *delayed) ahead() bool {
 	var sum float64
 	for _, lead := range d.Leads {
@@ -60,12 +64,13 @@ func (d *delayed) ahead() bool {
 	return sum > 0
 }
 
-// setVeto starts or ends a veto, and restarts the account.
+// setVeto sets whether the job's versions are barred from serving because of their loss at the label delay. It restarts
+// the sum of excess loss.
 func (d *delayed) setVeto(veto bool) {
 	d.Veto, d.Lost, d.Stretch, d.High, d.Record = veto, Account{}, stretch{}, 0, 0
 }
 
-// unmarkAfter drops the marks of versions that are no longer part of the line.
+// unmarkAfter stops using the versions after the given one to score rows at the label delay. They have been discarded.
 func (d *delayed) unmarkAfter(version int64) {
 	d.Marks = slices.DeleteFunc(slices.Clone(d.Marks), func(m Mark) bool { return m.Version > version })
 }
@@ -75,8 +80,9 @@ func (s *LineState) vetoed(who int) bool {
 	return s.Delayed.Veto && (who == byNewest || who == byKept && !s.Outside)
 }
 
-// delayedLimit returns the lead that starts or ends a veto. One version scores many neighbouring rows, so their losses
-// are correlated. Starting a veto therefore needs as large a lead as replacing a line that has live updates.
+// delayedLimit returns the loss difference at the label delay, in nats, that starts or ends a veto on the job's
+// versions. One version scores many neighbouring rows, so their losses are correlated. Starting a veto therefore needs
+// at least updatedLimit, as does replacing a version that gets live updates.
 func (l *Line) delayedLimit() float64 {
 	d := &l.s.Delayed
 	if d.Veto {
@@ -113,7 +119,8 @@ func (l *Line) delayed(e *Delayed) error {
 	return nil
 }
 
-// countDelayed adds the losses of a marked version and the baseline on one row, in nats, and starts or ends a veto if that is due.
+// countDelayed adds one row's losses at the label delay, in nats: that of the scoring version and that of the baseline.
+// If their summed difference reaches its threshold, it starts or ends the veto on the job's versions.
 func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	s, d := &l.s, &l.s.Delayed
 	excess := marked - constant
@@ -133,7 +140,7 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	}
 	was, evidence := l.version(), l.vetoCheck()
 	if d.setVeto(!d.Veto); !d.Veto || s.ByHand {
-		return // when a veto ends, the line's ordinary accounts decide when it serves again
+		return // after a veto, the tests on the newest version decide when the job's versions serve again
 	}
 	withdraw := s.vetoed(s.Serves)
 	if s.vetoed(byKept) { // drop the anchor, because it would be out of date when the veto ends
@@ -149,15 +156,16 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	}
 }
 
-// reviewVeto ends a veto at the end of the initial backlog if the served loss shows that the marked versions beat the
-// baseline. As in judgeWhole, a few bad rows at the end of a table must not decide the outcome.
+// reviewVeto is called at the end of the initial backlog. It lifts a veto on the job's versions if their reported mean
+// loss at the label delay is below the baseline's. A few bad rows at the end of a table must not decide the outcome.
 func (l *Line) reviewVeto() {
 	if m := l.s.Figures.Delayed.means(); l.s.Delayed.Veto && m.Newest < m.Constant {
 		l.s.Delayed.setVeto(false)
 	}
 }
 
-// vetoCheck returns the evidence for a veto that is about to start.
+// vetoCheck returns the evidence that the job's versions are worse than the baseline at the label delay. It is called
+// just before they are barred from serving.
 func (l *Line) vetoCheck() tidemill.Check {
 	d := &l.s.Delayed
 	r, lead, limit := d.Stretch, d.Lost.Owed(), l.delayedLimit()

@@ -43,9 +43,9 @@ func (b *Book) lineSample() sample {
 	return s
 }
 
-// publishByLine publishes the last version provisionally if its line beats the baseline and the champion. It does not
-// replace a sound champion that was proven on many rows. If it does not publish, missing describes the evidence that
-// the line lacks; it may be empty.
+// publishByLine publishes the last version provisionally if the job's versions, taken together, beat the baseline and
+// the champion. It does not replace a sound champion that was proven on many rows. If it does not publish, the result
+// missing describes the evidence that is lacking; it may be empty.
 func (b *Book) publishByLine(last *candidate) (ok bool, missing string) {
 	// A champion that was proven within this short stream may be replaced, because it was trained on only a small part
 	// of the stream.

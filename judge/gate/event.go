@@ -15,7 +15,7 @@ type Outcome struct {
 	// State is the state of a Line after the decision. It is stored with the decision, so that the next judge can
 	// resume from it.
 	State *LineState
-	// Routine is true if the version merely succeeds its predecessor in a line that is already serving.
+	// Routine is true if the version merely replaces the previous version of a job that is already serving.
 	Routine bool
 }
 
@@ -102,17 +102,17 @@ type Fallback struct {
 type Answered struct {
 	Partition int
 	Range     tidemill.Range
-	By        int64 // the version of the line that scored the rows, whether or not it was serving
+	By        int64 // the job's version that scored the rows, whether or not it was serving
 	Live      bool  // the rows arrived after the first version was ready to serve
-	// Updated is true if the rows were scored with live updates. Newest then holds the losses of the version By with
-	// the last update before each row applied.
+	// Updated is true if the rows were scored with live updates. Newest then holds the losses of the scoring version
+	// with the updates that it had received before each row.
 	Updated bool
-	// Prior holds each row's loss for the baseline, Newest for the version By, and Kept for the anchor. Kept is nil if
-	// there is no anchor, or if the anchor was trained on the rows.
+	// Prior, Newest and Kept hold each row's loss for the baseline, the scoring version (By) and the anchor,
+	// respectively. Kept is nil if there is no anchor, or if the anchor was trained on the rows.
 	Prior, Newest, Kept []float32
 	// Incomparable is true if the anchor has no losses because it predicts another label or cannot read these rows.
 	Incomparable bool
-	// Challengers holds the losses of each version from outside the line that was not trained on the rows.
+	// Challengers holds the losses of each competing version, such as an import, that was not trained on the rows.
 	Challengers map[int64][]float32
 	// Rivals maps each rival's name to the losses of its newest version that was not trained on the rows.
 	Rivals  map[string][]float32
@@ -120,7 +120,7 @@ type Answered struct {
 	Weights []float32 // row weights; nil means 1 for all rows
 }
 
-// Rivals names the jobs that compete with a Line from now on.
+// Rivals is an event that replaces the list of jobs that compete with the model's own job.
 type Rivals struct{ Names []string }
 
 // Release ends an operator's manual choice: the Line's newest version serves, and the gate decides again.
@@ -147,5 +147,5 @@ const (
 	KindPromote  = "promote"
 	KindRollback = "rollback"
 	KindWithdraw = "withdraw" // the constant baseline serves instead of the version
-	KindTakeover = "takeover" // a version from outside the line has proved better
+	KindTakeover = "takeover" // an import or a rival job's version has proved better than the champion
 )

@@ -13,16 +13,18 @@ import (
 // CheckHistory is the name of the check that reports old events in a live topic.
 const CheckHistory = "history"
 
-// Present is an event time that a live topic has reached at a cut. Rows after the cut that are much older are history.
+// Present is the event time that a live topic has reached at certain offsets. Later rows with much older times are
+// treated as a backfill of old events (history).
 type Present struct {
 	Time int64        `json:"time,omitempty"` // Unix milliseconds; 0 if the topic is not known to be live
 	Cut  tidemill.Cut `json:"cut,omitempty"`  // the cut at which Time was measured; never modified in place
 }
 
-// History reports that most of the newest rows are history. It must reach a Line before any version that was trained on them.
+// History is an event that reports a backfill: most of the newest rows are old events. It must reach a Line before any
+// version that was trained on these rows.
 type History struct {
-	Rows int64        // number of rows of history since the last report
-	End  tidemill.Cut // all these rows of history lie before this cut
+	Rows int64        // number of backfilled rows since the last report
+	End  tidemill.Cut // all of the backfilled rows lie before these offsets
 }
 
 func (History) event() {}
@@ -30,26 +32,27 @@ func (History) event() {}
 // history is the state of a Line that holds its versions back because old events were appended. Otherwise it is zero.
 type history struct {
 	Rows    int64        `json:"rows,omitempty"`
-	End     tidemill.Cut `json:"end,omitempty"`     // the rows of history lie before this cut; never modified in place
+	End     tidemill.Cut `json:"end,omitempty"`     // the backfilled rows lie before these offsets; never modified in place
 	Learned int64        `json:"learned,omitempty"` // the first version whose cut is at or after End; 0 if there is none yet
 }
 
-// precedes reports whether a version was made too early to show the effect of the history.
+// precedes reports whether old events were backfilled and the given version has not been trained on all of them.
 func (h *history) precedes(version int64) bool {
 	return h.Rows > 0 && (h.Learned == 0 || version < h.Learned)
 }
 
-// offered records the first version of the line that was trained on all of the history.
+// offered records the offered version if it is the first that was trained on all backfilled events.
 func (h *history) offered(e *Offer) {
 	if h.Rows > 0 && h.Learned == 0 && e.Cut.Max(h.End).Rows() == e.Cut.Rows() {
 		h.Learned = e.Version
 	}
 }
 
-// Present returns the newest Offer.Present.
+// Present returns the event time that the topic had reached when the newest version was offered.
 func (l *Line) Present() Present { return l.s.Present }
 
-// holdBack makes the serving version the anchor, which gets no live updates, and restarts the account of the newest versions.
+// holdBack reacts to a backfill of old events. If the newest version serves, it keeps serving as the anchor, without
+// live updates. Later versions must then beat it on new rows before they serve.
 func (l *Line) holdBack(e History) {
 	s := &l.s
 	s.History = history{Rows: s.History.Rows + e.Rows, End: e.End.Clone()}

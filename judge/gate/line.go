@@ -10,32 +10,32 @@ import (
 // The predictors that can serve.
 const (
 	byConstant = iota // the constant baseline
-	byKept            // the anchor: an earlier version of the line, or a challenger that has taken over
-	byNewest          // the newest version of the line
+	byKept            // the anchor: an earlier version kept as a fallback, or a challenger that has taken over
+	byNewest          // the job's newest version
 	numPredictors
 )
 
 // Constants of the rule. docs/design/gate.md has the reasons for them.
 const (
-	lostLimit    = 8     // nats by which an account must exceed the highest sum that it has recovered from, at the default gate.alpha
-	mostLimit    = 150   // upper bound on an account's limit, in nats, before the share of LineState.Debt is added
-	updatedLimit = 50    // minimum loss, in nats, before a line with live updates is replaced
-	lostShare    = 0.002 // minimum lead for a takeover by a version, as a share of the baseline's loss between two versions
-	youngRows    = 300   // number of rows after a takeover during which an account's record does not delay a withdrawal
-	slackShare   = 0.02  // relative loss by which the newest versions may trail an anchor from their own line and still count as equal
-	debtShare    = 0.25  // share of its past excess loss (LineState.Debt) that the line must also regain to replace the baseline
-	deepDebt     = 25    // if LineState.Debt is this many times the base limit, a takeover is delayed by one confirming row
+	lostLimit    = 8     // nats by which summed excess loss must pass its earlier peak to replace a champion, at the default gate.alpha
+	mostLimit    = 150   // upper bound on the threshold for replacing a champion, in nats, before a share of LineState.Debt is added
+	updatedLimit = 50    // minimum excess loss, in nats, before a version that gets live updates is replaced
+	lostShare    = 0.002 // minimum gain that a version needs to take over, as a share of the baseline's total loss between two versions
+	youngRows    = 300   // number of rows after a takeover during which earlier peaks of excess loss do not raise the withdrawal threshold
+	slackShare   = 0.02  // relative loss by which the newest versions may trail an anchor from the same job and still count as equal
+	debtShare    = 0.25  // share of their past excess loss (LineState.Debt) that the versions must also regain to replace the baseline
+	deepDebt     = 25    // if LineState.Debt is this many times Line.baseLimit, replacing the baseline takes one more confirming row
 	trailLimit   = 30    // nats by which a version may trail its predecessor on the newest rows
-	mostTrailing = 2     // maximum number of consecutive versions that are rejected for trailing; after that the accounts decide
+	mostTrailing = 2     // maximum number of consecutive versions rejected for trailing their predecessor; the next one is accepted
 	leastJudged  = 100   // minimum number of scored rows before a version serves
 	leastChanges = 40    // minimum number of label changes before stuck labels are detected
 	leastRun     = 50    // shortest run of equal labels that can count as stuck
 	runFactor    = 3     // labels are stuck once a run is this many times as long as the longest earlier run
 )
 
-// Line serves a job's newest version as long as its predecessors beat the baseline and the anchor, each on the rows
-// that it answered or would have answered. Because the whole line of versions is evaluated, a new version needs no test
-// rows of its own.
+// Line is the gate that evaluates a job's successive versions together. Each version is scored on the rows that it
+// answered or would have answered. The newest version serves as long as these scores beat the baseline and the anchor,
+// an earlier version kept as a fallback. A new version therefore needs no test rows of its own.
 type Line struct {
 	cfg     Config
 	logs    bool // whether the losses are log losses rather than regression errors
@@ -45,11 +45,11 @@ type Line struct {
 	last    int64                  // the version in the newest champion record; 0 if there is no record or it is a withdrawal
 	pending *tidemill.Check        // the evidence for a takeover that has no champion record yet
 	now     means                  // mean losses of the champion (in the field Newest) and of the baseline on the newest rows
-	past    means                  // the same means for the previous full sample of watchRows rows
+	past    means                  // mean losses of the champion and the baseline on the previous full sample of watchRows rows
 	out     []Outcome
 	tally   tally // losses of the served predictions since the last call of Tell
 
-	leastLimit   float64 // the lowest limit of any account, in nats
+	leastLimit   float64 // the lowest threshold for replacing a champion, in nats of summed excess loss
 	incomparable bool    // whether the anchor could not be scored on the last rows
 }
 
@@ -148,7 +148,7 @@ func (l *Line) version() int64 {
 // Champion implements Rule.
 func (l *Line) Champion() Serving { return l.serving(l.version()) }
 
-// Anchor implements Rule. It returns LineState.Kept.
+// Anchor implements Rule. It returns the version that is kept as a fallback (LineState.Kept).
 func (l *Line) Anchor() Serving { return l.serving(l.s.Kept) }
 
 // SetAnchorOutside records whether the anchor is an import, a rival's version or a version of an earlier job. The
@@ -171,7 +171,8 @@ func (l *Line) Frozen() bool { return l.s.Serves != byNewest }
 // Newest returns the line's newest version, whether or not it serves.
 func (l *Line) Newest() Serving { return l.serving(l.s.Newest) }
 
-// Answering lists the versions that may still have to serve: the newest, the anchor, and the fallback for stuck labels.
+// Answering lists the versions that may still have to serve: the newest, the anchor, and the version to return to if
+// the labels get stuck at one value.
 func (l *Line) Answering() []int64 {
 	out := []int64{l.s.Newest, l.s.Kept, l.s.Label.Before}
 	slices.Sort(out)
@@ -185,13 +186,14 @@ func (l *Line) Answering() []int64 {
 // Unit returns the factor that converts the loss on a row with this weight to nats, the unit of Offer.Worse.
 func (l *Line) Unit(weight float64) float64 { return l.s.Units.unit(weight, l.logs) }
 
-// Counted returns the cut up to which live rows have been added to the accounts. It is nil before the first version.
+// Counted returns the offsets up to which the gate has processed the losses of live rows. It is nil before the first
+// version.
 func (l *Line) Counted() tidemill.Cut { return l.s.Counted }
 
 // Began returns the end of the topic at the time the first version was ready to serve.
 func (l *Line) Began() tidemill.Cut { return l.s.Began }
 
-// Caught reports whether the versions have reached the end of the initial backlog.
+// Caught reports whether the job has made a version from all rows that were in the topic at its start.
 func (l *Line) Caught() bool { return l.s.Caught }
 
 func (l *Line) serving(version int64) Serving {
@@ -281,9 +283,9 @@ func (l *Line) announcePending() {
 	l.pending = nil
 }
 
-// judgeWhole lets the newest version serve if the line beat the baseline and the champion over the whole initial
-// backlog. The accounts forget earlier gains, so they alone would leave an old version serving after a few bad rows at
-// the end of a table.
+// judgeWhole lets the newest version serve if the job's versions beat the baseline and the champion in total over the
+// initial backlog. The CUSUM tests forget earlier gains, so they alone would leave an old version serving after a few
+// bad rows at the end of a table.
 //
 // The two worst versions are left out of the total if most versions beat the baseline, and the newest one beats it on
 // the last rows. A burst of new labels gives the preceding version a high loss, but is no evidence against a version
@@ -306,9 +308,9 @@ func (l *Line) judgeWhole() {
 	}
 }
 
-// judgeFrozen handles a job with label.delay: forever. It lets the newest version serve if the served loss shows that
-// the versions beat the baseline. The accounts are too strict for such a job: their baseline learns from each row, but
-// the baseline that its clients would get has stopped learning too.
+// judgeFrozen handles a job with label.delay: forever, whose clients get a model that sees no new labels. It lets the
+// newest version serve if the served loss shows that the versions beat the baseline. The CUSUM tests are too strict for
+// such a job: their baseline learns from each row, while the baseline that clients would get could not.
 func (l *Line) judgeFrozen() {
 	m := l.s.Figures.Fresh.means()
 	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.baseLimit() {
@@ -413,8 +415,9 @@ func (l *Line) choose(e ByHand, instead string) error {
 	return nil
 }
 
-// release returns control to the gate, and lets the newest version serve. It drops an anchor from outside the line and
-// restarts the challengers' comparisons, because they would otherwise undo the order at once.
+// release ends an operator's choice of champion, and lets the newest version serve. It drops an anchor that the model's
+// own job did not make, and restarts the challengers' comparisons, because either could otherwise take over again at
+// once.
 func (l *Line) release(e Release) error {
 	s := &l.s
 	switch {
@@ -460,7 +463,7 @@ func (l *Line) end() {
 	}
 }
 
-// Standings implements Rule. It lists the challengers that are single versions, and the line's newest version if it is
+// Standings implements Rule. It lists the challengers other than rival jobs, and the job's newest version if it is
 // undecided.
 func (l *Line) Standings() []Standing {
 	var out []Standing
@@ -473,8 +476,9 @@ func (l *Line) Standings() []Standing {
 	return out
 }
 
-// Pending returns the line's newest version and the evidence that it lacks, or 0 if that version serves. Unlike
-// Standings, it includes a version that was held at the end of its job, because the line still scores it on new rows.
+// Pending returns the job's newest version and the evidence that it lacks, or 0 if that version serves. Unlike
+// Standings, it includes a version that was left undecided (held) when its job ended, because that version is still
+// scored on new rows.
 func (l *Line) Pending() (version int64, reason string) {
 	if l.s.Newest == 0 || l.s.Serves == byNewest || l.s.Serves == byKept && l.s.Kept == l.s.Newest {
 		return 0, ""
@@ -482,7 +486,7 @@ func (l *Line) Pending() (version int64, reason string) {
 	return l.s.Newest, l.waitReason()
 }
 
-// Stuck reports whether the labels look stuck.
+// Stuck reports whether the labels seem stuck at one value, as in an outage of their source.
 func (l *Line) Stuck() bool { return l.s.Label.Stands }
 
 // Watch implements Rule.
@@ -496,7 +500,8 @@ func (l *Line) Watch() string {
 	return ""
 }
 
-// mechanical returns a spec with only the checks that even promote does not skip.
+// mechanical returns s with the statistical tests turned off. Only the checks of a version's files remain, which even a
+// manual promote does not skip.
 func mechanical(s tidemill.GateSpec) tidemill.GateSpec {
 	s.Mode = tidemill.GateOff
 	return s

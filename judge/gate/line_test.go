@@ -55,7 +55,7 @@ func rows(t *testing.T, l *Line, n int, constant, newest, kept float32) (outs []
 	return outs
 }
 
-// TestLine walks through the stages of a line, and checks the decisions at each.
+// TestLine takes a Line gate through each of its stages, and checks the decisions at each.
 func TestLine(t *testing.T) {
 	l := newTestLine(t, Config{}, nil)
 	says := func(outs []Outcome, want ...string) {
@@ -166,8 +166,8 @@ func TestHindsight(t *testing.T) {
 	}
 }
 
-// Stuck labels are no evidence. The line returns to the version from before the run, and resumes at the next different
-// label.
+// Labels that are stuck at one value are no evidence. The gate returns to the version from before they got stuck, and
+// resumes at the next different label.
 func TestLabelsThatStandStill(t *testing.T) {
 	l := newTestLine(t, Config{}, nil)
 	offered(t, l, 1)

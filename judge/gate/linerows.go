@@ -2,7 +2,8 @@ package gate
 
 import "github.com/tidemill/tidemill"
 
-// This file keeps the accounts of a Line, and decides on takeovers.
+// This file sums the champion's excess loss over each alternative in a CUSUM (Account), and decides when an alternative
+// takes over.
 
 func (l *Line) answered(e *Answered) error {
 	n := len(e.Labels)
@@ -73,16 +74,16 @@ func inNats(loss float32, prior, unit float64) float64 {
 	return unit*prior + maxExcess
 }
 
-// baseLimit returns the minimum lead that a version needs to take over. It grows with the stream's rate, to keep
-// takeovers rare.
+// baseLimit returns the minimum gain in summed loss, in nats, that a version needs to take over. It grows with the
+// stream's rate, to keep takeovers rare.
 func (l *Line) baseLimit() float64 {
 	return max(l.leastLimit, min(mostLimit, lostShare*max(l.s.Since, l.s.Between)))
 }
 
-// limit returns the lead that predictor a needs to replace the champion. If a version serves, the account must exceed
-// its own record, because a sum that chance has produced on this stream before is no evidence. A line with live updates
-// gets a higher limit: it learns from the rows that count against it, and has usually recovered before a replacement
-// could help.
+// limit returns the summed excess loss of the champion at which the given predictor replaces it. If a version serves,
+// the sum must exceed its own earlier peak, because a sum that chance has produced on this stream before is no
+// evidence. A version with live updates gets a higher limit: it learns from the rows that count against it, and has
+// usually recovered before a replacement could help.
 func (l *Line) limit(a int) float64 {
 	s := &l.s
 	record := min(mostLimit, l.leastLimit+s.Record[a])
@@ -109,8 +110,8 @@ func (l *Line) minJudged() int64 {
 	return leastJudged
 }
 
-// count adds a row's losses, in nats, to the accounts, and carries out a takeover if one is due. unit is the factor
-// that converted the losses to nats.
+// count adds a row's losses, in nats, to the sums that compare the champion with each alternative. If a sum reaches its
+// threshold, that alternative takes over. unit is the factor that converted the losses to nats.
 func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answered) {
 	s := &l.s
 	s.Judged++
@@ -168,11 +169,12 @@ func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answe
 	}
 }
 
-// account adds the champion's excess loss over predictor a to their account.
+// account adds one row to the CUSUM of the champion's excess loss over the given predictor.
 func (l *Line) account(a int, loss *[numPredictors]float64, weight, unit float64) {
 	s := &l.s
 	excess := loss[s.Serves] - loss[a]
-	// Two versions of a converged model are about equal. Without slack their account would be a random walk, which reaches any limit.
+	// Two versions of a converged model are about equal. Without slack, the sum of their loss differences would be a
+	// random walk, which eventually reaches any threshold.
 	switch slack := slackShare * loss[byKept]; {
 	case s.Outside:
 	case s.Serves == byNewest && a == byKept:
@@ -206,8 +208,9 @@ func (l *Line) setAnchor(version int64) {
 	l.forget()
 }
 
-// serve makes a predictor the champion and restarts the accounts. A withdrawal shows that the stream has changed, so it
-// clears the accounts' records. Until then, each rollback to the anchor needs a larger lead than the previous one.
+// serve makes a predictor the champion and restarts the sums of excess loss. Each rollback to the anchor needs a larger
+// sum than the previous one, because the sums' peaks are remembered. A withdrawal in favour of the baseline clears
+// these peaks, because it shows that the stream has changed.
 func (l *Line) serve(who int) {
 	s := &l.s
 	switch who {
@@ -225,8 +228,9 @@ func (l *Line) serve(who int) {
 	l.now, l.past = means{}, means{}
 }
 
-// detectStuck adds a label to the detector, and reports whether the labels are stuck. When they become stuck, the line
-// returns to the version from before the run, because an outage of labels misleads both the learner and the gate.
+// detectStuck adds a label to the detector, and reports whether the labels are stuck at one value. When they become
+// stuck, the gate returns to the version from before the run of equal labels, because an outage of labels misleads both
+// the learner and the gate.
 func (l *Line) detectStuck(label float32, live bool) bool {
 	s, b := &l.s, &l.s.Label
 	if label != b.Last || b.Changes == 0 {

@@ -6,35 +6,36 @@ import "github.com/tidemill/tidemill"
 // fields that they do not know, and a missing field is a valid zero.
 type LineState struct {
 	Serves int   `json:"serves"`
-	Newest int64 `json:"newest"`         // the line's newest version, whether or not it serves
+	Newest int64 `json:"newest"`         // the job's newest accepted version, whether or not it serves
 	Kept   int64 `json:"kept,omitempty"` // the anchor, which takes over if the newest versions fall behind it
-	// Outside is true if the anchor is not a version of this line.
+	// Outside is true if the anchor is an import, a rival's version or a version of an earlier job.
 	Outside bool `json:"outside,omitempty"`
 	ByHand  bool `json:"by_hand,omitempty"`
 	// Began is the end of the topic at the time the first version was ready to serve.
 	Began tidemill.Cut `json:"began,omitempty"`
-	// Counted is the cut up to which live rows are in the accounts.
+	// Counted holds the offsets up to which the gate has processed the losses of live rows.
 	Counted tidemill.Cut `json:"counted"`
-	// Caught is true once the versions have reached the end of the initial backlog.
+	// Caught is true once the job has made a version from all rows that were in the topic at its start.
 	Caught bool  `json:"caught,omitempty"`
-	Held   int   `json:"held,omitempty"`  // number of versions after Newest that were rejected for trailing it
-	Judged int64 `json:"judged"`          // number of rows added to the accounts
+	Held   int   `json:"held,omitempty"`  // number of versions since Newest that were rejected as worse than their predecessor
+	Judged int64 `json:"judged"`          // number of rows whose losses the gate has counted
 	Steps  int64 `json:"steps,omitempty"` // number of steps that have produced decisions
 
-	// Lost is the champion's excess loss over each other predictor, and Stretch describes the rows in each of these accounts. Saved is
-	// the anchor's excess loss over the newest versions.
+	// Lost sums the champion's excess loss over each other predictor, and Stretch describes the rows in each of these
+	// sums. Saved sums the anchor's excess loss over the newest versions.
 	Lost    [numPredictors]Account `json:"lost"`
 	Stretch [numPredictors]stretch `json:"stretch,omitzero"`
 	Saved   Account                `json:"saved,omitzero"`
-	// High is the highest sum that each account in Lost has had while a version served. Record is the highest sum from
-	// which the account has later returned to 0.
+	// High is the peak that each sum in Lost has reached while a version served. Record is the highest peak from which
+	// that sum has later returned to 0.
 	High   [numPredictors]float64 `json:"high,omitzero"`
 	Record [numPredictors]float64 `json:"record,omitzero"`
-	// Updated is true if Lost, Stretch, Saved and High currently count rows that were scored with live updates. Parked
-	// holds the same fields for the other kind of row.
+	// Updated is true if the fields Lost, Stretch, Saved and High currently describe rows that were scored with live
+	// updates, and false if they describe rows scored without. Parked saves these four fields for the other case.
 	Updated bool     `json:"updated,omitempty"`
 	Parked  accounts `json:"parked,omitzero"`
-	// Ahead is the lead of the newest versions over the baseline since the last takeover, held within ±mostLimit.
+	// Ahead is the number of nats by which the newest versions have beaten the baseline since the last takeover,
+	// clamped to ±mostLimit.
 	Ahead float64 `json:"ahead,omitempty"`
 	// Whole is each predictor's excess loss over the newest versions, on the whole initial backlog. Parts splits the
 	// baseline's excess loss by version.
@@ -42,7 +43,8 @@ type LineState struct {
 	Parts parts                  `json:"parts,omitzero"`
 	// Debt is the excess loss of serving versions over the baseline that they have not made up for.
 	Debt float64 `json:"debt,omitempty"`
-	// a takeover from the baseline was due at the last row, but was delayed by one row because Debt is high
+	// Due is true if a version qualified to replace the baseline at the last row, but has to wait for one confirming
+	// row because Debt is high.
 	Due bool `json:"due,omitempty"`
 	// Since is the baseline's total loss since the newest version arrived. Between is its total loss between the last
 	// two versions.
@@ -53,7 +55,8 @@ type LineState struct {
 	Label   labels  `json:"label"`
 	// Challengers are the imports and rivals that are compared with the champion.
 	Challengers []Challenger `json:"challengers,omitempty"`
-	// Delayed has the marked versions and their account. The registry reads Delayed.Marks too, and keeps these versions' files.
+	// Delayed is the state of scoring at the label delay. The registry also reads Delayed.Marks, and keeps the files of
+	// the versions listed there.
 	Delayed delayed `json:"delayed,omitzero"`
 	Figures figures `json:"figures,omitzero"`
 	Present Present `json:"present,omitzero"`
@@ -68,7 +71,8 @@ type accounts struct {
 	High    [numPredictors]float64 `json:"high"`
 }
 
-// selectAccounts selects the accounts for rows with or without live updates.
+// selectAccounts makes the sums of excess loss for rows with live updates current if updated is true, and otherwise
+// those for rows without. It saves the other set in s.Parked.
 func (s *LineState) selectAccounts(updated bool) {
 	if p := s.Parked; s.Updated != updated {
 		s.Updated, s.Parked = updated, accounts{s.Lost, s.Stretch, s.Saved, s.High}
@@ -76,13 +80,15 @@ func (s *LineState) selectAccounts(updated bool) {
 	}
 }
 
-// clearLost restarts the accounts of both kinds against one predictor.
+// clearLost restarts the sums of the champion's excess loss over one predictor, for rows both with and without live
+// updates.
 func (s *LineState) clearLost(against int) {
 	s.Lost[against], s.Stretch[against] = Account{}, stretch{}
 	s.Parked.Lost[against], s.Parked.Stretch[against] = Account{}, stretch{}
 }
 
-// stretch has the weighted mean losses of the champion and another predictor since their account was last 0, in the loss's own unit.
+// stretch has the weighted mean losses of the champion and another predictor, in the loss's own unit. It covers the
+// rows since the champion's summed excess loss over that predictor was last 0.
 type stretch struct {
 	Rows   int64   `json:"rows,omitempty"`
 	Weight float64 `json:"weight,omitempty"`
@@ -97,15 +103,16 @@ func (s *stretch) add(weight, served, other float64) {
 	s.Other += weight / s.Weight * (other - s.Other)
 }
 
-// parts summarizes each version's lead over the baseline on the initial backlog, in nats.
+// parts summarizes each version's lead on the initial backlog: the baseline's total loss minus the version's, in nats.
 type parts struct {
-	Open  float64    `json:"open,omitempty"` // the lead of the newest version so far
-	Won   int        `json:"won,omitempty"`  // number of earlier versions with a positive lead
-	Lost  int        `json:"lost,omitempty"` // number of earlier versions with a negative lead
-	Worst [2]float64 `json:"worst,omitzero"` // the two lowest leads in ascending order; neither is above 0
+	Open  float64    `json:"open,omitempty"` // nats by which the newest version has beaten the baseline so far
+	Won   int        `json:"won,omitempty"`  // number of earlier versions that beat the baseline
+	Lost  int        `json:"lost,omitempty"` // number of earlier versions that did worse than the baseline
+	Worst [2]float64 `json:"worst,omitzero"` // the two worst results against the baseline, in nats, ascending; neither is above 0
 }
 
-// close adds the newest version's lead to the summary, and resets it for the next version.
+// close adds the newest version's result against the baseline to the summary, and starts a new sum for the next
+// version.
 func (p *parts) close() {
 	switch {
 	case p.Open > 0:
@@ -138,11 +145,11 @@ type labels struct {
 	Run     int64   `json:"run"`
 	Longest int64   `json:"longest"`
 	Changes int64   `json:"changes"`
-	Before  int64   `json:"before"` // the line's newest version at the time the label last changed
+	Before  int64   `json:"before"` // the job's newest version at the time the label last changed
 	Stands  bool    `json:"stands,omitempty"`
 }
 
-// Newer reports whether s is a later state than another state of the same line.
+// Newer reports whether s is later than another stored gate state of the same job.
 func (s *LineState) Newer(than *LineState) bool {
 	if s.Judged != than.Judged {
 		return s.Judged > than.Judged

@@ -12,10 +12,10 @@ import (
 const (
 	CheckLine        = "line"           // the job's earlier versions beat the constant baseline
 	CheckPredecessor = "vs_predecessor" // the version is not far behind its predecessor on the newest rows
-	CheckServed      = "vs_served"      // a version from outside the line is better than the champion
+	CheckServed      = "vs_served"      // an import or a rival job's version is better than the champion
 )
 
-// lossSummary describes the losses of the line's versions and of the baseline since the last takeover.
+// lossSummary describes the losses of the job's versions and of the baseline since the last takeover.
 func (l *Line) lossSummary() string {
 	m := &l.s.Means
 	if m.Rows == 0 {
@@ -37,8 +37,8 @@ func (l *Line) routineReason() string {
 	return "the job has passed the gate: " + l.lossSummary()
 }
 
-// takeoverCheck returns the evidence for a takeover by predictor next: the rows in its account, and the losses on them. It is called before
-// the takeover.
+// takeoverCheck returns the evidence for replacing the champion by the given predictor: the number of rows on which the
+// champion fell behind, and the losses on them. It is called before the takeover.
 func (l *Line) takeoverCheck(next int) tidemill.Check {
 	s := &l.s
 	r, lead, limit := s.Stretch[next], s.Lost[next].Owed(), l.limit(next)
@@ -75,7 +75,7 @@ func (l *Line) name(who int) string {
 	return [numPredictors]string{"the constant baseline", "version " + number(l.s.Kept), "the newest versions"}[who]
 }
 
-// wholeCheck returns the evidence of judgeWhole.
+// wholeCheck returns the evidence that the job's versions won in total over the initial backlog (see judgeWhole).
 func (l *Line) wholeCheck(lead float64, withoutWorst bool, p parts) tidemill.Check {
 	than := l.name(byConstant)
 	if l.s.Serves == byKept {
@@ -89,7 +89,8 @@ func (l *Line) wholeCheck(lead float64, withoutWorst bool, p parts) tidemill.Che
 	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.baseLimit()}}
 }
 
-// frozenCheck returns the evidence of judgeFrozen.
+// frozenCheck returns the evidence that the versions of a job with label.delay: forever beat the baseline (see
+// judgeFrozen).
 func (l *Line) frozenCheck(lead float64, m means) tidemill.Check {
 	return tidemill.Check{
 		Name: CheckLine, Status: Passed,
@@ -144,7 +145,7 @@ func (l *Line) stuckReason() string {
 	return fmt.Sprintf("the labels look stuck: the last %s labels are all %g, and the longest earlier run of equal labels was %s. Until they change, %s keeps serving", number(b.Run), b.Last, number(b.Longest), who)
 }
 
-// lineCheck returns the line's losses since the last takeover, as evidence.
+// lineCheck returns the losses of the job's versions since the last takeover, as evidence.
 func (l *Line) lineCheck(status string) tidemill.Check {
 	m := &l.s.Means
 	c := tidemill.Check{Name: CheckLine, Status: status, Detail: l.lossSummary(), Values: map[string]float64{"rows": float64(m.Rows)}}

@@ -13,14 +13,16 @@ import (
 
 const (
 	marksPerDelay = 4
-	// MaxMarks is the maximum number of marked versions. Together they span more than one delay.
+	// MaxMarks is the maximum number of versions that are kept (marked) to score rows at the label delay. Together they
+	// span more than one delay.
 	MaxMarks = marksPerDelay + 2
-	// A marked version scores rows that are between half a delay and maxAge delays newer than it. If the delay is
-	// shorter than the gaps between rows, no such rows exist, so it also scores the first nearRows rows after its cut.
+	// At the label delay, a version scores rows that are between half a delay and maxAge delays newer than it. If the
+	// delay is shorter than the gaps between rows, no such rows exist, so it also scores the first nearRows rows after
+	// its training data.
 	maxAge   = 1.5
 	nearRows = 100
-	// A marked version is no longer used once the newest version has trained on more than maxGrowth times as many rows.
-	// A job's first versions are not representative of its current ones.
+	// A version no longer scores rows at the label delay once the newest version has trained on more than maxGrowth
+	// times as many rows. A job's first versions are not representative of its current ones.
 	maxGrowth = 4
 )
 
@@ -39,8 +41,8 @@ type Mark struct {
 // Lag returns a delay in the unit of positions: milliseconds or rows. It is 0 for no delay and for forever, which need no marks.
 func Lag(d tidemill.Delay) int64 { return max(d.Rows, d.Time.Milliseconds()) }
 
-// mark marks a version that has joined the line, unless a marked version is within a quarter of the delay. Marks are
-// dropped in order of version, so a mark with a wrong time is dropped like any other.
+// mark adds a new version to those that score rows at the label delay, unless one of them is within a quarter of the
+// delay of it. Entries are evicted in order of version, not of time, so one with a wrong time cannot stay forever.
 func (l *Line) mark(e *Offer) {
 	lag, d := Lag(l.cfg.Delay), &l.s.Delayed
 	m := Mark{Version: e.Version, At: e.Time, Cut: e.Cut, Examples: e.Examples}
@@ -63,7 +65,8 @@ func (l *Line) mark(e *Offer) {
 // distance returns to − from. Wrong times may be too far apart for an int64.
 func distance(from, to int64) float64 { return float64(to) - float64(from) }
 
-// Marks returns the marked versions, oldest first. The caller must not change the result.
+// Marks returns the versions that are kept to score rows at the label delay, oldest first. The caller must not change
+// the result.
 func (l *Line) Marks() []Mark { return l.s.Delayed.Marks }
 
 // Marked returns the version that scores a row at the label delay, or 0 if no marked version has a suitable age. at is the row's
@@ -91,9 +94,9 @@ func (l *Line) Marked(partition int, offset, at int64) int64 {
 	return best.Version
 }
 
-// Scored returns how many of the rows after a version's cut are close enough for Line.Marked to choose that version.
-// The arguments rows and positions give the distance to the next version, in rows and in the delay's unit. A caller
-// that samples a backlog need not read the other rows.
+// Scored returns how many of the rows that follow a version are close enough to be scored by it at the label delay (see
+// Line.Marked). The arguments rows and positions give the distance to the next version, in rows and in the delay's
+// unit. A caller that samples a backlog need not read the other rows.
 func Scored(d tidemill.Delay, rows int64, positions float64) int64 {
 	if reach := maxAge * float64(Lag(d)); reach > 0 && positions > reach {
 		return min(rows, max(nearRows, int64(float64(rows)*reach/positions)))

@@ -76,8 +76,8 @@ func (b *Book) observe() {
 	if !r.watch.whole() || r.watch.events < leastEvents {
 		return
 	}
-	// The number of swings is ignored here: losing to the baseline in a single burst is enough to count against the
-	// champion.
+	// Ignore whether a few bursts of rows dominate the result: losing to the baseline in a single burst is enough to
+	// count against the champion.
 	if lead, _ := r.watch.vsPrior.Errors(); r.watch.rows >= provisionalRows {
 		r.lead = lead
 	}

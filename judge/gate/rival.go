@@ -35,7 +35,7 @@ func (l *Line) rival(name string) *Challenger {
 	return nil
 }
 
-// leads reports whether c is a rival whose last copy serves by the gate's decision.
+// leads reports whether c is a rival job whose version is the champion, chosen by the gate and not by an operator.
 func (l *Line) leads(c *Challenger) bool {
 	return c.Rival != "" && c.Version != 0 && c.Version == l.version() && !l.s.ByHand
 }
@@ -59,7 +59,7 @@ func (l *Line) copied(e *Offer, checks []tidemill.Check) {
 		l.takeOver(c, "rival "+e.Rival+" takes over: "+l.comparisonSummary(c), checks)
 		return
 	}
-	// The rival already serves, so the accounts that compare the line with it are not restarted.
+	// The rival already serves, so the comparison of the model's own versions with it continues without a restart.
 	why := "rival " + e.Rival + " serves, and its own gate has published this version"
 	l.s.Kept, l.cuts[e.Version] = e.Version, e.Cut
 	l.decide(e.Version, tidemill.Published, why, checks)

@@ -6,8 +6,8 @@ type sample struct {
 	weight       float64
 	// Weighted sums of the losses of the model itself, the baseline, the champion and the anchor.
 	own, prior, champion, anchor float64
-	// The model's leads over the baseline, the champion and the anchor. superior is its lead over the anchor without
-	// the margin.
+	// These fields measure by how much the model beats the baseline, the champion and the anchor. The field superior
+	// compares it with the anchor without the tolerated margin.
 	vsPrior, vsChampion, vsAnchor, superior Lead
 }
 

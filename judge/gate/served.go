@@ -21,7 +21,7 @@ const (
 // figures holds the losses from which a Line computes the served loss.
 type figures struct {
 	Fresh   newestRows `json:"fresh,omitzero"`   // losses of the newest versions, each on the rows that followed it
-	Delayed newestRows `json:"delayed,omitzero"` // losses of the marked versions
+	Delayed newestRows `json:"delayed,omitzero"` // losses at the label delay
 	Kept    newestRows `json:"kept,omitzero"`    // losses of the anchor
 }
 
@@ -78,15 +78,15 @@ func reported(loss float32, prior, unit float64) float64 {
 	return prior
 }
 
-// report adds a row of e to the figures. For a job with a label delay it skips the initial backlog, which arrives as a
-// more even sample in Delayed events.
+// report adds a row of e to the means from which the served loss is computed. For a job with a label delay it skips the
+// initial backlog, which arrives as a more even sample in Delayed events.
 func (l *Line) report(e *Answered, row int, weight, prior, unit float64) {
 	f := &l.s.Figures
 	if e.Live || l.cfg.Delay.IsZero() {
 		f.Fresh.add(weight, reported(e.Newest[row], prior, unit), prior, 1)
 	}
-	// With a label delay, the job's own anchor never answers clients on the rows right after its cut, so these rows are
-	// skipped.
+	// With a label delay, clients get a version only one delay after its last training row. So skip the rows that an
+	// anchor from the model's own job would not have answered yet.
 	if s := &l.s; e.Kept != nil && (Lag(l.cfg.Delay) == 0 || s.Outside || s.Kept <= s.Delayed.By) {
 		f.Kept.add(weight, reported(e.Kept[row], prior, unit), prior, 1)
 	}

@@ -109,8 +109,8 @@ func (p *partition) find(offset int64) int {
 	return p.head + sort.Search(len(p.offsets)-p.head, func(i int) bool { return p.offsets[p.head+i] >= offset })
 }
 
-// unscoredFrom returns the offset from which the model has to be scored, given that rows below
-// from do not matter.
+// unscoredFrom returns the first offset at which a version still has to be scored. It ignores the rows before the given
+// offset.
 func (p *partition) unscoredFrom(version, from int64) int64 {
 	c := p.losses[version]
 	if c == nil {

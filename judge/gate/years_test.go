@@ -8,7 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// serving returns a line whose version 1 serves and is past its first rows.
+// serving returns a Line gate in which version 1 serves and has been scored on its first rows.
 func serving(t *testing.T) *Line {
 	t.Helper()
 	l := newTestLine(t, Config{}, nil)
@@ -32,7 +32,8 @@ func rowsUntilWithdrawn(t *testing.T, l *Line) (n int, last Outcome) {
 	return n, last
 }
 
-// The limit for a withdrawal follows the account's record up to mostLimit, and not the time since the last version.
+// The threshold for a withdrawal grows with the earlier peaks of summed excess loss, up to mostLimit. It does not
+// depend on the time since the last version.
 func TestLimitFollowsTheRecord(t *testing.T) {
 	for _, c := range []struct{ record, want int }{{0, 9}, {5, 14}, {40, 49}, {145, 151}} {
 		l := serving(t)
@@ -45,7 +46,8 @@ func TestLimitFollowsTheRecord(t *testing.T) {
 		if n != c.want || !o.Decision.Withdrawn {
 			t.Errorf("record %d: withdrawn after %d rows, want %d: %+v", c.record, n, c.want, o.Decision)
 		}
-		// The reason has the rows and losses of the bad stretch, not those since the last takeover.
+		// The reason for a withdrawal gives the rows and losses of the bad period, not all those since the last
+		// takeover.
 		v := o.Decision.Evidence[0].Values
 		if v["rows"] != float64(n) || v["loss"] != 1.75 || v["constant_loss"] != 0.75 || !strings.Contains(o.Decision.Reason, "1.75 against 0.75") {
 			t.Errorf("record %d: %q, %v", c.record, o.Decision.Reason, v)
@@ -53,7 +55,7 @@ func TestLimitFollowsTheRecord(t *testing.T) {
 	}
 }
 
-// Rows with and without live updates are in separate accounts, and neither kind erases the other's.
+// Excess loss is summed separately for rows with and without live updates, and neither sum resets the other.
 func TestKindsOfRowsAreKeptApart(t *testing.T) {
 	l := serving(t)
 	step := func(updated bool, loss float32) []Outcome {
@@ -75,8 +77,8 @@ func TestKindsOfRowsAreKeptApart(t *testing.T) {
 	}
 }
 
-// A short run of bad rows withdraws a stored version, but not a line with live updates, which learns from these rows. The higher
-// limit does not apply to the return.
+// A short run of bad rows withdraws a stored version, but not a version with live updates, which learns from these
+// rows. The higher threshold for live updates does not apply to serving again after a withdrawal.
 func TestLiveUpdatesGetRoomToRecover(t *testing.T) {
 	for updated, want := range map[bool]int{false: lostLimit + 1, true: updatedLimit + 1} {
 		l := serving(t)
@@ -101,8 +103,8 @@ func TestLiveUpdatesGetRoomToRecover(t *testing.T) {
 	}
 }
 
-// A state stored by an earlier release has no account records. An import that serves in such a state is withdrawn at
-// once if it fails, and is not replaced by an equally good version of the line.
+// A state stored by an earlier release lacks the peaks of excess loss (LineState.Record). An import that serves in such
+// a state is withdrawn at once if it fails, and is not replaced by an equally good version of the model's own job.
 func TestStateOfAnEarlierRelease(t *testing.T) {
 	load := func() *Line {
 		var s LineState

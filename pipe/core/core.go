@@ -12,8 +12,8 @@ type Config struct {
 	Begin int64 // offset of the first row that the pipe reads
 	Noted int64 // checkpointed offset: all earlier rows have been processed; 0 if there is no checkpoint
 	End   int64 // offset at which reading ends; -1 if the pipe has no end
-	// Last holds the number of the last append key in each target partition. It is 0 if there is no key yet, and Never
-	// if no row goes to that partition.
+	// Last holds, for each target partition, the source offset recorded in the key of the last append. It is 0 if there
+	// is no append yet, and the constant Never if no row goes to that partition.
 	Last []int64
 }
 
@@ -132,9 +132,9 @@ func (c *Core) next() Effect {
 	return e
 }
 
-// key returns the key number for the current part, which is the offset after the part's last row. For the chunk's last
-// part to a target, it is the offset after the chunk, so that a resuming process need not reread rows that the pipe
-// leaves out.
+// key returns the source offset to record in the key of the current append: the offset after its last row. The last
+// append of a chunk to each target partition records the offset after the whole chunk, so that a resuming process need
+// not reread rows that the pipe leaves out.
 func (c *Core) key() int64 {
 	p := &c.parts[c.at]
 	for _, later := range c.parts[c.at+1:] {

@@ -131,7 +131,7 @@ func (p *Policy) Rows(_ context.Context, b tidemill.Batch) error {
 	return nil
 }
 
-// Refresh does nothing: this gate has no rivals and follows no versions.
+// Refresh does nothing, because a gate.Book has no rival jobs or labelled versions to track.
 func (p *Policy) Refresh(context.Context, bool) error { return nil }
 
 // Contenders returns nil.

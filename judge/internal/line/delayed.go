@@ -14,28 +14,29 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// This file scores rows at the job's label delay, with the versions that the gate has marked.
+// This file scores each row with a version that is about one label delay older than the row. The gate chooses these
+// versions, which are called marked versions.
 
 const (
-	// At most maxLoaded marked versions are loaded. Two are needed, because rows near the switch from one to the next
-	// may arrive in any order. A version that was not used for idleRows rows is freed.
+	// At most maxLoaded versions are loaded to score rows at the label delay. Two are needed, because rows near the
+	// switch from one to the next may arrive in any order. A version that was not used for idleRows rows is freed.
 	maxLoaded = 2
 	idleRows  = 20_000
 	// A version's time is taken from its last timeRows rows in each of at most timePartitions partitions.
 	timeRows       = 32
 	timePartitions = 4
-	// The initial backlog is sampled at a rate that would give sampleRows rows in total. Its first earlyShare does not
-	// count in the final served loss, and is sampled at a tenth of that rate.
+	// The initial backlog is sampled at a rate that would give sampleRows rows in total. The first part of the backlog,
+	// a fraction of earlyShare, does not count in the final served loss, and is sampled at a tenth of that rate.
 	sampleRows = 120_000
 	earlyShare = 0.55
 )
 
 // delayed is the state of scoring at the label delay.
 type delayed struct {
-	loaded []loadedMark // the loaded marked versions; the most recently used is last
+	loaded []loadedMark // the versions loaded to score rows at the label delay; the most recently used is last
 	rows   int64        // number of rows scored so far
-	lost   []int64      // marked versions that cannot be read
-	// tenth is the version that scores backlog rows for which no marked version is old enough. It is replaced after
+	lost   []int64      // versions that should score rows at the label delay but cannot be read
+	// tenth is the version that scores backlog rows for which no version is a label delay older. It is replaced after
 	// each tenth of the backlog.
 	tenth gate.Serving
 	// The field newest is the last version whose event time was read, and time caches that event time.
@@ -110,9 +111,10 @@ func (p *Policy) versionTime(ctx context.Context, v *tidemill.Version, cut tidem
 	return v.Watermark, nil
 }
 
-// scoreDelayed scores usable rows with their marked versions. position returns a row's position if the delay is in
-// rows. e holds the fields that all resulting events share. Rows without a marked version are scored with version
-// fallback, unless that is 0.
+// scoreDelayed scores each usable row with the version that the gate has chosen (marked) as about one label delay
+// older. Rows without such a version are scored with the fallback version, unless that is 0. If the delay is counted in
+// rows, the callback position must return a row's position in the topic. e holds the fields that all resulting events
+// share.
 func (p *Policy) scoreDelayed(ctx context.Context, b tidemill.Batch, position func(offset int64) int64, e gate.Delayed, fallback int64) ([]gate.Delayed, error) {
 	n := int(b.Rows.NumRows())
 	var at []int64
@@ -169,7 +171,7 @@ func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) 
 	return err
 }
 
-// scoreLiveDelayed is scoreDelayed for live rows that the gate has not counted yet.
+// scoreLiveDelayed scores newly arrived rows at the label delay. The gate must not have counted these rows yet.
 func (p *Policy) scoreLiveDelayed(ctx context.Context, b tidemill.Batch) ([]gate.Delayed, error) {
 	if len(p.line.Marks()) == 0 {
 		return nil, nil
@@ -201,7 +203,7 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 		end = min(end, stop.Rows())
 	}
 	all := float64(end - first)
-	// accept a little less than a tenth, because cuts lie at the ends of batches
+	// accept a step of a little less than a tenth of the backlog, because versions are made only at the ends of batches
 	if d.tenth.Version == 0 || float64(by.Cut.Rows()-d.tenth.Cut.Rows()) >= 0.08*all {
 		d.tenth = by
 	}

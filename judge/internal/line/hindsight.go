@@ -17,13 +17,14 @@ import (
 const (
 	// existingRows is the number of rows of the initial backlog that are scored after each version's cut.
 	existingRows = 1000
-	// While the job has trained fewer than youngRows rows, untrained rows wait for the next version if they exceed both
-	// minWaiting and a quarter of the trained rows.
+	// While the job has trained fewer than youngRows rows, the scoring of untrained rows waits for the next version if
+	// their number exceeds both minWaiting and a quarter of the trained rows.
 	minWaiting = 20
 	youngRows  = 10_000
 	// minBacklog is the minimum number of untrained rows that count as a backlog once the job has trained youngRows.
 	minBacklog = 2500
-	// maxCaughtUp bounds the rows between two versions that are scored in hindsight.
+	// maxCaughtUp is the maximum number of rows between two versions that are scored when the judge catches up with a
+	// backlog.
 	maxCaughtUp = 20_000
 	// Rows wait for the next version for one snapshot interval, within these bounds. The rows of a young job wait for
 	// leastWait.
@@ -94,7 +95,7 @@ func (p *Policy) mustWait(ctx context.Context, b *tidemill.Batch) (bool, error) 
 	return time.Since(h.since) < wait, nil
 }
 
-// resume counts the held batch, unless it has to wait longer.
+// resume scores the batch that was waiting for the next version, unless it has to wait longer.
 func (p *Policy) resume(ctx context.Context) error {
 	b := p.hold.batch
 	if b == nil {
@@ -121,9 +122,9 @@ func (p *Policy) countExisting(ctx context.Context, by gate.Serving, next tidemi
 	return p.read(ctx, ranges, func(b tidemill.Batch) error { return p.count(ctx, b, head{version: by.Version}, false) })
 }
 
-// catchUp prepares for the next version of the line. If the job or the judge is behind, it first scores the rows before
-// that version's cut, so that the gate gets the rows of all partitions roughly in training order. It reports whether it
-// skipped some rows.
+// catchUp is called before the job's next version is offered. If the job or the judge is behind, it scores the
+// outstanding rows that this version was trained on, so that the gate gets the rows of all partitions roughly in
+// training order. It reports whether it skipped some rows.
 func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, err error) {
 	h, newest := &p.hold, p.heads[len(p.heads)-1]
 	h.pace, h.paceAt = untrained(next.Cut, newest.cut), time.Now()

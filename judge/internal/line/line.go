@@ -18,7 +18,7 @@ import (
 // Config holds the dependencies of a Policy.
 type Config struct {
 	Gate    gate.Config
-	Lineage string // the lineage of the job whose versions form the line
+	Lineage string // identifies the training run whose versions the gate evaluates together
 	Running string // the name of the job that trains the model now; "" if none does
 	Rows    *rows.Reader
 	Models  *models.Cache
@@ -41,7 +41,7 @@ type Policy struct {
 	heads       []head    // the versions that score the rows which the gate has not counted yet, oldest first
 	joining     int64     // the version that is being offered; 0 outside Offer
 	resumed     bool      // whether the gate continued from a stored state
-	shadowed    bool      // whether a version that does not serve had its live updates scored when the relay was last updated
+	shadowed    bool      // whether, at its last update, the relay was told to apply live updates to a version that does not serve
 	wantedUntil time.Time // the judge requests deltas until this time
 	recent      recent
 	hold        hold
@@ -52,16 +52,16 @@ type Policy struct {
 	quality quality
 }
 
-// head is a version that was once the newest of the line. It scores the rows from the cut head.from up to the same cut
-// of the next head.
+// head is a version that was once the job's newest. It scores the rows from the offsets in its field from up to the
+// offsets at which the next head starts.
 type head struct {
 	version int64
 	from    tidemill.Cut
 	cut     tidemill.Cut // the version was trained on the rows before this cut
 }
 
-// maxHeads bounds the number of heads while the judge is behind. Further versions are dropped, and an older head scores
-// their rows.
+// maxHeads bounds the number of versions that are kept to score rows while the judge is behind. At the limit the second
+// oldest is dropped, and the oldest scores its rows too.
 const maxHeads = 8
 
 // Rule returns the gate.
@@ -87,7 +87,7 @@ func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error)
 	return outs, refused
 }
 
-// classifyAnchor records in the gate whether its anchor is from outside the line.
+// classifyAnchor tells the gate whether its anchor comes from another source than the model's current job.
 func (p *Policy) classifyAnchor() {
 	if s := p.models.Scorer(p.line.Anchor().Version); s != nil {
 		v := s.Model().Version()
@@ -185,7 +185,7 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		return err
 	}
 	p.delayed.newest, p.delayed.time = e.Version, e.Time
-	// the new version scores the rows after its cut, in hindsight
+	// in a backlog, the new version scores all rows after its training data, although they arrived before it was ready
 	if p.hold.since = (time.Time{}); p.hold.batch != nil || p.hold.backlogEnd > 0 {
 		e.Ready = e.Cut
 	}
@@ -231,7 +231,8 @@ func (p *Policy) offerOf(ctx context.Context, files *snapshot.VersionFiles) (e g
 	return e, err
 }
 
-// pushHead lets the line's newest version answer the rows from a cut on, unless it is the last head already.
+// pushHead makes the job's newest version score the rows from the given offsets on, unless it is already the last entry
+// of p.heads.
 func (p *Policy) pushHead(from tidemill.Cut) {
 	newest := p.line.Newest().Version
 	if newest == 0 || len(p.heads) > 0 && p.heads[len(p.heads)-1].version == newest {
@@ -254,7 +255,7 @@ func (p *Policy) cutOf(version int64) tidemill.Cut {
 	return p.rows.CutOf(&v, s.Model().Spec())
 }
 
-// dropHeads removes the oldest heads whose rows are all counted.
+// dropHeads removes the oldest versions from p.heads once the gate has counted all rows that they had to score.
 func (p *Policy) dropHeads() {
 	for len(p.heads) > 1 && rows.Covers(p.line.Counted(), p.heads[1].from) {
 		p.heads = p.heads[1:]
@@ -262,7 +263,8 @@ func (p *Policy) dropHeads() {
 	}
 }
 
-// Refresh updates the rivals and, if thorough is true, the followed versions.
+// Refresh updates the list of rival jobs. If thorough is true, it also updates the imported and labelled versions whose
+// quality is measured.
 func (p *Policy) Refresh(ctx context.Context, thorough bool) error {
 	if !p.rows.Readable() {
 		return nil

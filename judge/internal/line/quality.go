@@ -23,11 +23,11 @@ import (
 	"github.com/tidemill/tidemill/judge/internal/rows"
 )
 
-// quality holds the metrics of a model's contenders on the recent rows. They are only reported: they affect no decision
-// and are not stored.
+// quality holds the metrics of a model's job, rivals, imports and labelled versions on the recent rows. The metrics are
+// only reported: they affect no decision and are not stored.
 type quality struct {
 	imports    []int64    // numbers of the newest imported versions, ascending
-	followed   []followed // the followed versions, in ascending order
+	followed   []followed // the imported and labelled versions that are measured, in ascending order
 	contenders []wire.Contender
 	stale      bool      // the contenders or the recent rows have changed since they were measured
 	next       time.Time // the earliest time of the next measurement
@@ -47,7 +47,8 @@ type followed struct {
 }
 
 const (
-	// followedLabels is the number of labelled versions that are followed in addition to the imports. Each is held in memory.
+	// followedLabels is the number of labelled versions whose quality is measured, in addition to the imports. Each is
+	// held in memory.
 	followedLabels = 4
 	// The pause between measurements is measureShare times the duration of one, and at least measureEvery. Followed
 	// versions are scored only during a measurement, so their cost does not grow with the rate of the stream.
@@ -55,7 +56,8 @@ const (
 	measureEvery = 500 * time.Millisecond
 )
 
-// watches reports whether the model has contenders, for which all rows are read even without a job.
+// watches reports whether the model has rivals, imports or labelled versions to measure. All rows are then read, even
+// without a job.
 func (p *Policy) watches() bool {
 	return p.rows.Readable() && len(p.heads) > 0 && len(p.quality.followed)+len(p.rivals) > 0
 }
@@ -71,7 +73,8 @@ func (q *quality) addImport(version int64) {
 	q.imports = all[max(0, len(all)-registry.FollowedImports):]
 }
 
-// refreshFollowed reads the model's labels and loads the followed versions.
+// refreshFollowed reads the model's version labels, and loads the imported and labelled versions whose quality is
+// measured.
 func (p *Policy) refreshFollowed(ctx context.Context) error {
 	var names map[int64][]string
 	err := retry.Do(ctx, p.cfg.Logger, "read the model's labels", func() (err error) {
@@ -143,7 +146,8 @@ func hasWindows(s, other *tidemill.Spec) bool {
 	return true
 }
 
-// Contenders returns the last measurement of the model's job, rivals and followed versions. The caller must not change it.
+// Contenders returns the last measured quality of the model's job, rivals, imports and labelled versions. The caller
+// must not change the result.
 func (p *Policy) Contenders() []wire.Contender { return p.quality.contenders }
 
 // measure updates the contenders' figures if they are stale and the pause has passed.

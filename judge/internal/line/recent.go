@@ -13,14 +13,14 @@ const (
 	// include compareEvents minority labels.
 	compareRows   = 500
 	compareEvents = 20
-	// maxRecent and maxRecentBytes bound the recent rows.
+	// maxRecent and maxRecentBytes limit the number and the size of the recent rows that are kept to compare versions.
 	maxRecent      = 5000
 	maxRecentBytes = 32 << 20
 	// ln2 is the baseline's loss on a label whose probability is one half.
 	ln2 = 0.6931472
 )
 
-// recent holds the newest counted rows.
+// recent holds the newest rows whose losses were passed to the gate.
 type recent struct {
 	batches     []scored // the recent batches, oldest first
 	rows, bytes int

@@ -52,8 +52,8 @@ func New(ctx context.Context, cfg Config) (*Policy, error) {
 	return p, nil
 }
 
-// storedState returns the newest state that is stored with a decision on this line, or nil. It searches the decisions on the newest
-// versions, the champion and the anchor.
+// storedState returns the newest gate state of this job that is stored with a decision, or nil. It searches the
+// decisions on the newest versions, the champion and the anchor.
 func (p *Policy) storedState(ctx context.Context) (*gate.LineState, error) {
 	b, model, lineage := p.cfg.Records.Bucket, p.cfg.Gate.Model, p.cfg.Lineage
 	numbers, err := registry.ListVersions(ctx, b, model)
@@ -80,7 +80,7 @@ func (p *Policy) storedState(ctx context.Context) (*gate.LineState, error) {
 		if err != nil || len(d.Line) == 0 || json.Unmarshal(d.Line, &s) != nil || newest != nil && !s.Newer(newest) {
 			continue
 		}
-		if v.Lineage != lineage { // a challenger's decision may hold the state of an earlier job's line
+		if v.Lineage != lineage { // a decision on a challenger may hold the gate state of an earlier job
 			if v, err = registry.ReadVersionRecord(ctx, b, model, s.Newest); retry.Lost(err) || errors.Is(err, tidemill.ErrInvalid) {
 				continue
 			} else if err != nil {

@@ -91,7 +91,7 @@ func (p *Policy) windowedImports() []*predict.Scorer {
 	return out
 }
 
-// sameRows returns the rows of b that are also in the batch want, or nil if b lacks some rows of that batch. It takes
+// sameRows returns the rows of b that are also in the second batch, or nil if b lacks some rows of that batch. It takes
 // ownership of the rows of b.
 func sameRows(b, want tidemill.Batch) arrow.RecordBatch {
 	var extra []feature.BadRow

@@ -36,7 +36,8 @@ func (p *Policy) findHistory(ctx context.Context, b tidemill.Batch) error {
 	return nil
 }
 
-// countLive counts the new rows of a batch, and releases the batch.
+// countLive scores the rows of a batch that the gate has not seen yet, passes their losses to the gate, and releases
+// the batch.
 func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 	defer b.Rows.Release()
 	if err := p.findHistory(ctx, b); err != nil {
@@ -88,8 +89,8 @@ func (p *Policy) keep(s scored) {
 	p.quality.stale = p.quality.stale || p.watches()
 }
 
-// score returns the losses on the rows that a head answers. live is false for rows that existed before the first
-// version.
+// score returns the losses on a batch for the gate. The argument by is the version of the job that answers these rows,
+// and live is false for rows that existed before the first version.
 func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err error) {
 	b := in.Batch
 	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live}
@@ -160,7 +161,8 @@ func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool
 	if err := p.apply(ctx, e); err != nil {
 		return err
 	}
-	if err := p.applyDelayed(ctx, delayed); err != nil { // apply these after the main event, so that a restart cannot count the rows twice
+	// Pass the losses at the label delay after the ordinary losses, so that a restart cannot count the rows twice.
+	if err := p.applyDelayed(ctx, delayed); err != nil {
 		return err
 	}
 	if p.line.Stuck() { // rows with stuck labels are useless for checking the next version

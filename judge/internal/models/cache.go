@@ -38,7 +38,8 @@ func (c *Cache) Read(ctx context.Context, version int64) (*snapshot.VersionFiles
 	return c.ReadOf(ctx, c.model, version)
 }
 
-// ReadOf is Read for a version of any model.
+// ReadOf reads a version of the named model from the store, and retries transient errors. The model need not be the one
+// that the cache belongs to.
 func (c *Cache) ReadOf(ctx context.Context, model string, version int64) (files *snapshot.VersionFiles, err error) {
 	err = retry.Read(ctx, c.log, "read a version", func() (err error) {
 		files, err = c.tables.Read(ctx, c.bucket, model, version)
@@ -83,8 +84,8 @@ func (c *Cache) Scorer(version int64) *predict.Scorer { return c.scorers[version
 // Len returns the number of cached versions.
 func (c *Cache) Len() int { return len(c.scorers) }
 
-// Retain frees all versions except the rule's champion, anchor and candidates, and the versions listed in the argument
-// also.
+// Retain frees all cached versions except the gate's champion, anchor and candidates, and the further versions that the
+// caller lists.
 func (c *Cache) Retain(rule gate.Rule, also ...int64) {
 	also = append(also, rule.Champion().Version, rule.Anchor().Version)
 	for _, s := range rule.Standings() {

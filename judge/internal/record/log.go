@@ -130,8 +130,9 @@ func withServed(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check {
 	})
 }
 
-// appendChampion fills in the number and time of a record and appends it. The number follows Last and is never looked up, so the
-// append fails if another judge has written since.
+// appendChampion fills in the number and time of a champion record and appends it. The number is one more than that of
+// this process's last record (Log.Last) and is never read from the store, so the append fails if another judge has
+// written since.
 func (l *Log) appendChampion(ctx context.Context, rec *tidemill.Champion) error {
 	chain := l.Champions()
 	rec.Seq, rec.At = l.Last+1, time.Now().UTC()
@@ -182,8 +183,8 @@ func (l *Log) Fence(ctx context.Context) (*tidemill.Champion, error) {
 	}
 }
 
-// lastPublished returns the version with the newest decision to publish after rec. If there is none, it returns the
-// version of rec, or 0 if rec is nil.
+// lastPublished returns the most recently published version, according to the decisions made after the champion record
+// rec. If none of them publishes a version, it returns the version of rec, or 0 if rec is nil.
 func (l *Log) lastPublished(ctx context.Context, rec *tidemill.Champion) (version int64, err error) {
 	var at time.Time
 	if rec != nil {

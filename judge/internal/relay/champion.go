@@ -13,9 +13,10 @@ import (
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// readChampion returns a model's champion record, and whether deltas may serve on top of it. They may if the gate chose
-// the version and did not freeze it, the job does not test each version separately, and no newer version was refused.
-// seen is as for registry.ServingFrom.
+// readChampion returns a model's champion record, and whether live updates (deltas) may be served on top of that
+// version. This requires that the gate chose the version and did not freeze it, that the job does not test each version
+// separately, and that no newer version was refused. The argument seen is the number of a known champion record, at
+// which the search starts.
 func readChampion(ctx context.Context, b *blob.Bucket, model string, seen int64) (*tidemill.Champion, bool, error) {
 	rec, err := registry.ServingFrom(ctx, b, model, seen)
 	if err != nil || rec == nil {

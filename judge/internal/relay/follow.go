@@ -39,9 +39,9 @@ func (r *Relay) Wanted(ctx context.Context) error {
 	}
 }
 
-// Follow calls f with each delta that may serve, until f or trained returns an error, or ctx ends. The first delta
-// merges all buffered ones. Follow returns tidemill.ErrConflict once the deltas sent to f are discarded, so that a new
-// follower could not reach the same state.
+// Follow calls f with each delta that may serve, until ctx ends, or f or the callback trained returns an error. The
+// first delta merges all buffered ones. Follow returns tidemill.ErrConflict once the relay has discarded the deltas
+// sent to f, because a new follower could then not reach the same state.
 func (r *Relay) Follow(ctx context.Context, trained func() error, f func(*delta.Delta) error) error {
 	r.mu.Lock()
 	r.followers++
@@ -96,8 +96,8 @@ func (r *Relay) leave() {
 	r.freeIfUnwanted()
 }
 
-// since merges the deltas that may serve and whose number is above sent. It returns nil if there are none. The caller
-// holds r.mu.
+// since merges the deltas that may serve and are newer than the given delta number. It returns nil if there are none.
+// The caller holds r.mu.
 func (r *Relay) since(sent int64) (*delta.Delta, error) {
 	var all *delta.Delta
 	for _, p := range slices.Backward(r.pieces) { // merge newest first, so that the older and larger pieces are copied less often

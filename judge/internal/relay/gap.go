@@ -11,8 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// This file closes gaps. There is a gap if the buffered deltas begin after the base version: the first replica came late, a delta was
-// missed, or the job has a new leader. The deltas then begin at a snapshot, which has the missing rows.
+// This file closes gaps between a stored version and the buffered deltas that should apply to it. A gap arises if the
+// first replica came late, a delta was missed, or the job has a new leader. The deltas then begin at a later snapshot,
+// from which the missing parameter rows are read.
 
 // limit returns the maximum size in bytes of the changes that live updates carry on top of a version.
 func limit(m *snapshot.VersionManifest) int64 {
@@ -102,7 +103,8 @@ func (r *Relay) closeGap(ctx context.Context, d *delta.Delta) error {
 	return r.setGap(nil)
 }
 
-// snapshotWithin returns the newest snapshot at which one of the pieces starts, and the index of that piece.
+// snapshotWithin returns the newest snapshot at which one of the buffered deltas (pieces) starts, and the index of that
+// piece.
 func (r *Relay) snapshotWithin(ctx context.Context, pieces []piece) (*snapshot.Manifest, int, error) {
 	newest := pieces[len(pieces)-1]
 	chain, err := snapshot.Snapshots(r.cfg.Bucket, newest.Job)

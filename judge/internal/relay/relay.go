@@ -189,8 +189,8 @@ func bytesOf(pieces []piece) (n int64) {
 	return n
 }
 
-// merge joins pieces of similar size, so that each delta is copied only a few times. Pieces with different bases stay
-// separate, because the older one is dropped sooner. The caller holds mu.
+// merge joins buffered deltas of similar size, so that each is copied only a few times. Deltas for different base
+// versions stay separate, because the older ones are dropped sooner. The caller holds mu.
 func (r *Relay) merge() {
 	for n := len(r.pieces); n > 2; n-- {
 		a, b := r.pieces[n-3], r.pieces[n-2]
@@ -235,8 +235,8 @@ func (r *Relay) forward(ctx context.Context, d *delta.Delta) (err error) {
 	return err
 }
 
-// pass lets the newest state answer rows, and releases its delta to the followers if it may serve. The caller holds
-// r.work and r.mu.
+// pass makes the model with the newest delta applied available to score further rows, and releases that delta to the
+// replicas if it may serve. The caller holds r.work and r.mu.
 func (r *Relay) pass() {
 	if r.state == nil {
 		return
@@ -298,8 +298,8 @@ func (r *Relay) closeBase() {
 	}
 }
 
-// smallTables is the table size in bytes up to which Relay.state stays on its first base version. That avoids loading
-// each later version.
+// smallTables is the table size in bytes up to which the relay keeps applying deltas to the first version that it
+// loaded. That avoids loading each later version.
 const smallTables = 1 << 20
 
 // newerBase returns the base version onto which r.state should be rebased, or nil. The caller holds r.work.

@@ -2,8 +2,9 @@ package relay
 
 import "testing"
 
-// A replica may subscribe after the champion record is written and before the judge ends its shadow. It must then be woken, or it would
-// answer with the stored version until the next delta.
+// A replica may subscribe after a version has become the champion, but while the judge still lists it as not serving
+// (Judging.Shadow). The replica must be woken when that changes, or it would lack the live updates until the next
+// delta.
 func TestEndOfShadowWakesFollowers(t *testing.T) {
 	r := New(Config{Model: "m"})
 	r.SetJudging(Judging{Shadow: 3, Wanted: true})

@@ -65,7 +65,8 @@ func (r *Relay) freeIfUnwanted() {
 	}
 }
 
-// SetReadOffset records that the judge has read a partition up to an offset. Later states do not answer these rows.
+// SetReadOffset records that the judge has read a partition up to an offset. Live updates that arrive later are not
+// used to score the rows before that offset.
 func (r *Relay) SetReadOffset(partition int, next int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -131,8 +132,10 @@ func (r *Relay) SameStateUntil(partition int, rng tidemill.Range) int64 {
 	return rng.Next
 }
 
-// WithState calls f with the state of a lineage that answered the row at an offset, and with its cut. That state was not trained on this
-// row or on later ones of the partition. The scorer is valid only during the call. WithState returns false if no state answered the row.
+// WithState calls f with the live-updated model that answered the row at an offset, and with the offsets up to which
+// that model was trained. The model belongs to the given training run (lineage), and was not trained on this row or on
+// later ones of the partition. The scorer is valid only during the call. WithState returns false if no such model
+// answered the row.
 func (r *Relay) WithState(lineage string, partition int, offset int64, f func(s *predict.Scorer, cut tidemill.Cut)) bool {
 	r.work.Lock()
 	defer r.work.Unlock()

@@ -11,11 +11,12 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// baselineRows is the number of rows that the baseline learns from if no snapshot has it.
+// baselineRows is the number of rows from which the constant baseline is computed if it cannot be read from a snapshot.
 const baselineRows = 10_000
 
-// ResetBaseline sets Floor to a version's cut, and takes the baseline from the newest snapshot of the version's job. Without such a
-// snapshot, the baseline learns from the last rows before the cut.
+// ResetBaseline loads the constant baseline from the newest snapshot of the version's job. Without such a snapshot, it
+// computes the baseline from the last rows that the version was trained on. It also sets Reader.Floor to the version's
+// cut.
 func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) error {
 	outputs := max(1, len(r.Spec.Label.Classes))
 	m, err := r.snapshotOf(ctx, &v.Version)

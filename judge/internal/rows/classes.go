@@ -63,7 +63,8 @@ func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, er
 	return losses, nil
 }
 
-// fitClasses turns predictions of width classes per row into predictions of len(baseline) classes.
+// fitClasses converts a version's predictions to the job's number of classes, len(baseline). The argument width is the
+// version's number of classes.
 func fitClasses(predictions []float32, width int, baseline []float32) (out []float32) {
 	shared := min(width, len(baseline))
 	for row := range slices.Chunk(predictions, width) {

@@ -70,7 +70,8 @@ func (r *Reader) inputColumns() (columns []string) {
 	return columns
 }
 
-// advance moves the cut seen past b, and reports whether b is new. Rows are read again when judging restarts.
+// advance moves the offsets in *seen past the batch b, and reports whether b is new. A batch can repeat because rows
+// are read again when judging restarts.
 func (r *Reader) advance(seen *tidemill.Cut, b tidemill.Batch) bool {
 	if *seen = r.Pad(*seen); b.Range.First < (*seen)[b.Partition] {
 		return false
@@ -105,10 +106,10 @@ func (r *Reader) WatchLabels(b tidemill.Batch, losses []float32) {
 	}
 }
 
-// eventsTopic returns the topic that has the job's rows before their labels, or "".
+// eventsTopic returns the topic that holds the job's rows before labels are joined to them, or "" if there is none.
 func (r *Reader) eventsTopic() string { return cmp.Or(r.Spec.Stream.Events, r.Spec.Stream.Follow) }
 
-// watchEvents starts a goroutine that monitors new rows of the topic of events until ctx ends.
+// watchEvents starts a goroutine that monitors the topic of not yet labelled events for input drift, until ctx ends.
 func (r *Reader) watchEvents(ctx context.Context, readers *sync.WaitGroup) {
 	if r.eventsTopic() == "" || r.End != nil {
 		return

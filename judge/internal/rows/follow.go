@@ -28,7 +28,7 @@ type Demand struct {
 	Watched int64
 }
 
-// tail is the state of Follow.
+// tail is the state of the continuous reading that Reader.Follow starts.
 type tail struct {
 	begin    tidemill.Cut
 	position tidemill.Cut      // Take has returned the rows before this cut
@@ -162,13 +162,13 @@ func (r *Reader) Take(b tidemill.Batch) (tidemill.Batch, error) {
 	return r.windows.Follow(r.plan, t.pages[b.Partition], b)
 }
 
-// PastEnd reports whether a followed partition has been read up to End.
+// PastEnd reports whether partition p has been read up to Reader.End, the topic's end after the job's last version.
 func (r *Reader) PastEnd(p int) bool { return r.End != nil && r.tail.position[p] >= At(r.End, p) }
 
-// AtEnd reports whether all followed partitions have been read up to End.
+// AtEnd reports whether all partitions have been read up to Reader.End, the topic's end after the job's last version.
 func (r *Reader) AtEnd() bool { return r.End != nil && Covers(r.tail.position, r.End) }
 
-// Followed returns the number of rows between the start of Follow and End.
+// Followed returns the number of rows from the offsets at which Reader.Follow started up to Reader.End.
 func (r *Reader) Followed() int64 {
 	if r.tail == nil {
 		return 0

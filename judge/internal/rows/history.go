@@ -14,7 +14,8 @@ import (
 // version has reached, and not with each other, because the judge reads the partitions in no particular order.
 
 const (
-	// A row is history if it is older than the present by historyAge plus time.max_out_of_order.
+	// A row counts as a backfilled old event if it is older than the topic's current event time by historyAge plus
+	// time.max_out_of_order.
 	historyAge = 24 * time.Hour
 	// A topic is live if a version's last rows are at most liveAge old, apart from the label delay. That includes nightly loads.
 	liveAge = 48 * time.Hour
@@ -38,7 +39,8 @@ func holdsHistory(s *tidemill.Spec) bool {
 	return s.Rules >= tidemill.RulesLanes && s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
 }
 
-// MeasurePresent advances Present if the last rows of a version of the job are live.
+// MeasurePresent advances the topic's current event time (Reader.Present) from the last rows that a version was trained
+// on, if these rows are recent.
 func (r *Reader) MeasurePresent(ctx context.Context, v *tidemill.Version, cut tidemill.Cut) error {
 	h := &r.history
 	before := r.Pad(h.previous)
@@ -68,7 +70,7 @@ func (r *Reader) MeasurePresent(ctx context.Context, v *tidemill.Version, cut ti
 	return nil
 }
 
-// historical returns whether each row of b is history. It returns nil if none is.
+// historical returns whether each row of b is a backfilled old event. It returns nil if none is.
 func (r *Reader) historical(b tidemill.Batch) (old []bool) {
 	if r.clock == nil || r.Present.Time == 0 {
 		return nil
@@ -85,8 +87,8 @@ func (r *Reader) historical(b tidemill.Batch) (old []bool) {
 	return old
 }
 
-// FindHistory counts each row of b after a cut once. It returns an event whenever old events outnumber current rows by
-// the threshold least.
+// FindHistory detects a backfill of old events. It counts each row of b once, and ignores the rows before the given
+// offsets. It returns an event for the gate whenever old events outnumber current rows by the given threshold.
 func (r *Reader) FindHistory(b tidemill.Batch, after tidemill.Cut, least int64) (e gate.History, found bool) {
 	if r.Present.Time == 0 {
 		return e, false

@@ -128,7 +128,8 @@ func (w *mergedReader) take(ctx context.Context, p int, rng tidemill.Range) (out
 // quiet partition may lie far apart in the merged log.
 const mostMerged = 1 << 17
 
-// scanMerged is Scan for a job whose windows need the merged log.
+// scanMerged implements Reader.Scan for a job whose windowed aggregates are computed over all partitions, merged into
+// one log.
 func (r *Reader) scanMerged(ctx context.Context, over []tidemill.Range, from tidemill.Cut, f func(tidemill.Batch) error) error {
 	to := from.Clone()
 	for p, rng := range over[:min(len(over), len(to))] {

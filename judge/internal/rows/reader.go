@@ -135,13 +135,14 @@ func (r *Reader) TopicEnd(ctx context.Context) (tidemill.Cut, error) {
 	return r.Pad(info.Next), err
 }
 
-// Grown reports whether the topic has more than Parts partitions.
+// Grown reports whether the topic has gained partitions beyond the r.Parts that the reader knows.
 func (r *Reader) Grown(ctx context.Context) bool {
 	info, err := r.info(ctx)
 	return err == nil && len(info.Next) > r.Parts
 }
 
-// Pad returns a copy of cut with exactly Parts components.
+// Pad returns a copy of cut with one offset for each of the topic's r.Parts partitions. It appends zeros or truncates
+// as needed.
 func (r *Reader) Pad(cut tidemill.Cut) tidemill.Cut {
 	out := make(tidemill.Cut, r.Parts)
 	copy(out, cut)
@@ -153,13 +154,14 @@ func (r *Reader) OfTopic(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
 	return v.Cut.OfTopic(r.Spec.Stream.Topic, s.Stream.Topic, v.Origins)
 }
 
-// CutOf is like OfTopic, but pads or truncates the result to Parts offsets.
+// CutOf returns the offsets in the judged topic up to which a version was trained, padded or truncated to the topic's
+// r.Parts partitions.
 func (r *Reader) CutOf(v *tidemill.Version, s *tidemill.Spec) tidemill.Cut {
 	return r.Pad(r.OfTopic(v, s))
 }
 
-// CutWithin is CutOf, limited to the topic's end. A version may have been trained on an earlier topic of the same name, and then
-// all future rows are new to it.
+// CutWithin returns the offsets up to which a version was trained, capped at the topic's end. A version may have been
+// trained on an earlier topic of the same name, and then all future rows are new to it.
 func (r *Reader) CutWithin(ctx context.Context, v *snapshot.VersionFiles) (tidemill.Cut, error) {
 	cut := r.CutOf(&v.Version, &v.Spec)
 	if r.plan == nil || Covers(r.length, cut) {
@@ -226,7 +228,8 @@ func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidem
 	return out, err
 }
 
-// Scan is like Read, for ranges of any length. It passes each batch to f, which takes ownership of it.
+// Scan reads one range of any length per partition, without keeping the rows in memory. It passes each batch to f,
+// which takes ownership of it.
 func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidemill.Batch) error) error {
 	topic, info, err := r.open(ctx)
 	if err != nil {

@@ -17,7 +17,8 @@ func (r *Reader) ReadTimes(ctx context.Context, ranges []tidemill.Range) ([]int6
 	return r.readTimes(ctx, ranges)
 }
 
-// readTimes is ReadTimes for a reader with a clock, whose column may be inferred.
+// readTimes returns the event times of the rows in one range per partition. r.clock must be set; its time column may be
+// named by the job or inferred.
 func (r *Reader) readTimes(ctx context.Context, ranges []tidemill.Range) (times []int64, err error) {
 	topic, info, err := r.open(ctx)
 	if err != nil {

@@ -19,7 +19,8 @@ import (
 // warmUpRows is the number of rows per partition that fill the windows if no snapshot has them.
 const warmUpRows = 1 << 20
 
-// ownWindows is windowsOf for the model's own job. The pages are nil if it has no windowed columns.
+// ownWindows returns the offsets at which reading must start, and the state of the windowed aggregates there, for the
+// model's own job (see windowsOf). The state is nil if the job has no windowed aggregates.
 func (r *Reader) ownWindows(ctx context.Context, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	if r.windows == nil {
 		return from, nil, nil
@@ -27,9 +28,9 @@ func (r *Reader) ownWindows(ctx context.Context, from, first tidemill.Cut) (tide
 	return r.windowsOf(ctx, r.Job, r.windows, false, from, first)
 }
 
-// windowsOf returns the cut at which reading must start, and the window state at that cut, so that the rows after the
-// cut from get a job's windowed aggregates. first is the beginning of the topic. If merged is true, the first Pages
-// covers all partitions.
+// windowsOf prepares to compute a job's windowed aggregates for the rows that start at the offsets in the argument
+// from. It returns the offsets at which reading must start, and the window state there. The argument first is the
+// beginning of the topic. If merged is true, the first element of the state covers all partitions.
 func (r *Reader) windowsOf(ctx context.Context, job string, plan *windowed.Plan, merged bool, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	start := from.Clone()
 	past, err := model.ReadPast(ctx, r.cfg.Bucket, job, plan, merged, from)
@@ -58,7 +59,7 @@ func (r *Reader) windowsOf(ctx context.Context, job string, plan *windowed.Plan,
 type Windows struct {
 	pages  []*windowed.Pages // window state, indexed by partition
 	next   tidemill.Cut      // the window state includes the rows before this cut
-	merged *mergedReader     // replaces the two fields above if the job reads the topic as one log
+	merged *mergedReader     // used instead of the per-partition state if the job reads the topic as one log
 }
 
 // Close stops reading the topic and resets w.
@@ -69,8 +70,9 @@ func (w *Windows) Close() {
 	*w = Windows{}
 }
 
-// Apply returns the rows of b with the windowed columns of m in place of those of the model's own job. No later call may have rows
-// before from. The caller releases the result, and still owns b.
+// Apply returns the rows of b with the windowed columns of the model m, in place of those of the judged model's own
+// job. The argument from is a lower bound on the offsets of all later calls. The caller releases the result, and still
+// owns b.
 func (w *Windows) Apply(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (tidemill.Batch, error) {
 	p := b.Partition
 	if r.merges(m.Spec(), m.Memory()) {
