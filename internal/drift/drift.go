@@ -62,12 +62,12 @@ func New(columns []string, label string, partitions int) *Watch {
 	if partitions > 1 {
 		learn = learnParts
 	}
-	w := &Watch{columns: slices.Clone(columns), loss: newMonitor(slowRows, learnBlocks, slowVar)}
+	w := &Watch{columns: slices.Clone(columns), loss: newMonitor(slowRows, learnBlocks, partitions, slowVar)}
 	for range columns {
-		w.series = append(w.series, newMonitor(columnRows, learn, columnVar))
+		w.series = append(w.series, newMonitor(columnRows, learn, partitions, columnVar))
 	}
 	if label != "" {
-		w.columns, w.series = append(w.columns, label), append(w.series, newMonitor(slowRows, learnBlocks, slowVar))
+		w.columns, w.series = append(w.columns, label), append(w.series, newMonitor(slowRows, learnBlocks, partitions, slowVar))
 	}
 	return w
 }

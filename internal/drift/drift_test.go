@@ -279,6 +279,25 @@ func TestPartitionsByTurns(t *testing.T) {
 	}
 }
 
+// A lasting change in one partition raises one alarm. The turns of the other partitions do not count as its end, but a
+// later incident raises an alarm again.
+func TestChangeInOnePartition(t *testing.T) {
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 8))
+	const turn, begin, end, again = 512, 30_000, 90_000, 120_000
+	for _, partitions := range []int{2, 4, 8} {
+		data := made(again+10_000, r)
+		for row := begin; row < data.rows(); row++ {
+			if row/turn%partitions == 0 && (row < end || row >= again) {
+				data.numbers[0][row] = math.NaN()
+			}
+		}
+		raised := data.feed(New([]string{"normal"}, "", partitions), nil)
+		if len(raised) != 2 || raised[0].Row < begin || raised[0].Row > end || raised[1].Row < again {
+			t.Errorf("%d partitions: %d alarms, want 2: %+v", partitions, len(raised), raised[:min(3, len(raised))])
+		}
+	}
+}
+
 // An incident raises one alarm each time, whatever its length, and its end raises none.
 func TestIncidentsAlarmEachTime(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 6))

@@ -12,7 +12,7 @@ import (
 const (
 	quietEvidence  = 30 // a block of rows with less evidence of drift than this counts as unchanged
 	nearDeviations = 4  // a block resembles the state before an alarm if all its fractions are within this many deviations
-	recoveryBlocks = 3  // number of consecutive blocks that must resemble the state before an alarm to restore it
+	recoveryBlocks = 3  // minimum number of consecutive blocks that must resemble the state before an alarm to restore it
 	// A change counts as seasonal if it lasts longer than 1/seasonRatio of the normal period, measured in blocks. A
 	// change that is classified as a fault never counts as seasonal.
 	seasonRatio    = 4
@@ -25,6 +25,7 @@ type monitor struct {
 	series
 	quiet      series       // copy of the column's statistics after the last block that showed no sign of a change
 	references []*reference // states from before earlier alarms, oldest first
+	recovery   int          // number of consecutive normal blocks after which a reference can be restored
 	postponed  bool         // true if an alarm has been postponed by one block
 }
 
@@ -40,15 +41,21 @@ type reference struct {
 	recurs  bool    // true if the change had ended, and the last block showed it again
 }
 
-func newMonitor(block, learn int, priorVariance float64) *monitor {
-	return &monitor{series: series{block: block, learn: learn, priorVariance: priorVariance, caution: 1}}
+// newMonitor returns a monitor for a topic with the given number of partitions. Partitions are read in turn, and a change
+// may affect only one of them. A column then counts as recovered only after learnParts input blocks of normal rows.
+func newMonitor(block, learn, partitions int, priorVariance float64) *monitor {
+	m := &monitor{series: series{block: block, learn: learn, priorVariance: priorVariance, caution: 1}, recovery: recoveryBlocks}
+	if partitions > 1 {
+		m.recovery = learnParts * columnRows / block
+	}
+	return m
 }
 
 // add adds a row's value to the column's statistics, and returns the result of series.add. If the column again
 // resembles its state before an alarm, add restores that state instead and returns nil.
 func (m *monitor) add(v value) *change {
 	for i, r := range m.references {
-		if r.recovered(v) {
+		if r.recovered(v, m.recovery) {
 			m.series, m.references = r.series, slices.Delete(m.references, i, len(m.references))
 			m.keepQuiet()
 			return nil
@@ -94,8 +101,8 @@ func (m *monitor) alarm(c *change) bool {
 }
 
 // recovered adds a row, and reports whether the column has returned to its state before the alarm, so that r should be
-// restored.
-func (r *reference) recovered(v value) bool {
+// restored. The return must have lasted for the given number of blocks.
+func (r *reference) recovered(v value, blocks int) bool {
 	if r.tally(v); r.rows < r.block {
 		return false
 	}
@@ -112,5 +119,5 @@ func (r *reference) recovered(v value) bool {
 	}
 	r.similar, r.debt = r.similar+1, r.debt-1
 	r.ended = r.ended || r.similar >= recoveryBlocks
-	return r.similar >= recoveryBlocks && (r.fault || r.debt <= 0)
+	return r.similar >= blocks && (r.fault || r.debt <= 0)
 }
