@@ -107,10 +107,10 @@ var mutants = []mutant{
 	{"torn round not noticed", []edit{
 		{"worker/core/core.go", `			if h.Applied > least {`, `			if h.Applied > least && c.phase == phaseNew {`},
 		{"ps/core/core.go", `	if c.staleness == 0 && ev.Round <= c.round {
-		// Only`, `	if c.staleness == 0 && ev.Round <= c.round {
+		// The pull`, `	if c.staleness == 0 && ev.Round <= c.round {
 		c.emit(Effect{Kind: Serve, ID: ev.ID})
 		return
-		// Only`}}, []string{"-staleness", "0"}, false},
+		// The pull`}}, []string{"-staleness", "0"}, false},
 	{"pull served before its round", []edit{{"ps/core/core.go",
 		`		return w.round == c.round+1`, `		return w.round >= c.round+1`}}, nil, false},
 	{"pull served before its own push", []edit{{"ps/core/core.go",
