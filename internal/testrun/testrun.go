@@ -1,11 +1,13 @@
-// Package testrun lets a test find out whether it is part of the default run or the long run.
+// Package testrun tells a test which of three runs it is part of, and prepares a test process.
 //
-// The default run, go test ./..., is short and repeatable: seeds are fixed, and no test asserts how long something
-// takes. The long run, make full, sets TIDEMILL_TEST_LONG=1. It adds the longest tests, the full sizes, new seeds and
-// the time limits, so it needs a quiet machine.
+// The default run, go test ./..., is short and repeatable: seeds are fixed, no test asserts how long something takes,
+// and no test takes more than five seconds.
 //
-// The default run also skips tests that take many seconds, most of which wait for leases or gossip.
-// TIDEMILL_TEST_SLOW=1 enables only these tests in addition, and CI sets it.
+// TIDEMILL_TEST_SLOW=1 adds the slow tier: tests that take longer, and further sizes and variants of default tests. CI
+// runs it after the default run.
+//
+// The long run, make full, sets TIDEMILL_TEST_LONG=1. It includes the slow tier, and adds the longest tests, the full
+// sizes, new seeds and the time limits, so it needs a quiet machine.
 package testrun
 
 import (
@@ -27,16 +29,33 @@ func OnlyLong(t testing.TB, why string) {
 	}
 }
 
-// Slow skips a test that takes many seconds, unless this is the long run or TIDEMILL_TEST_SLOW is 1. why is the reason
-// that the test is slow.
+// SlowAttribute is the key of the attribute that marks, in the output of go test -json, a test that does more in the
+// slow tier. CI runs these tests again with TIDEMILL_TEST_SLOW=1.
+const SlowAttribute = "slow"
+
+// inSlowTier marks t with SlowAttribute, and reports whether this run includes the slow tier.
+func inSlowTier(t testing.TB) bool {
+	t.Attr(SlowAttribute, "TIDEMILL_TEST_SLOW=1")
+	return Long() || os.Getenv("TIDEMILL_TEST_SLOW") == "1"
+}
+
+// Slow skips a test unless the run includes the slow tier. why is the reason that the test is slow.
 func Slow(t testing.TB, why string) {
 	t.Helper()
-	if !Long() && os.Getenv("TIDEMILL_TEST_SLOW") != "1" {
+	if !inSlowTier(t) {
 		t.Skip(why + "; TIDEMILL_TEST_SLOW=1 runs it")
 	}
 }
 
-// Size returns short in the default run and long in the long run.
+// SlowSize returns slow if the run includes the slow tier, and short otherwise.
+func SlowSize[T any](t testing.TB, short, slow T) T {
+	if inSlowTier(t) {
+		return slow
+	}
+	return short
+}
+
+// Size returns long in the long run, and short otherwise.
 func Size[T any](short, long T) T {
 	if Long() {
 		return long

@@ -33,5 +33,8 @@ func TestSlow(t *testing.T) {
 		if ran != c.runs {
 			t.Errorf("%+v: ran is %t", c, ran)
 		}
+		if large := SlowSize(t, false, true); large != c.runs {
+			t.Errorf("%+v: the slow size is used: %t", c, large)
+		}
 	}
 }

@@ -1,0 +1,32 @@
+package testrun
+
+import (
+	"flag"
+	"os"
+	"runtime/debug"
+)
+
+const (
+	// parallel is how many parallel tests of a package run at once. Go's default is the number of cores, which suits
+	// tests that compute, but these mostly wait for timers.
+	parallel = "8"
+	// gcPercent is the GOGC of a test process. Tests have small heaps, so Go's default of 100 collects very often.
+	gcPercent = 400
+)
+
+// Prepare makes the tests of this process cheaper. Call it first in TestMain. It puts temporary files in memory, where
+// fsync costs nothing, runs more parallel tests at once, and collects garbage less often.
+//
+// GOTMPDIR, -parallel and GOGC take precedence. The long run keeps the real disk and Go's defaults.
+func Prepare() {
+	if Long() {
+		return
+	}
+	if dir := memoryDir(); dir != "" && os.Getenv("GOTMPDIR") == "" {
+		_ = os.Setenv("TMPDIR", dir) // the name and the value are valid
+	}
+	_ = flag.Set("test.parallel", parallel) // the flag exists in every test binary
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
+}
