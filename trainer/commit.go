@@ -50,7 +50,7 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 	}
 	if w.Home != nil && r.spec.Time.Column != "" && r.spec.Train.Lanes == 0 && r.spec.Train.End == nil {
 		brief, cancel := context.WithTimeout(ctx, time.Second)
-		_, _ = r.cachedInfo(brief) // refresh the partitions' end offsets for the watermark; after a failure, the cached ones are used
+		_, _, _ = r.cachedInfo(brief) // refresh the partitions' end offsets for the watermark; after a failure, the cached ones are used
 		cancel()
 	}
 	r.post(ctx.Done(), core.Event{Kind: core.Written, Number: req.Number, Member: m.ID, Written: &w})

@@ -26,7 +26,7 @@ func (r *run) checkCopies(ctx context.Context, last *copiesCheck) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	info, err := r.cachedInfo(ctx)
+	info, _, err := r.cachedInfo(ctx)
 	if err != nil || 4*info.Next.Rows() < 5*last.rows && time.Since(last.at) < copiesEvery {
 		return err
 	}

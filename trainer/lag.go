@@ -118,7 +118,8 @@ func (r *run) lag(ctx context.Context) {
 // topicInfo returns the description of a topic that the job reads.
 func (r *run) topicInfo(ctx context.Context, name string) (source.Info, error) {
 	if name == r.spec.Stream.Topic {
-		return r.cachedInfo(ctx)
+		info, _, err := r.cachedInfo(ctx)
+		return info, err
 	}
 	r.t.mu.Lock()
 	a := r.asg

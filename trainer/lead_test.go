@@ -1,6 +1,7 @@
 package trainer
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -103,7 +104,7 @@ func leads(t *testing.T, cfg Config, jobs ...tidemill.Assignment) (tr *Trainer, 
 		_, err = cfg.Records.Create(t.Context(), wire.JobPrefix+a.Job, value)
 		must(t, err)
 	}
-	cfg.Logger = slog.New(slog.DiscardHandler)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	tr = New(cfg)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})

@@ -43,13 +43,21 @@ func (r *run) notice(ctx context.Context) {
 	}
 	none()       // publish zeros, so that the metric series exist from the start
 	defer none() // reset the metrics when sampling stops
-	for wait := sampleEvery; ; {
-		r.activity.pause(ctx, r.activity.count(), wait, idleEvery)
+	for wait, events := sampleEvery, r.activity.count(); ; {
+		r.activity.pause(ctx, events, wait, idleEvery)
 		if ctx.Err() != nil {
 			return
 		}
 		began := time.Now()
-		now, next, err := r.newest(ctx, seen, past, odd)
+		info, fetchedAt, err := r.cachedInfo(ctx)
+		events = fetchedAt
+		if err != nil {
+			if ctx.Err() == nil {
+				r.log.Debug("cannot read the topic's partitions", "err", err)
+			}
+			continue
+		}
+		now, next, err := r.newest(ctx, info, seen, past, odd)
 		if err != nil || now.Rows() == 0 {
 			if err != nil && ctx.Err() == nil {
 				r.log.Debug("cannot sample the newest rows", "err", err)
@@ -94,13 +102,9 @@ func (r *run) notice(ctx context.Context) {
 // newest returns column statistics for the newest rows of each partition that has grown beyond the given cut. The first
 // call also samples the oldest rows, and adds them to the statistics in the argument past. The last argument counts the
 // computed values that are NaN in any of these rows.
-func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.Census, odd *notNumbers) (*columnstats.Census, tidemill.Cut, error) {
+func (r *run) newest(ctx context.Context, info source.Info, seen tidemill.Cut, past *columnstats.Census, odd *notNumbers) (*columnstats.Census, tidemill.Cut, error) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
-	info, err := r.cachedInfo(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
 	next := slices.Clone(info.Next)
 	for p := range next {
 		if e := r.spec.Train.End; p < len(e) {

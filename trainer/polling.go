@@ -86,27 +86,30 @@ func newInfoCache() *infoCache {
 }
 
 // cachedInfo returns the description of the job's topic, from the cache if that is recent.
-func (r *run) cachedInfo(ctx context.Context) (source.Info, error) {
+//
+// seen is the job's activity count when the description was fetched, or when the attempt failed. A poller must pause
+// with that count and not with the current one. Otherwise it would sleep through events that the description predates.
+func (r *run) cachedInfo(ctx context.Context) (info source.Info, seen int64, err error) {
 	g := r.infoCache
 	select {
 	case <-g.turn:
 		defer func() { g.turn <- struct{}{} }()
 	case <-ctx.Done():
-		return source.Info{}, ctx.Err()
+		return source.Info{}, r.activity.count(), ctx.Err()
 	}
-	seen := r.activity.count()
+	seen = r.activity.count()
 	if age := time.Since(g.at); !g.at.IsZero() && (age < lagEvery/5 || seen == g.seen && age < idleEvery*9/10) {
-		return g.info, nil
+		return g.info, g.seen, nil
 	}
 	topic, err := source.OpenSpec(ctx, r.t.cfg.Source, &r.spec.Stream)
 	if err != nil {
-		return source.Info{}, err
+		return source.Info{}, seen, err
 	}
 	defer topic.Close()
-	info, err := topic.Info(ctx)
+	info, err = topic.Info(ctx)
 	if err == nil {
 		g.at, g.seen, g.info = time.Now(), seen, info
 		g.end.Store(&info.Next)
 	}
-	return info, err
+	return info, seen, err
 }

@@ -1,7 +1,9 @@
 package trainer
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -75,6 +77,41 @@ func TestIdleJobsAskSeldom(t *testing.T) {
 		retry.Sleep(t.Context(), 10*time.Minute)
 		if n := stream.opened.Load() - before; n == 0 || n > 130 {
 			t.Errorf("the stream was asked %d times within ten minutes", n)
+		}
+	})
+}
+
+// A job notices new partitions within seconds of an event, even if its cached description of the topic is only a
+// moment older than they are.
+func TestNewPartitionsDoNotWaitForTheIdlePoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := memblob.OpenBucket(nil)
+		defer b.Close()
+		stream := mem.New(mem.Config{})
+		defer stream.Close()
+		topic, err := stream.Create(t.Context(), "m", 1, predicttest.Schema())
+		must(t, err)
+		defer topic.Close()
+		info, err := topic.Info(t.Context())
+		must(t, err)
+		a := ended(t, b, tidemill.JobRunning)
+		a.Identity = info.Identity
+		var log bytes.Buffer
+		tr, stop := leads(t, Config{Bucket: b, Source: stream, Logger: slog.New(slog.NewTextHandler(&log, nil))}, a)
+		retry.Sleep(t.Context(), 30*time.Second)
+		tr.mu.Lock()
+		r := tr.runs["m"]
+		tr.mu.Unlock()
+
+		<-r.infoCache.turn
+		r.infoCache.at = time.Now() // as if another poller had just fetched the description
+		r.infoCache.turn <- struct{}{}
+		must(t, topic.Grow(t.Context(), 2))
+		r.activity.note()
+		retry.Sleep(t.Context(), 3*time.Second)
+		stop()
+		if !bytes.Contains(log.Bytes(), []byte("partitions were added")) {
+			t.Errorf("the new partition was not noticed within three seconds:\n%s", &log)
 		}
 	})
 }

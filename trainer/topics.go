@@ -164,13 +164,15 @@ func (r *run) watchTopic(ctx context.Context) {
 	if r.spec.Train.End != nil {
 		return
 	}
-	wait := time.Second
+	wait, seen := time.Second, r.activity.count()
 	for {
-		r.activity.pause(ctx, r.activity.count(), wait, idleEvery)
+		r.activity.pause(ctx, seen, wait, idleEvery)
 		if ctx.Err() != nil {
 			return
 		}
-		origins, err := r.joining(ctx)
+		var origins []tidemill.Origin
+		var err error
+		origins, seen, err = r.joining(ctx)
 		if err != nil {
 			if ctx.Err() == nil {
 				r.log.Debug("cannot read the topic's partitions", "err", err)
@@ -190,19 +192,19 @@ func growthEvery(partitions int) time.Duration {
 	return max(time.Second, time.Duration(partitions)*50*time.Millisecond)
 }
 
-// joining returns the partitions of the topic that the job does not read yet.
-func (r *run) joining(ctx context.Context) ([]tidemill.Origin, error) {
-	info, err := r.cachedInfo(ctx)
+// joining returns the partitions of the topic that the job does not read yet. seen is as for cachedInfo.
+func (r *run) joining(ctx context.Context) (origins []tidemill.Origin, seen int64, err error) {
+	info, seen, err := r.cachedInfo(ctx)
 	if err != nil {
-		return nil, err
+		return nil, seen, err
 	}
 	r.t.mu.Lock()
 	identity := r.asg.Identity
 	r.t.mu.Unlock()
 	if info.Identity != identity {
-		return nil, fmt.Errorf("topic %q was deleted and created again: %w", info.Name, tidemill.ErrInvalid)
+		return nil, seen, fmt.Errorf("topic %q was deleted and created again: %w", info.Name, tidemill.ErrInvalid)
 	}
-	return r.newPartitions(info, r.topicParts()), nil
+	return r.newPartitions(info, r.topicParts()), seen, nil
 }
 
 // newPartitions returns the partitions of the job's topic that are not known yet, given the number of known ones.
