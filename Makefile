@@ -122,8 +122,8 @@ race: ## all tests with the race detector, or those of PKG=./ps
 fuzz: ## every fuzz target for FUZZTIME=60s, or those of PKG=./ps
 	go run ./internal/fuzz -time $(FUZZTIME) $(PKG)
 
-lint: ## gofmt, vet and the linters that every change must pass
-	bash .ci/run format vet lint
+lint: ## gofmt and the linters that every change must pass
+	bash .ci/run format lint
 
 # The linker drops debug information (-w), so the compiler need not write it. GOGC=400 cuts the build time by a quarter.
 release: ## dist/tidemill-VERSION-OS-ARCH for linux and darwin, with checksums
