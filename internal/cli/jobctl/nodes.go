@@ -17,8 +17,8 @@ type Node struct {
 	Rows       int64 `json:"rows_per_second"` // parameter rows pulled and pushed per second
 }
 
-// nodesOf sums each member's load over the running and paused jobs.
-func nodesOf(members []wire.Session, list []jobs.Status) []Node {
+// NodesOf sums each member's load over the running and paused jobs.
+func NodesOf(members []wire.Session, list []jobs.Status) []Node {
 	all := make([]Node, len(members))
 	at := map[string]*Node{}
 	for i, m := range members {
@@ -58,5 +58,5 @@ func Nodes(ctx context.Context, c *connect.Cluster) ([]Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nodesOf(members, list), nil
+	return NodesOf(members, list), nil
 }

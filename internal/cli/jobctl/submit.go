@@ -28,9 +28,9 @@ type SubmitOptions struct {
 
 // Submission is a job that has passed the checks that need no cluster, together with the files that it names.
 type Submission struct {
-	Pipe bool // whether the job is a pipe
+	Pipe bool            // whether the job is a pipe
+	Job  jobs.Submission // the request that Send completes and sends
 
-	job       jobs.Submission
 	graph     []byte
 	graphName string
 	models    []jobfile.Model
@@ -44,7 +44,7 @@ func Prepare(o SubmitOptions) (*Submission, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Submission{job: jobs.Submission{YAML: text, File: filepath.Base(file), UntilEnd: o.UntilEnd}, located: func(err error) error { return err }}
+	s := &Submission{Job: jobs.Submission{YAML: text, File: filepath.Base(file), UntilEnd: o.UntilEnd}, located: func(err error) error { return err }}
 	if s.Pipe = sql.Is(file, text) && sql.Fills(text); s.Pipe {
 		if o.RivalOf != "" {
 			return nil, tidemill.Invalid("--rival-of cannot be used with a statement that fills a topic", "leave it out: a pipe has no model")
@@ -55,7 +55,7 @@ func Prepare(o SubmitOptions) (*Submission, error) {
 		_, err := sql.TranslatePipe(text, file)
 		return s, err
 	}
-	s.job.From, s.job.RivalOf = o.From, o.RivalOf
+	s.Job.From, s.Job.RivalOf = o.From, o.RivalOf
 	yaml, located, err := jobfile.AsYAML(text, file)
 	if err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func Prepare(o SubmitOptions) (*Submission, error) {
 	s.graphName = doc.Spec.Architecture.File
 	// A statement with a label join is sent as SQL, because the node derives a pipe from it.
 	if !sql.Is(file, text) || !sql.LabelsLater(text, file) {
-		s.job.YAML, s.located = yaml, located
+		s.Job.YAML, s.located = yaml, located
 	}
 	return s, nil
 }
@@ -82,17 +82,17 @@ func Prepare(o SubmitOptions) (*Submission, error) {
 func (s *Submission) Send(ctx context.Context, c *connect.Cluster) (st jobs.SubmitStatus, err error) {
 	defer func() { err = s.located(err) }()
 	if s.graph != nil {
-		s.job.Graph, err = connect.Call(ctx, c, func(ctx context.Context) (string, error) { return c.Jobs.Upload(ctx, s.graph, s.graphName) })
+		s.Job.Graph, err = connect.Call(ctx, c, func(ctx context.Context) (string, error) { return c.Jobs.Upload(ctx, s.graph, s.graphName) })
 		if err != nil {
 			return st, err
 		}
 	}
 	if !s.Pipe {
-		if s.job.Files, err = UploadModels(ctx, c, s.models); err != nil {
+		if s.Job.Files, err = UploadModels(ctx, c, s.models); err != nil {
 			return st, err
 		}
 	}
-	return c.Submit(ctx, &s.job)
+	return c.Submit(ctx, &s.Job)
 }
 
 // readJob returns the text of the job, from its file or from o.Job, and the name to use for it in errors.

@@ -49,9 +49,9 @@ func (u *Condition) Validate() error {
 	return nil
 }
 
-// met reports whether the status st meets the condition. Its second result is true if the job can no longer meet it. A
+// Met reports whether the status st meets the condition. Its second result is true if the job can no longer meet it. A
 // finished job meets no condition until its last version is judged.
-func (u *Condition) met(st jobs.Status) (ok, never bool) {
+func (u *Condition) Met(st jobs.Status) (ok, never bool) {
 	trained := (u.State == "" || st.State == u.State) && st.Examples >= u.Examples
 	ok = trained && st.Champion >= u.Champion
 	if st.State == tidemill.JobFinished { // a finished job's champion may still change, but not its state or example count
@@ -96,7 +96,7 @@ func Wait(ctx context.Context, c *connect.Cluster, name string, u Condition, pro
 	var st jobs.Status
 	err := c.Follow(wctx, name, func(now jobs.Status) (bool, error) {
 		st = now
-		ok, never := u.met(st)
+		ok, never := u.Met(st)
 		switch {
 		case ok:
 			return true, nil
@@ -108,7 +108,7 @@ func Wait(ctx context.Context, c *connect.Cluster, name string, u Condition, pro
 					return false, err
 				}
 				st = now
-				if ok, _ := u.met(st); ok {
+				if ok, _ := u.Met(st); ok {
 					return true, nil
 				}
 			}

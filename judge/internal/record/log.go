@@ -53,7 +53,7 @@ func (l *Log) Store(ctx context.Context, rule gate.Rule, outs []gate.Outcome, ba
 		}
 		if c := o.Champion; c != nil {
 			if c.Kind == gate.KindWithdraw {
-				c.Constant = l.constantFor(ctx, c.Version, baseline)
+				c.Constant = l.ConstantFor(ctx, c.Version, baseline)
 			}
 			if err := l.appendChampion(ctx, c); err != nil {
 				return err
@@ -93,8 +93,8 @@ func (l *Log) storeDecision(ctx context.Context, rule gate.Rule, o *gate.Outcome
 	return nil
 }
 
-// constantFor returns the baseline's prediction in the shape of a withdrawn version, which may lack classes that were added later.
-func (l *Log) constantFor(ctx context.Context, version int64, baseline *predict.Constant) []float32 {
+// ConstantFor returns the baseline's prediction in the shape of a withdrawn version, which may lack classes that were added later.
+func (l *Log) ConstantFor(ctx context.Context, version int64, baseline *predict.Constant) []float32 {
 	values := baseline.Values()
 	if len(values) == 1 {
 		return values

@@ -40,7 +40,7 @@ func (r *Reader) Predict(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, e
 	if err != nil || !r.otherClasses(s) {
 		return own, err
 	}
-	return fitClasses(own, s.Model().Outputs(), r.Baseline.Values()), nil
+	return FitClasses(own, s.Model().Outputs(), r.Baseline.Values()), nil
 }
 
 // Losses returns the loss of s on each row of rec. The rows must be usable for the job.
@@ -63,9 +63,9 @@ func (r *Reader) Losses(s *predict.Scorer, rec arrow.RecordBatch) ([]float32, er
 	return losses, nil
 }
 
-// fitClasses converts a version's predictions to the job's number of classes, len(baseline). The argument width is the
+// FitClasses converts a version's predictions to the job's number of classes, len(baseline). The argument width is the
 // version's number of classes.
-func fitClasses(predictions []float32, width int, baseline []float32) (out []float32) {
+func FitClasses(predictions []float32, width int, baseline []float32) (out []float32) {
 	shared := min(width, len(baseline))
 	for row := range slices.Chunk(predictions, width) {
 		scale := sum(baseline[:shared]) / max(sum(row[:shared]), math.SmallestNonzeroFloat32)

@@ -1,4 +1,4 @@
-package parse
+package cli_test
 
 import (
 	"bytes"
@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/source"
 )
 
@@ -26,7 +27,7 @@ func TestModel(t *testing.T) {
 		{"m@", "", "", false}, {"m@0", "", "", false}, {"m@-1", "", "", false}, {"m@3@4", "", "", false},
 		{"", "", "", false}, {"../m", "", "", false}, {"m@99999999999999999999", "", "", false},
 	} {
-		m, v, err := Model(c.in)
+		m, v, err := parse.Model(c.in)
 		if (err == nil) != c.ok || m != c.model || v != c.version {
 			t.Errorf("parseModel(%q) = %q, %q, %v", c.in, m, v, err)
 		}
@@ -41,7 +42,7 @@ func TestBytes(t *testing.T) {
 		"1": 1, "512B": 512, "20GiB": 20 << 30, "20 gib": 20 << 30, "3k": 3 << 10, "5MB": 5e6, "1T": 1 << 40,
 		"": 0, "0": 0, "-1": 0, "1.5GiB": 0, "lots": 0, "5XB": 0, "GiB": 0, "9999999999GiB": 0, "1 2": 0,
 	} {
-		got, err := Bytes(in)
+		got, err := parse.Bytes(in)
 		if got != want || (err == nil) != (want > 0) {
 			t.Errorf("parseBytes(%q) = %d, %v, want %d", in, got, err, want)
 		}
@@ -60,18 +61,18 @@ func TestGossipKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, s := range []string{h, b, file} {
-			got, err := GossipKey(s)
+			got, err := parse.GossipKey(s)
 			// The base64 text of 24 bytes may by chance also be valid hex for 16 bytes, and hex is tried first.
 			if err != nil || !bytes.Equal(got, key) && len(got) == n {
 				t.Fatalf("parseKey: %v, %x, want %x", err, got, key)
 			}
 		}
 		short := h[:len(h)-2]
-		if _, err := GossipKey(short); err == nil || strings.Contains(err.Error(), short) {
+		if _, err := parse.GossipKey(short); err == nil || strings.Contains(err.Error(), short) {
 			t.Fatalf("a short key gave %v", err)
 		}
 	})
-	if got, err := GossipKey(""); got != nil || err != nil {
+	if got, err := parse.GossipKey(""); got != nil || err != nil {
 		t.Errorf("no key gave %x, %v", got, err)
 	}
 }
@@ -81,12 +82,12 @@ func TestKeep(t *testing.T) {
 		"7d": {Age: 7 * 24 * time.Hour}, "90m": {Age: 90 * time.Minute}, "10GiB": {Bytes: 10 << 30}, "2w, 500MB": {Age: 14 * 24 * time.Hour, Bytes: 500e6}, "all": {},
 		"room": {Room: true}, "7d,room": {Age: 7 * 24 * time.Hour, Room: true},
 	} {
-		if got, err := Keep(text); err != nil || got != want {
+		if got, err := parse.Keep(text); err != nil || got != want {
 			t.Errorf("%q: %+v %v", text, got, err)
 		}
 	}
 	for _, text := range []string{"", "7", "-1h", "0s", "7d,8d", "1GiB,2GiB", "everything", "7d;1GiB", "room,room"} {
-		if got, err := Keep(text); !errors.Is(err, tidemill.ErrInvalid) {
+		if got, err := parse.Keep(text); !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%q: %+v %v", text, got, err)
 		}
 	}

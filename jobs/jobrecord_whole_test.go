@@ -1,4 +1,4 @@
-package jobrecord
+package jobs_test
 
 import (
 	"reflect"
@@ -7,6 +7,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
 )
 
@@ -25,10 +26,10 @@ func TestComplete(t *testing.T) {
 	records, err := lease.NewMem(lease.Options{})
 	must(t, err)
 	whole := tidemill.Assignment{
-		Job: "m", Lineage: "1", State: tidemill.JobRunning, Program: Program, Proofs: []int64{3},
+		Job: "m", Lineage: "1", State: tidemill.JobRunning, Program: jobrecord.Program, Proofs: []int64{3},
 		Spec: tidemill.Spec{Model: "m", Columns: []tidemill.MemorySpec{{Name: "n"}}},
 	}
-	must(t, KeepWhole(t.Context(), records, &whole))
+	must(t, jobrecord.KeepWhole(t.Context(), records, &whole))
 	older := whole
 	older.Program, older.Proofs, older.Spec.Columns = 0, nil, nil
 	for _, c := range []struct {
@@ -39,7 +40,7 @@ func TestComplete(t *testing.T) {
 	}{
 		{"failed by the older program", func(a *tidemill.Assignment) { a.State, a.Reason = tidemill.JobFailed, "no column n" }, true, true},
 		{"led by the older program", func(*tidemill.Assignment) {}, false, true},
-		{"failed by this program", func(a *tidemill.Assignment) { a.State, a.Program = tidemill.JobFailed, Program }, false, false},
+		{"failed by this program", func(a *tidemill.Assignment) { a.State, a.Program = tidemill.JobFailed, jobrecord.Program }, false, false},
 		{"cancelled meanwhile", func(a *tidemill.Assignment) { a.State = tidemill.JobCancelled }, false, false},
 		{"a later job of the name", func(a *tidemill.Assignment) { a.State, a.Lineage = tidemill.JobFailed, "2" }, false, false},
 		{"submitted before records were kept whole", func(a *tidemill.Assignment) {
@@ -48,7 +49,7 @@ func TestComplete(t *testing.T) {
 	} {
 		a := older
 		c.change(&a)
-		revived, err := Complete(t.Context(), records, b, &a)
+		revived, err := jobrecord.Complete(t.Context(), records, b, &a)
 		must(t, err)
 		if revived != c.revived || c.revived && a.State != tidemill.JobRunning || reflect.DeepEqual(a.Spec, whole.Spec) != c.spec {
 			t.Errorf("%s: revived %v, %s with columns %v", c.what, revived, a.State, a.Spec.Columns)

@@ -1,15 +1,16 @@
-package jobfile
+package cli_test
 
 import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/spec"
 )
 
 // A job made from flags omits the key "rules", because the cluster may run an older release.
 func TestJobOfFlagsNamesNoRules(t *testing.T) {
-	j := &Minimal{Topic: "t", Label: "y", Model: "m"}
+	j := &jobfile.Minimal{Topic: "t", Label: "y", Model: "m"}
 	doc, err := spec.Parse(j.YAML(), "the job")
 	if err != nil {
 		t.Fatal(err)

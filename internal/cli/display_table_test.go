@@ -1,16 +1,19 @@
-package display
+package cli_test
 
 import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"pgregory.net/rapid"
+
+	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
 func TestTableAligns(t *testing.T) {
 	var b strings.Builder
-	Table(&b, "  NAME ROWS NOTE", [][]string{{"  é", "1,000", ""}, {"  long name", "2", "a\tb"}})
+	display.Table(&b, "  NAME ROWS NOTE", [][]string{{"  é", "1,000", ""}, {"  long name", "2", "a\tb"}})
 	if want := "  NAME       ROWS   NOTE\n  é          1,000\n  long name  2      a\\tb\n"; b.String() != want {
 		t.Errorf("got\n%swant\n%s", &b, want)
 	}
@@ -18,7 +21,7 @@ func TestTableAligns(t *testing.T) {
 
 func TestTableWrapsItsLastColumn(t *testing.T) {
 	var b strings.Builder
-	Table(&b, "A WHY", [][]string{{"v1", strings.Repeat("word ", 23) + "end of it"}})
+	display.Table(&b, "A WHY", [][]string{{"v1", strings.Repeat("word ", 23) + "end of it"}})
 	if want := "A   WHY\nv1  " + strings.Repeat("word ", 22) + "word\n    end of it\n"; b.String() != want {
 		t.Errorf("got\n%swant\n%s", &b, want)
 	}
@@ -36,10 +39,10 @@ func TestTablesFit(t *testing.T) {
 			want += strings.Count(strings.Join(row, ""), "x")
 		}
 		var b strings.Builder
-		Grid(&b, slices.Repeat([]string{"H"}, n), rows)
+		display.Grid(&b, slices.Repeat([]string{"H"}, n), rows)
 		for line := range strings.Lines(b.String()) {
-			if length(line) > Width+1 {
-				t.Fatalf("a line has %d characters:\n%s", length(line)-1, &b)
+			if utf8.RuneCountInString(line) > display.Width+1 {
+				t.Fatalf("a line has %d characters:\n%s", utf8.RuneCountInString(line)-1, &b)
 			}
 		}
 		if got := strings.Count(b.String(), "x"); got != want {
@@ -50,10 +53,10 @@ func TestTablesFit(t *testing.T) {
 
 func TestCommandsAreRewrittenAndStayOnOneLine(t *testing.T) {
 	var b strings.Builder
-	w := Rewriter{W: &b, Rewrite: strings.NewReplacer("tidemill job", "./tidemill job --data-dir d").Replace}
+	w := display.Rewriter{W: &b, Rewrite: strings.NewReplacer("tidemill job", "./tidemill job --data-dir d").Replace}
 	text := strings.Repeat("word ", 18) + "run: tidemill job m resume"
-	Table(w, "JOB REASON", [][]string{{"m", text}})
-	Paragraph(w, "m    ", text)
+	display.Table(w, "JOB REASON", [][]string{{"m", text}})
+	display.Paragraph(w, "m    ", text)
 	if got := strings.Count(b.String(), "run:\n     ./tidemill job --data-dir d m resume\n"); got != 2 {
 		t.Errorf("got\n%s", &b)
 	}
@@ -61,8 +64,8 @@ func TestCommandsAreRewrittenAndStayOnOneLine(t *testing.T) {
 
 func TestTableIsNotSplitForAnEmptyColumn(t *testing.T) {
 	var b strings.Builder
-	wide := strings.Repeat("x", Width-5)
-	Table(&b, "A B REASON", [][]string{{"v1", wide, ""}})
+	wide := strings.Repeat("x", display.Width-5)
+	display.Table(&b, "A B REASON", [][]string{{"v1", wide, ""}})
 	if want := "A   B\nv1  " + wide + "\n"; b.String() != want {
 		t.Errorf("got\n%swant\n%s", &b, want)
 	}

@@ -1,4 +1,4 @@
-package input
+package cli_test
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/input"
 )
 
 func TestExpand(t *testing.T) {
@@ -22,7 +23,7 @@ func TestExpand(t *testing.T) {
 		}
 	}
 	for given, want := range map[string]string{dir: "a.csv b.csv sub/c.jsonl.gz", filepath.Join(dir, "*.csv"): "a.csv b.csv", filepath.Join(dir, "README"): "README", filepath.Join(dir, "none.csv"): "none.csv"} {
-		all, err := Expand([]string{given})
+		all, err := input.Expand([]string{given})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +40,7 @@ func TestExpand(t *testing.T) {
 		}
 	}
 	for _, none := range []string{filepath.Join(dir, "*.parquet"), filepath.Join(dir, "_tmp", "[")} {
-		if _, err := Expand([]string{none}); err == nil {
+		if _, err := input.Expand([]string{none}); err == nil {
 			t.Errorf("%s stands for files", none)
 		}
 	}
@@ -55,7 +56,7 @@ func FuzzReadSchema(f *testing.F) {
 		if err := os.WriteFile(name, []byte(s), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		types, err := ReadSchema(name)
+		types, err := input.ReadSchema(name)
 		if (err == nil) != (len(types) > 0) {
 			t.Fatalf("%d types, error %v", len(types), err)
 		}

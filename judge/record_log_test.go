@@ -1,4 +1,4 @@
-package record
+package judge_test
 
 import (
 	"log/slog"
@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/judge/internal/record"
 )
 
 // Replicas refuse a constant that has more values than the withdrawn version has outputs.
@@ -20,8 +21,8 @@ func TestConstantHasTheWithdrawnVersionsClasses(t *testing.T) {
 	if err := snapshot.WriteVersion(t.Context(), b, &snapshot.VersionFiles{Version: tidemill.Version{Model: "m", Number: 1}, Spec: s}); err != nil {
 		t.Fatal(err)
 	}
-	l := &Log{Bucket: b, Model: "m", Logger: slog.New(slog.DiscardHandler)}
-	if got := l.constantFor(t.Context(), 1, predict.NewConstant(&s, []float32{0.25, 0.25, 0.5}, 100)); !slices.Equal(got, []float32{0.5, 0.5}) {
+	l := &record.Log{Bucket: b, Model: "m", Logger: slog.New(slog.DiscardHandler)}
+	if got := l.ConstantFor(t.Context(), 1, predict.NewConstant(&s, []float32{0.25, 0.25, 0.5}, 100)); !slices.Equal(got, []float32{0.5, 0.5}) {
 		t.Errorf("the constant is %v", got)
 	}
 }

@@ -1,6 +1,11 @@
-package start
+package cli_test
 
-import "testing"
+import (
+	"io"
+	"testing"
+
+	"github.com/tidemill/tidemill/internal/cli/start"
+)
 
 func TestAddresses(t *testing.T) {
 	for _, c := range []struct {
@@ -19,10 +24,9 @@ func TestAddresses(t *testing.T) {
 		{"127.0.0.1:80", "", "", "", true},
 		{"", "nonsense", "", "", true},
 	} {
-		f := Options{Listen: c.listen}
+		f := start.Options{Listen: c.listen, Logs: io.Discard, LogLevel: "info", LogFormat: "text"}
 		f.Node.GRPC = c.grpc
-		cfg := f.Node
-		err := f.addresses(&cfg)
+		cfg, err := f.Config()
 		if (err != nil) != c.bad {
 			t.Errorf("--listen %q --grpc %q: %v", c.listen, c.grpc, err)
 		} else if err == nil && (cfg.GRPC != c.want || cfg.Host != c.wantHost) {

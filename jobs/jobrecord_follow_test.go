@@ -1,4 +1,4 @@
-package jobrecord
+package jobs_test
 
 import (
 	"encoding/json"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
 )
 
@@ -28,7 +29,7 @@ func TestFollow(t *testing.T) {
 			entries <- lease.Entry{Key: "jobs.a", Value: value}
 		}
 		close(entries)
-		Follow(t.Context(), entries, "me-1f", all, slog.New(slog.DiscardHandler), out)
+		jobrecord.Follow(t.Context(), entries, "me-1f", all, slog.New(slog.DiscardHandler), out)
 		close(out)
 		var got []uint64
 		for a := range out {

@@ -1,4 +1,4 @@
-package jobctl
+package cli_test
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/clitest"
+	"github.com/tidemill/tidemill/internal/cli/jobctl"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -19,7 +20,7 @@ func TestPrepare(t *testing.T) {
 	dir := t.TempDir()
 	yaml := clitest.WriteFile(t, dir, "job.yaml", clitest.Job)
 	pipe := clitest.WriteFile(t, dir, "pipe.sql", "INSERT INTO u SELECT * FROM t WHERE x > 0")
-	for want, o := range map[string]SubmitOptions{
+	for want, o := range map[string]jobctl.SubmitOptions{
 		"--topic TOPIC --label COLUMN": {},
 		"give both":                    {Job: jobfile.Minimal{Topic: "t"}},
 		"leave the file out":           {File: yaml, Job: jobfile.Minimal{Label: "y"}},
@@ -28,14 +29,14 @@ func TestPrepare(t *testing.T) {
 		"bad.yaml:1":                   {File: clitest.WriteFile(t, dir, "bad.yaml", "modle: m\n")},
 		"missing.yaml":                 {File: filepath.Join(dir, "missing.yaml")},
 	} {
-		if _, err := Prepare(o); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
+		if _, err := jobctl.Prepare(o); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", o, err, want)
 		}
 	}
-	if s, err := Prepare(SubmitOptions{File: pipe}); err != nil || !s.Pipe {
+	if s, err := jobctl.Prepare(jobctl.SubmitOptions{File: pipe}); err != nil || !s.Pipe {
 		t.Errorf("pipe: %+v, %v", s, err)
 	}
-	if s, err := Prepare(SubmitOptions{Job: jobfile.Minimal{Topic: "clicks", Label: "y"}}); err != nil || !bytes.Contains(s.job.YAML, []byte("model: clicks")) {
+	if s, err := jobctl.Prepare(jobctl.SubmitOptions{Job: jobfile.Minimal{Topic: "clicks", Label: "y"}}); err != nil || !bytes.Contains(s.Job.YAML, []byte("model: clicks")) {
 		t.Errorf("job from flags: %+v, %v", s, err)
 	}
 }
@@ -48,48 +49,50 @@ func TestLifeOfAJob(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	s, err := Prepare(SubmitOptions{File: "-", Stdin: strings.NewReader(clitest.Job)})
+	s, err := jobctl.Prepare(jobctl.SubmitOptions{File: "-", Stdin: strings.NewReader(clitest.Job)})
 	if err == nil {
 		_, err = s.Send(ctx, c)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	wait := func(until Condition) (jobs.Status, error) { return Wait(ctx, c, "m", until, func(jobs.Status) {}) }
+	wait := func(until jobctl.Condition) (jobs.Status, error) {
+		return jobctl.Wait(ctx, c, "m", until, func(jobs.Status) {})
+	}
 	control := func(verb string) {
 		t.Helper()
-		if _, err := Control(ctx, c, "m", verb, ""); err != nil {
+		if _, err := jobctl.Control(ctx, c, "m", verb, ""); err != nil {
 			t.Fatalf("%s: %v", verb, err)
 		}
 	}
 
-	if st, err := wait(Condition{Examples: 300, Champion: 1}); err != nil || st.State != tidemill.JobRunning {
+	if st, err := wait(jobctl.Condition{Examples: 300, Champion: 1}); err != nil || st.State != tidemill.JobRunning {
 		t.Fatalf("waiting for 300 examples: %s, %v", st.State, err)
 	}
-	if _, err := wait(Condition{Examples: 301, Timeout: 50 * time.Millisecond}); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := wait(jobctl.Condition{Examples: 301, Timeout: 50 * time.Millisecond}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("waiting for more examples than there are: %v", err)
 	}
 	for inSQL, want := range map[bool]string{false: "model: m", true: "CREATE MODEL m"} {
-		if text, err := Source(ctx, c, "m", inSQL); err != nil || !strings.Contains(text, want) {
+		if text, err := jobctl.Source(ctx, c, "m", inSQL); err != nil || !strings.Contains(text, want) {
 			t.Errorf("source lacks %q: %v\n%s", want, err, text)
 		}
 	}
 
 	control(jobs.VerbPause)
-	if _, err := wait(Condition{State: tidemill.JobFinished}); err == nil || !strings.Contains(err.Error(), "paused") {
+	if _, err := wait(jobctl.Condition{State: tidemill.JobFinished}); err == nil || !strings.Contains(err.Error(), "paused") {
 		t.Errorf("waiting for a paused job: %v", err)
 	}
 	control(jobs.VerbResume)
 	control(jobs.VerbFinish)
 	updates := 0
-	st, err := Watch(ctx, c, "m", func(jobs.Status) error { updates++; return nil }, func(jobs.Status, string) {})
+	st, err := jobctl.Watch(ctx, c, "m", func(jobs.Status) error { updates++; return nil }, func(jobs.Status, string) {})
 	if err != nil || st.State != tidemill.JobFinished || st.Judging || updates == 0 {
 		t.Errorf("watch: %s after %d updates, %v", st.State, updates, err)
 	}
-	if _, err := wait(Condition{Champion: 1000}); err == nil || errors.Is(err, context.DeadlineExceeded) {
+	if _, err := wait(jobctl.Condition{Champion: 1000}); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("waiting for a version that the finished job did not make: %v", err)
 	}
-	if _, err := Control(ctx, c, "other", "show", ""); !errors.Is(err, tidemill.ErrNotFound) {
+	if _, err := jobctl.Control(ctx, c, "other", "show", ""); !errors.Is(err, tidemill.ErrNotFound) {
 		t.Errorf("unknown job: %v", err)
 	}
 }

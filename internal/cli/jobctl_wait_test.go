@@ -1,0 +1,28 @@
+package cli_test
+
+import (
+	"testing"
+
+	"github.com/tidemill/tidemill/internal/cli/jobctl"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+func TestMet(t *testing.T) {
+	for _, c := range []struct {
+		u         jobctl.Condition
+		st        jobs.Status
+		ok, never bool
+	}{
+		{jobctl.Condition{State: "finished"}, jobs.Status{State: "running"}, false, false},
+		{jobctl.Condition{State: "finished"}, jobs.Status{State: "finished"}, true, false},
+		{jobctl.Condition{State: "finished"}, jobs.Status{State: "failed"}, false, true},
+		{jobctl.Condition{Examples: 5}, jobs.Status{State: "running", Examples: 5}, true, false},
+		{jobctl.Condition{Examples: 5}, jobs.Status{State: "finished", Examples: 4}, false, true},
+		{jobctl.Condition{Champion: 2}, jobs.Status{State: "finished", Champion: 1}, false, false},
+		{jobctl.Condition{Champion: 2}, jobs.Status{State: "cancelled", Champion: 1}, false, true},
+	} {
+		if ok, never := c.u.Met(c.st); ok != c.ok || never != c.never {
+			t.Errorf("%+v in %s: %v, %v, want %v, %v", c.u, c.st.State, ok, never, c.ok, c.never)
+		}
+	}
+}
