@@ -9,11 +9,13 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // A job over clicks trains end to end on a GPU. Two runs give identical bits, and the quality matches training on the
 // CPU. With device: auto, a model this small stays on the CPU.
 func TestTrainOnAGPU(t *testing.T) {
+	testrun.Slow(t, "it trains four jobs, two of them on the stand-in for a GPU")
 	cudatest.Use(t)
 	cfg := TrainConfig{Dir: t.TempDir(), Rows: 1500, Seed: 3, Partitions: 2, Slots: 2}
 	train := func(device string) *TrainResult {
@@ -57,8 +59,9 @@ func TestTrainOnAGPU(t *testing.T) {
 // A GPU failure in the middle of a job loses no rows, and the job continues on the CPU. It restarts from its last
 // snapshot if its results must be bit-for-bit reproducible, and otherwise repeats only the failed batch.
 func TestGPUFails(t *testing.T) {
-	for staleness, fault := range map[int]string{0: "cuLaunchKernel:150:719", 1: "cuLaunchKernel:150:exit", -1: "cuMemcpyDtoHAsync_v2:30:700"} {
-		cudatest.Use(t, fault)
+	faults := map[int]string{0: "cuLaunchKernel:150:719", 1: "cuLaunchKernel:150:exit", -1: "cuMemcpyDtoHAsync_v2:30:700"}
+	for _, staleness := range testrun.SlowSize(t, []int{0}, []int{0, 1, -1}) {
+		cudatest.Use(t, faults[staleness])
 		// The batches may grow large enough for device: auto to choose the GPU.
 		job, err := ClicksJob(ClicksJobConfig{Device: tidemill.DeviceAuto, Model: tidemill.DeepFM, Batch: 4096, FromOneRow: true, Hidden: []int{16, 8}, Staleness: staleness})
 		if err != nil {

@@ -5,14 +5,16 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // On a backlog, a job trains the same model on many partitions as on one. With the rules of edition 2 the models
 // differ, which shows that the test's rows and jobs are sensitive to partitions.
 func TestPartitions(t *testing.T) {
 	cfg := PartitionsConfig{Dir: t.TempDir(), Rows: 600, Partitions: []int{16}, Arrivals: []string{arrivalBacklog}}
+	cfg.Models = testrun.SlowSize(t, []string{tidemill.Linear}, nil) // nil stands for all four
 	all, err := Partitions(t.Context(), cfg)
-	if err != nil || len(all) != 2*4 {
+	if err != nil || len(all) != 2*testrun.SlowSize(t, 1, 4) {
 		t.Fatalf("%d results: %v", len(all), err)
 	}
 	for _, r := range all {
@@ -27,6 +29,7 @@ func TestPartitions(t *testing.T) {
 }
 
 func TestPartitionsLive(t *testing.T) {
+	testrun.Slow(t, "rows arrive by the clock")
 	all, err := Partitions(t.Context(), PartitionsConfig{
 		Dir: t.TempDir(), Rows: 600, Round: 16, Partitions: []int{4}, Models: []string{tidemill.Logistic}, Layouts: []string{layoutZipf}, Arrivals: []string{arrivalLive},
 	})

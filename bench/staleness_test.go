@@ -5,15 +5,16 @@ import "testing"
 // At every staleness, each row is trained once. At staleness 0, all runs end with identical bits.
 func TestStaleness(t *testing.T) {
 	const rows = 403
+	bounds := testrun.SlowSize(t, []int{0}, []int{0, 2, -1})
 	var seen []StalenessResult
 	got, err := Staleness(t.Context(), StalenessConfig{
-		Dir: t.TempDir(), Data: []string{"power"}, Staleness: []int{0, 2, -1}, Partitions: 3, Slots: 2, Rows: rows, Runs: 2,
+		Dir: t.TempDir(), Data: []string{"power"}, Staleness: bounds, Partitions: 3, Slots: 2, Rows: rows, Runs: 2,
 		Done: func(r StalenessResult) { seen = append(seen, r) },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(got) != 3 || len(seen) != 3 {
+	if len(got) != len(bounds) || len(seen) != len(bounds) {
 		t.Fatalf("%d results, %d told", len(got), len(seen))
 	}
 	for i, r := range got {

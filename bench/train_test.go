@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	outcome "github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Every row is trained once, and a second run over the existing stream ends with identical bits. The figures for the
@@ -48,6 +49,7 @@ func TestTrain(t *testing.T) {
 
 // The job trains the same model on any number of partitions, and its AUC is that of the same rows.
 func TestTrainOnManyPartitions(t *testing.T) {
+	testrun.Slow(t, "it trains on 100 partitions")
 	job, err := ClicksJob(ClicksJobConfig{Batch: 50, Round: 400})
 	if err != nil {
 		t.Fatal(err)

@@ -30,7 +30,10 @@ import (
 	"github.com/tidemill/tidemill/pipe/core"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	goleak.VerifyTestMain(m)
+}
 
 // world holds the stream and the stores that pipes need in a test. It runs no process.
 type world struct {

@@ -145,6 +145,7 @@ func TestUntilEndAndAgain(t *testing.T) {
 
 // A pipe can be paused and resumed, moves to another process when its owner ends or dies, and picks up a new partition.
 func TestControlAndMoves(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.fill(1, 100)
 	a, leave := w.join("a")
@@ -266,6 +267,7 @@ func TestSubmitRefuses(t *testing.T) {
 // Rows wait for their labels and are written in log order, also after another process takes over. At the end, rows
 // whose label interval is still open are left out.
 func TestLabelsThatComeLater(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	day := time.Now().Add(-24 * time.Hour).UnixMilli()
 	add := func(topic string, rows [][2]int64) {
@@ -355,6 +357,7 @@ func TestLabelsThatComeLater(t *testing.T) {
 // A row that the model rejects gets a null prediction. If the constant baseline serves, its predictions are marked as
 // version 0.
 func TestScoresOddRows(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	if err := snapshot.WriteVersion(t.Context(), w.store, predicttest.Files(t, "m", 1)); err != nil {
 		t.Fatal(err)
@@ -409,6 +412,7 @@ func TestScoresOddRows(t *testing.T) {
 
 // Non-numeric results are counted once per column, also after another process takes over the pipe.
 func TestNotNumbers(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.fill(2, 100, 100)
 	a, leave := w.join("a")
@@ -432,6 +436,7 @@ func TestNotNumbers(t *testing.T) {
 
 // A pipe moves from a node that cannot reach the object store to a node that can.
 func TestPipeLeavesANodeWithoutTheStore(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.fill(1, 100)
 	a, _ := w.join("a")

@@ -16,9 +16,13 @@ import (
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	goleak.VerifyTestMain(m)
+}
 
 // world is a running server with its store.
 type world struct {

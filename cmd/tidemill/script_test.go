@@ -16,10 +16,18 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	testrun.Prepare()
 	testscript.Main(m, map[string]func(){"tidemill": main})
 }
 
-// TestScript runs the scripts of testdata/script against the program, each in a folder of its
+func TestScript(t *testing.T) { runScripts(t, "testdata/script") }
+
+func TestSlowScript(t *testing.T) {
+	testrun.Slow(t, "each script trains several jobs, or waits for timeouts")
+	runScripts(t, "testdata/script/slow")
+}
+
+// runScripts runs the scripts of a folder against the program, each in a folder of its
 // own with elec2.csv (3000 rows), power.yaml and ratings.graph in it.
 //
 // In addition to the commands of package testscript, a script can use these:
@@ -34,16 +42,17 @@ func TestMain(m *testing.M) {
 //	expire TOPIC OFFSET    delete the records before a Kafka offset in partition 0 of the fake
 //
 // A script line that begins with [long] runs only in long test mode.
-func TestScript(t *testing.T) {
+func runScripts(t *testing.T, dir string) {
 	csv, job := workload(t)
 	graph, err := os.ReadFile("../../internal/graphfile/testdata/ratings.graph")
 	if err != nil {
 		t.Fatal(err)
 	}
 	testscript.Run(t, testscript.Params{
-		Dir: "testdata/script",
+		Dir: dir,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("TIDEMILL_DATA_DIR", filepath.Join(e.WorkDir, "data"))
+			e.Setenv("GOGC", os.Getenv("GOGC"))
 			e.Values[nodesKey] = map[string]*process{}
 			if err := os.WriteFile(filepath.Join(e.WorkDir, "elec2.csv"), csv, 0o644); err != nil {
 				return err

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 var schema = arrow.NewSchema([]arrow.Field{
@@ -65,7 +66,7 @@ func chosen(t *testing.T, log []arrow.RecordBatch) *tidemill.Spec {
 
 // Windowed counts are proposed for the key that predicts the label, and for no other key.
 func TestHelpful(t *testing.T) {
-	for _, tells := range []bool{true, false} {
+	for _, tells := range testrun.SlowSize(t, []bool{true}, []bool{true, false}) {
 		log := payments(t, 12_000, tells)
 		s := chosen(t, log)
 		keys, err := autospec.FindKeys(s, schema, log)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 var sensors = arrow.NewSchema([]arrow.Field{
@@ -69,6 +70,9 @@ func TestEarlierLabelsAreChosenWhereTheyHelp(t *testing.T) {
 		"labels that are never served": {tidemill.Delay{Forever: true}, wander(true, .98), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "a level for each sensor" && name != "one level, a delay in time" && name != "labels that are never served" {
+				testrun.Slow(t, "a further variant")
+			}
 			s, log := readings(t, c.delay, c.level)
 			if c.delay.Time > 0 {
 				s.Time.Column = "at"

@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/mem"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func check(t *testing.T, err error) {
@@ -120,7 +121,7 @@ func TestLabelsCountOnceTheyArrive(t *testing.T) {
 		changed[i].y = 1 - changed[i].y
 	}
 	held := strings.Replace(auto, "{column: y}", "{column: y, delay: 200 rows}", 1)
-	for _, delay := range []string{"200 rows", "201m"} {
+	for _, delay := range testrun.SlowSize(t, []string{"201m"}, []string{"200 rows", "201m"}) {
 		var results []*Result
 		for _, rows := range [][]event{rows, changed} {
 			cfg := config(t, fileOf(csvOf(t, rows)), "1500 rows", delay, logistic, auto, held)
@@ -333,6 +334,7 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 
 // Memory does not grow with the history, although its windows get new keys all the time.
 func TestMemoryIsBounded(t *testing.T) {
+	testrun.Slow(t, "it replays 150,000 rows")
 	job := head + "label: {column: y, delay: 1d}\ncolumns: [{name: n, count: \"*\", by: [card], within: 1h}]\nfeatures: [{column: x}, {column: n}]\narchitecture: {kind: logistic}\n"
 	cfg := config(t, fileOf(csvOf(t, bursts(150_000))), "5000 rows", "", job)
 	cfg.Step = 64

@@ -15,9 +15,13 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	goleak.VerifyTestMain(m)
+}
 
 func open(t *testing.T, cfg Config) *Broker {
 	t.Helper()

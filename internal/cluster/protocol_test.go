@@ -17,6 +17,7 @@ func speaking(cfg Config, low, high int) Config {
 // Nodes one protocol version apart form a cluster. A node that is incompatible with any member stops with an error that
 // names both versions, and never appears as a member.
 func TestProtocolsAtJoin(t *testing.T) {
+	t.Parallel()
 	old := start(t, speaking(config("old"), 1, 1))
 	next := start(t, speaking(config("next", old.Addr()), 1, 2))
 	sees(t, old.Cluster, "next old")

@@ -15,9 +15,13 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	goleak.VerifyTestMain(m)
+}
 
 // In a short run, every row gets an answer, and the figures and decisions are plausible. Each answer equals, bit for
 // bit, the prediction computed from the files of the version that it names.
@@ -25,6 +29,9 @@ func TestServedIsWhatWasPublished(t *testing.T) {
 	const rows = 6000
 	for name, rate := range map[string]int{"intrusion": 2000, "power": 3000} {
 		t.Run(name, func(t *testing.T) {
+			if name == "power" {
+				testrun.Slow(t, "a second demo")
+			}
 			w, err := Find(name)
 			if err != nil {
 				t.Fatal(err)

@@ -301,6 +301,7 @@ func TestChangeInOnePartition(t *testing.T) {
 // An incident raises one alarm each time, whatever its length, and its end raises none.
 func TestIncidentsAlarmEachTime(t *testing.T) {
 	r := rand.New(rand.NewPCG(testrun.Seed(t), 6))
+	lengths := testrun.SlowSize(t, []int{1000}, []int{1000, 2000, 5000})
 	incidents := map[string]func(data *table, row int){
 		"shifted":   func(data *table, row int) { data.numbers[0][row] += 2 },
 		"respelled": func(data *table, row int) { data.texts[6][row] = strings.ToLower(data.texts[6][row]) },
@@ -309,7 +310,7 @@ func TestIncidentsAlarmEachTime(t *testing.T) {
 		incidents[name] = func(data *table, row int) { data.numbers[0][row] = f(data.numbers[0][row], r) }
 	}
 	for _, name := range slices.Sorted(maps.Keys(incidents)) {
-		for _, length := range []int{1000, 2000, 5000} {
+		for _, length := range lengths {
 			first, period := 6000+r.IntN(1000), 6*length+3000+r.IntN(1000)
 			data := made(first+4*period, r)
 			data.numbers[0][4000] = 1e12 // a single outlier must not hide later incidents

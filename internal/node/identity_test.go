@@ -105,6 +105,7 @@ func TestEmptyVolumesAreRefused(t *testing.T) {
 // A second cluster may not use the store of the first, whether it is new or already has a name. A joining node that was
 // given another cluster's store is refused too.
 func TestTwoClustersOnOneStore(t *testing.T) {
+	t.Parallel()
 	store := func(dir string) func(*Config) {
 		return func(c *Config) { c.StoreURL = "file://" + filepath.ToSlash(dir) }
 	}

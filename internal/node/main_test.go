@@ -12,9 +12,11 @@ import (
 
 	"github.com/tidemill/tidemill/internal/proctest"
 	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {
+	testrun.Prepare()
 	// A gossip probe in progress outlives memberlist's Shutdown by up to eight probe intervals.
 	probe := goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode")
 	goleak.VerifyTestMain(proctest.Settled{M: m, Ignore: []goleak.Option{probe}}, probe)

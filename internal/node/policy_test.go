@@ -167,6 +167,7 @@ func call(t *testing.T, conn *grpc.ClientConn, method string) error {
 // TestWhoMayCallWhat calls every method on every server of a cluster with a node for each
 // role: without a certificate, with one of another authority, and with one of each role.
 func TestWhoMayCallWhat(t *testing.T) {
+	t.Parallel()
 	dir, other := t.TempDir(), t.TempDir()
 	for _, d := range []string{dir, other} {
 		if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: d}); err != nil {

@@ -17,6 +17,7 @@ import (
 
 // Requests and their predictions appear in the log topic, under the id that the client gave.
 func TestRequestsAreLogged(t *testing.T) {
+	t.Parallel()
 	cfg := localConfig(t, RoleStream, RoleServing)
 	cfg.Models, cfg.RequestLog, cfg.RequestShare = []string{"m"}, "asked", 1
 	n, _ := start(t, cfg)

@@ -30,6 +30,7 @@ const oneRow = `{"inputs":[{"name":"price","shape":[1],"datatype":"FP64","data":
 // A node that is shutting down reports not ready over every protocol while it still answers. Clients that check
 // readiness first lose no request, and requests in progress complete.
 func TestServingLeavesInOrder(t *testing.T) {
+	t.Parallel()
 	cfg := localConfig(t, RoleStream, RoleServing)
 	cfg.ServeGrace, cfg.Models = 3*time.Second, []string{"m"}
 	n, stop := start(t, cfg)

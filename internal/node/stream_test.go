@@ -108,6 +108,7 @@ func TestWhoMayWriteToTheStream(t *testing.T) {
 // A reconnect to the stream uses the current certificate files on both sides, even after the certificate authority was
 // replaced.
 func TestStreamTakesNewCertificates(t *testing.T) {
+	t.Parallel()
 	first, second, live := t.TempDir(), t.TempDir(), t.TempDir()
 	for _, d := range []string{first, second} {
 		if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: d}); err != nil {

@@ -10,6 +10,7 @@ import (
 
 // Nodes that start at the same time without configured ports all find free ones.
 func TestNodesThatStartTogether(t *testing.T) {
+	t.Parallel()
 	// Use an address of our own, so that the default ports are free.
 	host := fmt.Sprintf("127.%d.%d.7", 100+os.Getpid()/250%100, 1+os.Getpid()%250)
 	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))

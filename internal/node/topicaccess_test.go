@@ -13,6 +13,7 @@ import (
 // With TLS, a worker lets its callers read topics, and immediately refuses the changes that the stream would not accept
 // from it.
 func TestAWorkerChangesNoTopic(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if _, err := rpc.MakeCerts(rpc.CertConfig{Dir: dir}); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // These environment variables make a child process of the test produce a file until it is killed.
@@ -23,6 +24,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	testrun.Prepare()
 	if dir := os.Getenv(childDir); dir != "" {
 		if err := child(dir, os.Getenv(childFile)); err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/mem"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 const job = `
@@ -168,8 +169,8 @@ func included(all []payment) []payment {
 }
 
 func TestTableStartsFromTheTopicsHistory(t *testing.T) {
-	for _, partitions := range []int{1, 16} {
-		for _, perMinute := range []int{1, 90} { // With 90 rows per minute, the table begins in the middle of rows that have the same time.
+	for _, partitions := range testrun.SlowSize(t, []int{16}, []int{1, 16}) {
+		for _, perMinute := range testrun.SlowSize(t, []int{90}, []int{1, 90}) { // With 90 rows per minute, the table begins in the middle of rows that have the same time.
 			for name, inTopic := range map[string]int{"follows": 4000, "overlaps": 4020, "is inside": 10000} {
 				t.Run(fmt.Sprintf("%s, %d partitions, %d a minute", name, partitions, perMinute), func(t *testing.T) {
 					all, r := payments(10000, perMinute), newReplay(t, job)

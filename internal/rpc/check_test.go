@@ -194,6 +194,7 @@ func TestRefusalsAreSaidOnce(t *testing.T) {
 // removed. No call fails, the initial connection survives, and in the end certificates from the old authority are
 // refused.
 func TestCARotation(t *testing.T) {
+	t.Parallel()
 	first, second, live := devCA(t), devCA(t), t.TempDir()
 	put := func(to string, from ...string) { join(t, filepath.Join(live, to), from...) }
 	for _, name := range []string{"ps", "worker"} {

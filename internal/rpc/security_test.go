@@ -155,6 +155,7 @@ func TestReload(t *testing.T) {
 
 // TestReloadOnTheWire checks reloading through real calls, from a client that has its own files.
 func TestReloadOnTheWire(t *testing.T) {
+	t.Parallel()
 	dir, next := devCA(t), devCA(t)
 	ok := &probe{check: func(context.Context, string) error { return nil }}
 	addr, _, _ := run(t, ok, ServerConfig{Authorize: anyone, Credentials: serverCreds(t, certs(dir, "ps"), RequireClientCerts)})

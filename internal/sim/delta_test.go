@@ -6,10 +6,7 @@ import "testing"
 // offsets of the next snapshot, it equals that snapshot. The function Check verifies that deltas do not change the
 // job's result.
 func TestDeltasUnderFaults(t *testing.T) {
-	for _, staleness := range []int{0, 2, -1} {
-		if *stale != 99 && *stale != staleness {
-			continue
-		}
+	for _, staleness := range stalenesses(t) {
 		var laid, missed, equal int
 		for seed := uint64(1); seed <= uint64(*schedules+1)/2; seed++ {
 			if *onlySeed != 0 {

@@ -16,11 +16,17 @@ var (
 	stale       = flag.Int("staleness", 99, "run at this staleness alone")
 )
 
+// stalenesses returns the staleness bounds to simulate. The default run has only 0, at which a job must end with the
+// same bits as without faults.
+func stalenesses(t *testing.T) []int {
+	if *stale != 99 {
+		return []int{*stale}
+	}
+	return testrun.SlowSize(t, []int{0}, []int{0, 2, -1})
+}
+
 func TestRandomSchedulesHoldTheInvariants(t *testing.T) {
-	for _, staleness := range []int{0, 2, -1} {
-		if *stale != 99 && *stale != staleness {
-			continue
-		}
+	for _, staleness := range stalenesses(t) {
 		var steps, cuts, published, done, layers, collected, moved, based, resumed, widened, begun int
 		for seed := uint64(1); seed <= uint64(*schedules); seed++ {
 			if *onlySeed != 0 {
@@ -79,7 +85,8 @@ func report(t *testing.T, c Config, staleness int, err error) {
 // TestASeedReplaysExactly compares whole transcripts of the same seed, to the microsecond. This ensures that every
 // failing schedule can be reproduced.
 func TestASeedReplaysExactly(t *testing.T) {
-	for _, seed := range []uint64{7, 12, 27, 31} { // these seeds cover failing disks, moving shards and retried snapshots
+	// These seeds cover failing disks, moving shards and retried snapshots.
+	for _, seed := range testrun.SlowSize(t, []uint64{12}, []uint64{7, 12, 27, 31}) {
 		var first []string
 		for range testrun.Size(2, 3) {
 			w := New(Schedule(seed, *perSchedule))

@@ -22,7 +22,7 @@ import (
 // which shards move. Every snapshot must read back with the right rows and digest, and must stay readable after later
 // ones are written.
 func TestLayers(t *testing.T) {
-	testrun.FewChecks(t, 25)
+	testrun.FewChecks(t, testrun.SlowSize(t, 6, 25))
 	layers := 0
 	rapid.Check(t, func(r *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(r, "seed"), 5))

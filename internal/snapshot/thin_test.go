@@ -121,7 +121,7 @@ func sameRows(a, b *Frozen) bool { return slices.Equal(a.IDs, b.IDs) && sameBits
 // any changes, after merges of snapshot layers and version layers, and after trainer restarts, even if they leave files
 // of an unfinished version behind. Applying ChangesSince to the previous version gives the same bits too.
 func TestThinVersionsEqualWholeOnes(t *testing.T) {
-	testrun.FewChecks(t, 40)
+	testrun.FewChecks(t, testrun.SlowSize(t, 8, 40))
 	withLimits(t, Limits{Layers: 6, Spread: 2, Slack: 1 << 20, Merged: 1})
 	shared, packed := 0, 0
 	rapid.Check(t, func(r *rapid.T) {

@@ -220,6 +220,7 @@ func bounded(t *testing.T, text string, rows arrow.RecordBatch) (err error) {
 
 // Texts at the limits of their size are accepted or refused at a cost that is linear in their length.
 func TestCostIsLinear(t *testing.T) {
+	testrun.Slow(t, "it parses dozens of texts of the largest size")
 	rows := wideRows(2)
 	for _, c := range costly {
 		t.Run(c.name, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // bursts returns n payments, one per second. A stolen card pays ten times, once every 40 rows. The dense number is a
@@ -75,6 +76,9 @@ func TestEmbargoOnBursts(t *testing.T) {
 		{name: "regression", label: tidemill.Regression, delay: tidemill.Delay{Forever: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if c.name != "time" && c.name != "text" {
+				testrun.Slow(t, "a further variant")
+			}
 			r, later := bursts(1, n, c.label, c.text), bursts(2, n, c.label, c.text)
 			for i := 0; c.weighted && i < n; i++ {
 				r.weights = append(r.weights, float32(100*(1+i%3)))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // forEachEdition runs f as a subtest for each edition (version) of the training rules.
@@ -178,7 +179,7 @@ func oddRows(t *testing.T, rules int) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(2) {
+			for seed := range testrun.SlowSize[uint64](t, 1, 2) {
 				plain := planted(n, seed+20).amounts(seed)
 				odd := planted(n, seed+20).amounts(seed)
 				change(odd)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // wide returns n rows of numbers and categories whose label depends on an interaction of three columns.
@@ -53,6 +54,9 @@ func wide(n, numbers, groups int, seed uint64) *rows {
 func TestTreesSeeInteractions(t *testing.T) {
 	for _, label := range []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass} {
 		t.Run(label, func(t *testing.T) {
+			if label != tidemill.Multiclass {
+				testrun.Slow(t, "a further variant")
+			}
 			t.Parallel()
 			r, classes := wide(8000, 6, 4, 3), 1
 			switch label {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/cuda"
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
 	"github.com/tidemill/tidemill/internal/engine/enginetest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func compile(s *tidemill.Spec, shape engine.Shape) (engine.Model, error) {
@@ -20,5 +21,7 @@ func compile(s *tidemill.Spec, shape engine.Shape) (engine.Model, error) {
 
 func TestConformance(t *testing.T) {
 	cudatest.Use(t)
-	enginetest.Run(t, compile)
+	// The stand-in is slow, so the default run checks three architectures.
+	kinds := testrun.SlowSize(t, []string{tidemill.Softmax, tidemill.DeepFM, tidemill.DLRM}, nil)
+	enginetest.Suite{Compile: compile, Kinds: kinds}.Run(t)
 }

@@ -1,6 +1,6 @@
 // Package enginetest is the conformance suite for engines. A driver's test is one line:
 //
-//	enginetest.Run(t, compile)
+//	enginetest.Suite{Compile: compile}.Run(t)
 //
 // A driver that has less exact arithmetic, or that cannot avoid allocating, configures a Suite instead.
 //

@@ -37,11 +37,6 @@ type Suite struct {
 	Attention bool     // true if the driver supports fields with attention
 }
 
-// Run runs the suite with default settings.
-func Run(t *testing.T, compile func(*tidemill.Spec, engine.Shape) (engine.Model, error)) {
-	Suite{Compile: compile}.Run(t)
-}
-
 // Run runs the suite as subtests of t, named kind/loss/features/check.
 func (s Suite) Run(t *testing.T) {
 	tol := &s.Tolerance

@@ -12,6 +12,7 @@ import (
 
 // TestListMissesNothing checks that an entry that is being renewed during List appears exactly once in every result.
 func TestListMissesNothing(t *testing.T) {
+	t.Parallel()
 	srv, _ := startServer(t, t.TempDir(), -1)
 	open := func() *Store {
 		s, err := Open(t.Context(), connect(t, srv), "leases", Options{TTL: time.Minute, Memory: true})
@@ -74,6 +75,7 @@ func (s *silentOnce) KeyValue(ctx context.Context, bucket string) (jetstream.Key
 }
 
 func TestListRepeatsAnUnansweredRequest(t *testing.T) {
+	t.Parallel()
 	srv, _ := startServer(t, t.TempDir(), -1)
 	s := open(t, connect(t, srv), "SILENT", Options{})
 	if _, err := s.Create(t.Context(), "members.a", []byte("a")); err != nil {

@@ -20,7 +20,10 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	goleak.VerifyTestMain(m)
+}
 
 // startServer runs a NATS server on a loopback port until the test ends or stop is called. Port -1 selects any free
 // port.

@@ -76,8 +76,9 @@ func (f *feeder) feed(ctx context.Context, lasts time.Duration) {
 func TestGateUnderFaults(t *testing.T) {
 	dropPools()
 	defer dropPools()
+	end := endSeed(t)
 	synctest.Test(t, func(t *testing.T) {
-		for seed := *from; seed < *from+*schedules && !t.Failed(); seed++ {
+		for seed := *from; seed < end && !t.Failed(); seed++ {
 			playGate(t, seed)
 		}
 	})

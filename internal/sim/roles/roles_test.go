@@ -1,6 +1,7 @@
 package roles
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,6 +25,7 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 )
@@ -366,18 +368,24 @@ func (c *cluster) served(log []arrow.RecordBatch) {
 }
 
 var (
-	schedules = flag.Uint64("schedules", 3, "random schedules per job")
+	schedules = flag.Uint64("schedules", 0, "random schedules per job; by default 1, and 3 in the slow tier")
 	from      = flag.Uint64("seed", 1, "the first seed")
 )
+
+// endSeed returns the seed after the last one to run.
+func endSeed(t *testing.T) uint64 {
+	return *from + cmp.Or(*schedules, testrun.SlowSize[uint64](t, 1, 3))
+}
 
 // TestRolesUnderFaults runs each job without faults and under random fault schedules. All runs share one synctest
 // bubble, because pooled requests outlive a job.
 func TestRolesUnderFaults(t *testing.T) {
+	end := endSeed(t)
 	synctest.Test(t, func(t *testing.T) {
 		for _, job := range []struct{ staleness, lanes int }{{0, 0}, {2, 0}, {-1, 0}, {0, 4}, {2, 2}} {
 			staleness := job.staleness
 			calm := play(t, 0, staleness, job.lanes, false)
-			for seed := *from; calm != nil && seed < *from+*schedules; seed++ {
+			for seed := *from; calm != nil && seed < end; seed++ {
 				m := play(t, seed, staleness, job.lanes, true)
 				if t.Failed() {
 					return

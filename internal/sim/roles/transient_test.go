@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -257,8 +258,9 @@ func TestTransientErrors(t *testing.T) {
 	dropPools()
 	defer dropPools()
 	repeatable := []error{tidemill.ErrNotReady, tidemill.ErrUnavailable, tidemill.ErrFull, context.Canceled, context.DeadlineExceeded, os.ErrDeadlineExceeded}
+	kinds := jobKinds[:testrun.SlowSize(t, 3, len(jobKinds))]
 	synctest.Test(t, func(t *testing.T) {
-		for _, k := range jobKinds {
+		for _, k := range kinds {
 			want := k.train(t, func(_ *cluster, _, worker *process) { worker.start() })
 			got := k.train(t, func(c *cluster, ps, worker *process) {
 				injected := func(op string) {

@@ -26,9 +26,13 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/snapshot/storepb"
 	"github.com/tidemill/tidemill/internal/snapshot/storetest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	goleak.VerifyTestMain(m)
+}
 
 // serve serves b in this process until the test ends. It returns a connection to the server and a function that aborts
 // all calls.

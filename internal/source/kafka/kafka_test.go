@@ -13,9 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/kafka"
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {
+	testrun.Prepare()
 	goleak.VerifyTestMain(m,
 		// A library starts this goroutine once per process and never stops it.
 		goleak.IgnoreTopFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
@@ -46,6 +48,7 @@ func stream(t testing.TB, cfg kafka.Config) *kafka.Stream {
 }
 
 func TestConformance(t *testing.T) {
+	testrun.FewChecks(t, testrun.SlowSize(t, 20, 100))
 	brokers := map[source.Stream][]string{}
 	open := func(t *testing.T, mem memory.Allocator) source.Stream {
 		c := cluster(t)

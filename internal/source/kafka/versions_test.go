@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/kafka"
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // versions returns the protocol versions of the brokers to test, starting with the oldest that Tidemill can write to.
@@ -27,6 +28,7 @@ func versions() map[string]*kversion.Versions {
 }
 
 func TestVersions(t *testing.T) {
+	testrun.Slow(t, "it repeats the conformance suite for older brokers")
 	for name, v := range versions() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -123,6 +123,7 @@ const limits = `accounts {
 
 // TestLimits checks that exceeding a limit of an account or a stream returns an error with a remedy, and does not hang.
 func TestLimits(t *testing.T) {
+	t.Parallel()
 	c := brokertest.Start(t, 1, limits)
 	open := func(user string) (*natsgo.Conn, *nats.Stream, context.Context) {
 		nc := dial(t, c.URL(user+":x"))

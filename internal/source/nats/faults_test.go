@@ -234,6 +234,7 @@ func (c *cutter) cutEvery(n int) {
 
 // TestLostAnswers checks that appends without a key are stored exactly once, even if the connection loses replies.
 func TestLostAnswers(t *testing.T) {
+	t.Parallel()
 	b := start(t, broker.Config{Listen: ":0"})
 	cut := newCutter(t, strings.TrimPrefix(b.URL(), "nats://"))
 	s := stream(t, dial(t, "nats://"+cut.l.Addr().String()), nats.Config{AttemptTimeout: 200 * time.Millisecond})

@@ -15,9 +15,11 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/nats"
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {
+	testrun.Prepare()
 	if served, code := brokertest.Main(); served {
 		os.Exit(code)
 	}
@@ -64,6 +66,7 @@ func stream(t *testing.T, nc *natsgo.Conn, cfg nats.Config) *nats.Stream {
 }
 
 func TestConformance(t *testing.T) {
+	testrun.FewChecks(t, testrun.SlowSize(t, 20, 100))
 	dirs := map[source.Stream]string{}
 	brokers := map[source.Stream]*broker.Broker{}
 	open := func(bc broker.Config, nc nats.Config) sourcetest.Open {

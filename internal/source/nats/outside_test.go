@@ -133,6 +133,7 @@ func TestEmptiedUnknown(t *testing.T) {
 
 // TestPurgedUnread checks that a reader returns an error if its next rows were purged, even if no row follows them.
 func TestPurgedUnread(t *testing.T) {
+	t.Parallel()
 	b := start(t, broker.Config{})
 	nc, ctx := connect(t, b), within(t, 30*time.Second)
 	top := make1(t, stream(t, nc, nats.Config{PrefetchBytes: 4 << 20}))

@@ -263,6 +263,7 @@ func TestSettleBelowABound(t *testing.T) {
 
 // Reservations of empty partitions do not prevent other topics from being created or from growing.
 func TestEmptyPartitionsGiveWay(t *testing.T) {
+	t.Parallel()
 	s := stream(t, connect(t, start(t, broker.Config{MaxStore: 64 << 20})), nats.Config{})
 	block := ids(make([]int64, 8000)...)
 	defer block.Release()

@@ -1,0 +1,12 @@
+package roles
+
+import (
+	"testing"
+
+	"github.com/tidemill/tidemill/internal/testrun"
+)
+
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	m.Run()
+}
