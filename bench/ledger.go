@@ -65,33 +65,23 @@ func readLedger(ctx context.Context, streamURL, name string, m *model.Model, row
 }
 
 func (l *ledger) read(ctx context.Context, topic source.Topic, p int, next int64, m *model.Model, seen []uint8) error {
-	r, err := topic.Reader(ctx, p, 0)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
 	w := m.Plan.NewWorkspace()
 	var in engine.Inputs
-	for r.Position() < next {
-		batch, err := r.Next(ctx, 4096)
+	for batch, err := range source.Scan(ctx, topic, p, tidemill.Range{Next: next}, 4096) {
 		if err != nil {
 			return err
 		}
 		column, ok := batch.Rows.Column(batch.Rows.Schema().FieldIndices("id")[0]).(*array.Int64)
-		if ok {
-			for _, id := range column.Int64Values() {
-				if id < 0 || id >= int64(len(seen)) {
-					batch.Rows.Release()
-					return fmt.Errorf("row %d in partition %d was never produced: %w", id, p, tidemill.ErrCorrupt)
-				}
-				seen[id]++
-			}
-			err = m.Plan.Sparse(w, &in, batch.Rows, nil)
-		} else {
-			err = fmt.Errorf("column id is not of type int64: %w", tidemill.ErrCorrupt)
+		if !ok {
+			return fmt.Errorf("column id is not of type int64: %w", tidemill.ErrCorrupt)
 		}
-		batch.Rows.Release()
-		if err != nil {
+		for _, id := range column.Int64Values() {
+			if id < 0 || id >= int64(len(seen)) {
+				return fmt.Errorf("row %d in partition %d was never produced: %w", id, p, tidemill.ErrCorrupt)
+			}
+			seen[id]++
+		}
+		if err := m.Plan.Sparse(w, &in, batch.Rows, nil); err != nil {
 			return err
 		}
 		for i := range in.N {

@@ -150,18 +150,12 @@ func streamed(ctx context.Context, r *report.Report, stream source.Stream, topic
 	r.Add(name, n, m)
 	logf(name, m)
 	c, err = timed(func() error {
-		rd, err := t.Reader(ctx, 0, 0)
-		if err != nil {
-			return err
-		}
-		for rd.Position() < n {
-			b, err := rd.Next(ctx, batch)
+		for _, err := range source.Scan(ctx, t, 0, tidemill.Range{Next: n}, batch) {
 			if err != nil {
-				return errors.Join(err, rd.Close())
+				return err
 			}
-			b.Rows.Release()
 		}
-		return rd.Close()
+		return nil
 	})
 	if err != nil {
 		return err

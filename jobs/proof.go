@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source"
 )
 
 // This file chooses the cuts at which a job creates extra versions for the gate to evaluate, in addition to
@@ -108,21 +109,17 @@ func (j *newJob) closeSpan(ctx context.Context) (float64, error) {
 	clock := feature.NewClock(s, j.info.Schema)
 	var medians [2]float64
 	for i, to := range []int64{largest.Next - (largest.Next-largest.First)*closeTenths/10, largest.Next} {
-		r, err := j.topic.Reader(ctx, partition, max(largest.First, to-probeRows))
-		if err != nil {
-			return 0, err
-		}
+		from := max(largest.First, to-probeRows)
 		var times []int64
-		for err == nil && r.Position() < to {
-			var b tidemill.Batch
-			if b, err = r.Next(ctx, int(to-r.Position())); err == nil {
-				times = append(times, clock.Times(nil, b.Rows)...)
-				b.Rows.Release()
+		for b, err := range source.ScanHead(ctx, j.topic, partition, tidemill.Range{First: from, Next: largest.Next}, to-from, probeRows) {
+			if err != nil {
+				return 0, err
 			}
+			times = append(times, clock.Times(nil, b.Rows)...)
 		}
-		r.Close()
-		if times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime }); err != nil || len(times) == 0 {
-			return 0, err
+		times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
+		if len(times) == 0 {
+			return 0, nil
 		}
 		slices.Sort(times)
 		medians[i] = float64(times[len(times)/2])

@@ -93,19 +93,11 @@ func firstRows(ctx context.Context, s *tidemill.Spec, topic source.Topic, info s
 			most = p
 		}
 	}
-	r, err := topic.Reader(ctx, most, info.First[most])
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
 	var log trialLog
-	for end := min(info.Next[most], info.First[most]+n); r.Position() < end && log.open(); {
-		b, err := r.Next(ctx, int(min(4096, end-r.Position())))
-		if err != nil {
+	for b, err := range source.ScanHead(ctx, topic, most, tidemill.Range{First: info.First[most], Next: info.Next[most]}, n, 4096) {
+		if err != nil || !log.add(b.Rows) {
 			return log.end(err)
 		}
-		log.add(b.Rows)
-		b.Rows.Release()
 	}
 	return log.end(nil)
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source"
@@ -144,8 +143,14 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 			continue
 		}
 		pages := memory.Pages(most)
-		if err := addToWindows(ctx, topic, o.Partition, from, to, features, memory, pages); err != nil {
-			return nil, err
+		for b, err := range source.Scan(ctx, topic, o.Partition, tidemill.Range{First: from, Next: to}, 4096) {
+			if err != nil {
+				return nil, err
+			}
+			b.Rows.Retain() // Note releases the rows
+			if err := memory.Note(features, pages, b); err != nil {
+				return nil, err
+			}
 		}
 		p.AddPages(k, pages)
 	}
@@ -162,33 +167,6 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 // maxPages limits the state entries (pages) that windowed aggregates keep per partition and window length, if the job
 // sets no train.max_rows.
 const maxPages = 1 << 26
-
-// addToWindows adds a partition's rows in [from, to) to the windowed aggregates in pages.
-func addToWindows(ctx context.Context, topic source.Topic, partition int, from, to int64, features *feature.Plan, memory *windowed.Plan, pages *windowed.Pages) error {
-	if from >= to {
-		return nil
-	}
-	r, err := topic.Reader(ctx, partition, from)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	for r.Position() < to {
-		b, err := r.Next(ctx, int(min(4096, to-r.Position())))
-		if err != nil {
-			return err
-		}
-		if b.Range.Next > to { // the reader may skip offsets that have no row, and so overshoot
-			part := b.Slice(tidemill.Range{First: b.Range.First, Next: to})
-			b.Rows.Release()
-			b = part
-		}
-		if err := memory.Note(features, pages, b); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 func incompleteWindowsNote(plan *windowed.Plan) string {
 	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.Reach())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -97,22 +98,12 @@ func (j *Judge) importanceFor(ctx context.Context, v *snapshot.VersionManifest) 
 
 // addToSample adds the usable rows in a range of a partition to a sample.
 func addToSample(ctx context.Context, topic source.Topic, partition int, rows tidemill.Range, m *predict.Model, columns []string, sample *attribution.Sample) error {
-	if rows.First >= rows.Next {
-		return nil
-	}
-	reader, err := topic.Reader(ctx, partition, rows.First)
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
 	s := m.NewScorer()
-	for reader.Position() < rows.Next {
-		b, err := reader.Next(ctx, int(rows.Next-reader.Position()))
+	for b, err := range source.Scan(ctx, topic, partition, rows, math.MaxInt) {
 		if err != nil {
 			return err
 		}
 		good := feature.Drop(b.Rows, m.Features().Check(b.Rows, true))
-		b.Rows.Release()
 		labels, weights, err := s.Truth(good)
 		if err == nil && len(labels) > 0 {
 			y, w := make([]float64, len(labels)), slices.Repeat([]float64{1}, len(labels))

@@ -77,43 +77,19 @@ func keysAndTimes(rows arrow.RecordBatch, key, time string) (arrow.Array, []int6
 	return columns[0], feature.ColumnTimes(nil, columns[1]), nil
 }
 
-// scan calls f with the batches of partition p in the offset range [from, end).
-func scan(ctx context.Context, topic source.Topic, p int, from, end int64, f func(tidemill.Batch) error) error {
-	if from >= end {
-		return nil
-	}
-	r, err := topic.Reader(ctx, p, from)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	for r.Position() < end {
-		b, err := r.Next(ctx, int(min(chunkRows, end-r.Position())))
-		if err != nil {
-			return err
-		}
-		if b.Range.Next > end { // the reader can overshoot where offsets have gaps
-			part := b.Slice(tidemill.Range{First: b.Range.First, Next: end})
-			b.Rows.Release()
-			b = part
-		}
-		err = f(b)
-		b.Rows.Release()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // times returns the event times of the source rows of partition p in [from, end).
 func (s *labelJoiner) times(ctx context.Context, p int, from, end int64) (all []int64, err error) {
-	err = scan(ctx, s.from, p, from, end, func(b tidemill.Batch) error {
+	for b, err := range source.Scan(ctx, s.from, p, tidemill.Range{First: from, Next: end}, chunkRows) {
+		if err != nil {
+			return nil, err
+		}
 		_, times, err := keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+		if err != nil {
+			return nil, err
+		}
 		all = append(all, times...)
-		return err
-	})
-	return all, err
+	}
+	return all, nil
 }
 
 // labelStart returns the offsets at which to start reading the label topic, so that all source rows from the given
@@ -204,8 +180,13 @@ func (s *labelJoiner) poll(ctx context.Context, cut tidemill.Cut) (err error) {
 		s.next = append(s.next, 0)
 	}
 	for p, end := range labels.Next {
-		if err := scan(ctx, s.topic, p, max(s.next[p], labels.First[p]), end, func(b tidemill.Batch) error { return s.add(p, b) }); err != nil {
-			return err
+		for b, err := range source.Scan(ctx, s.topic, p, tidemill.Range{First: max(s.next[p], labels.First[p]), Next: end}, chunkRows) {
+			if err != nil {
+				return err
+			}
+			if err := s.add(p, b); err != nil {
+				return err
+			}
 		}
 	}
 	s.mu.Lock()
@@ -331,14 +312,19 @@ type remainder struct {
 // clause drops anyway.
 func (s *labelJoiner) remainder(ctx context.Context, p int, from, end int64, excluded func(arrow.RecordBatch) ([]int, error)) (*remainder, error) {
 	r := &remainder{from: from, counts: map[string]int64{}}
-	return r, scan(ctx, s.from, p, from, end, func(b tidemill.Batch) error {
+	for b, err := range source.Scan(ctx, s.from, p, tidemill.Range{First: from, Next: end}, chunkRows) {
+		if err != nil {
+			return nil, err
+		}
 		_, times, err := keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		out, err := excluded(b.Rows)
+		if err != nil {
+			return nil, err
+		}
 		s.mu.Lock()
-		defer s.mu.Unlock()
 		for i, t := range times {
 			if v := s.join.Verdict(t); v == join.Write {
 				r.from = b.Offset(i) + 1
@@ -347,8 +333,9 @@ func (s *labelJoiner) remainder(ctx context.Context, p int, from, end int64, exc
 				r.counts[v.String()]++
 			}
 		}
-		return err
-	})
+		s.mu.Unlock()
+	}
+	return r, nil
 }
 
 // resume informs the join that another process has handled earlier rows.

@@ -127,13 +127,8 @@ func labelled(t *testing.T, r *rand.Rand) {
 		t.Fatal(err)
 	}
 	for p := range parts {
-		reader, err := into.Reader(t.Context(), p, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
 		n := 0
-		for reader.Position() < info.Next[p] {
-			b, err := reader.Next(t.Context(), 100)
+		for b, err := range source.Scan(t.Context(), into, p, tidemill.Range{Next: info.Next[p]}, 100) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -148,9 +143,7 @@ func labelled(t *testing.T, r *rand.Rand) {
 				}
 				n++
 			}
-			b.Rows.Release()
 		}
-		reader.Close()
 		// Event time is the median time of the last rows, so some rows are always still waiting.
 		if n < len(rows[p])/2 {
 			t.Errorf("partition %d: %d of %d rows are settled", p, n, len(rows[p]))

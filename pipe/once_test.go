@@ -338,12 +338,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 	got, home := make([][]int64, len(logs)), map[string]int{}
 	for k := range info.Partitions {
 		last := slices.Repeat([]int64{-1}, len(logs))
-		reader, err := into.Reader(t.Context(), k, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for reader.Position() < info.Next[k] {
-			b, err := reader.Next(t.Context(), 1000)
+		for b, err := range source.Scan(t.Context(), into, k, tidemill.Range{Next: info.Next[k]}, 1000) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -370,9 +365,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 					t.Fatalf("row %d of partition %d has %v by version %d, which says %v", n, p, risk, version, r.risk[version-1])
 				}
 			}
-			b.Rows.Release()
 		}
-		reader.Close()
 	}
 	for p := range logs {
 		slices.Sort(got[p])

@@ -60,16 +60,18 @@ func (w *world) column(name, column string) (all []string) {
 		w.Fatal(err)
 	}
 	info, err := topic.Info(w.Context())
-	for p := 0; err == nil && p < info.Partitions; p++ {
-		err = scan(w.Context(), topic, p, 0, info.Next[p], func(b tidemill.Batch) error {
+	if err != nil {
+		w.Fatal(err)
+	}
+	for p, next := range info.Next {
+		for b, err := range source.Scan(w.Context(), topic, p, tidemill.Range{Next: next}, chunkRows) {
+			if err != nil {
+				w.Fatal(err)
+			}
 			for a, i := b.Rows.Column(b.Rows.Schema().FieldIndices(column)[0]), 0; i < a.Len(); i++ {
 				all = append(all, a.ValueStr(i))
 			}
-			return nil
-		})
-	}
-	if err != nil {
-		w.Fatal(err)
+		}
 	}
 	return all
 }

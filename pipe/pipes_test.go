@@ -23,6 +23,7 @@ import (
 	"github.com/tidemill/tidemill/internal/proctest"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -58,21 +59,14 @@ func (w *world) numbers(name string) (all [][]int64) {
 		w.Fatal(err)
 	}
 	for p := range info.Partitions {
-		r, err := t.Reader(w.Context(), p, 0)
-		if err != nil {
-			w.Fatal(err)
-		}
 		var of []int64
-		for r.Position() < info.Next[p] {
-			b, err := r.Next(w.Context(), 1000)
+		for b, err := range source.Scan(w.Context(), t, p, tidemill.Range{Next: info.Next[p]}, 1000) {
 			if err != nil {
 				w.Fatal(err)
 			}
 			of = append(of, b.Rows.Column(b.Rows.Schema().FieldIndices("n")[0]).(*array.Int64).Int64Values()...)
-			b.Rows.Release()
 		}
 		all = append(all, of)
-		r.Close()
 	}
 	return all
 }
@@ -303,13 +297,7 @@ func TestLabelsThatComeLater(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := to.Reader(t.Context(), 0, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer r.Close()
-		for r.Position() < info.Next[0] {
-			b, err := r.Next(t.Context(), 100)
+		for b, err := range source.Scan(t.Context(), to, 0, tidemill.Range{Next: info.Next[0]}, 100) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -322,7 +310,6 @@ func TestLabelsThatComeLater(t *testing.T) {
 				}
 				n++
 			}
-			b.Rows.Release()
 		}
 		return n, positive
 	}

@@ -131,15 +131,21 @@ func (m *windowState) skip(r tidemill.Range) {
 
 // read reads partition p up to the given offset, and adds the rows to the aggregates.
 func (m *windowState) read(ctx context.Context, topic source.Topic, p int, to int64) error {
-	return scan(ctx, topic, p, m.next, to, func(b tidemill.Batch) error {
+	for b, err := range source.Scan(ctx, topic, p, tidemill.Range{First: m.next, Next: to}, chunkRows) {
+		if err != nil {
+			return err
+		}
 		if b.Rows.NumRows() == 0 {
 			m.skip(b.Range)
-			return nil
+			continue
 		}
 		made, err := m.columns(b)
 		release(made)
-		return err
-	})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // snapshotWindows caches the windowed aggregates that were read from a snapshot for all partitions at once, until each

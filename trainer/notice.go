@@ -134,11 +134,11 @@ func (r *run) newest(ctx context.Context, seen tidemill.Cut, past *columnstats.C
 		share := int64(max(1, sampleRows/len(parts)))
 		from := max(info.First[p], next[p]-share)
 		if seen == nil {
-			if err := r.count(ctx, topic, p, info.First[p], min(from, info.First[p]+share), past, odd); err != nil {
+			if err := r.count(ctx, topic, p, tidemill.Range{First: info.First[p], Next: from}, share, past, odd); err != nil {
 				return nil, nil, err
 			}
 		}
-		if err := r.count(ctx, topic, p, from, next[p], now, odd); err != nil {
+		if err := r.count(ctx, topic, p, tidemill.Range{First: from, Next: next[p]}, share, now, odd); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -191,20 +191,11 @@ func (o *notNumbers) notices() (all []wire.Notice) {
 	return all
 }
 
-// count adds the rows [from, to) of a partition to the column statistics c, and counts their computed values that are
-// NaN.
-func (r *run) count(ctx context.Context, topic source.Topic, p int, from, to int64, c *columnstats.Census, odd *notNumbers) error {
-	if from >= to {
-		return nil
-	}
-	reader, err := topic.Reader(ctx, p, from)
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
+// count adds at most n rows from the beginning of a range of partition p to the column statistics c, and counts their
+// computed values that are NaN.
+func (r *run) count(ctx context.Context, topic source.Topic, p int, rng tidemill.Range, n int64, c *columnstats.Census, odd *notNumbers) error {
 	var times []int64
-	for reader.Position() < to {
-		b, err := reader.Next(ctx, int(to-reader.Position()))
+	for b, err := range source.ScanHead(ctx, topic, p, rng, n, sampleRows) {
 		if err != nil {
 			return err
 		}
@@ -219,7 +210,6 @@ func (r *run) count(ctx context.Context, topic source.Topic, p int, from, to int
 				c.Late(b.Appended.Sub(time.UnixMilli(ms)))
 			}
 		}
-		b.Rows.Release()
 	}
 	return nil
 }

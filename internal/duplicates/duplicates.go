@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -34,12 +35,14 @@ func Check(ctx context.Context, topic source.Topic, info source.Info) (string, e
 	c := newCopies(info.Schema)
 	for p, next := range info.Next {
 		rng := tidemill.Range{First: next - int64(share*float64(next-info.First[p])), Next: next}
-		if rng.Empty() {
-			continue
-		}
-		err := source.ReadRange(ctx, topic, p, rng, func(_ int, rec arrow.RecordBatch) { c.add(rec) })
-		if err != nil && !errors.Is(err, tidemill.ErrNotFound) { // retention may have dropped the rows meanwhile
-			return "", err
+		for b, err := range source.Scan(ctx, topic, p, rng, math.MaxInt) {
+			if errors.Is(err, tidemill.ErrNotFound) { // retention has deleted the rows meanwhile
+				break
+			}
+			if err != nil {
+				return "", err
+			}
+			c.add(b.Rows)
 		}
 	}
 	return c.warning(), nil

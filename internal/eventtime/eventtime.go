@@ -95,21 +95,14 @@ func scan(ctx context.Context, topic source.Topic, info source.Info, p int, cloc
 			begin = max(begin, min(offset, end))
 		}
 	}
-	reader, err := topic.Reader(ctx, p, begin)
-	if err != nil {
-		return 0, err
-	}
-	defer reader.Close()
 	var times []int64
-	for reader.Position() < end {
-		b, err := reader.Next(ctx, int(min(4096, end-reader.Position())))
+	for b, err := range source.Scan(ctx, topic, p, tidemill.Range{First: begin, Next: end}, 4096) {
 		if err != nil {
 			return 0, err
 		}
 		times = clock.Times(times, b.Rows)
-		b.Rows.Release()
 		for i, ms := range times {
-			if b.Offset(i) >= end || ms != feature.NoTime && !f(b.Offset(i), ms < at.UnixMilli()) {
+			if ms != feature.NoTime && !f(b.Offset(i), ms < at.UnixMilli()) {
 				return begin, nil
 			}
 		}

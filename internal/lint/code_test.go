@@ -2,7 +2,10 @@ package lint
 
 import (
 	"go/ast"
+	"go/token"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -70,6 +73,67 @@ func TestCodeAvoids(t *testing.T) {
 			return true
 		})
 	}
+}
+
+// ownLoops lists the files that may open a reader of a partition and compare its position, each with its reason.
+var ownLoops = map[string]string{
+	"internal/source/scan.go":             "implements source.Scan",
+	"internal/source/pick.go":             "keeps one reader between requests for single rows",
+	"internal/source/merged/fetcher.go":   "keeps one reader between requests for ranges",
+	"internal/source/merged/sequencer.go": "may have no end, and needs the reader's stamps",
+	"internal/tableload/topic.go":         "sizes each read to match a batch of the file that it compares",
+}
+
+// followers lists the files that may open a reader because they follow a partition that is still growing.
+var followers = []string{"judge/internal/rows/follow.go", "pipe/lane.go", "serving/windows.go", "worker/reading.go"}
+
+// A loop that reads until a reader's position passes an offset overshoots where offsets have gaps. source.Scan clips the
+// last batch, so other code uses it. Tests and the drivers' conformance suite are exempt.
+func TestRangesAreReadWithScan(t *testing.T) {
+	fset, all := sources(t)
+	opens := map[string]bool{}
+	for _, s := range all {
+		if s.test || s.dir == "internal/source/sourcetest" {
+			continue
+		}
+		ast.Inspect(s.file, func(n ast.Node) bool {
+			if callsMethod(n, "Reader", 3) {
+				opens[s.name] = true
+				if ownLoops[s.name] == "" && !slices.Contains(followers, s.name) {
+					t.Errorf("%s:%d: opens a reader of a partition: use source.Scan", s.name, fset.Position(n.Pos()).Line)
+				}
+			}
+			if comparesPosition(n) && ownLoops[s.name] == "" {
+				t.Errorf("%s:%d: compares a reader's position with an offset: use source.Scan", s.name, fset.Position(n.Pos()).Line)
+			}
+			return true
+		})
+	}
+	for _, name := range slices.AppendSeq(slices.Clone(followers), maps.Keys(ownLoops)) {
+		if !opens[name] {
+			t.Errorf("%s opens no reader: remove its exception", name)
+		}
+	}
+}
+
+// comparesPosition reports whether n compares the result of a method Position with anything but a literal.
+func comparesPosition(n ast.Node) bool {
+	e, ok := n.(*ast.BinaryExpr)
+	if !ok || e.Op.Precedence() != token.LSS.Precedence() {
+		return false
+	}
+	_, literal := e.Y.(*ast.BasicLit)
+	return !literal && (callsMethod(e.X, "Position", 0) || callsMethod(e.Y, "Position", 0))
+}
+
+// callsMethod reports whether n calls a method with the given name and number of arguments.
+func callsMethod(n ast.Node, name string, args int) bool {
+	call, ok := n.(*ast.CallExpr)
+	if !ok || len(call.Args) != args {
+		return false
+	}
+	method, ok := call.Fun.(*ast.SelectorExpr)
+	return ok && method.Sel.Name == name
 }
 
 func generated(f *ast.File) bool { return ast.IsGenerated(f) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -17,19 +18,12 @@ const clockRows = 255
 // The search uses event times, because rows from files may have been appended at any time.
 func WindowBack(ctx context.Context, topic source.Topic, p int, first, offset int64, plan *windowed.Plan, slack int64) (int64, error) {
 	clock := func(from int64) (int64, bool, error) {
-		r, err := topic.Reader(ctx, p, from)
-		if err != nil {
-			return 0, false, err
-		}
-		defer r.Close()
 		var times []int64
-		for r.Position() < min(offset, from+clockRows) {
-			b, err := r.Next(ctx, int(min(offset, from+clockRows)-r.Position()))
+		for b, err := range source.ScanHead(ctx, topic, p, tidemill.Range{First: from, Next: offset}, clockRows, clockRows) {
 			if err != nil {
 				return 0, false, err
 			}
 			times = append(times, plan.Times(nil, b.Rows)...)
-			b.Rows.Release()
 		}
 		times = slices.DeleteFunc(times, func(t int64) bool { return t == feature.NoTime })
 		if len(times) == 0 {

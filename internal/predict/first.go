@@ -29,15 +29,7 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 	}
 	from := begin.Max(info.First)
 	for p := range cut[:min(len(cut), len(from))] {
-		if cut[p] <= from[p] {
-			continue
-		}
-		reader, err := topic.Reader(ctx, p, from[p])
-		if err != nil {
-			return nil, err
-		}
-		batch, err := firstRows(ctx, reader, cut[p])
-		reader.Close()
+		batch, err := firstRows(ctx, topic, p, tidemill.Range{First: from[p], Next: cut[p]})
 		if err != nil {
 			return nil, err
 		}
@@ -72,15 +64,17 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 	return nil, nil
 }
 
-// firstRows returns the reader's first non-empty batch that begins before offset next. Its Rows is nil if there is
-// none.
-func firstRows(ctx context.Context, reader source.Reader, next int64) (tidemill.Batch, error) {
-	for reader.Position() < next {
-		b, err := reader.Next(ctx, probeRows)
-		if err != nil || b.Rows.NumRows() > 0 {
-			return b, err
+// firstRows returns the first non-empty batch in a range of partition p, which the caller releases. Its Rows is nil if
+// there is none.
+func firstRows(ctx context.Context, topic source.Topic, p int, rng tidemill.Range) (tidemill.Batch, error) {
+	for b, err := range source.Scan(ctx, topic, p, rng, probeRows) {
+		if err != nil {
+			return tidemill.Batch{}, err
 		}
-		b.Rows.Release()
+		if b.Rows.NumRows() > 0 {
+			b.Rows.Retain()
+			return b, nil
+		}
 	}
 	return tidemill.Batch{}, nil
 }

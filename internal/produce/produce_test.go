@@ -60,19 +60,12 @@ func ids(t testing.TB, s source.Stream, topic string) [][]int64 {
 	}
 	out := make([][]int64, in.Partitions)
 	for p := range out {
-		r, err := top.Reader(ctx, p, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for r.Position() < in.Next[p] {
-			b, err := r.Next(ctx, 1000)
+		for b, err := range source.Scan(ctx, top, p, tidemill.Range{Next: in.Next[p]}, 1000) {
 			if err != nil {
 				t.Fatal(err)
 			}
 			out[p] = append(out[p], b.Rows.Column(0).(*array.Int64).Int64Values()...)
-			b.Rows.Release()
 		}
-		r.Close()
 	}
 	return out
 }

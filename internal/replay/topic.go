@@ -144,28 +144,14 @@ func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visi
 
 // scanPartition calls f with the non-empty batches in a range of offsets. f does not release them.
 func (l *Log) scanPartition(ctx context.Context, p int, rng tidemill.Range, f func(tidemill.Batch) error) error {
-	if rng.First >= rng.Next {
-		return nil
-	}
-	reader, err := l.Topic.Reader(ctx, p, rng.First)
-	if err != nil {
-		return fmt.Errorf("read topic %s: %w", l.Info.Name, err)
-	}
-	defer reader.Close()
-	for reader.Position() < rng.Next {
-		b, err := reader.Next(ctx, int(min(batchRows, rng.Next-reader.Position())))
+	for b, err := range source.Scan(ctx, l.Topic, p, rng, batchRows) {
 		if err != nil {
 			return fmt.Errorf("read topic %s: %w", l.Info.Name, err)
 		}
-		if b.Range.Next > rng.Next { // gaps in the offsets can make a batch overshoot the range
-			whole := b
-			b = whole.Slice(tidemill.Range{First: b.Range.First, Next: rng.Next})
-			whole.Rows.Release()
+		if b.Rows.NumRows() == 0 {
+			continue
 		}
-		if b.Rows.NumRows() > 0 {
-			err = f(b)
-		}
-		if b.Rows.Release(); err != nil {
+		if err := f(b); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -30,30 +31,17 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 		}
 		for k := range places {
 			// Divide the partition into equal parts and read the first rows of each.
-			from := first + (next-first)*k/places
-			err := ReadRange(ctx, topic, p, tidemill.Range{First: from, Next: from + want/places}, f)
-			if err != nil && !errors.Is(err, tidemill.ErrNotFound) { // skip rows that retention has deleted meanwhile
-				return err
+			part := tidemill.Range{First: first + (next-first)*k/places, Next: first + (next-first)*(k+1)/places}
+			for b, err := range ScanHead(ctx, topic, p, part, want/places, math.MaxInt) {
+				if errors.Is(err, tidemill.ErrNotFound) { // retention has deleted the rows meanwhile
+					break
+				}
+				if err != nil {
+					return err
+				}
+				f(p, b.Rows)
 			}
 		}
-	}
-	return nil
-}
-
-// ReadRange calls f with the rows of partition p in rng. f must retain any record that it keeps.
-func ReadRange(ctx context.Context, topic Topic, p int, rng tidemill.Range, f func(partition int, rec arrow.RecordBatch)) error {
-	r, err := topic.Reader(ctx, p, rng.First)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	for r.Position() < rng.Next {
-		b, err := r.Next(ctx, int(rng.Next-r.Position()))
-		if err != nil {
-			return err
-		}
-		f(p, b.Rows)
-		b.Rows.Release()
 	}
 	return nil
 }

@@ -76,7 +76,7 @@ type Topic interface {
 	Close() error
 }
 
-// Reader reads one partition in order. It is not safe for concurrent use.
+// Reader reads one partition in order. It is not safe for concurrent use. To read a range of offsets, use Scan.
 type Reader interface {
 	// Next returns the next batch, with at most max rows. If no rows are available, it waits until some arrive or ctx
 	// ends. Each batch begins where the previous one ended, and its range is never empty. A batch has no rows only if

@@ -157,32 +157,21 @@ func (l *rowLog) merge(t source.Topic, info source.Info, s tidemill.Spec) {
 // readPartition calls f with the rows of partition p in a range of offsets. The argument most limits the number of
 // rows.
 func readPartition(ctx context.Context, t source.Topic, p int, held tidemill.Range, most int64, f func(int64, arrow.RecordBatch) error) error {
-	if held.Empty() {
-		return nil
-	}
-	r, err := t.Reader(ctx, p, held.First)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	for most > 0 && r.Position() < held.Next {
-		b, err := r.Next(ctx, int(min(most, input.ChunkRows)))
+	for b, err := range source.Scan(ctx, t, p, held, input.ChunkRows) {
 		if err != nil {
 			return err
 		}
-		if b.Range.Next > held.Next { // drop the rows that were appended after the topic was opened
-			whole := b
-			b = whole.Slice(tidemill.Range{First: b.Range.First, Next: held.Next})
-			whole.Rows.Release()
+		n := min(most, b.Rows.NumRows())
+		if n == 0 {
+			continue
 		}
-		if n := b.Rows.NumRows(); n > 0 {
-			most -= n
-			err = f(b.Offset(0), b.Rows)
-		}
-		b.Rows.Release()
-		if err != nil {
+		rows := b.Rows.NewSlice(0, n)
+		err = f(b.Offset(0), rows)
+		rows.Release()
+		if err != nil || n == most {
 			return err
 		}
+		most -= n
 	}
 	return nil
 }

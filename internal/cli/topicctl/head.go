@@ -2,9 +2,11 @@ package topicctl
 
 import (
 	"context"
+	"iter"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/source"
 )
@@ -17,16 +19,9 @@ func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatc
 	defer cancel()
 	parts := make([]cursor, info.Partitions)
 	for p := range parts {
-		if info.First[p] == info.Next[p] {
-			continue
-		}
-		r, err := t.topic.Reader(ctx, p, info.First[p])
-		if err != nil {
-			return err
-		}
-		defer r.Close()
-		parts[p] = cursor{r: r, end: info.Next[p]}
-		defer parts[p].release()
+		pull, stop := iter.Pull2(source.Scan(ctx, t.topic, p, tidemill.Range{First: info.First[p], Next: info.Next[p]}, n))
+		defer stop()
+		parts[p].pull = pull
 	}
 
 	for left, more := n, true; left > 0 && more; {
@@ -35,7 +30,7 @@ func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatc
 			if left == 0 {
 				break
 			}
-			rec, i, err := parts[p].next(ctx, left)
+			rec, i, err := parts[p].next()
 			if err != nil {
 				return err
 			}
@@ -53,32 +48,21 @@ func (t *Topic) Head(ctx context.Context, n int, each func(rows arrow.RecordBatc
 
 // cursor reads a partition row by row.
 type cursor struct {
-	r   source.Reader
-	end int64
-	rec arrow.RecordBatch
-	at  int
+	pull func() (tidemill.Batch, error, bool)
+	rec  arrow.RecordBatch
+	at   int
 }
 
 // next returns the batch that holds the next row, and the row's index in it. The batch is nil at the end of the partition.
-func (p *cursor) next(ctx context.Context, most int) (arrow.RecordBatch, int, error) {
+func (p *cursor) next() (arrow.RecordBatch, int, error) {
 	for p.rec == nil || p.at >= int(p.rec.NumRows()) {
-		p.release()
-		if p.r == nil || p.r.Position() >= p.end {
-			return nil, 0, nil
-		}
-		b, err := p.r.Next(ctx, most)
-		if err != nil {
+		b, err, ok := p.pull()
+		if !ok || err != nil {
+			p.rec = nil // the scan has released it
 			return nil, 0, err
 		}
 		p.rec, p.at = b.Rows, 0
 	}
 	p.at++
 	return p.rec, p.at - 1, nil
-}
-
-func (p *cursor) release() {
-	if p.rec != nil {
-		p.rec.Release()
-		p.rec = nil
-	}
 }

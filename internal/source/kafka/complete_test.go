@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/kafka"
 )
 
@@ -98,14 +99,8 @@ func TestComplete(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, err := topic.Reader(within(t), 0, 0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer r.Close()
 			counts := map[string]int64{}
-			for r.Position() < info.Next[0] {
-				b, err := r.Next(within(t), 7)
+			for b, err := range source.Scan(within(t), topic, 0, tidemill.Range{Next: info.Next[0]}, 7) {
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -113,7 +108,6 @@ func TestComplete(t *testing.T) {
 				for _, bad := range b.Bad {
 					counts[bad.Cause+bad.Reason]++
 				}
-				b.Rows.Release()
 			}
 			if got := fmt.Sprint(counts); got != tc.read {
 				t.Errorf("read %s, want %s", got, tc.read)

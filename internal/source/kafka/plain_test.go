@@ -167,7 +167,7 @@ func readTo(t testing.TB, r source.Reader, end int64, limit int) (s seen) {
 }
 
 // The topic has records of every format, including bad ones, in committed and aborted transactions. A reader returns
-// every committed row at its own offset, for any batch size.
+// every committed row at its own offset, for any batch size. A scan returns only the rows in its range.
 func TestPlainRecords(t *testing.T) {
 	c := cluster(t)
 	n := 0
@@ -220,9 +220,20 @@ func TestPlainRecords(t *testing.T) {
 		}
 		got := readTo(t, r, in.Next[0], rapid.IntRange(1, 5).Draw(rt, "limit"))
 		r.Close()
+		rng := tidemill.Range{First: from, Next: rapid.Int64Range(from, in.Next[0]).Draw(rt, "to")}
+		var scanned []int64
+		for b, err := range source.Scan(ctx, top, 0, rng, 5) {
+			if err != nil {
+				rt.Fatal(err)
+			}
+			scanned = append(scanned, b.Rows.Column(0).(*array.Int64).Int64Values()...)
+		}
 		s.Close()
 		mem.AssertSize(t, 0)
 		at, _ := slices.BinarySearch(want.offsets, from)
+		if end, _ := slices.BinarySearch(want.offsets, rng.Next); !slices.Equal(scanned, want.ids[at:end]) {
+			rt.Fatalf("%v: scanned %v, written %+v", rng, scanned, want)
+		}
 		bad, _ := slices.BinarySearch(want.bad, from)
 		if !slices.Equal(got.ids, want.ids[at:]) || !slices.Equal(got.offsets, want.offsets[at:]) || !slices.Equal(got.bad, want.bad[bad:]) {
 			rt.Fatalf("from %d: read %+v, written %+v", from, got, want)

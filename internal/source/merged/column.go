@@ -4,9 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
-
-	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
@@ -64,10 +63,15 @@ func fallingTimes(ctx context.Context, s *tidemill.Spec, column string, topic so
 	slices.SortStableFunc(longest, func(p, q int) int { return cmp.Compare(info.Next[q]-info.First[q], info.Next[p]-info.First[p]) })
 	for _, p := range longest[:min(len(longest), comparedPartitions)] {
 		var all []int64
-		rng := tidemill.Range{First: info.First[p], Next: min(info.Next[p], info.First[p]+comparedRows)}
-		err := source.ReadRange(ctx, topic, p, rng, func(_ int, rec arrow.RecordBatch) { all = append(all, clock.Times(nil, rec)...) })
-		if err != nil && !errors.Is(err, tidemill.ErrNotFound) { // retention may have dropped the rows meanwhile
-			return 0, 0, err
+		rng := tidemill.Range{First: info.First[p], Next: info.Next[p]}
+		for b, err := range source.ScanHead(ctx, topic, p, rng, comparedRows, math.MaxInt) {
+			if errors.Is(err, tidemill.ErrNotFound) { // retention has deleted the rows meanwhile
+				break
+			}
+			if err != nil {
+				return 0, 0, err
+			}
+			all = append(all, clock.Times(nil, b.Rows)...)
 		}
 		for i, later := range all[(len(all)+1)/2:] {
 			if all[i] != feature.NoTime && later != feature.NoTime {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/nats"
 )
 
@@ -76,21 +77,14 @@ func TestApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := top.Reader(ctx, 1, info.First[1])
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.Close()
 	seen := map[int64]int{}
-	for r.Position() < info.Next[1] {
-		batch, err := r.Next(ctx, 100)
+	for batch, err := range source.Scan(ctx, top, 1, tidemill.Range{First: info.First[1], Next: info.Next[1]}, 100) {
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, v := range values(batch) {
 			seen[v]++
 		}
-		batch.Rows.Release()
 	}
 	for _, v := range []int64{1000, 3000, 3001, 4000} {
 		if seen[v] != 1 {

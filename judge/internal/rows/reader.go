@@ -257,41 +257,22 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 		if rng.First >= rng.Next {
 			continue
 		}
-		err := r.scan(ctx, topic, p, []int64{start[p], rng.First, rng.Next}, func(b tidemill.Batch) (err error) {
-			if pages != nil {
-				if b, err = r.windows.Follow(r.plan, pages[p], b); err != nil {
+		for _, part := range []tidemill.Range{{First: start[p], Next: rng.First}, rng} {
+			for b, err := range source.Scan(ctx, topic, p, part, r.cfg.Batch) {
+				if err != nil {
 					return err
 				}
-			}
-			if b.Range.Next <= rng.First { // rows before the range are read only to fill the windowed aggregates
-				b.Rows.Release()
-				return nil
-			}
-			return f(b)
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// scan passes the rows of partition p between the first and the last of the ascending offsets to f, which takes
-// ownership of them. No batch crosses one of the offsets.
-func (r *Reader) scan(ctx context.Context, topic source.Topic, p int, offsets []int64, f func(tidemill.Batch) error) error {
-	reader, err := topic.Reader(ctx, p, offsets[0])
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	for _, to := range offsets[1:] {
-		for reader.Position() < to {
-			b, err := reader.Next(ctx, int(min(to-reader.Position(), int64(r.cfg.Batch))))
-			if err == nil {
-				err = f(b)
-			}
-			if err != nil {
-				return err
+				b.Rows.Retain() // Follow and f take ownership
+				if pages != nil {
+					if b, err = r.windows.Follow(r.plan, pages[p], b); err != nil {
+						return err
+					}
+				}
+				if part != rng { // rows before the range are read only to fill the windowed aggregates
+					b.Rows.Release()
+				} else if err := f(b); err != nil {
+					return err
+				}
 			}
 		}
 	}

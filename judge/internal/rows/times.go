@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source"
 )
 
 // Times returns the event time of each row of b in Unix milliseconds, or feature.NoTime. It is empty if the job has no time column.
@@ -26,17 +27,12 @@ func (r *Reader) readTimes(ctx context.Context, ranges []tidemill.Range) (times 
 	}
 	defer topic.Close()
 	for p, rng := range ranges {
-		first, next := max(rng.First, At(info.First, p)), min(rng.Next, At(info.Next, p))
-		if first >= next {
-			continue
-		}
-		err := r.scan(ctx, topic, p, []int64{first, next}, func(b tidemill.Batch) error {
-			defer b.Rows.Release()
+		held := tidemill.Range{First: max(rng.First, At(info.First, p)), Next: min(rng.Next, At(info.Next, p))}
+		for b, err := range source.Scan(ctx, topic, p, held, r.cfg.Batch) {
+			if err != nil {
+				return nil, err
+			}
 			times = append(times, r.clock.Times(nil, b.Rows)...)
-			return nil
-		})
-		if err != nil {
-			return nil, err
 		}
 	}
 	return times, nil

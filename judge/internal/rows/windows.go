@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -140,7 +141,14 @@ func (w *Windows) catchUp(ctx context.Context, r *Reader, m *predict.Model, from
 			return err
 		}
 	}
-	return r.scan(ctx, topic, p, []int64{max(w.next[p], At(info.First, p)), to}, func(b tidemill.Batch) error {
-		return m.Memory().Note(m.Features(), w.pages[p], b)
-	})
+	for b, err := range source.Scan(ctx, topic, p, tidemill.Range{First: max(w.next[p], At(info.First, p)), Next: to}, r.cfg.Batch) {
+		if err != nil {
+			return err
+		}
+		b.Rows.Retain() // Note releases the rows
+		if err := m.Memory().Note(m.Features(), w.pages[p], b); err != nil {
+			return err
+		}
+	}
+	return nil
 }
