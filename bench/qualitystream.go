@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/demo"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -212,7 +213,7 @@ func (j *streamJob) score(ctx context.Context, all arrow.RecordBatch, label *tid
 			stale += end - start
 		}
 		if answer == nil {
-			answer = slices.Repeat(constantOf(label, labels[:start]), end-start)
+			answer = slices.Repeat(predict.ConstantOf(label, labels[:start]).Means(), end-start)
 		}
 		outputs := max(1, len(label.Classes))
 		if len(answer) != outputs*(end-start) {
@@ -225,19 +226,6 @@ func (j *streamJob) score(ctx context.Context, all arrow.RecordBatch, label *tid
 	loss := sum / float64(out.Rows)
 	out.Loss, out.Stale = &loss, float64(stale)/float64(out.Rows)
 	return nil
-}
-
-// constantOf returns the constant baseline's prediction for labels, indexed by output.
-func constantOf(label *tidemill.LabelSpec, labels []float64) []float64 {
-	out := make([]float64, max(1, len(label.Classes)))
-	for _, y := range labels {
-		if label.Type == tidemill.Multiclass {
-			out[int(y)] += 1 / float64(len(labels))
-		} else {
-			out[0] += y / float64(len(labels))
-		}
-	}
-	return out
 }
 
 // predictAfter returns the predictions for a chunk once the job has trained the rows before it. The result fresh

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
 )
 
 // Loss returns the loss of the prediction p for the label y: half the squared error, or the log loss. Probabilities
@@ -33,32 +34,9 @@ func correct(task string, y float64, p []float64) bool {
 	return (p[0] >= 0.5) == (y > 0)
 }
 
-// constantOf returns the constant baseline for labels, with one value per output. NaN labels are ignored.
-func constantOf(label *tidemill.LabelSpec, labels []float64) []float64 {
-	sum, n := make([]float64, max(1, len(label.Classes))), 0.0
-	if label.Type != tidemill.Multiclass {
-		sum = sum[:1]
-	}
-	for _, y := range labels {
-		switch {
-		case y != y:
-			continue
-		case label.Type == tidemill.Multiclass:
-			sum[int(y)]++
-		default:
-			sum[0] += y
-		}
-		n++
-	}
-	for k := range sum {
-		sum[k] /= max(1, n)
-	}
-	return sum
-}
-
 // score returns the mean loss and the accuracy of answers. A row without an answer gets the baseline's prediction.
 func score(label *tidemill.LabelSpec, labels []float64, answers [][]float32) (loss, accuracy float64) {
-	constant, n := constantOf(label, labels), 0.0
+	constant, n := predict.ConstantOf(label, labels).Means(), 0.0
 	p := make([]float64, len(constant))
 	for i, y := range labels {
 		if y != y {

@@ -26,6 +26,33 @@ func NewConstant(spec *tidemill.Spec, values []float32, weight float64) *Constan
 	return c
 }
 
+// ConstantOf returns a baseline that has learned labels, each with weight 1. A label is 0 or 1, a number, or the index
+// of a class. NaN labels are ignored.
+func ConstantOf(label *tidemill.LabelSpec, labels []float64) *Constant {
+	outputs := 1
+	if label.Type == tidemill.Multiclass {
+		outputs = max(1, len(label.Classes))
+	}
+	c := &Constant{spec: &tidemill.Spec{Label: *label}, sums: make([]float64, outputs)}
+	for _, y := range labels {
+		if !math.IsNaN(y) {
+			c.learn(y, 1)
+		}
+	}
+	return c
+}
+
+// Means returns the mean label or the share of each class. Unlike Values, it does not smooth them.
+func (c *Constant) Means() []float64 {
+	out := make([]float64, len(c.sums))
+	if c.weight > 0 {
+		for k, sum := range c.sums {
+			out[k] = sum / c.weight
+		}
+	}
+	return out
+}
+
 // Values returns the prediction. Probabilities are smoothed, so an unseen class does not get 0.
 func (c *Constant) Values() []float32 {
 	out := make([]float32, len(c.sums))
@@ -57,17 +84,22 @@ func (c *Constant) Losses(labels, weights []float32, known int) []float32 {
 		if len(weights) > 0 {
 			w = float64(weights[i])
 		}
-		if out[i] = float32(c.loss(float64(y))); i < known {
-			continue
-		}
-		c.weight += w
-		if c.spec.Label.Type != tidemill.Multiclass {
-			c.sums[0] += w * float64(y)
-		} else if k := int(y); k >= 0 && k < len(c.sums) {
-			c.sums[k] += w
+		out[i] = float32(c.loss(float64(y)))
+		if i >= known {
+			c.learn(float64(y), w)
 		}
 	}
 	return out
+}
+
+// learn adds a row with the label y and the weight w.
+func (c *Constant) learn(y, w float64) {
+	c.weight += w
+	if c.spec.Label.Type != tidemill.Multiclass {
+		c.sums[0] += w * y
+	} else if k := int(y); k >= 0 && k < len(c.sums) {
+		c.sums[k] += w
+	}
 }
 
 func (c *Constant) loss(y float64) float64 {

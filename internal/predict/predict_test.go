@@ -425,3 +425,19 @@ func TestParts(t *testing.T) {
 		t.Errorf("the request goes on after %v: %v", stop, err)
 	}
 }
+
+func TestMeansAreNotSmoothedAndIgnoreMissingLabels(t *testing.T) {
+	for _, c := range []struct {
+		label        tidemill.LabelSpec
+		labels, want []float64
+	}{
+		{tidemill.LabelSpec{}, []float64{1, 0, math.NaN(), 0, 0}, []float64{0.25}},
+		{tidemill.LabelSpec{Type: tidemill.Regression}, []float64{-1, 4}, []float64{1.5}},
+		{tidemill.LabelSpec{Type: tidemill.Regression}, nil, []float64{0}},
+		{tidemill.LabelSpec{Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}, []float64{2, 0, math.NaN(), 2, 2}, []float64{0.25, 0, 0.75}},
+	} {
+		if got := predict.ConstantOf(&c.label, c.labels).Means(); !slices.Equal(got, c.want) {
+			t.Errorf("the labels %v have the means %v, want %v", c.labels, got, c.want)
+		}
+	}
+}

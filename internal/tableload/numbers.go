@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/predict"
 )
 
 // Numbers returns the labels of rows as numbers: 0 or 1, the numeric value, or the class index from 0. A missing label
@@ -24,25 +25,12 @@ func Numbers(label *tidemill.LabelSpec, rec arrow.RecordBatch) []float64 {
 // Constant returns the constant baseline's prediction for each output: the share of the positive class, the mean, or
 // the share of each class.
 func (t *Table) Constant(label *tidemill.LabelSpec) []float64 {
-	sum, n := make([]float64, max(1, len(label.Classes))), 0.0
+	var labels []float64
 	_ = t.Each(context.Background(), 0, nil, func(rec arrow.RecordBatch) error {
-		for _, y := range Numbers(label, rec) {
-			switch {
-			case y != y:
-				continue
-			case label.Type == tidemill.Multiclass:
-				sum[int(y)]++
-			default:
-				sum[0] += y
-			}
-			n++
-		}
+		labels = append(labels, Numbers(label, rec)...)
 		return nil
 	})
-	for k := range sum {
-		sum[k] /= max(1, n)
-	}
-	return sum
+	return predict.ConstantOf(label, labels).Means()
 }
 
 // WriteNumbered writes the labelled rows to a CSV file, in order. The column "label" holds the result of Numbers, and

@@ -6,14 +6,28 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// With default settings, a version predicts the following rows at least as well as the constant baseline. This holds
-// for every architecture and data set, after 500 rows and after 50,000.
+// With default settings, a version predicts the following rows about as well as the constant baseline, or better. This
+// holds for every architecture and data set. If the data has no signal, dozens of weights fitted to few rows are noise,
+// so the early bounds are looser.
 func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
-	const most, ahead = 50_000, 2000
-	for _, s := range Sets(most+ahead, 1) {
+	t.Run("500 rows", func(t *testing.T) { compareWithConstant(t, 500, 1.1, true) })
+	t.Run("3000 rows", func(t *testing.T) { compareWithConstant(t, 3000, 1.05, false) })
+	t.Run("50000 rows", func(t *testing.T) {
+		testrun.Slow(t, "trains each model on 50,000 rows")
+		compareWithConstant(t, 50_000, 1.02, testrun.Long())
+	})
+}
+
+// compareWithConstant trains models on n rows of each data set. On the following rows, each model's loss must be at most
+// bound times that of the constant baseline. The models with embeddings take most of the time, and are included only if
+// deep is true.
+func compareWithConstant(t *testing.T, n int64, bound float64, deep bool) {
+	const ahead = 2000
+	for _, s := range Sets(int(n+ahead), 1) {
 		number := strings.Contains(s.Label, tidemill.Regression)
 		linear := tidemill.Logistic
 		if number {
@@ -21,36 +35,21 @@ func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 		} else if strings.Contains(s.Label, tidemill.Multiclass) {
 			linear = tidemill.Softmax
 		}
-		for _, kind := range []string{linear, tidemill.FM, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN, tidemill.Auto} {
+		kinds := []string{linear, tidemill.Auto}
+		if deep {
+			kinds = append(kinds, tidemill.FM, tidemill.DeepFM, tidemill.DLRM, tidemill.DCN)
+		}
+		for _, kind := range kinds {
 			t.Run(s.Name+"/"+kind, func(t *testing.T) {
 				t.Parallel()
 				p := New(t, s.Job(kind), s.Rows.Schema())
-				labels := p.Inputs(s.Rows)
-				at := 0
-				// If the data has no signal, dozens of weights fitted to 500 rows are noise, so the early bound is
-				// looser.
-				for _, when := range []struct {
-					rows int
-					most float64
-				}{{500, 1.1}, {most, 1.02}} {
-					n := when.rows
-					if n == most && kind != linear && kind != tidemill.Auto && !testrun.Long() {
-						break // the deep models take most of the time
-					}
-					if _, _, err := p.Learn(s.Rows.NewSlice(int64(at), int64(n))); err != nil {
-						t.Fatal(err)
-					}
-					at = n
-					predicted, err := p.Predict(s.Rows.NewSlice(int64(n), int64(n+ahead)))
-					if err != nil {
-						t.Fatal(err)
-					}
-					got := loss(predicted, labels[n:n+ahead], number)
-					constant := loss(Constant(labels[:n], p.Model.Engine.Outputs(), number), labels[n:n+ahead], number)
-					t.Logf("%d rows: %.4f, a constant %.4f: %.3f", n, got, constant, got/constant)
-					if !(got <= when.most*constant) {
-						t.Errorf("%d rows: loss %v, a constant has %v", n, got, constant)
-					}
+				p.Learn(s.Rows.NewSlice(0, n))
+				labels := p.Labels(s.Rows)
+				got := loss(p.Predict(s.Rows.NewSlice(n, n+ahead)), labels[n:], number)
+				constant := loss(predict.ConstantOf(&p.Model.Spec.Label, labels[:n]).Values(), labels[n:], number)
+				t.Logf("loss %.4f, a constant %.4f: %.3f", got, constant, got/constant)
+				if !(got <= bound*constant) {
+					t.Errorf("loss %v, a constant has %v", got, constant)
 				}
 			})
 		}
@@ -58,7 +57,7 @@ func TestDefaultsAreNotWorseThanAConstant(t *testing.T) {
 }
 
 // loss returns the mean loss of predictions. If predictions holds only one row, that row is used for every label.
-func loss(predictions, labels []float32, number bool) float64 {
+func loss(predictions []float32, labels []float64, number bool) float64 {
 	k := len(predictions)
 	if k%len(labels) == 0 {
 		k /= len(labels)
@@ -71,12 +70,12 @@ func loss(predictions, labels []float32, number bool) float64 {
 		}
 		switch {
 		case number:
-			d := float64(row[0] - y)
+			d := float64(row[0]) - y
 			sum += d * d / 2
 		case k > 1:
 			sum -= math.Log(float64(row[int(y)]))
 		default:
-			sum -= math.Log(math.Abs(1 - float64(y) - float64(row[0])))
+			sum -= math.Log(math.Abs(1 - y - float64(row[0])))
 		}
 	}
 	return sum / float64(len(labels))

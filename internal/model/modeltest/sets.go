@@ -175,26 +175,3 @@ func (s *Set) build(rows []row) {
 	}
 	s.Rows = b.NewRecordBatch()
 }
-
-// Constant returns the constant baseline for labels: their mean, the fraction of positives, or the class frequencies.
-// Frequencies are smoothed with half a row per class.
-func Constant(labels []float32, outputs int, number bool) []float32 {
-	counts, sum := make([]float64, outputs), 0.0
-	for _, y := range labels {
-		if sum += float64(y); outputs > 1 {
-			counts[int(y)]++
-		}
-	}
-	n := float64(len(labels))
-	switch {
-	case number:
-		return []float32{float32(sum / n)}
-	case outputs == 1:
-		return []float32{float32((sum + 0.5) / (n + 1))}
-	}
-	shares := make([]float32, outputs)
-	for c := range shares {
-		shares[c] = float32((counts[c] + 0.5) / (n + 0.5*float64(outputs)))
-	}
-	return shares
-}
