@@ -2,7 +2,8 @@ package tidemill
 
 import (
 	"fmt"
-	"strconv"
+
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // Values of ServedLoss.Of.
@@ -39,11 +40,7 @@ func (s *ServedLoss) Ratio() float64 {
 
 // Basis describes the rows on which the losses were measured.
 func (s *ServedLoss) Basis() string {
-	rows := strconv.FormatInt(s.Rows, 10)
-	for i := len(rows) - 3; i > 0; i -= 3 {
-		rows = rows[:i] + "," + rows[i:]
-	}
-	rows = "on " + rows + " unseen rows"
+	rows := "on " + numtext.Count(s.Rows) + " unseen rows"
 	switch {
 	case !s.AtDelay:
 		return rows + " soon after training, not at the label delay of " + s.Delay

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/spec"
@@ -158,7 +159,7 @@ func (n *liveNode) lastValues(model string, want map[string]string) {
 	if model == "rents" {
 		loss = math.Sqrt(2 * loss)
 	}
-	want[model+" loss"] = fmt.Sprintf("%s, version %d: %s", chart.Count(st.Examples), st.Live.Version, chart.Number(loss))
+	want[model+" loss"] = fmt.Sprintf("%s, version %d: %s", numtext.Count(st.Examples), st.Live.Version, chart.Number(loss))
 	want[model+" lag"] = "0"
 	last, err := registry.ListVersions(n.ctx, n.Bucket(), model)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/chart"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // This file renders a Result as text, tables and charts. The terminal and the HTML page show the same tables.
@@ -34,8 +35,8 @@ func (r *Result) Summary() []string {
 		delay = "No more labels arrive."
 	}
 	return []string{
-		fmt.Sprintf("%s rows of %s were scored, from %s to %s, %s.", chart.Count(r.All.Rows), r.Source, r.where(r.All.First), r.where(r.All.Last), order),
-		fmt.Sprintf("The labels of %s earlier rows were known at the start. %s The loss is the %s of %s.", chart.Count(r.Backlog), delay, r.metricName(), r.Label),
+		fmt.Sprintf("%s rows of %s were scored, from %s to %s, %s.", numtext.Count(r.All.Rows), r.Source, r.where(r.All.First), r.where(r.All.Last), order),
+		fmt.Sprintf("The labels of %s earlier rows were known at the start. %s The loss is the %s of %s.", numtext.Count(r.Backlog), delay, r.metricName(), r.Label),
 	}
 }
 
@@ -43,7 +44,7 @@ func (r *Result) Summary() []string {
 func (r *Result) where(p Place) string {
 	switch span := r.All.Last.Time.Sub(r.All.First.Time); {
 	case r.TimeColumn == "":
-		return "row " + chart.Count(p.Row+1)
+		return "row " + numtext.Count(p.Row+1)
 	case span < 4*time.Hour:
 		return p.Time.Format(time.DateTime)
 	}
@@ -89,7 +90,7 @@ func (r *Result) Tables() []chart.Table {
 	differences := chart.Table{Title: "Differences in loss (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
 	for k, c := range all.Contenders {
 		losses.Rows = append(losses.Rows, []string{
-			c.Name, amount(c.Loss), ratio(c.Loss, all.Constant), ratio(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), chart.Count(r.Replays[k].TakeoverCount),
+			c.Name, amount(c.Loss), ratio(c.Loss, all.Constant), ratio(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
 		})
 		for _, d := range c.Differences {
 			differences.Rows = append(differences.Rows, []string{c.Name, shownName(d.Against), signed(d.Mean), d.interval(), d.Verdict()})
@@ -106,7 +107,7 @@ func (r *Result) Tables() []chart.Table {
 		periods.Head = append(periods.Head, c.Name)
 	}
 	for _, p := range r.Periods {
-		row := []string{r.where(p.First), chart.Count(p.Rows), amount(p.Constant), amount(p.LastLabel)}
+		row := []string{r.where(p.First), numtext.Count(p.Rows), amount(p.Constant), amount(p.LastLabel)}
 		for _, c := range p.Contenders {
 			text := amount(c.Loss)
 			if d := c.Differences[constantAt]; d.Interval != nil {
@@ -192,7 +193,7 @@ func (r *Result) figure(id, title, says string, running bool) chart.Figure {
 // axis returns the tick labels for position x on the row axis: the row number, and its time as interpolated within its
 // period.
 func (r *Result) axis(x float64) []string {
-	labels := []string{chart.Count(int64(x))}
+	labels := []string{numtext.Count(int64(x))}
 	for _, p := range r.Periods {
 		if r.TimeColumn != "" && float64(p.Last.Row+1) >= x {
 			share := max(0, x-float64(p.First.Row)) / float64(p.Last.Row+1-p.First.Row)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
 )
 
@@ -127,7 +128,7 @@ func fit(e *history.Evaluation) *Figure {
 	for _, b := range e.Diagnostics.Fit {
 		line.X, line.Y, line.Size = append(line.X, b.Predicted), append(line.Y, b.Actual), append(line.Size, 0.05)
 		low, high = min(low, b.Predicted, b.Actual), max(high, b.Predicted, b.Actual)
-		fig.Rows = append(fig.Rows, []string{Number(b.Predicted), Number(b.Actual), Count(b.Rows)})
+		fig.Rows = append(fig.Rows, []string{Number(b.Predicted), Number(b.Actual), numtext.Count(b.Rows)})
 	}
 	diagonal := Line{Name: "perfect prediction", Class: constant, X: []float64{low, high}, Y: []float64{low, high}}
 	fig.Plot = &Plot{

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
 )
 
@@ -98,7 +99,7 @@ func (b *builder) lag() *Figure {
 	fig := &Figure{ID: "lag", Title: "Training lag", Head: []string{"Rows trained", "Time", "Rows behind"}}
 	add := func(examples, at, rows int64) {
 		line.X, line.Y = append(line.X, float64(examples)), append(line.Y, float64(rows))
-		fig.Rows = append(fig.Rows, []string{Count(examples), fullTime(b.zone, at), Count(rows)})
+		fig.Rows = append(fig.Rows, []string{numtext.Count(examples), fullTime(b.zone, at), numtext.Count(rows)})
 	}
 	for _, v := range b.versions {
 		add(v.Examples, v.Made, v.Missed)
@@ -108,7 +109,7 @@ func (b *builder) lag() *Figure {
 	}
 	fig.Plot = &Plot{Lines: []Line{line}, Values: line.X, Top: axisLimit(line.Y)}
 	b.versions.labelAxis(fig.Plot, b.zone)
-	fig.Says = fmt.Sprintf("Rows waiting to be trained on when each version became ready. Now: %s.", Count(b.m.Now.Behind))
+	fig.Says = fmt.Sprintf("Rows waiting to be trained on when each version became ready. Now: %s.", numtext.Count(b.m.Now.Behind))
 	return fig
 }
 
@@ -151,7 +152,7 @@ func (b *builder) freshness() *Figure {
 		}
 		s := float64(v.Made-since) / 1000
 		line.X, line.Y = append(line.X, float64(v.Examples)), append(line.Y, s)
-		fig.Rows = append(fig.Rows, []string{Count(v.Examples), fullTime(b.zone, v.Made), Span(s)})
+		fig.Rows = append(fig.Rows, []string{numtext.Count(v.Examples), fullTime(b.zone, v.Made), Span(s)})
 	}
 	if len(line.X) == 0 {
 		return nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/attribution"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // maxBars is the greatest number of columns in the chart. Its table lists all columns.
@@ -27,7 +28,7 @@ func Importance(i *attribution.Importance, label history.Label) *Figure {
 			bars.Names, bars.Values, bars.Spread = append(bars.Names, c.Name), append(bars.Values, c.Importance), append(bars.Spread, c.Spread)
 		}
 	}
-	fig.Says = fmt.Sprintf("Increase in the %s when a column's values are shuffled among %s rows.", loss, Count(i.Rows))
+	fig.Says = fmt.Sprintf("Increase in the %s when a column's values are shuffled among %s rows.", loss, numtext.Count(i.Rows))
 	if n := len(i.Columns); n > maxBars {
 		fig.Says += fmt.Sprintf(" The chart shows the top %d of %d columns.", maxBars, n)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // The served loss is averaged into points of at least minPointRows rows, and into about maxPoints points at most.
@@ -135,7 +136,7 @@ func headline(m *history.Model) (name, text string) {
 		latest = &m.Served[n-1].Losses
 	}
 	if latest != nil {
-		return "Served:", sentence(latest.Loss, latest.Constant, "on the newest "+Count(latest.Rows)+" rows")
+		return "Served:", sentence(latest.Loss, latest.Constant, "on the newest "+numtext.Count(latest.Rows)+" rows")
 	}
 	if n := len(m.Learned.Windows); n > 0 {
 		return "Model in training:", sentence(m.Learned.Windows[n-1].Loss, m.Learned.Windows[n-1].Constant, "by progressive validation on the newest rows")
@@ -165,7 +166,7 @@ func (b *builder) lossTable(fig *Figure, servedLine Line, points []history.Losse
 		head, times = append(head, "Events up to"), append(times, eventTime)
 	}
 	position := func(x float64) []string {
-		row := []string{Count(int64(x))}
+		row := []string{numtext.Count(int64(x))}
 		for _, timeOf := range times {
 			cell := "–"
 			if ms, ok := b.versions.timeAt(x, timeOf); ok {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/attribution"
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // Report is a self-contained HTML page about a model, for readers without access to the cluster.
@@ -93,7 +94,7 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 	if e.Version == 0 {
 		subject = "The constant baseline"
 	}
-	fmt.Fprintf(b, "<h2>Evaluation</h2>\n<p>%s, on %s rows of %s.</p>\n", subject, Count(e.Rows), html.EscapeString(e.Of))
+	fmt.Fprintf(b, "<h2>Evaluation</h2>\n<p>%s, on %s rows of %s.</p>\n", subject, numtext.Count(e.Rows), html.EscapeString(e.Of))
 	for _, remark := range e.Remarks {
 		fmt.Fprintf(b, "<p>%s.</p>\n", html.EscapeString(remark))
 	}
@@ -158,7 +159,7 @@ func (r *Report) classes(b *strings.Builder) {
 	table(b, "Chosen thresholds", []string{"Target", "Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Classes {
-		rows = append(rows, []string{c.Class, Count(c.Rows), optional(c.Precision), optional(c.Recall), optional(c.F1), optional(c.AUC)})
+		rows = append(rows, []string{c.Class, numtext.Count(c.Rows), optional(c.Precision), optional(c.Recall), optional(c.F1), optional(c.AUC)})
 	}
 	table(b, "By class", []string{"Class", "Rows", "Precision", "Recall", "F1", "AUC"}, rows)
 }
@@ -170,14 +171,14 @@ func (r *Report) slices(b *strings.Builder) {
 		rows [][]string
 	)
 	for _, s := range e.Slices {
-		row := []string{s.Value, Count(s.Rows)}
+		row := []string{s.Value, numtext.Count(s.Rows)}
 		switch {
 		case e.RMSE != nil:
 			head = []string{e.By, "Rows", "RMSE", "Baseline", "Mean absolute error", "Mean error"}
 			row = append(row, optional(s.RMSE), optional(s.ConstantRMSE), optional(s.MAE), optional(s.MeanError))
 		case s.Positives != nil:
 			head = []string{e.By, "Rows", "Positives", "Log loss", "Baseline", "AUC", "Average precision", "Accuracy"}
-			row = append(row, Count(*s.Positives), optional(s.LogLoss), optional(s.ConstantLogLoss), optional(s.AUC), optional(s.AveragePrecision), optional(s.Accuracy))
+			row = append(row, numtext.Count(*s.Positives), optional(s.LogLoss), optional(s.ConstantLogLoss), optional(s.AUC), optional(s.AveragePrecision), optional(s.Accuracy))
 		default:
 			head = []string{e.By, "Rows", "Log loss", "Baseline", "AUC", "Accuracy"}
 			row = append(row, optional(s.LogLoss), optional(s.ConstantLogLoss), optional(s.AUC), optional(s.Accuracy))

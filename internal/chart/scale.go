@@ -3,8 +3,9 @@ package chart
 import (
 	"math"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // step returns the smallest round step that divides span into at most n parts. A round step is 1, 2 or 5 times a power of ten.
@@ -24,11 +25,11 @@ func step(span float64, n int) float64 {
 
 // Number formats a number with three significant digits, or as a whole number from 1,000 on.
 func Number(v float64) string {
-	if math.Abs(v) >= 1e18 { // the number is too large for Count to format
+	if math.Abs(v) >= 1e18 { // the number is too large for numtext.Count to format
 		return strconv.FormatFloat(v, 'g', 3, 64)
 	}
 	if math.Abs(v) >= 1000 {
-		return Count(int64(math.Round(v)))
+		return numtext.Count(int64(math.Round(v)))
 	}
 	s := strconv.FormatFloat(v, 'g', 3, 64)
 	if f, err := strconv.ParseFloat(s, 64); err == nil && math.Abs(v) >= 1e-4 {
@@ -43,26 +44,9 @@ func tickLabel(v float64) string {
 	case v == 0: // this also matches negative zero
 		return "0"
 	case math.Abs(v) >= 1000 && math.Abs(v) < 1e15 && math.Abs(v-math.Round(v)) < 1e-6:
-		return Count(int64(math.Round(v)))
+		return numtext.Count(int64(math.Round(v)))
 	}
 	return strconv.FormatFloat(v, 'g', 10, 64)
-}
-
-// Count formats a whole number with thousands separators.
-func Count(n int64) string {
-	digits := strconv.FormatInt(n, 10)
-	sign := ""
-	if n < 0 {
-		sign, digits = "-", digits[1:]
-	}
-	var b strings.Builder
-	for i, d := range digits {
-		if i > 0 && (len(digits)-i)%3 == 0 {
-			b.WriteByte(',')
-		}
-		b.WriteRune(d)
-	}
-	return sign + b.String()
 }
 
 // unitOf returns a suitable unit for a duration of s seconds: the unit's length in seconds, and its symbol.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // A timeline converts between the number of trained rows, the wall-clock time and the event time. It interpolates between its versions,
@@ -82,7 +83,7 @@ func (t timeline) examplesAt(ms int64) (examples float64, ok bool) {
 func (t timeline) labelAxis(p *Plot, zone *time.Location) {
 	p.Left = []string{"rows"}
 	if len(t) == 0 {
-		p.Below = func(x float64) []string { return []string{Count(int64(x))} }
+		p.Below = func(x float64) []string { return []string{numtext.Count(int64(x))} }
 		return
 	}
 	times := []func(*history.Version) int64{creationTime}
@@ -91,7 +92,7 @@ func (t timeline) labelAxis(p *Plot, zone *time.Location) {
 		times, p.Left = append(times, eventTime), append(p.Left, "events")
 	}
 	p.Below = func(x float64) []string {
-		labels := []string{Count(int64(x))}
+		labels := []string{numtext.Count(int64(x))}
 		for _, timeOf := range times {
 			label := ""
 			if ms, ok := t.timeAt(x, timeOf); ok {

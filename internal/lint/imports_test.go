@@ -13,7 +13,7 @@ var roles = []string{"ps", "worker", "trainer", "jobs", "judge", "pipe", "servin
 
 // joiners lists the folders that may import the packages of several roles (worker, trainer and so on), because their
 // code connects those roles.
-var joiners = []string{"cmd", "internal/cli", "bench", "internal/node", "internal/sim", "internal/demo", "internal/e2e", "internal/rebuild", "internal/backtest"}
+var joiners = []string{"cmd", "internal/cli", "bench", "internal/node", "internal/sim", "internal/demo", "internal/e2e", "internal/rebuild", "internal/backtest", "internal/model/modeltest"}
 
 // roleOf returns the role that a folder belongs to, or "". The optimizers, the gate's rules and generated messages are
 // leaf packages that any package may import.
@@ -77,7 +77,7 @@ func TestPoliciesStandAlone(t *testing.T) {
 	}
 }
 
-// The root package holds the shared types, and every package imports it. It may import only a leaf package that does
+// The root package holds the shared types, and every package imports it. It may import only leaf packages that do
 // pure computation, and must not start goroutines or do I/O.
 func TestVocabularyStandsAlone(t *testing.T) {
 	_, all := sources(t)
@@ -87,8 +87,8 @@ func TestVocabularyStandsAlone(t *testing.T) {
 			continue
 		}
 		for _, p := range s.imports {
-			if dir, ok := local(p); ok && dir != "internal/kernel" || slices.Contains(forbidden, p) {
-				t.Errorf("%s imports %s: the vocabulary does no I/O and imports nothing of the module but internal/kernel", s.name, p)
+			if dir, ok := local(p); ok && dir != "internal/kernel" && dir != "internal/numtext" || slices.Contains(forbidden, p) {
+				t.Errorf("%s imports %s: the vocabulary does no I/O and imports nothing of the module but internal/kernel and internal/numtext", s.name, p)
 			}
 		}
 	}
@@ -174,7 +174,7 @@ var pure = []struct {
 	where   string // path of a folder or a file
 	imports []string
 }{
-	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", "."}},
+	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "internal/numtext"}},
 	// package time is used only for durations, not for the clock
 	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", "."}},
 	// Each role keeps its protocol state in a state machine, its core package, which only Step changes. The fields are
@@ -185,8 +185,9 @@ var pure = []struct {
 	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/wire"}},
 	{"pipe/core", []string{"fmt", "slices", "."}},
 	{"ps/optim", []string{"errors", "fmt", "math", "slices", ".", "internal/kernel"}},
-	// the root package imports it, so it imports nothing from this module; unsafe is for prefetch addresses
+	// the root package imports these two, so they import nothing from this module; unsafe is for prefetch addresses
 	{"internal/kernel", []string{"fmt", "math", "math/bits", "unsafe", "golang.org/x/sys/cpu"}},
+	{"internal/numtext", []string{"strconv"}},
 }
 
 func TestPureCodeIsPure(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // NoUsableRow returns a message that explains why a job has not trained on any row. counts holds the number of skipped
@@ -13,7 +14,7 @@ func NoUsableRow(s *tidemill.Spec, counts map[string]int64) string {
 	var parts []string
 	add := func(n int64, why string) {
 		if n > 0 {
-			parts = append(parts, grouped(n)+" "+why)
+			parts = append(parts, numtext.Count(n)+" "+why)
 		}
 	}
 	add(counts[tidemill.Unlabelled], fmt.Sprintf("without a label in column %q", s.Label.Column))

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // RecentExamples is the minimum number of examples that a job's recent metrics cover, once it has trained on that many.
@@ -26,13 +27,13 @@ func Ailing(s *tidemill.Spec, recent Report, bad map[string]int64) string {
 	share := recent.Loss / recent.PriorLoss
 	switch {
 	case Diverged(bad):
-		what = fmt.Sprintf("the model has diverged: on %s rows its loss or gradient was not finite", grouped(bad[tidemill.BadGradient]))
+		what = fmt.Sprintf("the model has diverged: on %s rows its loss or gradient was not finite", numtext.Count(bad[tidemill.BadGradient]))
 	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
 		return ""
 	case !(share < divergedRatio):
-		what = fmt.Sprintf("the model diverges: on the last %s rows its loss is %.3g, and that of the constant baseline %.3g", grouped(recent.Examples), recent.Loss, recent.PriorLoss)
+		what = fmt.Sprintf("the model diverges: on the last %s rows its loss is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), recent.Loss, recent.PriorLoss)
 	case share > worseRatio:
-		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its loss is %.4g, against %.4g", grouped(recent.Examples), recent.Loss, recent.PriorLoss)
+		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its loss is %.4g, against %.4g", numtext.Count(recent.Examples), recent.Loss, recent.PriorLoss)
 	default:
 		return ""
 	}
@@ -80,13 +81,4 @@ func remedy(s *tidemill.Spec, diverging bool) string {
 		ways = append(ways, "leave `architecture` and `features` out, for a model that needs no settings")
 	}
 	return fmt.Sprintf("Change one of these and submit the job again, once it has finished or been cancelled: %s", strings.Join(ways, "; "))
-}
-
-// grouped formats a count with thousands separators.
-func grouped(n int64) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // This file builds the evidence texts of the checks. Each text states the measurement and, if evidence is missing, how
@@ -213,10 +214,4 @@ func roughly(x float64) int64 {
 }
 
 // number formats n with commas as thousands separators.
-func number(n int64) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
+func number(n int64) string { return numtext.Count(n) }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestCount(t *testing.T) {
-	for n, want := range map[int64]string{0: "0", 999: "999", 1000: "1,000", -1234567: "-1,234,567", 1 << 40: "1,099,511,627,776"} {
+	for n, want := range map[int64]string{0: "0", 999: "999", 1000: "1,000", -123: "-123", -123456: "-123,456", -1234567: "-1,234,567", 1 << 40: "1,099,511,627,776"} {
 		if got := Count(n); got != want {
 			t.Errorf("count(%d) = %q, want %q", n, got, want)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -120,7 +121,7 @@ func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	note := fmt.Sprintf("Version %d on %s rows that it was not trained on.", e.Version, chart.Count(e.Rows))
+	note := fmt.Sprintf("Version %d on %s rows that it was not trained on.", e.Version, numtext.Count(e.Rows))
 	if s := m.Now.Served; s != nil && s.Version > e.Version {
 		note += " Later versions have too few such rows."
 	}
