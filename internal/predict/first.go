@@ -14,9 +14,9 @@ import (
 // probeRows is the number of sample rows (probe rows) that a version stores together with its predictions for them.
 const probeRows = 16
 
-// FirstRows returns the encoded sample rows (probe rows) to store with a version. They are the first rows between the
-// two given positions that the topic still holds and the model can use, reduced to the columns of a request. It returns
-// nil if there are none.
+// FirstRows returns the encoded sample rows (probe rows) to store with a version. They are the first rows from begin
+// on that the topic still holds and the model can use, reduced to the columns of a request. They come from a partition
+// that has rows before cut. It returns nil if there are none.
 func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin, cut tidemill.Cut) ([]byte, error) {
 	topic, err := source.OpenSpec(ctx, stream, &m.Spec.Stream)
 	if err != nil {
@@ -29,15 +29,11 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 	}
 	from := begin.Max(info.First)
 	for p := range cut[:min(len(cut), len(from))] {
-		if cut[p] <= from[p] {
+		if cut[p] <= from[p] || p >= len(info.Next) {
 			continue
 		}
-		reader, err := topic.Reader(ctx, p, from[p])
-		if err != nil {
-			return nil, err
-		}
-		batch, err := firstRows(ctx, reader, cut[p])
-		reader.Close()
+		// The batch may extend beyond the cut, so that a job whose first version has few rows still gets a full sample.
+		batch, err := firstRows(ctx, topic, p, tidemill.Range{First: from[p], Next: info.Next[p]})
 		if err != nil {
 			return nil, err
 		}
@@ -72,15 +68,17 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 	return nil, nil
 }
 
-// firstRows returns the reader's first non-empty batch that begins before offset next. Its Rows is nil if there is
-// none.
-func firstRows(ctx context.Context, reader source.Reader, next int64) (tidemill.Batch, error) {
-	for reader.Position() < next {
-		b, err := reader.Next(ctx, probeRows)
-		if err != nil || b.Rows.NumRows() > 0 {
-			return b, err
+// firstRows returns the first non-empty batch in a range of partition p, which the caller releases. Its Rows is nil if
+// there is none.
+func firstRows(ctx context.Context, topic source.Topic, p int, rng tidemill.Range) (tidemill.Batch, error) {
+	for b, err := range source.Scan(ctx, topic, p, rng, probeRows) {
+		if err != nil {
+			return tidemill.Batch{}, err
 		}
-		b.Rows.Release()
+		if b.Rows.NumRows() > 0 {
+			b.Rows.Retain()
+			return b, nil
+		}
 	}
 	return tidemill.Batch{}, nil
 }
