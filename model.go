@@ -77,7 +77,8 @@ const (
 	// summed gradient.
 	RulesLanes = 3
 
-	RulesNow = RulesLanes
+	// RulesNow is the newest edition, which new jobs get. Jobs of edition 4 learn exactly as those of RulesLanes do.
+	RulesNow = 4
 )
 
 // Remembers reports whether s has a windowed aggregate, that is, a column computed from other rows.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -144,7 +145,7 @@ func (l *ledger) check(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest
 	if err := snapshot.ReadParts(ctx, b, m.Parts, m.Layout, nil, s); err != nil {
 		return fmt.Errorf("snapshot %d: %w", m.Number, err)
 	}
-	if m.Spec.Rules >= tidemill.RulesLanes {
+	if edition.SummedRounds.In(m.Spec.Rules) {
 		s.inSteps()
 	}
 	return l.compare(s, m)

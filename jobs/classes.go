@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/classes"
 	"github.com/tidemill/tidemill/internal/deadletter"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 )
@@ -32,7 +33,7 @@ func (j *newJob) limitClasses(context.Context) error {
 	switch {
 	case written.MaxClasses != 0 || j.doc.Says("label.max_classes"):
 		l.MaxClasses = written.MaxClasses
-	case len(written.Classes) > 0 || l.Type != tidemill.Multiclass || s.Rules < tidemill.RulesLanes || s.Architecture.Kind == tidemill.Graph:
+	case len(written.Classes) > 0 || l.Type != tidemill.Multiclass || !edition.GrowingClasses.In(s.Rules) || s.Architecture.Kind == tidemill.Graph:
 		l.MaxClasses = 0
 	case other == nil:
 		l.MaxClasses = max(defaultMaxClasses, 2*len(l.Classes))

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/colname"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/spec"
 )
@@ -48,7 +49,7 @@ func (svc *Service) topicDelay(ctx context.Context, s *tidemill.StreamSpec) (lab
 func (j *newJob) implyDelay(ctx context.Context) (err error) {
 	doc, implied := j.doc, j.join
 	switch {
-	case j.host != nil && j.host.Rules >= tidemill.RulesLanes:
+	case j.host != nil && edition.LabelDelay.In(j.host.Rules):
 		implied = labelDelay{j.host.Label.Delay, j.host.Time.Column, "that of model " + j.rivalOf}
 	case implied.delay.IsZero():
 		if implied, err = j.svc.topicDelay(ctx, &doc.Spec.Stream); err != nil {
@@ -61,7 +62,7 @@ func (j *newJob) implyDelay(ctx context.Context) (err error) {
 	}
 	switch {
 	case doc.Says("label.delay") || !delay.IsZero() || implied.delay.IsZero():
-	case j.rules() < tidemill.RulesLanes:
+	case !edition.LabelDelay.In(j.rules()):
 		j.note(fmt.Sprintf("labels arrive %s late, and a job with rules: %d cannot take that into account: its reported losses may be lower than clients will see", implied.delay, j.rules()))
 	case implied.delay.Time > 0 && column == "":
 		j.note(fmt.Sprintf("labels arrive %s late, and the job has no time column: name one in time.column, or state label.delay in rows", implied.delay))
@@ -103,10 +104,10 @@ func (j *newJob) topicColumn(name string) string {
 	return f.Name
 }
 
-// rules returns the edition of the learning rules (Spec.Rules) that the job will have. A warm-started job keeps the
-// edition of its snapshot, unless its job file names one.
+// rules returns the edition of the learning rules (Spec.Rules) that the job will have. A job that inherits the features
+// of a snapshot without edition.StableFeatures keeps that snapshot's edition, even if its file names another.
 func (j *newJob) rules() int {
-	if j.origin != nil && (!j.doc.Says("rules") || j.doc.Open() && j.origin.Spec.Rules < tidemill.RulesTrees) {
+	if j.origin != nil && j.doc.Open() && !edition.StableFeatures.In(j.origin.Spec.Rules) {
 		return j.origin.Spec.Rules
 	}
 	return j.doc.Spec.Rules
@@ -115,7 +116,7 @@ func (j *newJob) rules() int {
 // fileOf returns a job's spec as YAML. If the job has no label delay although a label join would imply one, the YAML
 // states a delay of 0 explicitly.
 func (svc *Service) fileOf(ctx context.Context, s *tidemill.Spec) ([]byte, error) {
-	if !s.Label.Delay.IsZero() || s.Rules < tidemill.RulesLanes {
+	if !s.Label.Delay.IsZero() || !edition.LabelDelay.In(s.Rules) {
 		return spec.Write(s), nil
 	}
 	implied, err := svc.topicDelay(ctx, &s.Stream)

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
@@ -19,7 +20,7 @@ func (j *newJob) chooseDevice(context.Context) error {
 		j.note("device: auto chose CPUs: " + why)
 		return nil
 	}
-	if s.Rules < tidemill.RulesLanes {
+	if !edition.GPUChoice.In(s.Rules) {
 		return nil
 	}
 	plan, err := engine.NewPlan(s, j.shape)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 )
@@ -19,27 +20,36 @@ func (j *newJob) lowerRules(ctx context.Context) (err error) {
 	if j.oldest, err = jobrecord.OldestMembers(ctx, j.svc.cfg.Sessions); err != nil {
 		return err
 	}
-	if !j.doc.Spec.Label.Delay.IsZero() && j.oldest.Rules < tidemill.RulesLanes { // older editions do not support label.delay
+	if !j.doc.Spec.Label.Delay.IsZero() && j.oldest.Lack(edition.LabelDelay) {
 		return j.unknownKey("label.delay")
 	}
 	if j.from.Name != "" {
 		return nil
 	}
 	was := j.doc.Spec.Rules
-	if j.doc.Within(j.oldest.Rules); j.doc.Spec.Rules != was {
+	if j.doc.Within(j.oldest.Rules) {
 		j.note(fmt.Sprintf("the job gets rules: %d instead of %d, because older programs run on %s; submit it again after their upgrade to get the newer rules",
 			j.doc.Spec.Rules, was, strings.Join(j.oldest.Members, ", ")))
 	}
 	return nil
 }
 
-// newerPart reports whether a feature extracts the week or the month from a time. Releases that predate the rules
-// edition tidemill.RulesTrees do not support these parts.
+// inheritRules gives a warm-started job the edition of its snapshot, unless its file names one. It runs before any
+// step that infers a setting, because inference depends on the edition.
+func (j *newJob) inheritRules(context.Context) error {
+	if j.origin != nil {
+		j.doc.By(j.origin.Spec.Rules)
+	}
+	return nil
+}
+
+// newerPart reports whether a feature extracts the week or the month from a time. Members without
+// edition.InferredKeys do not support these parts.
 func newerPart(f tidemill.FeatureSpec) bool {
 	return f.Part == tidemill.PartWeek || f.Part == tidemill.PartMonth
 }
 
-// newerKey returns a job-file key that s uses and that releases before the rules edition tidemill.RulesTrees would
+// newerKey returns a job-file key that s uses and that members without edition.InferredKeys would
 // reject or ignore, or "". It checks only the keys that inference can set without the job file naming them.
 func newerKey(s *tidemill.Spec) string {
 	if s.Label.Offset != 0 {
@@ -56,8 +66,8 @@ func newerKey(s *tidemill.Spec) string {
 	return ""
 }
 
-// rankingKey returns a job-file key for ranking models that s uses, or "". Releases before the rules edition
-// tidemill.RulesLanes would ignore such keys.
+// rankingKey returns a job-file key for ranking models that s uses, or "". Members without
+// edition.RankingKeys would ignore such keys.
 func rankingKey(s *tidemill.Spec) string {
 	if i := feature.Attends(s); i >= 0 {
 		return fmt.Sprintf("features[%d].multi_hot.attend", i)
@@ -89,16 +99,13 @@ func (j *newJob) unknownKey(key string) error {
 
 // checkRules rejects a job if some member does not support its edition of the rules or one of its keys.
 func (j *newJob) checkRules(context.Context) error {
-	if len(j.oldest.Members) == 0 {
-		return nil
-	}
-	if key := newerKey(j.doc.Spec); key != "" && j.oldest.Rules < tidemill.RulesTrees {
+	if key := newerKey(j.doc.Spec); key != "" && j.oldest.Lack(edition.InferredKeys) {
 		return j.unknownKey(key)
 	}
-	if key := rankingKey(j.doc.Spec); key != "" && j.oldest.Rules < tidemill.RulesLanes {
+	if key := rankingKey(j.doc.Spec); key != "" && j.oldest.Lack(edition.RankingKeys) {
 		return j.unknownKey(key)
 	}
-	if rules := j.doc.Spec.Rules; rules > j.oldest.Rules {
+	if rules := j.doc.Spec.Rules; !j.oldest.Know(rules) {
 		return &tidemill.InputError{
 			Place:  j.doc.Place("rules"),
 			What:   fmt.Sprintf("the job has rules: %d, and the older programs on %s could not read its snapshots and versions", rules, strings.Join(j.oldest.Members, ", ")),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/wire"
 )
@@ -18,6 +19,7 @@ import (
 func TestRulesOfAMixedCluster(t *testing.T) {
 	const delayed = "model: m\nstream: {topic: t}\nlabel: {column: y, delay: 50 rows}\n"
 	const open, written = "model: m\nstream: {topic: t}\nlabel: {column: y}\n", "features: [{column: x}]\narchitecture: {kind: logistic}\n"
+	const ranking = "features: [{column: x}, {column: z, ids: x}]\narchitecture: {kind: fm}\n"
 	speaks := tidemill.Protocols{Min: 1, Max: 1}
 	for _, c := range []struct {
 		what, yaml string
@@ -32,6 +34,9 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 		{"a part of a time is new", open + "features: [{column: t, part: week}]\narchitecture: {kind: logistic}\n", 0, tidemill.RulesStart, true},
 		{"all know the label's delay", delayed + written, tidemill.RulesNow, tidemill.RulesNow, false},
 		{"the label's delay is new", delayed, tidemill.RulesTrees, tidemill.RulesNow, true},
+		{"an older member knows the label's delay", delayed + written, tidemill.RulesLanes, tidemill.RulesLanes, false},
+		{"an older member knows the ranking keys", open + ranking, tidemill.RulesLanes, tidemill.RulesLanes, false},
+		{"the ranking keys are new", open + ranking, tidemill.RulesTrees, tidemill.RulesTrees, true},
 		{"the file names new rules", open + written + "rules: 2\n", 0, tidemill.RulesTrees, true},
 	} {
 		t.Run(c.what, func(t *testing.T) {
@@ -71,5 +76,25 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 				t.Errorf("notes: %q", j.out.Notes)
 			}
 		})
+	}
+}
+
+// A warm start keeps the edition of its snapshot unless its file names one, also if its features are inferred.
+func TestRulesOfAWarmStart(t *testing.T) {
+	for origin := tidemill.RulesBare; origin <= tidemill.RulesNow; origin++ {
+		for says, want := range map[string]int{"": origin, "rules: 4\n": 4} {
+			doc, err := spec.Parse([]byte("model: m\nstream: {topic: t}\nlabel: {column: y}\n"+says), "job.yaml")
+			if err != nil {
+				t.Fatal(err)
+			}
+			j := &newJob{svc: &Service{}, doc: doc, origin: &snapshot.Manifest{Spec: tidemill.Spec{Rules: origin}}}
+			err = errors.Join(j.inheritRules(t.Context()), doc.Fill(func(s *tidemill.Spec) error {
+				s.Features, s.Architecture.Kind = []tidemill.FeatureSpec{{Name: "x", Column: "x"}}, tidemill.Logistic
+				return nil
+			}), j.followEvents(t.Context()))
+			if err != nil || doc.Spec.Rules != want || len(doc.Spec.Features) != 1 {
+				t.Errorf("%q from edition %d: rules %d, features %v, %v", says, origin, doc.Spec.Rules, doc.Spec.Features, err)
+			}
+		}
 	}
 }

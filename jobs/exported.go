@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -65,6 +66,13 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 	s := &v.Spec
 	if _, err := model.Driver(s); err != nil {
 		return nil, err
+	}
+	oldest, err := jobrecord.OldestMembers(ctx, svc.cfg.Sessions)
+	if err != nil {
+		return nil, err
+	}
+	if !oldest.Know(s.Rules) {
+		return nil, tidemill.Invalid("%s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first", o.File, s.Rules, strings.Join(oldest.Members, ", "))
 	}
 	if err := svc.adoptSpec(ctx, o, s); err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/source"
@@ -49,8 +50,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				if s.Label.Delay = delay; needsTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
-				// all editions from tidemill.RulesTrees on infer the same features
-				if !doc.Says("rules") || min(s.Rules, was.Rules) < tidemill.RulesTrees {
+				if !doc.Says("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {
 					s.Rules = was.Rules
 				}
 				inheritColumns(s, was)
@@ -106,7 +106,7 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				return err
 			}
 		}
-		if j.oldest.Rules < tidemill.RulesTrees && len(j.oldest.Members) > 0 {
+		if j.oldest.Lack(edition.InferredKeys) {
 			s.Features = slices.DeleteFunc(s.Features, newerPart)
 		}
 		for _, m := range s.Columns { // each declared windowed aggregate becomes a feature

@@ -14,6 +14,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/expr"
@@ -65,7 +66,7 @@ func (svc *Service) newCandidate(ctx context.Context, o *Import, s *tidemill.Spe
 	switch facts := o.ImportSpec; {
 	case facts.Missing != nil && (math.IsNaN(*facts.Missing) || math.IsInf(*facts.Missing, 0)):
 		return nil, importError(o, "leave --missing out", "the marker for missing values is not a finite number")
-	case oldest.Rules >= tidemill.RulesLanes:
+	case !oldest.Lack(edition.ImportFacts):
 		s.Import = &facts
 	case facts.Missing != nil || facts.Categorical != nil:
 		return nil, importError(o, "upgrade these nodes first", "the older programs on %s know neither --missing nor --categorical", strings.Join(oldest.Members, ", "))

@@ -6,6 +6,7 @@ import (
 	"reflect"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
@@ -16,11 +17,6 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	k := job.Stream.Kafka
 	if k == nil {
 		return nil
-	}
-	if j.origin != nil && !j.doc.Says("rules") {
-		// infer the columns by the rules edition of the warm start's snapshot, because its features expect those
-		// columns
-		job.Rules = min(job.Rules, j.origin.Spec.Rules)
 	}
 	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
 		host, own := j.host.Stream.Kafka, *k
@@ -35,7 +31,7 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	if err != nil {
 		return openTopicError(j.doc, err)
 	}
-	if key := newerKafkaKey(k); key != "" && len(j.oldest.Members) > 0 && j.oldest.Rules < tidemill.RulesLanes {
+	if key := newerKafkaKey(k); key != "" && j.oldest.Lack(edition.KafkaKeys) {
 		return j.unknownKey("stream.kafka." + key)
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
@@ -43,8 +39,8 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	return nil
 }
 
-// newerKafkaKey returns a Kafka setting that k uses and that releases before the rules edition tidemill.RulesLanes
-// would reject or ignore, or "".
+// newerKafkaKey returns a Kafka setting that k uses and that members without edition.KafkaKeys would reject or
+// ignore, or "".
 func newerKafkaKey(k *tidemill.KafkaSpec) string {
 	switch {
 	case k.Format == tidemill.KafkaProtobuf:

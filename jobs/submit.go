@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/deadletter"
 	"github.com/tidemill/tidemill/internal/duplicates"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
@@ -81,6 +82,7 @@ func (j *newJob) validate(ctx context.Context) error {
 	return runSteps(ctx,
 		j.lowerRules,
 		j.readOrigin,
+		j.inheritRules,
 		j.findHost,
 		j.completeKafka,
 		j.openTopic,
@@ -190,12 +192,9 @@ func (j *newJob) readOrigin(ctx context.Context) (err error) {
 	return err
 }
 
-// followEvents reinterprets a warm start's job file under the rules edition of its snapshot. Then, if a label join
-// writes the job's topic, it makes serving replicas compute windowed aggregates from the join's input topic.
+// followEvents makes serving replicas compute windowed aggregates from the input topic of the label join that writes the
+// job's topic, if there is such a join.
 func (j *newJob) followEvents(ctx context.Context) error {
-	if j.origin != nil {
-		j.doc.By(j.origin.Spec.Rules)
-	}
 	note, err := j.svc.followEventTopic(ctx, j.doc)
 	j.note(note)
 	return err
@@ -250,7 +249,7 @@ func (j *newJob) checkDuplicates(ctx context.Context) error {
 // findEvents sets stream.events to the input topic of the label join that writes the job's topic. It skips jobs that
 // stop at the end of their topic.
 func (j *newJob) findEvents(ctx context.Context) (err error) {
-	if s := j.doc.Spec; s.Rules >= tidemill.RulesLanes && s.Stream.Kafka == nil && !s.Train.UntilEnd {
+	if s := j.doc.Spec; edition.EventTopic.In(s.Rules) && s.Stream.Kafka == nil && !s.Train.UntilEnd {
 		s.Stream.Events, err = j.svc.eventTopic(ctx, s.Stream.Topic)
 	}
 	return err

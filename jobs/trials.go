@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -40,7 +41,7 @@ func (j *newJob) tryColumns(ctx context.Context, s *tidemill.Spec) error {
 	from := s.Stream.FromEventTime // trials use the topic's first rows, regardless of where the job starts
 	s.Stream.FromEventTime = ""
 	defer func() { s.Stream.FromEventTime = from }()
-	if err := j.svc.addCounts(ctx, s, j.topic, j.info); err != nil || j.rules() < tidemill.RulesLanes {
+	if err := j.svc.addCounts(ctx, s, j.topic, j.info); err != nil || !edition.ColumnTrials.In(j.rules()) {
 		return err
 	}
 	if j.info.Partitions > 1 && !merged.InTimeOrder(s) { // these trials need a single order over all rows

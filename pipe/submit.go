@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/produce"
@@ -46,6 +47,9 @@ type submission struct {
 	notes []string
 	made  bool // whether this submission created the target topic
 	held  bool // whether this submission may have retained rows in the topics that the pipe reads
+
+	oldest    jobrecord.Oldest // the members that support the oldest edition of the rules
+	continues bool             // whether the pipe continues an earlier pipe of its name
 }
 
 // Submit validates a statement against its topics and models, and starts the pipe. It creates the target topic if
@@ -67,6 +71,9 @@ func (t *Pipes) Submit(ctx context.Context, o *wire.PipeOrder, free func(ctx con
 func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx context.Context, name string) error) (err error) {
 	if s.doc, err = spec.Parse(s.stmt.YAML, o.File); err != nil {
 		return s.stmt.Located(err)
+	}
+	if err := s.lowerRules(ctx); err != nil {
+		return err
 	}
 	s.spec = s.doc.Spec
 	s.spec.Label = tidemill.LabelSpec{} // a pipe has no label
@@ -121,6 +128,9 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 		return err
 	}
 	if err := s.continuePrevious(was); err != nil {
+		return err
+	}
+	if err := s.checkRules(); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
@@ -629,6 +639,7 @@ func (s *submission) continuePrevious(was *Record) error {
 		}
 		return s.stmt.Wrong(at, fmt.Sprintf("pipe %s has partitioned topic %s %s; with another key, every row would be written again", was.Name, was.Fills.Topic, by), "fill another topic")
 	}
+	s.continues = true
 	s.rec.Written, s.rec.NotNumbers = was.Written, was.NotNumbers
 	s.rec.LeftOut, s.rec.Reads.Rules = was.LeftOut, was.Reads.Rules // all windows in one topic use the same edition of the rules
 	if begin := s.rec.Cut; !slices.Equal(begin, begin.Max(was.Cut)) {

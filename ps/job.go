@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/progress"
@@ -82,8 +83,8 @@ type home struct {
 // notes holds the event times and bad rows of a job. It is stored in snapshots.
 type notes struct {
 	EventMax []int64 `json:"event_max,omitempty"` // newest event time, indexed by partition
-	// EventTrials lets later batches undo an advance of the newest event time (EventMax). Only jobs with the rules
-	// edition tidemill.RulesLanes or later have it.
+	// EventTrials lets later batches undo an advance of the newest event time (EventMax). Only jobs with
+	// edition.RobustWatermark have it.
 	EventTrials map[int]watermark.Trial `json:"event_trials,omitempty"`
 	// Bad lists the skipped bad rows that are not yet known to be in the dead-letter topic.
 	Bad []snapshot.BadRow `json:"bad,omitempty"`
@@ -96,7 +97,7 @@ func (n *notes) recordEventTime(s *tidemill.Spec, p int, ms int64) {
 	for len(n.EventMax) <= p {
 		n.EventMax = append(n.EventMax, 0)
 	}
-	if s.Rules < tidemill.RulesLanes || ms == 0 {
+	if !edition.RobustWatermark.In(s.Rules) || ms == 0 {
 		n.EventMax[p] = max(n.EventMax[p], ms)
 		return
 	}
@@ -443,7 +444,7 @@ func (j *job) homeShard() *home {
 // applyRound applies the pushes of a round, given as their Apply effects. At a staleness other than 0, each push is its
 // own round. The caller holds mu, and the pushes have passed check.
 func (j *job) applyRound(round []core.Effect) {
-	summed := len(round) > 1 && j.model.Spec.Rules >= tidemill.RulesLanes
+	summed := len(round) > 1 && edition.SummedRounds.In(j.model.Spec.Rules)
 	if summed {
 		if j.sum == nil || j.sum.model != j.model {
 			j.sum = newRoundSum(j)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 // Call is a prediction request, independent of the protocol. It has one tensor for each column of the stream.
@@ -168,7 +169,7 @@ func (v *version) freshness() (created, watermark time.Time) {
 // on every row whose label can have arrived.
 func expectedLag(s *tidemill.Spec) time.Duration {
 	switch {
-	case s.Rules < tidemill.RulesLanes:
+	case !edition.ExpectedLag.In(s.Rules):
 		return 0
 	case s.Label.Delay.Time > 0: // a label join waits for late rows too
 		return s.Label.Delay.Time + 2*s.Time.MaxOutOfOrder

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/diskspace"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -219,7 +220,7 @@ func (k *cleaner) retire(ctx context.Context, keep int) (err error) {
 		most = keep
 	}
 	// Small versions cannot reach the limit on bytes, and share no table files (layers).
-	large := k.r.spec.Rules >= tidemill.RulesLanes && k.large.Load()
+	large := edition.ThinVersions.In(k.r.spec.Rules) && k.large.Load()
 	if large {
 		if most, err = k.files.Fitting(ctx, most); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -206,7 +207,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span,
 
 // noExamples returns the reason for which a job fails if m is its last snapshot: it has trained on no row. Otherwise it returns "".
 func noExamples(s *tidemill.Spec, m *snapshot.Manifest) string {
-	if m.Examples > 0 || m.Ancestor != nil || s.Rules < tidemill.RulesLanes {
+	if m.Examples > 0 || m.Ancestor != nil || !edition.FailsWithoutRows.In(s.Rules) {
 		return ""
 	}
 	return progress.NoUsableRow(s, m.BadCounts)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
@@ -30,5 +31,8 @@ func (r *run) format() int {
 func (m *members) ignoreWholeSums(workers []tidemill.Owner) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.ContainsFunc(workers, func(o tidemill.Owner) bool { return m.rules[o.Member] == tidemill.RulesTrees })
+	return slices.ContainsFunc(workers, func(o tidemill.Owner) bool {
+		knows := m.rules[o.Member]
+		return edition.FractionalSums.In(knows) && !edition.RecordedSums.In(knows)
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -133,7 +134,7 @@ func (m *members) pool(leader string, n need) *pool {
 			p.leaving[id] = true
 			continue
 		}
-		if m.rules[id] < n.rules { // an older release would silently compute different results
+		if !edition.Knows(m.rules[id], n.rules) { // an older release would silently compute different results
 			continue
 		}
 		if slices.Contains(s.Roles, "worker") {

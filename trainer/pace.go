@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delta"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -86,7 +87,7 @@ const (
 // rules.
 func putsOff(s *tidemill.Spec, stateBytes, rows int64, since time.Duration) bool {
 	every := s.Train.Snapshot.Time
-	return s.Rules >= tidemill.RulesLanes && every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
+	return edition.PacedSnapshots.In(s.Rules) && every == tidemill.DefaultSnapshotTime && stateBytes >= largeState && rows < fewRows && since+every/2 < longestPutOff
 }
 
 // putsOffSnapshot reports whether the job should skip the periodic snapshot that is due now; see putsOff.

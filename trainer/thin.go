@@ -8,7 +8,7 @@ import (
 
 	"gocloud.dev/blob"
 
-	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
@@ -20,7 +20,7 @@ import (
 // its predecessor, if all members can read that format.
 func (o *offerer) export(ctx context.Context, m *snapshot.Manifest) (files *snapshot.VersionFiles, err error) {
 	b := o.r.t.cfg.Bucket
-	thin := o.r.spec.Rules >= tidemill.RulesLanes && m.ChangedBytes(0) >= snapshot.LargeTables && o.r.t.members.readThin()
+	thin := edition.ThinVersions.In(o.r.spec.Rules) && m.ChangedBytes(0) >= snapshot.LargeTables && o.r.t.members.readThin()
 	if !thin {
 		o.keepLast(nil)
 	} else if o.last != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
@@ -102,7 +103,7 @@ func (p *part) batch() tidemill.Batch { return p.Slice(p.rng) }
 // newest returns the newest of a batch's event times, or 0 if it has none. From edition 3 of the learning rules on, it
 // ignores an isolated time far ahead of the following ones.
 func newest(s *tidemill.Spec, times []int64) int64 {
-	if s.Rules >= tidemill.RulesLanes {
+	if edition.RobustWatermark.In(s.Rules) {
 		return watermark.Newest(times, s.Time.MaxOutOfOrder)
 	}
 	most := int64(feature.NoTime)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -390,7 +391,7 @@ func (o *loop) offer() (time.Duration, error) {
 
 // nextBatches returns the size and the number of the batches that follow the offered ones.
 func (o *loop) nextBatches() (size, count int64) {
-	if s := o.m.Spec; s.Rules >= tidemill.RulesLanes {
+	if s := o.m.Spec; edition.AlignedBatches.In(s.Rules) {
 		return order.BatchesAt(&s.Train, o.upTo-o.first)
 	}
 	return o.m.Spec.Train.BatchesAt(o.upTo - o.first)

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/cli/benchrun"
 	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 func newBenchPartitions(a *app) *cobra.Command {
@@ -37,7 +38,7 @@ every round.`,
   tidemill bench partitions --model deepfm --partitions 32 --round 64 --json`,
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if cfg.Rules < 1 || cfg.Rows < 1 || cfg.Rate < 1 {
+			if !edition.Stated(cfg.Rules) || cfg.Rows < 1 || cfg.Rate < 1 {
 				return tidemill.Invalid("--rules, --rows and --rate must be at least 1", "leave them out for their defaults")
 			}
 			if cfg.Dir, err = benchrun.Dir("", "partitions"); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
@@ -105,7 +106,7 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 			c.use(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
 			continue
 		}
-		if feature.IsVector(f.Type) && cmp.Or(s.Rules, tidemill.RulesNow) >= tidemill.RulesLanes {
+		if feature.IsVector(f.Type) && edition.VectorFeatures.In(cmp.Or(s.Rules, tidemill.RulesNow)) {
 			c.vector(f.Name, parts)
 			continue
 		}
@@ -288,7 +289,7 @@ func (c *chooser) text(name string, col *column, f facts, empty string) {
 			found.as, why = tidemill.AsNamed, fmt.Sprintf("%s, %d distinct values in %d rows", why, f.distinct, f.n)
 		}
 		// A computed column cannot refer to another computed column.
-		found.length = found.as == tidemill.AsWords && cmp.Or(c.s.Rules, tidemill.RulesNow) >= tidemill.RulesLanes && !computed(c.s, name)
+		found.length = found.as == tidemill.AsWords && edition.TextLengths.In(cmp.Or(c.s.Rules, tidemill.RulesNow)) && !computed(c.s, name)
 		if most := c.words(); f.longest > most {
 			why += fmt.Sprintf("; only the first %d words of each text are used, and the longest has %d", most, f.longest)
 		}

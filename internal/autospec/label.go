@@ -12,6 +12,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 // maxLabels is the largest number of distinct label values that are counted separately.
@@ -209,7 +210,7 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 		// The job specifies the label completely.
 	case s.Type == tidemill.Multiclass:
 		return c.classes(k, values, l)
-	case !specified && k == number && len(values) == 0 && c.s.Rules >= tidemill.RulesLanes:
+	case !specified && k == number && len(values) == 0 && edition.AssumedLabelType.In(c.s.Rules):
 		if s.Type = tidemill.Regression; arrow.IsInteger(f.Type.ID()) {
 			s.Type = tidemill.Binary
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
@@ -204,7 +205,7 @@ func NewPlan(s *tidemill.Spec, shape Shape) (*Plan, error) {
 	default:
 		return nil, unknown("distribution", a.Init, []string{tidemill.Normal, tidemill.Uniform})
 	}
-	b := builder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), zeroOutput: s.Rules >= tidemill.RulesStart}
+	b := builder{Plan: p, maxRows: s.Train.MaxRows, initial: initial, norm: a.LayerNorm, dropout: float32(a.Dropout), zeroOutput: edition.BaselineStart.In(s.Rules)}
 	switch a.Kind {
 	case tidemill.Linear, tidemill.Logistic, tidemill.Softmax:
 		b.wide("weights")
@@ -341,7 +342,7 @@ type builder struct {
 	maxRows    int64
 	initial    tidemill.Init // initializer of factors and embeddings
 	norm       bool          // true if hidden layers use layer norm
-	zeroOutput bool          // true if output weights start at 0, so that a new model predicts the baseline (tidemill.RulesStart)
+	zeroOutput bool          // true if output weights start at 0, so that a new model predicts the baseline (edition.BaselineStart)
 	dropout    float32
 }
 

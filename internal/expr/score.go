@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	trained "github.com/tidemill/tidemill/internal/foreign"
 )
 
@@ -31,7 +32,7 @@ type files struct {
 }
 
 func filesOf(s *tidemill.Spec) *files {
-	f := &files{sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: s.Rules < tidemill.RulesLanes}
+	f := &files{sums: s.Files, except: []string{s.Label.Column, s.Weight, s.Time.Column}, label: s.Label.Positive, former: !edition.ModelFileRules.In(s.Rules)}
 	if s.Import != nil {
 		f.former, f.facts = false, *s.Import
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/zone"
@@ -52,7 +53,7 @@ type Plan struct {
 	vocabs       []vocabPlan
 	fingerprint  uint64
 	blanks       bool // true if missing and infinite numbers are passed to the engine as NaN
-	starts       bool // true if the model is initialized from label statistics (tidemill.RulesStart)
+	starts       bool // true if the model is initialized from label statistics (edition.BaselineStart)
 	weighs       bool // true if learned statistics use the row weights
 	moving       bool // true if some ids depend on running moments, which never freeze
 
@@ -122,7 +123,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		f := s.Features[i] // copy the feature, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		Defaults(&f)
-		if v := f.Vocabulary; v != nil && s.Rules >= tidemill.RulesTrees {
+		if v := f.Vocabulary; v != nil && edition.ComposedAccents.In(s.Rules) {
 			v.Values = slices.Clone(v.Values)
 			for k, w := range v.Values {
 				v.Values[k] = string(composed([]byte(w)))
@@ -146,10 +147,10 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		p.shape.FieldNames = append(p.shape.FieldNames, f.name)
 		p.shape.IsCross = append(p.shape.IsCross, f.role == roleCross)
 		p.shape.IsMulti = append(p.shape.IsMulti, f.role == roleMulti)
-		f.composed = s.Rules >= tidemill.RulesTrees
+		f.composed = edition.ComposedAccents.In(s.Rules)
 		p.moving = p.moving || f.role == roleBucket && f.moments >= 0
 	}
-	if s.Rules >= tidemill.RulesStart {
+	if edition.EmptyIsMissing.In(s.Rules) {
 		for i := range p.fields {
 			p.fields[i].emptyIsMissing()
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 func (c *checker) label() {
@@ -84,8 +85,8 @@ func (c *checker) maxClasses(kind string) {
 	case l.MaxClasses == 0:
 	case kind != tidemill.Multiclass:
 		c.add(path, "leave it out, or set type: multiclass", "max_classes has no meaning for a %s label", kind)
-	case c.s.Rules < tidemill.RulesLanes:
-		c.add(path, fmt.Sprintf("leave it out, or write rules: %d", tidemill.RulesLanes), "rules: %d does not support max_classes", c.s.Rules)
+	case !edition.GrowingClasses.In(c.s.Rules):
+		c.add(path, fmt.Sprintf("leave it out, or write rules: %d", edition.GrowingClasses.Since()), "rules: %d does not support max_classes", c.s.Rules)
 	case c.s.Architecture.Kind == tidemill.Graph:
 		c.add(path, "leave it out", "a graph has a fixed number of outputs, so classes cannot be added")
 	case l.MaxClasses < max(2, len(l.Classes)):

@@ -2,6 +2,7 @@ package feature
 
 import (
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
@@ -33,7 +34,7 @@ func (l *labels) merge(b *labels) {
 // starts reports whether a model of s is initialized from label statistics and has its numeric features standardized by
 // default. Two architectures are exempt: "graph" has its own initialization, and "auto" does both things itself.
 func starts(s *tidemill.Spec) bool {
-	return s.Rules >= tidemill.RulesStart && s.Architecture.Kind != tidemill.Graph && s.Architecture.Kind != tidemill.Auto
+	return edition.BaselineStart.In(s.Rules) && s.Architecture.Kind != tidemill.Graph && s.Architecture.Kind != tidemill.Auto
 }
 
 // Starts reports whether the plan's models are initialized from label statistics (engine.Starting).

@@ -11,8 +11,8 @@ import (
 // Earlier releases guessed some facts about a file's inputs and outputs. Their jobs and imports must keep giving the
 // same answers, so each reader also builds the model as those releases interpreted it.
 
-// Former returns the model as earlier releases interpreted its file. Jobs whose rules edition predates
-// tidemill.RulesLanes use that interpretation, as do imports without a tidemill.ImportSpec.
+// Former returns the model as earlier releases interpreted its file. Jobs without
+// edition.ModelFileRules use that interpretation, as do imports without a tidemill.ImportSpec.
 func (m *Model) Former() *Model { return m.former }
 
 // keepFormer saves a copy of m as its legacy interpretation and returns the copy. In the copy, inputs whose name is

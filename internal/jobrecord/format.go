@@ -2,6 +2,7 @@ package jobrecord
 
 import (
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -21,7 +22,7 @@ const (
 
 // WholeSums reports whether the job rounds its windowed sums to whole units, and writes snapshot.WholeSumsFormat if it has windows.
 func WholeSums(a *tidemill.Assignment) bool {
-	if a.Program > FirstProgram || a.Spec.Rules >= tidemill.RulesTrees {
+	if a.Program > FirstProgram || edition.FractionalSums.In(a.Spec.Rules) {
 		return false
 	}
 	for i := range a.Spec.Columns {
@@ -50,7 +51,7 @@ func ProgramFrom(recorded int, m *snapshot.Manifest) int {
 // Program returns the value of Assignment.Program for a new job. It selects storage formats that the cluster's oldest
 // members can read.
 func (o Oldest) Program() int {
-	if len(o.Members) > 0 && o.Rules < tidemill.RulesTrees {
+	if o.Lack(edition.FractionalSums) {
 		return FirstProgram
 	}
 	return Program

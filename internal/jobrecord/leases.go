@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/wire"
 )
@@ -100,6 +101,12 @@ type Oldest struct {
 	Members []string // members that support no newer edition than Rules, sorted; empty if all members support tidemill.RulesNow
 }
 
+// Lack reports whether the oldest members lack a capability. It is false if no member is older than this program.
+func (o Oldest) Lack(c edition.Capability) bool { return len(o.Members) > 0 && !c.In(o.Rules) }
+
+// Know reports whether the oldest members know an edition. It is true if no member is older than this program.
+func (o Oldest) Know(rules int) bool { return len(o.Members) == 0 || edition.Knows(o.Rules, rules) }
+
 // OldestMembers returns the newest edition of the rules that all processes with a session support, and the members that
 // limit it.
 func OldestMembers(ctx context.Context, sessions lease.Store) (Oldest, error) {
@@ -107,10 +114,10 @@ func OldestMembers(ctx context.Context, sessions lease.Store) (Oldest, error) {
 	entries, err := sessions.List(ctx, wire.MemberPrefix)
 	for _, e := range entries {
 		var l wire.Lease
-		if json.Unmarshal(e.Value, &l) != nil || l.Knows() >= tidemill.RulesNow || l.Knows() > o.Rules {
+		if json.Unmarshal(e.Value, &l) != nil || edition.Knows(l.Knows(), tidemill.RulesNow) || !edition.Knows(o.Rules, l.Knows()) {
 			continue
 		}
-		if l.Knows() < o.Rules {
+		if !edition.Knows(l.Knows(), o.Rules) {
 			o = Oldest{Rules: l.Knows()}
 		}
 		o.Members = append(o.Members, l.ID)

@@ -41,7 +41,7 @@ func SizeAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 }
 
 // BatchesAt returns the size of the next batches after the given number of rows, and how many have that size, for a job
-// under edition 3 of the learning rules. Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
+// with edition.AlignedBatches. Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
 // batch that was interrupted. Later batches therefore have the same boundaries whether or not the stream paused.
 func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 	if rows < 0 {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -262,7 +263,7 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 				for _, id := range ids {
 					pulled += of(id).pull(id)
 				}
-				if i == 0 || m.Spec.Rules < tidemill.RulesLanes {
+				if i == 0 || !edition.SummedRounds.In(m.Spec.Rules) {
 					updates = append(updates, update{})
 				}
 				updates[len(updates)-1].add(ids, gradientOf(pulled, first, p))

@@ -9,6 +9,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	pscore "github.com/tidemill/tidemill/ps/core"
@@ -105,7 +106,7 @@ func (p *psNode) step(ev *pscore.Event) {
 			g := e.Payload.(gradient)
 			p.watch.applied(p, &e, g)
 			p.sum.add(g.ids, g.grad)
-			if !e.More || p.asg.Spec.Rules < tidemill.RulesLanes {
+			if !e.More || !edition.SummedRounds.In(p.asg.Spec.Rules) {
 				p.optimize()
 			}
 		case pscore.Fetch, pscore.FetchRest:

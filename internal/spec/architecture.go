@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
@@ -55,7 +56,7 @@ func architecture(s *tidemill.Spec) {
 		return
 	}
 	or(&a.Dim, 8)
-	if s.Rules >= tidemill.RulesStart && a.Kind == tidemill.DLRM {
+	if edition.TunedDefaults.In(s.Rules) && a.Kind == tidemill.DLRM {
 		or(&a.InitScale, 0.1) // with smaller embeddings the dot products are near 0, so their gradients vanish
 	}
 	or(&a.InitScale, 0.01)

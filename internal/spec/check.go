@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -62,7 +63,9 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c.gate()
 	c.serve()
 	c.between("shards", s.Shards, 1, 1<<14)
-	c.between("rules", s.Rules, tidemill.RulesBare, tidemill.RulesNow)
+	if !edition.Exists(s.Rules) {
+		c.add("rules", "", "rules must be %d to %d, not %d", tidemill.RulesBare, tidemill.RulesNow, s.Rules)
+	}
 	if len(s.Ignore) > 0 && len(s.Features) > 0 {
 		c.add("ignore", "remove ignore or features", "ignore cannot be combined with features, which already lists every column that is used")
 	}
@@ -105,6 +108,11 @@ func (c *checker) between(path string, v, lo, hi int) {
 	if v < lo || v > hi {
 		c.add(path, "", "%s must be %d to %d, not %d", path, lo, hi, v)
 	}
+}
+
+// needs reports a key that the job's edition lacks.
+func (c *checker) needs(path string, what edition.Capability) {
+	c.add(path, what.Remedy(), "%s needs rules: %d, and the job has rules: %d", path, what.Since(), c.s.Rules)
 }
 
 func (c *checker) atLeast(path string, v, lo int64) {

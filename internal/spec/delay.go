@@ -7,6 +7,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 const delayForms = "write 0, a duration such as 7d, a number of rows such as 50 rows, or forever"
@@ -44,8 +45,8 @@ func (c *checker) delay(withTopic bool) {
 	case d.IsZero():
 	case d.Time < 0 || d.Rows < 0 || d.Time != 0 && d.Rows != 0 || d.Forever && (d.Time != 0 || d.Rows != 0):
 		c.add(path, delayForms, "label.delay is negative, or has more than one value")
-	case c.s.Rules < tidemill.RulesLanes:
-		c.add(path, "write rules: 3, or leave it out", "label.delay needs rules: %d, and the job has rules: %d", tidemill.RulesLanes, c.s.Rules)
+	case !edition.LabelDelay.In(c.s.Rules):
+		c.needs(path, edition.LabelDelay)
 	case d.Time > 0 && d.Time < time.Millisecond:
 		c.add(path, "write 1ms or more, or 0", "label.delay is %s, and event times are in milliseconds", d)
 	case d.Time > 0 && c.s.Time.Column == "" && withTopic:

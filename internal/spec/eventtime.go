@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 // eventTime checks the keys that select rows by event time. The time column is required only if withTopic is set,
@@ -13,8 +14,8 @@ func (c *checker) eventTime(withTopic bool) {
 	needs := func(path, value string, column bool) {
 		switch {
 		case value == "":
-		case s.Rules < tidemill.RulesLanes:
-			c.add(path, "write rules: 3, or leave it out", "%s needs rules: %d, and the job has rules: %d", path, tidemill.RulesLanes, s.Rules)
+		case !edition.EventTimeKeys.In(s.Rules):
+			c.needs(path, edition.EventTimeKeys)
 		case column && withTopic && s.Time.Column == "":
 			c.add(path, "name the column in time.column", "%s needs a column with the rows' event time", path)
 		}

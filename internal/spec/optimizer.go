@@ -6,13 +6,14 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
 func optimizers(s *tidemill.Spec) {
 	o := &s.Optimizer
 	sparse, dense := defaultOptimizers(s)
-	if o.Average == nil && o.Dense.Kind == "" && s.Rules >= tidemill.RulesStart && linear(s.Architecture.Kind) {
+	if o.Average == nil && o.Dense.Kind == "" && edition.TunedDefaults.In(s.Rules) && linear(s.Architecture.Kind) {
 		// Correlated numeric features need a high learning rate. Averaging the weights removes the noise that a high
 		// rate causes.
 		o.Average = &tidemill.AverageSpec{Decay: 0.9999, Dense: true}
@@ -34,11 +35,11 @@ func defaultOptimizers(s *tidemill.Spec) (sparse, dense tidemill.OptimizerChoice
 		return tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: rate, Initial: initial, Memory: 1000}
 	}
 	switch {
-	case s.Rules >= tidemill.RulesStart && deep(kind):
+	case edition.TunedDefaults.In(s.Rules) && deep(kind):
 		return fading(0.1, 0.3), fading(0.05, 1)
-	case s.Rules >= tidemill.RulesStart && kind == tidemill.FM:
+	case edition.TunedDefaults.In(s.Rules) && kind == tidemill.FM:
 		return fading(0.2, 0.3), fading(0.1, 1)
-	case s.Rules >= tidemill.RulesStart && kind != tidemill.Graph:
+	case edition.TunedDefaults.In(s.Rules) && kind != tidemill.Graph:
 		return fading(0.2, 0.3), fading(0.7, 10)
 	case linear(kind):
 		return tidemill.OptimizerChoice{Kind: tidemill.FTRL, Alpha: 0.1, Beta: 1}, tidemill.OptimizerChoice{Kind: tidemill.Adagrad, LR: 0.05}

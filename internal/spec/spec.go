@@ -9,6 +9,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -38,23 +39,12 @@ func (d *Document) Change(f func(s *tidemill.Spec)) {
 	}
 }
 
-// By reinterprets the file under the given edition of the learning rules (Spec.Rules), so that the spec gets the same
-// defaults as another job. It does nothing if the file names its own edition.
-func (d *Document) By(rules int) {
-	if d.written == nil || d.Says("rules") || d.Spec.Rules == rules || d.Open() {
-		return
-	}
-	s := clone(d.written)
-	s.Rules = rules
-	complete(s)
-	d.Spec = s
-}
-
-// Within lowers the spec's edition of the learning rules (Spec.Rules) to the given one, if it is higher. It does
-// nothing if the file names its own edition.
-func (d *Document) Within(rules int) {
-	if d.written == nil || d.Says("rules") || d.Spec.Rules <= rules {
-		return
+// By reinterprets the file under the given edition of the learning rules (Spec.Rules), with that edition's defaults. It
+// does nothing if the file names its own edition, and reports whether the edition has changed. Call it before Fill,
+// because it keeps only what the file, Change and Label have set.
+func (d *Document) By(rules int) bool {
+	if d.written == nil || d.Says("rules") || edition.Same(d.Spec.Rules, rules) {
+		return false
 	}
 	d.written.Rules = rules
 	if d.pending != nil {
@@ -63,7 +53,11 @@ func (d *Document) Within(rules int) {
 	s := clone(d.written)
 	complete(s)
 	d.Spec = s
+	return true
 }
+
+// Within calls By if the spec's edition is newer than the given one. It reports whether it lowered the edition.
+func (d *Document) Within(rules int) bool { return !edition.Knows(rules, d.Spec.Rules) && d.By(rules) }
 
 // Label replaces the label spec as if the file had contained l, and updates the defaults that depend on it. It keeps
 // the label's delay, and other settings made since the file was read.

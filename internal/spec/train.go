@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -15,7 +16,7 @@ func trainDefaults(s *tidemill.Spec) {
 	t := &s.Train
 	or(&t.Batch, DefaultBatch)
 	// The architectures auto and graph are excluded, because their own learning rates assume their usual batch sizes.
-	if k := s.Architecture.Kind; s.Rules >= tidemill.RulesStart && k != tidemill.Auto && k != tidemill.Graph {
+	if k := s.Architecture.Kind; edition.SmallFirstBatch.In(s.Rules) && k != tidemill.Auto && k != tidemill.Graph {
 		or(&t.FirstBatch, 1)
 		orText(&t.Reduction, reduction(s))
 	}
@@ -97,8 +98,8 @@ func (c *checker) lanes() {
 	}{{"train.order", t.Order != ""}, {"train.lanes", t.Lanes != 0}, {"train.round", t.Round != 0}} {
 		switch {
 		case !k.set:
-		case c.s.Rules < tidemill.RulesLanes:
-			c.add(k.path, "write rules: 3, or leave it out", "%s needs rules: %d, and the job has rules: %d", k.path, tidemill.RulesLanes, c.s.Rules)
+		case !edition.TimeOrder.In(c.s.Rules):
+			c.needs(k.path, edition.TimeOrder)
 		case t.Order == tidemill.OrderOff && k.path != "train.order":
 			c.add(k.path, "leave it out", "%s has no meaning with train.order: off, where a round has a batch of each partition", k.path)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -89,7 +90,7 @@ func normal(s *tidemill.Spec) string {
 // standard reports whether a feature's standardize setting only repeats the default for numbers. It returns false for
 // the time column, where the setting marks the time as a number.
 func standard(s *tidemill.Spec, f *tidemill.FeatureSpec) bool {
-	return s.Rules >= tidemill.RulesStart && f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column
+	return edition.BaselineStart.In(s.Rules) && f.Standardize != nil && f.Bucketize == nil && f.Column != s.Time.Column
 }
 
 func canonical(text, topic string) string {

@@ -8,6 +8,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -45,8 +46,8 @@ func (p *Plan) addClasses() {
 	a, b := p.from.Spec, p.to.Spec
 	added := b.Label.Classes[len(a.Label.Classes):]
 	switch {
-	case b.Rules < tidemill.RulesLanes:
-		p.add(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, tidemill.RulesLanes)
+	case !edition.GrowingClasses.In(b.Rules):
+		p.add(Refused, "label", "the classes %q are new, and edition %d cannot add classes; write rules: %d", added, b.Rules, edition.GrowingClasses.Since())
 	case a.Architecture.Kind == tidemill.Graph || b.Architecture.Kind == tidemill.Graph:
 		p.add(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
 	case p.from.Solves() && a.Label.Delay.IsZero() != b.Label.Delay.IsZero():

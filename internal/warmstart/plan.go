@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/classes"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/model"
@@ -387,7 +388,7 @@ func (p *Plan) learners() {
 			p.to.Spec.Architecture.Kind, strings.Join(differ, " and "), strings.Join(was, ", "))
 		return
 	}
-	if p.from.Spec.Rules >= tidemill.RulesTrees && p.to.Spec.Rules < tidemill.RulesTrees {
+	if edition.Trees.In(p.from.Spec.Rules) && !edition.Trees.In(p.to.Spec.Rules) {
 		p.add(Refused, what, "the snapshot has trees, but the edition in this job's rules key does not; remove that key")
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 )
@@ -274,7 +275,7 @@ func (p *Plan) layOut(g *group) {
 	}
 	for i := range g.measures {
 		m := &g.measures[i]
-		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.label && p.spec.Rules >= tidemill.RulesLanes
+		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.label && edition.OrderedLag.In(p.spec.Rules)
 		g.words += pageTiles
 		if m.summed {
 			g.words += 2 * pageTiles

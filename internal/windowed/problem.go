@@ -10,6 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 )
@@ -171,8 +172,8 @@ func (c *checker) recent(path string, m *tidemill.MemorySpec) {
 	}
 	switch {
 	case !OverLabel(c.s, m):
-	case c.s.Rules < tidemill.RulesLanes:
-		c.add(at, "write rules: 3, or leave it out", "history %q reads the label, which needs rules: %d", m.Name, tidemill.RulesLanes)
+	case !edition.LabelWindows.In(c.s.Rules):
+		c.add(at, edition.LabelWindows.Remedy(), "history %q reads the label, which needs rules: %d", m.Name, edition.LabelWindows.Since())
 	case c.s.Label.Delay.Rows > 0:
 		c.add(at, "state label.delay as a duration", "history %q reads the label in event time, and label.delay is in rows", m.Name)
 	}
@@ -183,8 +184,8 @@ func (c *checker) overLabel(path string, m *tidemill.MemorySpec, kind string) {
 	label, at := &c.s.Label, path+"."+kind
 	picks := slices.Contains([]string{tidemill.MeasureLag, tidemill.MeasureLast, tidemill.MeasureFirst, tidemill.MeasureCount}, kind)
 	switch {
-	case c.s.Rules < tidemill.RulesLanes:
-		c.add(at, "write rules: 3, or leave it out", "column %q is the label, and a window over the label needs rules: %d", label.Column, tidemill.RulesLanes)
+	case !edition.LabelWindows.In(c.s.Rules):
+		c.add(at, edition.LabelWindows.Remedy(), "column %q is the label, and a window over the label needs rules: %d", label.Column, edition.LabelWindows.Since())
 	case kind == tidemill.MeasureSince || kind == tidemill.MeasureDistinct:
 		c.add(at, "use lag, last, first, count, mean, sum, min or max", "%s cannot read the label", kind)
 	case label.Type == tidemill.Multiclass && !picks:

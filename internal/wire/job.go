@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -53,10 +54,12 @@ type Room struct {
 }
 
 // Knows returns the newest edition of the learning rules (tidemill.Spec.Rules) that the process can train and serve.
-// Older releases report their protocols but no edition, and support at most tidemill.RulesStart.
+// Older releases report their protocols but no edition, and support at most tidemill.RulesStart. Every released node
+// reports its protocols, so a lease with neither comes from a program that embeds these packages and writes its own
+// Session. It is assumed to be of this release.
 func (l *Lease) Knows() int {
 	switch {
-	case l.Rules > 0:
+	case edition.Stated(l.Rules):
 		return l.Rules
 	case l.Protocols.Known():
 		return tidemill.RulesStart

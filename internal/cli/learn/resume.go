@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
@@ -120,7 +121,7 @@ func (l *learner) sameDelay(ctx context.Context, c *connect.Cluster, st jobs.Sta
 	if err != nil {
 		return false, err
 	}
-	return s.Label.Delay == l.Job.Delay.Delay || !l.Job.Delay.Given && s.Rules < tidemill.RulesLanes, nil
+	return s.Label.Delay == l.Job.Delay.Delay || !l.Job.Delay.Given && !edition.LabelDelay.In(s.Rules), nil
 }
 
 // submittedSpec returns the spec of a job.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
@@ -44,7 +45,7 @@ type plan struct {
 	wide            int // number of inputs of the network: those of the slow learner, plus one per pair
 	classes         int // number of one-vs-rest learners: the number of classes for a multiclass label, otherwise 1
 	regression      bool
-	// parts is the number of base learners: four, one more with trees (tidemill.RulesTrees), and another if such a job
+	// parts is the number of base learners: four, one more with trees (edition.Trees), and another if such a job
 	// has text columns. nowSize is the number of inputs of the online ensemble: a bias, all base learners and the
 	// earlier labels. servedSize is that of the served ensemble, which omits the fast learner.
 	parts, nowSize, servedSize int
@@ -98,7 +99,7 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 		return nil, tidemill.Invalid("the label has %d classes, but with %d inputs architecture auto supports at most %d", "use architecture: {kind: softmax}", p.classes, p.inputs, max(2, most))
 	}
 	p.parts = boosted
-	if s.Rules >= tidemill.RulesTrees {
+	if edition.Trees.In(s.Rules) {
 		p.parts++
 		for i, end := range s.Train.End {
 			if end > 0 && (i >= len(s.Stream.Offsets) || end > s.Stream.Offsets[i]) {
@@ -121,9 +122,13 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 			p.parts++
 		}
 	}
-	if s.Rules >= tidemill.RulesLanes {
-		p.delay, p.renews, p.earlier = s.Label.Delay, true, earlierLabels(s, shape)
+	if edition.LabelDelay.In(s.Rules) {
+		p.delay = s.Label.Delay
 	}
+	if edition.LabelWindows.In(s.Rules) {
+		p.earlier = earlierLabels(s, shape)
+	}
+	p.renews = edition.Renewal.In(s.Rules)
 	p.nowSize, p.servedSize = p.parts+1+len(p.earlier), p.parts+len(p.earlier)
 	for _, name := range append(append([]string(nil), shape.DenseNames...), shape.FieldNames...) {
 		p.seeds = append(p.seeds, tidemill.Hash("auto "+name))

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
@@ -31,7 +32,7 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 	if cfg.Spec = &k; cfg.format() == tidemill.KafkaArrow {
 		return &k, nil, nil
 	}
-	current := job.Rules >= tidemill.RulesLanes
+	current := edition.KafkaColumns.In(job.Rules)
 	if current && k.Deletes == "" && k.Format != tidemill.KafkaCSV {
 		k.Deletes = tidemill.ChangeSkip
 	}

@@ -9,13 +9,14 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/source"
 )
 
 // InTimeOrder reports whether a job merges its topic's partitions into one log in time order.
 func InTimeOrder(s *tidemill.Spec) bool {
-	return s.Rules >= tidemill.RulesLanes && s.Train.Order != tidemill.OrderOff
+	return edition.TimeOrder.In(s.Rules) && s.Train.Order != tidemill.OrderOff
 }
 
 const (

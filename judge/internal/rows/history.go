@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -36,7 +37,7 @@ type history struct {
 
 // holdsHistory reports whether a job's gate excludes old events from its evidence.
 func holdsHistory(s *tidemill.Spec) bool {
-	return s.Rules >= tidemill.RulesLanes && s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
+	return edition.HeldHistory.In(s.Rules) && s.Train.End == nil && s.Gate.Mode != tidemill.GateOff && s.Gate.History != tidemill.HistoryServe
 }
 
 // MeasurePresent advances the topic's current event time (Reader.Present) from the last rows that a version was trained

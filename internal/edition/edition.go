@@ -1,0 +1,91 @@
+// Package edition says what each edition of the learning rules (tidemill.Spec.Rules) can do. Code asks for a capability
+// by name:
+//
+//	if edition.LabelDelay.In(s.Rules) {
+//
+// No other package compares edition numbers; internal/lint checks that.
+//
+// A released edition never changes. To change how jobs learn or what they store, add a capability to the table, with the
+// number of the edition that is not released yet.
+package edition
+
+import (
+	"fmt"
+
+	"github.com/tidemill/tidemill"
+)
+
+// Capability is a behaviour that one edition introduced and all later editions have. Its value is that edition's number.
+type Capability int
+
+// Capabilities of jobs and pipes. Edition 4 has the same capabilities as edition 3.
+const (
+	BaselineStart   Capability = 1 // scores start at the constant baseline, and numbers and regression labels are standardized
+	EmptyIsMissing  Capability = 1 // an empty text is a missing value
+	TunedDefaults   Capability = 1 // the default optimizers, weight averaging and initial scales depend on the architecture
+	SmallFirstBatch Capability = 1 // train.first_batch and train.reduction have defaults
+
+	Trees           Capability = 2 // architecture auto grows trees
+	ComposedAccents Capability = 2 // precomposed and combining accents give the same id
+	FractionalSums  Capability = 2 // windowed sums are never rounded
+	StableFeatures  Capability = 2 // inferred features mean the same in every edition that has this capability
+
+	TimeOrder        Capability = 3 // partitions are merged into one log; train.order, train.lanes and train.round
+	SummedRounds     Capability = 3 // a round is one optimizer step on the summed gradient
+	AlignedBatches   Capability = 3 // the batch after a short one fills the rest of its place in the schedule
+	LabelDelay       Capability = 3 // label.delay, also as a label join or a rival's model implies it
+	LabelWindows     Capability = 3 // windows and histories may read the label
+	OrderedLag       Capability = 3 // lag and since go by event time, not by position in the log
+	Renewal          Capability = 3 // a rise of the loss makes architecture auto adapt as fast as a young job
+	GrowingClasses   Capability = 3 // classes can be added, by label.max_classes or by a warm start
+	VectorFeatures   Capability = 3 // feature inference uses columns that hold vectors
+	TextLengths      Capability = 3 // feature inference adds the length of a text
+	AssumedLabelType Capability = 3 // a label without values gets its type from its column's type
+	ColumnTrials     Capability = 3 // feature inference tries the trend and earlier labels
+	EventTimeKeys    Capability = 3 // the job keys about event time, such as stream.from_event_time
+	EventTopic       Capability = 3 // submit sets stream.events to the input topic of the job's label join
+	RobustWatermark  Capability = 3 // an isolated event time far ahead does not advance the watermark
+	ExpectedLag      Capability = 3 // waits for labels and late rows do not count as staleness
+	HeldHistory      Capability = 3 // the gate excludes old events from its evidence
+	FailsWithoutRows Capability = 3 // a job that ends without a usable row fails
+	ThinVersions     Capability = 3 // versions of a large model store only changed rows, and are retained by their size
+	PacedSnapshots   Capability = 3 // a large job that has trained few rows skips periodic snapshots
+	GPUChoice        Capability = 3 // device: auto keeps a small model on CPUs
+	KafkaColumns     Capability = 3 // Kafka records get nested columns, deletes are skipped, and an unusable sample is refused
+	ModelFileRules   Capability = 3 // model files of other libraries are read by the current rules; see foreign.Model.Former
+)
+
+// Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not
+// depend on the job's edition, but the members need a release that has them.
+const (
+	InferredKeys Capability = 2 // label.offset, multi_hot.words, and the parts week and month
+
+	RankingKeys  Capability = 3 // columns[].recent, and a feature's ids, length and multi_hot.attend
+	KafkaKeys    Capability = 3 // Protobuf records, stream.kafka.updates and deletes, and further column types
+	ImportFacts  Capability = 3 // tidemill.ImportSpec
+	RecordedSums Capability = 3 // workers round windowed sums if the job's record says so
+	PipeEditions Capability = 3 // pipe records that name an edition (format 2)
+)
+
+// In reports whether an edition has the capability.
+func (c Capability) In(rules int) bool { return rules >= int(c) }
+
+// Since returns the first edition that has the capability, for messages.
+func (c Capability) Since() int { return int(c) }
+
+// Remedy returns the advice for a job key that needs the capability.
+func (c Capability) Remedy() string {
+	return fmt.Sprintf("write rules: %d, or leave it out", c.Since())
+}
+
+// Exists reports whether this program knows an edition.
+func Exists(rules int) bool { return rules >= tidemill.RulesBare && rules <= tidemill.RulesNow }
+
+// Stated reports whether a field in which 0 means "not given" names an edition.
+func Stated(rules int) bool { return rules > 0 }
+
+// Knows reports whether a program whose newest edition is newest can run a job of the edition rules.
+func Knows(newest, rules int) bool { return newest >= rules }
+
+// Same reports whether two jobs have the same edition.
+func Same(a, b int) bool { return a == b }

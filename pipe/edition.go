@@ -1,0 +1,37 @@
+package pipe
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/jobrecord"
+)
+
+// lowerRules lowers the pipe's edition of the rules to the newest one that all members know. Members without
+// edition.PipeEditions run no new pipe, so an edition below that would only make the pipe's windows worse.
+func (s *submission) lowerRules(ctx context.Context) (err error) {
+	if s.oldest, err = jobrecord.OldestMembers(ctx, s.t.cfg.Sessions); err != nil {
+		return err
+	}
+	if s.oldest.Lack(edition.PipeEditions) {
+		s.oldest.Rules = edition.PipeEditions.Since()
+	}
+	s.doc.Within(s.oldest.Rules)
+	return nil
+}
+
+// checkRules adds a note if a new pipe has a lowered edition. A pipe that continues an earlier one keeps that pipe's
+// edition, and is refused if a member does not know it.
+func (s *submission) checkRules() error {
+	rules, older := s.rec.Reads.Rules, strings.Join(s.oldest.Members, ", ")
+	switch {
+	case !s.oldest.Know(rules):
+		return tidemill.Invalid("pipe %s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first, or fill another topic", s.rec.Name, rules, older)
+	case !s.continues && !s.oldest.Know(tidemill.RulesNow):
+		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
+	}
+	return nil
+}
