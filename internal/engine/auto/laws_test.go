@@ -15,6 +15,9 @@ import (
 func forEachEdition(t *testing.T, f func(t *testing.T, rules int)) {
 	for rules := tidemill.RulesStart; rules <= tidemill.RulesNow; rules++ {
 		t.Run(fmt.Sprintf("rules %d", rules), func(t *testing.T) {
+			if rules != tidemill.RulesStart && rules != tidemill.RulesNow {
+				testrun.Slow(t, "the default run has only the first edition and the newest")
+			}
 			t.Parallel()
 			f(t, rules)
 		})
