@@ -13,7 +13,7 @@ var roles = []string{"ps", "worker", "trainer", "jobs", "judge", "pipe", "servin
 
 // joiners lists the folders that may import the packages of several roles (worker, trainer and so on), because their
 // code connects those roles.
-var joiners = []string{"cmd", "internal/cli", "bench", "internal/node", "internal/sim", "internal/demo", "internal/e2e", "internal/rebuild", "internal/backtest"}
+var joiners = []string{"cmd", "internal/cli", "bench", "internal/node", "internal/sim", "internal/demo", "internal/e2e", "internal/launch", "internal/rebuild", "internal/backtest"}
 
 // roleOf returns the role that a folder belongs to, or "". The optimizers, the gate's rules and generated messages are
 // leaf packages that any package may import.

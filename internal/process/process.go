@@ -28,11 +28,16 @@ type Process struct {
 // Start starts the program at path. name identifies it in error messages. If logs is not nil, it receives a copy of the
 // standard error, whose end Logs also returns.
 func Start(name string, logs io.Writer, path string, args ...string) (*Process, error) {
+	return StartIn("", name, logs, path, args...)
+}
+
+// StartIn is like Start, but runs the program in the working directory dir.
+func StartIn(dir, name string, logs io.Writer, path string, args ...string) (*Process, error) {
 	p := &Process{
-		name: name, cmd: exec.Command(path, args...), done: make(chan struct{}),
+		name: name, cmd: Command(path, args...), done: make(chan struct{}),
 		out: &firstLine{done: make(chan struct{})}, logs: &tail{limit: 1 << 18, copyTo: logs},
 	}
-	p.cmd.SysProcAttr = dieWithParent()
+	p.cmd.Dir = dir
 	p.cmd.Stdout, p.cmd.Stderr = p.out, p.logs
 	if err := p.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("%s cannot be started: %w: %w", name, tidemill.ErrInvalid, err)
