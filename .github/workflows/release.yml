@@ -17,7 +17,8 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version-file: go.mod
+          go-version: "1.26" # the version that CI tests; go.mod would select its first patch
+          check-latest: true
           cache: false
       - uses: actions/setup-python@v5
         with:

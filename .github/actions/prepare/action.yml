@@ -8,7 +8,7 @@ runs:
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update -qq
         DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-          bzip2 default-jdk-headless maven nodejs npm python3-pip python3-venv xz-utils zstd
+          bzip2 default-jdk-headless iproute2 maven nodejs npm python3-pip python3-venv xz-utils zstd
     - uses: actions/cache@v4
       with:
         path: |
