@@ -5,6 +5,9 @@
 //	go run ./internal/fuzz -run 'FuzzPull|FuzzPush'  targets whose name matches
 //	go run ./internal/fuzz -skip FuzzLayers ./ps     targets of some packages, with exceptions
 //
+// A target's time begins once it is built and has run the inputs of its corpus. A target that tries no other input
+// fails.
+//
 // A failing input is saved in testdata/fuzz of its package, where every later go test runs it again. The exit status is
 // 0 if all targets pass, 1 if a target failed or could not run, and 2 for invalid flags.
 package main
@@ -12,13 +15,13 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
@@ -26,13 +29,10 @@ import (
 
 func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout)) }
 
-// grace is the extra time allowed for building a target, running its corpus and finishing its last input.
-const grace = 10 * time.Minute
-
 func run(ctx context.Context, args []string, out io.Writer) int {
 	f := flag.NewFlagSet("fuzz", flag.ContinueOnError)
 	f.SetOutput(out)
-	d := f.Duration("time", time.Minute, "how long each target runs")
+	d := f.Duration("time", time.Minute, "how long each target tries new inputs")
 	parallel := f.Int("parallel", 0, "how many inputs are tried at a time; 0: one per core")
 	only := f.String("run", "", "run the targets whose name matches this regular expression")
 	skip := f.String("skip", "", "leave out the targets whose name matches this regular expression")
@@ -52,6 +52,21 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		fmt.Fprintln(out, "fuzz:", err)
 		return 1
 	}
+	goCache, err := goTool(ctx, "env", "GOCACHE")
+	if err != nil {
+		fmt.Fprintln(out, "fuzz:", err)
+		return 1
+	}
+	tmp, err := os.MkdirTemp("", "fuzz")
+	if err != nil {
+		fmt.Fprintln(out, "fuzz:", err)
+		return 1
+	}
+	defer os.RemoveAll(tmp)
+	fuzzer := &runner{
+		fuzzTime: *d, baselineTime: baselineLimit, parallel: *parallel,
+		cache: filepath.Join(strings.TrimSpace(goCache), "fuzz"), binary: filepath.Join(tmp, "fuzz.test"),
+	}
 	tried, bad := 0, 0
 	for _, t := range all {
 		if !want(t.name) {
@@ -62,12 +77,12 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 			fmt.Fprintf(out, "%-24s %s\n", t.name, t.pkg)
 			continue
 		}
-		r := t.fuzz(ctx, *d, *parallel)
+		r := fuzzer.fuzz(ctx, t)
 		if ctx.Err() != nil {
 			fmt.Fprintln(out, "interrupted")
 			return 1
 		}
-		fmt.Fprintf(out, "%-6s %-24s %-36s %12s tried %6s interesting %6.0f s\n", r.verdict(), t.name, t.pkg, r.tried, r.interesting, r.took.Seconds())
+		fmt.Fprintf(out, "%-6s %-24s %-36s %12d tried %6d interesting %6.0f s\n", r.verdict(), t.name, t.pkg, r.tried, r.interesting, r.took.Seconds())
 		if r.failed {
 			bad++
 			fmt.Fprintln(out, indent(r.output))
@@ -100,7 +115,7 @@ func selection(only, skip string) (func(name string) bool, error) {
 }
 
 // target is one fuzz function of one package.
-type target struct{ pkg, name string }
+type target struct{ pkg, dir, name string }
 
 // targets lists the fuzz functions of the given packages, or of the whole module if there are none. It builds only the
 // tests of packages whose source mentions testing.F.
@@ -114,6 +129,7 @@ func targets(ctx context.Context, packages []string) ([]target, error) {
 		return nil, err
 	}
 	var with []string
+	dirs := map[string]string{}
 	for line := range strings.Lines(output) {
 		pkg, file, ok := strings.Cut(strings.TrimSpace(line), " ")
 		if !ok || len(with) > 0 && with[len(with)-1] == pkg {
@@ -125,6 +141,7 @@ func targets(ctx context.Context, packages []string) ([]target, error) {
 		}
 		if bytes.Contains(text, []byte("*testing.F")) {
 			with = append(with, pkg)
+			dirs[pkg] = filepath.Dir(file)
 		}
 	}
 	var all []target
@@ -135,7 +152,7 @@ func targets(ctx context.Context, packages []string) ([]target, error) {
 		}
 		for line := range strings.Lines(output) {
 			if name := strings.TrimSpace(line); strings.HasPrefix(name, "Fuzz") {
-				all = append(all, target{pkg, name})
+				all = append(all, target{pkg, dirs[pkg], name})
 			}
 		}
 	}
@@ -152,62 +169,6 @@ func goTool(ctx context.Context, args ...string) (string, error) {
 		return "", fmt.Errorf("go %s: %w\n%s", args[0], err, indent(output.String()+string(out)))
 	}
 	return string(out), nil
-}
-
-// result is the outcome of fuzzing one target.
-type result struct {
-	tried, interesting string // numbers of tried and of interesting inputs, as go test reports them
-	failed             bool
-	output             string
-	took               time.Duration
-}
-
-func (r result) verdict() string {
-	if r.failed {
-		return "FAILED"
-	}
-	return "clean"
-}
-
-// minimizeLimit limits the attempts to minimize each interesting input. Go's default is a minute per input, and a
-// manifest of 2,600 bytes uses all of it. In 15 s, 18 inputs were tried with the default and 21,000 with a limit.
-const minimizeLimit = "100x"
-
-// fuzz runs the target for the duration d.
-func (t target) fuzz(ctx context.Context, d time.Duration, parallel int) result {
-	began := time.Now()
-	args := []string{"test", "-run", "^$", "-fuzz", "^" + t.name + "$", "-fuzztime", d.String(), "-fuzzminimizetime", minimizeLimit}
-	if parallel > 0 {
-		args = append(args, fmt.Sprintf("-parallel=%d", parallel))
-	}
-	ctx, cancel := context.WithTimeout(ctx, d+grace)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "go", append(args, t.pkg)...)
-	// An interrupt lets go test stop its worker processes. After a kill they would keep running.
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = 10 * time.Second
-	output, err := cmd.CombinedOutput()
-	r := read(string(output), err)
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		r.failed, r.output = true, fmt.Sprintf("the target was still running %v after its time was up\n%s", grace, r.output)
-	}
-	r.took = time.Since(began)
-	return r
-}
-
-var counted = regexp.MustCompile(`execs: (\d+) .*new interesting: (\d+)`)
-
-// read derives a target's result from the output and exit status of go test. When the time is up, go test may report
-// the deadline as a failure of the current input. It then writes no failing input, and read does not count that as a
-// failure.
-func read(output string, err error) result {
-	r := result{tried: "0", interesting: "0", output: output}
-	for _, m := range counted.FindAllStringSubmatch(output, -1) {
-		r.tried, r.interesting = m[1], m[2]
-	}
-	late := strings.Contains(output, "context deadline exceeded") && !strings.Contains(output, "Failing input written") && !strings.Contains(output, "panic:")
-	r.failed = err != nil && !late || strings.Contains(output, "no fuzz tests to fuzz")
-	return r
 }
 
 func indent(s string) string {
