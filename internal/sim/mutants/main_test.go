@@ -23,3 +23,23 @@ func TestReplacementsFit(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAssertionsCatch(t *testing.T) {
+	const failed = "--- FAIL: TestGateUnderFaults (0.52s)\n"
+	for _, c := range []struct{ output, want string }{
+		{"schedule 3, staleness -1: a row was trained twice\n", "schedule 3, staleness -1: a row was trained twice"},
+		{failed + "    gate_test.go:136: seed 1: no evidence\n    gate_test.go:138: seed 1\nFAIL\n", "gate_test.go:136: seed 1: no evidence"},
+		{failed + "    gate_test.go:136: seed 1: no evidence\npanic: deadlock\n", "gate_test.go:136: seed 1: no evidence"},
+		{"panic: runtime error: index out of range [-1]\n\ngoroutine 7 [running]:\n", ""},
+		{failed + "panic: runtime error: index out of range [-1]\n\t/src/gate_test.go:81 +0x1c\n", ""},
+		{"panic: test timed out after 10m0s\n", ""},
+		{"fatal error: out of memory\n", ""},
+		{"flag provided but not defined: -schedules\n", ""},
+		{"", ""},
+	} {
+		got, err := assertion(c.output)
+		if got != c.want || (err == nil) != (c.want != "") {
+			t.Errorf("%q: got %q, %v; want %q", c.output, got, err, c.want)
+		}
+	}
+}

@@ -183,8 +183,11 @@ var mutants = []mutant{
 		`		c.asg.Partitions[lane].Epoch = c.asg.Seq + 1`, `		_ = lane`}}, nil, false},
 	{"second partition is not merged", []edit{{"trainer/core/plan.go",
 		`order.FirstLanes(&c.asg) != nil {`, `len(order.FirstLanes(&c.asg)) < 0 {`}}, nil, false},
-	{"gate: publishes without evidence", []edit{{"judge/gate/line.go",
-		`tidemill.Published, why, l.evidence(Passed))`, `tidemill.Published, why, nil)`}}, gateTest, true},
+	{"gate: publishes without evidence", []edit{
+		{"judge/gate/line.go", `tidemill.Published, why, l.evidence(Passed))`, `tidemill.Published, why, nil)`},
+		// A takeover replaces one check of the evidence, and would panic on an empty list.
+		{"judge/gate/line.go", `checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence`, `_ = slices.Clone(checks)`},
+	}, gateTest, true},
 	{"gate: a restart loses the count of rows", []edit{{"judge/gate/line.go",
 		`		l.s = *s
 `, `		l.s = *s
