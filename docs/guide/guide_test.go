@@ -108,7 +108,20 @@ func TestFirstJobIsThatOfTheExample(t *testing.T) {
 // The help for the job file has no Markdown markup, and no line that ends with a colon. Scripts that parse help would
 // read such a line as a heading, and the indented words below it as subcommands.
 func TestHelpIsPlainText(t *testing.T) {
-	for line := range strings.Lines(Job()) {
+	help := Job()
+	headings := regexp.MustCompile(`(?m)^#+ ([\w ]+)$`).FindAllStringSubmatch(job, -1)
+	if len(headings) == 0 {
+		t.Fatal("job.md has no headings")
+	}
+	for _, h := range headings {
+		if !strings.Contains("\n"+help, "\n"+h[1]+"\n") {
+			t.Errorf("the help lacks the heading %q", h[1])
+		}
+	}
+	if !regexp.MustCompile(`(?m)^  model +\S`).MatchString(help) {
+		t.Error("the help has no table row for the key model")
+	}
+	for line := range strings.Lines(help) {
 		if strings.HasSuffix(line, ":\n") || strings.Contains(line, "**") {
 			t.Errorf("%q ends with a colon, or has marks of emphasis", line)
 		}

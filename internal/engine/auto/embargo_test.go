@@ -299,10 +299,14 @@ func TestWarmStartUnlearnsTheLeak(t *testing.T) {
 	leaky.learn(t, r, nil)
 	honest.learn(t, r, nil)
 	g := leaky.withDelay(t, delay, label, r)
+	before, want := g.clientLoss(t, later), honest.clientLoss(t, later)
+	if before < 1.3*want {
+		t.Fatalf("loss %.4f before the warm start, and %.4f of a job that always had the delay: there is no leak to unlearn", before, want)
+	}
 	for b := 0; b < more.len(); b += 25 {
 		g.round(t, more, [][]int{span(b, b+25)})
 	}
-	if got, want := g.clientLoss(t, later), honest.clientLoss(t, later); got > 1.15*want {
+	if got := g.clientLoss(t, later); got > 1.15*want {
 		t.Errorf("loss %.4f after the warm start, and %.4f of a job that always had the delay", got, want)
 	}
 }
