@@ -4,20 +4,15 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"math"
-	"net/http"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
-
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // chartsView is what charts.mjs reports about the three model pages at one width and colour scheme.
@@ -49,7 +44,8 @@ type chartsPage struct {
 func browseCharts(t *testing.T, n *liveNode) *chartsPage {
 	nodejs, modules, chromium := browser(t)
 	const open = 11 * time.Second // charts are reloaded after 10 s
-	cmd := exec.CommandContext(t.Context(), nodejs, filepath.Join("testdata", "clients", "charts.mjs"), modules, chromium, "http://"+n.Info().HTTP+"/", screenshotDir(t), fmt.Sprint(open.Seconds()))
+	meter := newRequestMeter(t, n.Info().HTTP)
+	cmd := exec.CommandContext(t.Context(), nodejs, filepath.Join("testdata", "clients", "charts.mjs"), modules, chromium, meter.url+"/", screenshotDir(t), fmt.Sprint(open.Seconds()))
 	cmd.Stderr = t.Output()
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -58,7 +54,7 @@ func browseCharts(t *testing.T, n *liveNode) *chartsPage {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p, spent := &chartsPage{}, time.Duration(0)
+	p := &chartsPage{}
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
@@ -75,46 +71,13 @@ func browseCharts(t *testing.T, n *liveNode) *chartsPage {
 			p.views = append(p.views, message.View)
 		}
 		if message.Open {
-			spent = processorTime(t, open, func() {
-				for model := range chartModels { // send the request with which a page reloads its charts after the model has changed
-					resp, err := http.Get("http://" + n.Info().HTTP + "/page/charts/" + model + "?range=all&width=1080")
-					if err != nil {
-						t.Fatal(err)
-					}
-					if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode != http.StatusOK {
-						t.Fatal(resp.Status, err)
-					}
-					resp.Body.Close()
-				}
-			})
+			p.cost = openPageCost(t, meter, open)
 		}
 	}
 	if err := cmd.Wait(); err != nil || len(p.views) != 4 {
 		t.Fatalf("%d views, %v", len(p.views), err)
 	}
-	if testrun.Long() {
-		p.cost = (spent - processorTime(t, open, func() {})).Seconds() / open.Seconds()
-	}
 	return p
-}
-
-// processorTime waits for the given period and then calls the given function. It returns the processor time that this
-// process used during both.
-func processorTime(t *testing.T, period time.Duration, last func()) time.Duration {
-	spent := func() time.Duration {
-		var u syscall.Rusage
-		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-			t.Fatal(err)
-		}
-		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	}
-	began := spent()
-	select {
-	case <-time.After(period):
-	case <-t.Context().Done():
-	}
-	last()
-	return spent() - began
 }
 
 // check verifies the view, and compares the last value of each chart with the expected value.

@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // chartVersions is the number of versions of each model.
@@ -52,7 +51,7 @@ func chartData(r *rand.Rand) []byte {
 }
 
 // With 3 models of 200 versions, each model's page shows its charts with their current values and its curves, fits every screen, and is
-// small. The long run also checks that an open page takes at most 1 % of a core.
+// small. An open page takes at most 1 % of a core.
 func TestPageWithManyVersions(t *testing.T) {
 	if os.Getenv("TIDEMILL_REQUIRE_CLIENTS") == "" {
 		t.Skip("it needs a browser and a minute: bash .ci/run page runs it")
@@ -110,13 +109,6 @@ train: {batch: 5, linger: 1ms, snapshot: {every: %d rows}}
 	}
 	if len(p.Problems) > 0 {
 		t.Errorf("browser errors: %q", p.Problems)
-	}
-	if !testrun.Long() {
-		return
-	}
-	// Other load on the machine can only increase the processor time, so the lowest of three measurements counts.
-	for again := 0; p.cost > 0.01 && again < 2; again++ {
-		p.cost = min(p.cost, browseCharts(t, n).cost)
 	}
 	if p.cost > 0.01 {
 		t.Errorf("an open page takes %.2f %% of a core, want 1 %% at most", 100*p.cost)
