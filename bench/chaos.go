@@ -19,6 +19,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/faultnet"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/process"
@@ -140,7 +141,7 @@ type chaos struct {
 	busy      map[string]bool   // nodes with a fault in progress, by name
 	cutOff    map[string]string // kind of network fault, by name of the disconnected node
 	full      bool              // true while the stream node's disk is full
-	sawFull   *process.Process  // process that ran while the disk was full; it may exit for that reason, even later
+	sawFull   *launch.Child     // process that ran while the disk was full; it may exit for that reason, even later
 	faults    int               // number of faults started so far
 	res       ChaosResult
 	recovered map[string][]time.Duration
@@ -666,7 +667,7 @@ func (c *chaos) smallDisk(ctx context.Context) {
 
 // exitedOnFullDisk reports whether p ran while the disk was full and logged a full disk as its reason for exiting. A
 // node that cannot write drains before it exits, so the disk may have free space again by then.
-func (c *chaos) exitedOnFullDisk(p *process.Process) bool {
+func (c *chaos) exitedOnFullDisk(p *launch.Child) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return p == c.sawFull && strings.Contains(p.Tail(1), "disk is full")

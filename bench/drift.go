@@ -2,8 +2,6 @@ package bench
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -16,16 +14,13 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/predict"
-	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/trainer/link"
 )
 
 // table computes the rows of the freshness table. It trains one job over the whole stream, with a snapshot at the
@@ -120,10 +115,10 @@ func (d *driftRun) train(ctx context.Context) error {
 		return err
 	}
 	ended := make(chan end, 1)
-	return withNode(ctx, node.Config{
+	return launch.With(ctx, node.Config{
 		DataDir: d.dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker},
 		Trainer: notifyEnd(ended),
-	}, func(ctx context.Context, n *node.Node) error {
+	}, func(ctx context.Context, n *launch.Local) error {
 		_, err := finish(ctx, n, doc, ended)
 		return err
 	})
@@ -136,39 +131,37 @@ func (d *driftRun) trainKilled(ctx context.Context, r *report.Report) ([]float64
 	if err != nil {
 		return nil, err
 	}
-	job := filepath.Join(filepath.Dir(d.dir), "job.yaml")
-	if err := os.WriteFile(job, []byte(yaml), 0o644); err != nil {
-		return nil, err
-	}
-	p, info, err := d.start(ctx)
+	n, err := d.start(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { p.Kill() }()
-	if _, err := process.Run(ctx, d.cfg.Binary, "submit", job, "--server", info.RPC, "--json"); err != nil {
+	defer func() { n.Kill() }()
+	if err := n.Submit(ctx, []byte(yaml)); err != nil {
 		return nil, err
 	}
 	var stood []float64
 	for k := range d.cfg.Kills {
 		at := d.cfg.Rows * int64(k+1) / int64(d.cfg.Kills+1)
-		st, err := trained(ctx, info.RPC, at)
+		st, err := awaitSnapshot(ctx, n, at)
 		if err != nil {
 			return nil, err
 		}
-		p.Kill()
+		n.Kill()
 		begin := time.Now()
-		if p, info, err = d.start(ctx); err != nil {
+		restarted, err := d.start(ctx)
+		if err != nil {
 			return nil, err
 		}
+		n = restarted
 		if st.SnapshotExamples < d.cfg.Rows {
 			// The old process may have committed another snapshot between the status reply and the kill. Wait for the
 			// first snapshot that the new process commits.
-			first, err := trained(ctx, info.RPC, st.SnapshotExamples)
+			first, err := awaitSnapshot(ctx, n, st.SnapshotExamples)
 			if err != nil {
 				return nil, err
 			}
 			if first.SnapshotExamples < d.cfg.Rows {
-				if _, err := trained(ctx, info.RPC, first.SnapshotExamples+1); err != nil {
+				if _, err := awaitSnapshot(ctx, n, first.SnapshotExamples+1); err != nil {
 					return nil, err
 				}
 			}
@@ -176,58 +169,31 @@ func (d *driftRun) trainKilled(ctx context.Context, r *report.Report) ([]float64
 			d.cfg.logf(r, "killed after %d rows; the next snapshot came %.2f s later", st.SnapshotExamples, stood[len(stood)-1])
 		}
 	}
-	if _, err := trained(ctx, info.RPC, d.cfg.Rows); err != nil {
+	if _, err := awaitSnapshot(ctx, n, d.cfg.Rows); err != nil {
 		return nil, err
 	}
-	return stood, p.Stop(ctx)
+	return stood, n.Stop(ctx)
 }
 
 // start starts a node with the roles needed for training, and waits until it is ready.
-func (d *driftRun) start(ctx context.Context) (*process.Process, node.Info, error) {
-	var info node.Info
-	p, err := process.Start("the training node", nil, d.cfg.Binary, "start", "--json", "--data-dir", d.dir, "--id", "drift",
-		"--role", "stream,trainer,ps,worker", "--listen", "127.0.0.1:0", "--rpc", "127.0.0.1:0", "--gossip", "-", "--stream-listen", "-")
+func (d *driftRun) start(ctx context.Context) (*launch.Child, error) {
+	n, err := launch.StartChild(launch.Command{
+		Program: d.cfg.Binary, DataDir: d.dir, Name: "the training node",
+		Flags: []string{"--id", "drift", "--role", "stream,trainer,ps,worker", "--gossip", "-", "--stream-listen", "-"},
+	})
 	if err != nil {
-		return nil, info, err
+		return nil, err
 	}
-	if err := p.Ready(ctx, &info); err != nil {
-		p.Kill()
-		return nil, info, err
+	if err := n.Ready(ctx); err != nil {
+		n.Kill()
+		return nil, err
 	}
-	return p, info, nil
+	return n, nil
 }
 
-// trained polls the trainer at addr until it has committed a snapshot with at least the given number of rows.
-func trained(ctx context.Context, addr string, rows int64) (jobs.Status, error) {
-	var st jobs.Status
-	conn, err := rpc.Dial(addr, rpc.ClientConfig{})
-	if err != nil {
-		return st, err
-	}
-	defer conn.Close()
-	c := link.NewCommander(conn)
-	for {
-		asking, cancel := context.WithTimeout(ctx, time.Minute)
-		answer, err := c.Command(asking, driftJob, jobs.VerbJob, nil)
-		cancel()
-		switch {
-		case err == nil:
-			if err := json.Unmarshal(answer, &st); err != nil {
-				return st, fmt.Errorf("the job's state cannot be read: %w: %w", tidemill.ErrCorrupt, err)
-			}
-			if st.SnapshotExamples >= rows {
-				return st, nil
-			}
-			if st.State == tidemill.JobFailed || st.State == tidemill.JobCancelled || st.State == tidemill.JobPaused {
-				return st, fmt.Errorf("the job is %s: %s: %w", st.State, st.Reason, tidemill.ErrUnavailable)
-			}
-		case !errors.Is(err, tidemill.ErrNotReady) && !errors.Is(err, tidemill.ErrUnavailable):
-			return st, err
-		}
-		if !retry.Sleep(ctx, sampleInterval) {
-			return st, ctxError(ctx, fmt.Sprintf("no snapshot with %d rows was committed", rows))
-		}
-	}
+// awaitSnapshot waits until the job has committed a snapshot with at least the given number of rows.
+func awaitSnapshot(ctx context.Context, n *launch.Child, rows int64) (jobs.Status, error) {
+	return n.Await(ctx, driftJob, func(st jobs.Status) bool { return st.SnapshotExamples >= rows })
 }
 
 // committed returns a job's committed snapshots in order. It skips fence records, which hold no data. Of several

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/faultnet"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/process"
 )
@@ -49,10 +49,10 @@ type fleetNode struct {
 	stream, grpc faultnet.Port
 
 	mu   sync.Mutex
-	proc *process.Process // current process; nil if none is running
-	info node.Info        // addresses reported by the last process that became ready
-	up   bool             // true if the process became ready and has not been stopped since
-	idle bool             // true if the node should not run at present
+	proc *launch.Child // current process; nil if none is running
+	info node.Info     // addresses reported by the last process that became ready
+	up   bool          // true if the process became ready and has not been stopped since
+	idle bool          // true if the node should not run at present
 	logs *os.File
 }
 
@@ -159,7 +159,7 @@ func (f *fleet) start(ctx context.Context, s *fleetNode) error {
 // launch starts a node's process. Any flags are appended to its usual command line.
 func (f *fleet) launch(s *fleetNode, flags ...string) error {
 	args := []string{
-		"start", "--json", "--data-dir", f.dataDir(s.name), "--listen", "127.0.0.1:0", "--id", s.name, "--role", s.role,
+		"--id", s.name, "--role", s.role,
 		"--rpc", s.rpc.Inside, "--advertise-rpc", s.rpc.Outside, "--gossip", s.gossip.Inside, "--advertise", s.gossip.Outside,
 	}
 	switch {
@@ -180,14 +180,14 @@ func (f *fleet) launch(s *fleetNode, flags ...string) error {
 	if f.store != "" && (f.shared() || s.role == node.RoleStream || s.role == node.RoleStore) {
 		args = append(args, "--store", f.store)
 	}
-	command := slices.Concat([]string{f.binary}, args, flags)
-	if s == f.nodes[0] && f.disk != nil {
-		command = append(f.disk.enter(), command...)
-	}
+	c := launch.Command{Program: f.binary, DataDir: f.dataDir(s.name), Flags: append(args, flags...), Name: s.name, Logs: s.logs}
 	if f.processors > 0 && (s.role == node.RoleWorker || s.role == node.RolePS) {
-		command = append([]string{"env", "GOMAXPROCS=" + strconv.Itoa(f.processors)}, command...)
+		c.Wrapper = []string{"env", "GOMAXPROCS=" + strconv.Itoa(f.processors)}
 	}
-	p, err := process.Start(s.name, s.logs, command[0], command[1:]...)
+	if s == f.nodes[0] && f.disk != nil {
+		c.Wrapper = append(c.Wrapper, f.disk.enter()...)
+	}
+	p, err := launch.StartChild(c)
 	if err != nil {
 		return err
 	}
@@ -242,27 +242,26 @@ func (f *fleet) ready(ctx context.Context, s *fleetNode) error {
 	if p == nil {
 		return fmt.Errorf("node %s is not running: %w", s.name, tidemill.ErrNotReady)
 	}
-	var info node.Info
-	if err := p.Ready(ctx, &info); err != nil {
+	if err := p.Ready(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.proc == p {
-		s.info, s.up = info, true
+		s.info, s.up = p.Info(), true
 	}
 	return nil
 }
 
 // process returns the node's current process, its addresses, and whether it is up.
-func (s *fleetNode) process() (*process.Process, node.Info, bool) {
+func (s *fleetNode) process() (*launch.Child, node.Info, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.proc, s.info, s.up
 }
 
 // detach marks the node as down and returns its process, which the caller is about to end.
-func (s *fleetNode) detach() *process.Process {
+func (s *fleetNode) detach() *launch.Child {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.proc

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -82,10 +83,10 @@ func Idle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 	}
 	var live liveModels
 	res := &IdleResult{Models: cfg.Models, Jobs: cfg.Jobs}
-	err := withNode(ctx, node.Config{
+	err := launch.With(ctx, node.Config{
 		DataDir: cfg.Dir, Roles: node.AllRoles(),
 		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live.add(model) }},
-	}, func(ctx context.Context, n *node.Node) error {
+	}, func(ctx context.Context, n *launch.Local) error {
 		res.EmptyBytes = restingBytes()
 		if err := cfg.serve(ctx, n); err != nil {
 			return err
@@ -163,7 +164,7 @@ func restingBytes() int64 {
 func idleName(i int) string { return fmt.Sprintf("idle-%04d", i) }
 
 // serve creates the models that have no job, and publishes them.
-func (cfg *IdleConfig) serve(ctx context.Context, n *node.Node) error {
+func (cfg *IdleConfig) serve(ctx context.Context, n *launch.Local) error {
 	clicks := &workload.Clicks{Seed: 1}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(16) // run several at once, because each mostly waits for the disk
@@ -191,16 +192,13 @@ func (cfg *IdleConfig) serve(ctx context.Context, n *node.Node) error {
 }
 
 // train fills a topic for each job, submits it, and waits until its rows are trained.
-func (cfg *IdleConfig) train(ctx context.Context, n *node.Node) error {
+func (cfg *IdleConfig) train(ctx context.Context, n *launch.Local) error {
 	if cfg.Jobs == 0 {
 		return nil
 	}
-	t := n.Jobs()
-	for t == nil || !t.Leads() {
-		if !retry.Sleep(ctx, 5*time.Millisecond) {
-			return ctxError(ctx, "waiting for a leading trainer")
-		}
-		t = n.Jobs()
+	t, err := n.Leader(ctx)
+	if err != nil {
+		return err
 	}
 	yaml, err := ClicksJob(ClicksJobConfig{Model: cfg.Architecture, Buckets: 100})
 	if err != nil {

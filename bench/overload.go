@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -69,10 +70,10 @@ func Overload(ctx context.Context, cfg OverloadConfig) (*report.Report, error) {
 	live := make(chan string, 8)
 	began := time.Now()
 	refusals := new(refusals)
-	err = withNode(ctx, node.Config{
+	err = launch.With(ctx, node.Config{
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleServing}, ServePoll: 50 * time.Millisecond,
 		Serving: serving.Events{OnLive: func(model string, _ int64, _ tidemill.Cut, _ time.Time) { live <- model }, OnRefused: refusals.note},
-	}, func(ctx context.Context, n *node.Node) error {
+	}, func(ctx context.Context, n *launch.Local) error {
 		for _, m := range overloaded {
 			if err := writeSynthetic(ctx, n.Bucket(), clicks, m.name, m.job, 1, 1<<20); err != nil {
 				return err

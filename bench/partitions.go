@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -194,8 +195,8 @@ func (r *partitionsRun) run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	return withNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *node.Node) error {
-		svc, err := leader(ctx, n)
+	return launch.With(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}}, func(ctx context.Context, n *launch.Local) error {
+		svc, err := n.Leader(ctx)
 		if err != nil {
 			return err
 		}
@@ -234,7 +235,7 @@ func (r *partitionsRun) run(ctx context.Context) error {
 }
 
 // produce appends rows until the topic holds the given number.
-func (r *partitionsRun) produce(ctx context.Context, n *node.Node, rows, rate int) error {
+func (r *partitionsRun) produce(ctx context.Context, n *launch.Local, rows, rate int) error {
 	cfg := produce.Config{
 		Topic: "elec2", Partitions: r.partitions, ID: "elec2", Rate: float64(rate),
 		Stdin: bytes.NewReader(bytes.Join(r.lines[:1+rows], nil)), Read: file.Options{Format: file.CSV},
@@ -272,9 +273,9 @@ gate: {mode: off}
 }
 
 // finish waits until a job has trained all rows, ends it if it is live, and returns its final status.
-func (r *partitionsRun) finish(ctx context.Context, n *node.Node, job string) (jobs.Status, error) {
+func (r *partitionsRun) finish(ctx context.Context, n *launch.Local, job string) (jobs.Status, error) {
 	for rows, endless := int64(r.cfg.Rows), r.live; ; {
-		svc, err := leader(ctx, n)
+		svc, err := n.Leader(ctx)
 		if err != nil {
 			return jobs.Status{}, err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/demo"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/process"
@@ -118,15 +119,15 @@ func (t *trial) withStreamJob(ctx context.Context, all arrow.RecordBatch, f func
 	}
 	defer os.RemoveAll(dir)
 	j := &streamJob{binary: t.cfg.Binary, dir: filepath.Join(dir, "node"), label: t.label.Column, cuts: map[int64]int64{}}
-	p, err := process.Start("the node", nil, j.binary, "start", "--json", "--data-dir", j.dir, "--listen", "127.0.0.1:0")
+	n, err := launch.StartChild(launch.Command{Program: j.binary, DataDir: j.dir})
 	if err != nil {
 		return err
 	}
-	defer p.Kill()
-	var info node.Info
-	if err := p.Ready(ctx, &info); err != nil {
+	defer n.Kill()
+	if err := n.Ready(ctx); err != nil {
 		return err
 	}
+	info := n.Info()
 	conn, err := rpc.Dial(info.GRPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
 	if err != nil {
 		return err
@@ -159,11 +160,7 @@ func (t *trial) withStreamJob(ctx context.Context, all arrow.RecordBatch, f func
 	if err != nil {
 		return err
 	}
-	name := filepath.Join(dir, "job.yaml")
-	if err := os.WriteFile(name, job, 0o644); err != nil {
-		return err
-	}
-	if _, err := process.Run(ctx, j.binary, "submit", name, "--data-dir", j.dir); err != nil {
+	if err := n.Submit(ctx, job); err != nil {
 		return err
 	}
 	return f(j)

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -92,12 +93,12 @@ func (cfg *SwapConfig) large(ctx context.Context, r *report.Report, dir string, 
 		at      time.Time
 	}
 	live := make(chan event, 1000)
-	return withNode(ctx, node.Config{
+	return launch.With(ctx, node.Config{
 		// Polling is in effect disabled. The replica is notified of new versions directly, as with a trainer in the
 		// same process.
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleServing}, ServePoll: time.Hour,
 		Serving: serving.Events{OnLive: func(_ string, v int64, _ tidemill.Cut, at time.Time) { live <- event{v, at} }},
-	}, func(ctx context.Context, n *node.Node) error {
+	}, func(ctx context.Context, n *launch.Local) error {
 		if err := w.write(ctx, n.Bucket()); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
@@ -55,7 +56,7 @@ func (cfg *SequencerConfig) measure(ctx context.Context, r *report.Report, parti
 		return err
 	}
 	defer os.RemoveAll(dir)
-	return withNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *node.Node) error {
+	return launch.With(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.Local) error {
 		clicks := &workload.Clicks{Seed: cfg.Seed}
 		feed, err := clicksFeed(ctx, n, clicks, partitions)
 		if err != nil {

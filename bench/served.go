@@ -13,12 +13,12 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
-	"github.com/tidemill/tidemill/trainer"
 )
 
 // servedModel is the name of the model that a servedNode trains.
@@ -33,7 +33,7 @@ type liveEvent struct {
 
 // servedNode is one process in all roles with a job over clicks. It records the node's events.
 type servedNode struct {
-	n    *node.Node
+	n    *launch.Local
 	feed *produce.Feed
 	over chan end
 	bare string // address of the bare gRPC server used for comparison
@@ -64,29 +64,18 @@ func withServed(ctx context.Context, dir string, clicks *workload.Clicks, partit
 	}
 	cfg := node.Config{
 		DataDir: dir, Roles: node.AllRoles(), ServePoll: 50 * time.Millisecond,
-		Judge: judge.Events{Decided: func(d tidemill.Decision) { s.note(func() { s.decided = append(s.decided, d) }) }},
-		Trainer: trainer.Events{
-			State: func(_, state, reason string) {
-				select {
-				case s.over <- end{state, reason, time.Now()}:
-				default:
-				}
-			},
-		},
+		Judge:   judge.Events{Decided: func(d tidemill.Decision) { s.note(func() { s.decided = append(s.decided, d) }) }},
+		Trainer: notifyEnd(s.over),
 		Serving: serving.Events{OnLive: live, OnLearned: live},
 	}
-	return withNode(ctx, cfg, func(ctx context.Context, n *node.Node) error {
+	return launch.With(ctx, cfg, func(ctx context.Context, n *launch.Local) error {
 		feed, err := clicksFeed(ctx, n, clicks, partitions)
 		if err != nil {
 			return err
 		}
 		defer feed.Close()
 		s.n, s.feed = n, feed
-		t, err := leader(ctx, n)
-		if err != nil {
-			return err
-		}
-		if _, err := t.SubmitSpec(ctx, doc); err != nil {
+		if err := n.Submit(ctx, doc); err != nil {
 			return err
 		}
 		return f(ctx, s)
@@ -137,7 +126,7 @@ func (s *servedNode) fill(ctx context.Context, clicks *workload.Clicks, first, n
 
 // clicksFeed creates the topic of clicks and returns a producer that distributes rows round-robin over its partitions.
 // The caller closes the producer.
-func clicksFeed(ctx context.Context, n *node.Node, clicks *workload.Clicks, partitions int) (*produce.Feed, error) {
+func clicksFeed(ctx context.Context, n *launch.Local, clicks *workload.Clicks, partitions int) (*produce.Feed, error) {
 	feed, err := produce.NewFeed(n.Stream(), produce.Config{Topic: topicName, Partitions: partitions}, "", "")
 	if err != nil {
 		return nil, err

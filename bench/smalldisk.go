@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/faultnet"
-	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/jobs"
@@ -80,16 +80,16 @@ type smallDisk struct {
 	began  time.Time
 
 	mu       sync.Mutex
-	node     *process.Process // the node's process, or nil during a restart; guarded by mu
-	http     string           // the node's HTTP address; guarded by mu
-	used     int64            // latest measured disk use, in bytes; guarded by mu
-	examples int64            // highest example count seen; guarded by mu
-	version  int64            // newest version that has answered; guarded by mu
-	trained  time.Time        // time at which the example count last increased; guarded by mu
-	renewed  time.Time        // time at which a newer version last began to answer; guarded by mu
-	peak     float64          // recent peak of disk use, which decays over time; guarded by mu
-	sum, n   int64            // sum and count of the disk-use samples, for their mean; guarded by mu
-	res      SmallDiskResult  // guarded by mu
+	node     *launch.Child   // the node's process, or nil during a restart; guarded by mu
+	http     string          // the node's HTTP address; guarded by mu
+	used     int64           // latest measured disk use, in bytes; guarded by mu
+	examples int64           // highest example count seen; guarded by mu
+	version  int64           // newest version that has answered; guarded by mu
+	trained  time.Time       // time at which the example count last increased; guarded by mu
+	renewed  time.Time       // time at which a newer version last began to answer; guarded by mu
+	peak     float64         // recent peak of disk use, which decays over time; guarded by mu
+	sum, n   int64           // sum and count of the disk-use samples, for their mean; guarded by mu
+	res      SmallDiskResult // guarded by mu
 }
 
 const (
@@ -145,7 +145,7 @@ func (s *smallDisk) prepareNode() error {
 	}
 	s.server, s.stream = ports[0].Inside, "nats://"+ports[1].Inside
 	s.args = []string{
-		"start", "--json", "--id", "small", "--data-dir", s.data(), "--max-disk", fmt.Sprint(s.cfg.Disk), "--listen", "127.0.0.1:0", "--gossip", "-",
+		"--id", "small", "--max-disk", fmt.Sprint(s.cfg.Disk), "--gossip", "-",
 		"--rpc", ports[0].Inside, "--stream-listen", ports[1].Inside, "--grpc", ports[2].Inside,
 	}
 	return os.MkdirAll(s.cfg.Dir, 0o755)
@@ -174,7 +174,7 @@ func (s *smallDisk) problem(format string, args ...any) {
 	}
 }
 
-func (s *smallDisk) process() (*process.Process, string) {
+func (s *smallDisk) process() (*launch.Child, string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.node, s.http
@@ -186,7 +186,7 @@ func (s *smallDisk) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p, err := process.Start("node", logs, s.cfg.Binary, s.args...)
+	p, err := launch.StartChild(launch.Command{Program: s.cfg.Binary, DataDir: s.data(), Flags: s.args, Logs: logs})
 	if err != nil {
 		return errors.Join(err, logs.Close())
 	}
@@ -194,14 +194,13 @@ func (s *smallDisk) start(ctx context.Context) error {
 		<-p.Done()
 		_ = logs.Close()
 	}()
-	var info node.Info
-	if err := p.Ready(ctx, &info); err != nil {
+	if err := p.Ready(ctx); err != nil {
 		p.Kill()
-		return fmt.Errorf("the node did not start: %w\n%s", err, p.Tail(20))
+		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.node, s.http = p, info.HTTP
+	s.node, s.http = p, p.Info().HTTP
 	s.trained, s.renewed = time.Now(), time.Now()
 	return nil
 }
@@ -226,11 +225,8 @@ func (s *smallDisk) run(ctx context.Context) error {
 		return err
 	}
 	defer rows.close()
-	file := filepath.Join(s.cfg.Dir, "job.yaml")
-	if err := os.WriteFile(file, []byte(endlessJob), 0o644); err != nil {
-		return err
-	}
-	if err := s.command(up, nil, "submit", file); err != nil {
+	n, _ := s.process()
+	if err := n.Submit(up, []byte(endlessJob)); err != nil {
 		return err
 	}
 	questions := countsQueries(endlessSlots)

@@ -14,9 +14,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/examples"
 	"github.com/tidemill/tidemill/internal/demo"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/jobs"
@@ -131,10 +131,10 @@ func median(runs []staleRun) StalenessResult {
 // train runs one job over a pre-filled topic.
 func train(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness int, dir string) (out staleRun, err error) {
 	over := make(chan end, 1)
-	err = withNode(ctx, node.Config{
+	err = launch.With(ctx, node.Config{
 		Trainer: notifyEnd(over),
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots,
-	}, func(ctx context.Context, n *node.Node) error {
+	}, func(ctx context.Context, n *launch.Local) error {
 		doc, err := fill(ctx, cfg, n, w, staleness)
 		if err != nil {
 			return err
@@ -146,7 +146,7 @@ func train(ctx context.Context, cfg *StalenessConfig, w demo.Workload, staleness
 }
 
 // fill appends the workload's rows to its topic and returns the job.
-func fill(ctx context.Context, cfg *StalenessConfig, n *node.Node, w demo.Workload, staleness int) (*spec.Document, error) {
+func fill(ctx context.Context, cfg *StalenessConfig, n *launch.Local, w demo.Workload, staleness int) (*spec.Document, error) {
 	yaml, err := examples.FS.ReadFile(w.Job)
 	if err != nil {
 		return nil, err
@@ -206,22 +206,10 @@ type end struct {
 	at            time.Time
 }
 
-// leader waits until the node's trainer leads, and returns its job service.
-func leader(ctx context.Context, n *node.Node) (*jobs.Service, error) {
-	for {
-		if t := n.Jobs(); t != nil && t.Leads() {
-			return t, nil
-		}
-		if !retry.Sleep(ctx, 5*time.Millisecond) {
-			return nil, ctxError(ctx, "waiting for a leading trainer")
-		}
-	}
-}
-
 // finish submits the job, waits for its end, and returns its status and duration.
-func finish(ctx context.Context, n *node.Node, doc *spec.Document, over <-chan end) (staleRun, error) {
+func finish(ctx context.Context, n *launch.Local, doc *spec.Document, over <-chan end) (staleRun, error) {
 	out := staleRun{batch: doc.Spec.Train.Batch}
-	t, err := leader(ctx, n)
+	t, err := n.Leader(ctx)
 	if err != nil {
 		return out, err
 	}

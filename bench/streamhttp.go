@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill/bench/report"
-	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/topics"
 )
@@ -25,7 +25,7 @@ const (
 
 // posted measures appends over HTTP in each format, with an idempotency key for each request. The CPU time includes
 // that of the clients.
-func posted(ctx context.Context, r *report.Report, n *node.Node, cfg *StreamConfig, logf func(string, map[string]float64)) error {
+func posted(ctx context.Context, r *report.Report, n *launch.Local, cfg *StreamConfig, logf func(string, map[string]float64)) error {
 	batches, err := cut(cfg.Source, min(cfg.Rows, 100*postRows), postRows)
 	defer func() {
 		for _, rec := range batches {

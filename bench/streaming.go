@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/source"
@@ -71,7 +72,7 @@ func Stream(ctx context.Context, cfg StreamConfig) (*report.Report, error) {
 	}
 	for run := range cfg.Runs {
 		dir := filepath.Join(cfg.Dir, fmt.Sprint("stream-", run))
-		err := withNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *node.Node) error {
+		err := launch.With(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.Local) error {
 			for _, batch := range cfg.Batches {
 				rows, err := cut(cfg.Source, cfg.Rows, batch)
 				if err != nil {

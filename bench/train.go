@@ -5,20 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"runtime/pprof"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
@@ -161,11 +158,11 @@ func Train(ctx context.Context, cfg TrainConfig) (*TrainResult, error) {
 	}
 	over := make(chan end, 1)
 	var failures atomic.Int64
-	err = withNode(ctx, node.Config{
+	err = launch.With(ctx, node.Config{
 		Trainer: notifyEnd(over),
 		Worker:  worker.Events{Device: func(string, error) { failures.Add(1) }},
 		DataDir: dir, Roles: []string{node.RoleStream, node.RoleTrainer, node.RolePS, node.RoleWorker}, Slots: cfg.Slots, RecordPS: tail.record,
-	}, func(ctx context.Context, n *node.Node) error {
+	}, func(ctx context.Context, n *launch.Local) error {
 		sums := map[string]string{}
 		for name, data := range cfg.Models {
 			sum, err := snapshot.WriteGraph(ctx, n.Bucket(), data)
@@ -213,45 +210,8 @@ func notifyEnd(over chan<- end) trainer.Events {
 	}}
 }
 
-// withNode runs a node on free loopback ports until f returns.
-func withNode(ctx context.Context, cfg node.Config, f func(ctx context.Context, n *node.Node) error) error {
-	cfg.RPC, cfg.HTTP, cfg.Gossip, cfg.Stream = "127.0.0.1:0", "127.0.0.1:0", "-", "-"
-	if slices.Contains(cfg.Roles, node.RoleServing) {
-		cfg.GRPC = "127.0.0.1:0"
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	n, err := node.New(cfg)
-	if err != nil {
-		return err
-	}
-	done := false
-	g, gctx := errgroup.WithContext(ctx)
-	nctx, stop := context.WithCancel(gctx)
-	defer stop()
-	g.Go(func() error { return n.Run(nctx) })
-	g.Go(func() error {
-		defer stop()
-		select {
-		case <-n.Ready():
-		case <-nctx.Done():
-			return nctx.Err()
-		}
-		if err := f(gctx, n); err != nil {
-			return err
-		}
-		done = true
-		return nil
-	})
-	if err := g.Wait(); err != nil && !(done && errors.Is(err, context.Canceled)) {
-		return err
-	}
-	return nil
-}
-
 // measure submits the job and fills in res.
-func measure(ctx context.Context, cfg *TrainConfig, n *node.Node, doc *spec.Document, over <-chan end, res *TrainResult) error {
+func measure(ctx context.Context, cfg *TrainConfig, n *launch.Local, doc *spec.Document, over <-chan end, res *TrainResult) error {
 	if cfg.Profile != nil {
 		if err := pprof.StartCPUProfile(cfg.Profile); err != nil {
 			return fmt.Errorf("profile: %w: %w", tidemill.ErrConflict, err)
@@ -298,7 +258,7 @@ func measure(ctx context.Context, cfg *TrainConfig, n *node.Node, doc *spec.Docu
 }
 
 // loadFile appends cfg.File, if there is one, to the topic. It returns the seconds that this took.
-func loadFile(ctx context.Context, cfg *TrainConfig, n *node.Node) (seconds float64, err error) {
+func loadFile(ctx context.Context, cfg *TrainConfig, n *launch.Local) (seconds float64, err error) {
 	if cfg.File == "" {
 		return 0, nil
 	}
@@ -318,7 +278,7 @@ func produceClicks(ctx context.Context, cfg *TrainConfig, clicks *workload.Click
 	if _, err := os.Stat(full); err == nil {
 		return nil
 	}
-	err := withNode(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *node.Node) error {
+	err := launch.With(ctx, node.Config{DataDir: dir, Roles: []string{node.RoleStream}}, func(ctx context.Context, n *launch.Local) error {
 		topic, err := n.Stream().Create(ctx, topicName, cfg.Partitions, clicks.Schema())
 		if err != nil {
 			return err

@@ -1,21 +1,20 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/launch"
+	"github.com/tidemill/tidemill/internal/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/testrun"
 )
@@ -154,28 +153,10 @@ func (s *site) write(name, text string) string {
 
 func (s *site) start(program string) {
 	s.t.Helper()
-	var log bytes.Buffer
-	cmd := exec.CommandContext(s.t.Context(), program, "start", "--json", "--data-dir", s.data(), "--listen", "127.0.0.1:0")
-	cmd.Stderr = &log
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(func() {
-		if cmd.Wait(); s.t.Failed() {
-			s.t.Logf("log of %s:\n%s", program, &log)
-		}
-	})
-	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		s.t.Fatalf("%s does not start", program)
-	}
+	n := launchtest.StartChild(s.t, launch.Command{Program: program, DataDir: s.data(), Name: program})
+	launchtest.Ready(s.t, n)
 	s.program, s.stop = program, func() {
-		cmd.Process.Signal(syscall.SIGTERM)
-		io.Copy(io.Discard, out)
-		if err := cmd.Wait(); err != nil {
+		if err := n.Stop(s.t.Context()); err != nil {
 			s.t.Fatalf("%s ended with %v", program, err)
 		}
 	}

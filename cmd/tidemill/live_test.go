@@ -6,8 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +16,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/examples"
+	"github.com/tidemill/tidemill/internal/launch"
+	"github.com/tidemill/tidemill/internal/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source/file"
@@ -26,10 +26,9 @@ import (
 
 // liveNode is a node with all roles in this process, listening on free ports.
 type liveNode struct {
-	*node.Node
-	t    *testing.T
-	ctx  context.Context
-	stop func() // stops the node and waits for it; safe to call twice
+	*launch.Local
+	t   *testing.T
+	ctx context.Context
 }
 
 // startLive runs a node until the test ends, and waits until its trainer leads.
@@ -37,32 +36,11 @@ func startLive(t *testing.T, dir string, cfg node.Config) *liveNode {
 	t.Helper()
 	before := goleak.IgnoreCurrent()
 	t.Cleanup(func() { goleak.VerifyNone(t, before) })
-	cfg.DataDir, cfg.Gossip, cfg.Stream = dir, "-", "-"
-	cfg.RPC, cfg.GRPC, cfg.HTTP = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	cfg.Version = "test"
-	cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	nd, err := node.New(cfg)
-	if err != nil {
+	cfg.DataDir, cfg.Version = dir, "test"
+	n := &liveNode{Local: launchtest.Start(t, cfg), t: t, ctx: t.Context()}
+	if _, err := n.Leader(n.ctx); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- nd.Run(ctx) }()
-	n := &liveNode{Node: nd, t: t, ctx: ctx}
-	n.stop = sync.OnceFunc(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Errorf("the node ended with: %v", err)
-		}
-	})
-	t.Cleanup(n.stop)
-	select {
-	case <-nd.Ready():
-	case err := <-done:
-		done <- nil
-		t.Fatalf("the node did not start: %v", err)
-	}
-	n.until("the trainer leads", func() bool { tr := n.Jobs(); return tr != nil && tr.Leads() })
 	return n
 }
 
@@ -116,7 +94,7 @@ func (n *liveNode) add(topic, part string, csv []byte) {
 
 func (n *liveNode) submit(job *spec.Document) {
 	n.t.Helper()
-	if _, err := n.Jobs().SubmitSpec(n.ctx, job); err != nil {
+	if err := n.Submit(n.ctx, job); err != nil {
 		n.t.Fatal(err)
 	}
 }

@@ -2,10 +2,8 @@ package main
 
 import (
 	"archive/tar"
-	"bufio"
 	"bytes"
 	"compress/gzip"
-	"context"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -18,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/launch"
+	"github.com/tidemill/tidemill/internal/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
@@ -39,20 +39,9 @@ func TestEarlierReleases(t *testing.T) {
 func openRelease(t *testing.T, dir string) {
 	data := unpack(t, filepath.Join(dir, "data.tar.gz"))
 	began := manifestFormats(t, data)
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	out, ready := io.Pipe()
-	var log bytes.Buffer
-	ended := make(chan int, 1)
-	go func() {
-		code := run(ctx, []string{"start", "--json", "--data-dir", data, "--listen", "127.0.0.1:0"}, strings.NewReader(""), ready, &log)
-		ready.Close()
-		ended <- code
-	}()
-	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		t.Fatalf("the node does not start: exit code %d\n%s", <-ended, &log)
-	}
-	go func() { _, _ = io.Copy(io.Discard, out) }() // this goroutine ends when the node has stopped
+	ctx := t.Context()
+	n := launchtest.StartChild(t, launch.Command{Program: "tidemill", DataDir: data}) // TestMain puts this program on the PATH
+	launchtest.Ready(t, n)
 	command := func(line string) (string, error) {
 		args := strings.Fields(line)
 		for i, a := range args {
@@ -96,9 +85,8 @@ func openRelease(t *testing.T, dir string) {
 			t.Error(err)
 		}
 	}
-	stop()
-	if code := <-ended; code != exitOK {
-		t.Errorf("the node ended with exit code %d\n%s", code, &log)
+	if err := n.Stop(ctx); err != nil {
+		t.Errorf("the node ended with: %v", err)
 	}
 	now := manifestFormats(t, data)
 	for job, format := range began {

@@ -44,7 +44,7 @@ func TestScript(t *testing.T) {
 		Dir: "testdata/script",
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("TIDEMILL_DATA_DIR", filepath.Join(e.WorkDir, "data"))
-			e.Values[nodesKey] = map[string]*process{}
+			e.Values[nodesKey] = scriptNodes{}
 			if err := os.WriteFile(filepath.Join(e.WorkDir, "elec2.csv"), csv, 0o644); err != nil {
 				return err
 			}

@@ -1,19 +1,15 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -22,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/launch"
 )
 
 func code(ts *testscript.TestScript, neg bool, args []string) {
@@ -48,42 +44,19 @@ type nodesKeyType struct{}
 
 var nodesKey nodesKeyType
 
-// process is a node that a script started.
-type process struct {
-	cmd  *exec.Cmd
-	out  *bufio.Reader
-	log  *bytes.Buffer
-	done bool
-}
+// scriptNodes holds the nodes that a script has started, by data directory.
+type scriptNodes map[string]*launch.Child
 
 func startNode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 {
 		ts.Fatalf("usage: node DIR [flags…]")
 	}
-	dir := ts.MkAbs(args[0])
-	cmd := exec.Command("tidemill", append([]string{"start", "--json", "--data-dir", dir, "--listen", ":0"}, args[1:]...)...)
-	cmd.Dir = ts.Getenv("WORK")
-	log := &bytes.Buffer{}
-	cmd.Stderr = log
-	out, err := cmd.StdoutPipe()
+	n, err := launch.StartChild(launch.Command{Program: "tidemill", DataDir: ts.MkAbs(args[0]), Flags: args[1:], WorkDir: ts.Getenv("WORK")})
 	ts.Check(err)
-	ts.Check(cmd.Start())
-	p := &process{cmd: cmd, out: bufio.NewReader(out), log: log}
-	ts.Value(nodesKey).(map[string]*process)[args[0]] = p
-	ts.Defer(func() {
-		if !p.done {
-			_ = cmd.Process.Kill()
-			_ = cmd.Wait()
-		}
-	})
-	line, err := p.out.ReadBytes('\n')
-	if err != nil {
-		err = cmd.Wait()
-		p.done = true
-		ts.Fatalf("the node did not start: %v\n%s", err, log)
-	}
-	var info node.Info
-	ts.Check(json.Unmarshal(line, &info))
+	ts.Defer(n.Kill)
+	ts.Value(nodesKey).(scriptNodes)[args[0]] = n
+	ts.Check(n.Ready(context.Background()))
+	info := n.Info()
 	ts.Setenv("RPC", info.RPC)
 	ts.Setenv("GRPC", info.GRPC)
 	ts.Setenv("HTTP", info.HTTP)
@@ -94,16 +67,9 @@ func stopNode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: halt DIR")
 	}
-	p := ts.Value(nodesKey).(map[string]*process)[args[0]]
-	if p == nil {
-		ts.Fatalf("no node runs in %s", args[0])
-	}
-	ts.Check(p.cmd.Process.Signal(syscall.SIGTERM))
-	_, _ = io.Copy(io.Discard, p.out)
-	err := p.cmd.Wait()
-	p.done = true
-	if err != nil {
-		ts.Fatalf("the node ended with %v\n%s", err, p.log)
+	n := runningNode(ts, args[0])
+	if err := n.Stop(context.Background()); err != nil {
+		ts.Fatalf("the node ended with %v\n%s", err, n.Logs())
 	}
 }
 
@@ -111,13 +77,21 @@ func killNode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: crash DIR")
 	}
-	p := ts.Value(nodesKey).(map[string]*process)[args[0]]
-	if p == nil {
-		ts.Fatalf("no node runs in %s", args[0])
+	runningNode(ts, args[0]).Kill()
+}
+
+// runningNode returns the node that the script started in dir. It fails the script if that node has ended.
+func runningNode(ts *testscript.TestScript, dir string) *launch.Child {
+	n := ts.Value(nodesKey).(scriptNodes)[dir]
+	if n == nil {
+		ts.Fatalf("no node runs in %s", dir)
 	}
-	ts.Check(p.cmd.Process.Kill())
-	_ = p.cmd.Wait()
-	p.done = true
+	select {
+	case <-n.Done():
+		ts.Fatalf("the node in %s has ended: %v\n%s", dir, n.Err(), n.Logs())
+	default:
+	}
+	return n
 }
 
 func field(ts *testscript.TestScript, neg bool, args []string) {

@@ -108,7 +108,9 @@ func TestSwap(t *testing.T) {
 		st, err := n.Jobs().Status(n.ctx, name)
 		return err == nil && n.Serving().Live(name) == st.Champion
 	})
-	n.stop()
+	if err := n.Stop(); err != nil {
+		t.Fatal(err)
+	}
 
 	failed := 0
 	answered := map[int64]bool{}

@@ -39,6 +39,7 @@ type Child struct {
 
 	mu   sync.Mutex
 	info node.Info
+	api  *api.Client // nil until the first request
 }
 
 // StartChild starts a node's process. It does not wait until the node is ready. The caller must call Stop or Kill.
@@ -77,31 +78,42 @@ func (n *Child) Info() node.Info {
 
 // Submit waits until a trainer leads, and starts the job that the text of a job file describes.
 func (n *Child) Submit(ctx context.Context, yaml []byte) error {
-	return n.withClient(func(c *api.Client) error {
-		return n.poll(ctx, "a trainer led", func() (bool, error) {
-			_, err := c.Submit(ctx, &jobs.Submission{YAML: yaml, File: "job.yaml"})
-			if errors.Is(err, tidemill.ErrNotReady) {
-				return false, nil
-			}
-			return true, err
-		})
-	})
-}
-
-func (n *Child) status(ctx context.Context, job string) (st jobs.Status, err error) {
-	err = n.withClient(func(c *api.Client) error {
-		st, err = c.Get(ctx, job)
-		return err
-	})
-	return st, err
-}
-
-// withClient connects to the node for the duration of f.
-func (n *Child) withClient(f func(*api.Client) error) error {
-	conn, err := rpc.Dial(n.Info().RPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
+	c, err := n.client()
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	return f(api.NewClient(conn, ""))
+	return n.poll(ctx, "a trainer led", func() (bool, error) {
+		_, err := c.Submit(ctx, &jobs.Submission{YAML: yaml, File: "job.yaml"})
+		if errors.Is(err, tidemill.ErrNotReady) {
+			return false, nil
+		}
+		return true, err
+	})
+}
+
+func (n *Child) status(ctx context.Context, job string) (jobs.Status, error) {
+	c, err := n.client()
+	if err != nil {
+		return jobs.Status{}, err
+	}
+	return c.Get(ctx, job)
+}
+
+// client returns a client of the node. Its connection is closed when the process ends.
+func (n *Child) client() (*api.Client, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.api != nil {
+		return n.api, nil
+	}
+	conn, err := rpc.Dial(n.info.RPC, rpc.ClientConfig{Protocols: node.DefaultProtocols()})
+	if err != nil {
+		return nil, err
+	}
+	go func() {
+		<-n.Done()
+		_ = conn.Close() // the other end is gone, so an error does not matter
+	}()
+	n.api = api.NewClient(conn, "")
+	return n.api, nil
 }

@@ -2,36 +2,71 @@ package proctest
 
 import (
 	"context"
-	"os/exec"
+	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/tidemill/tidemill/internal/process"
 )
 
-// Binary is a program that was built for a test.
-type Binary struct{ path string }
+// Binary is the path of an executable.
+type Binary string
 
-// Build builds the main package pkg into a temporary directory of t. That takes seconds, so build once in a parent test
-// and share the Binary with its subtests.
-func Build(t testing.TB, pkg string) *Binary {
-	t.Helper()
-	b := &Binary{filepath.Join(t.TempDir(), "program")}
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-w", "-o", b.path, pkg).CombinedOutput()
-	if err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
-	return b
+// Program is a main package that the tests of one package share. Linking takes seconds, so it is built at most once,
+// and only if a test asks for it. It is safe for concurrent use.
+type Program struct {
+	Package string // import path
+
+	once sync.Once
+	dir  string // temporary directory of the executable; empty before the build
+	err  error
 }
 
-// At returns the Binary for an existing executable.
-func At(path string) *Binary { return &Binary{path} }
+// Binary returns the executable, and builds it at the first call. It fails the test if the build has failed.
+func (p *Program) Binary(t testing.TB) Binary {
+	t.Helper()
+	p.once.Do(func() {
+		p.dir, p.err = os.MkdirTemp("", "program")
+		if p.err == nil {
+			_, p.err = process.Run(context.Background(), "go", "build", "-ldflags=-w", "-o", p.path(), p.Package)
+		}
+	})
+	if p.err != nil {
+		t.Fatal(p.err)
+	}
+	return Binary(p.path())
+}
+
+func (p *Program) path() string { return filepath.Join(p.dir, "program") }
+
+// Remove deletes the executable, if it was built. TestMain calls it after the last test.
+func (p *Program) Remove() {
+	_ = os.RemoveAll(p.dir) // a temporary file that remains does not fail the tests
+}
+
+// Start starts a command other than a node; package launch starts nodes. name identifies it in failure messages. The
+// process is killed when the test ends. If the test has failed, the end of its standard error is logged.
+func (b Binary) Start(t testing.TB, name string, args ...string) *process.Process {
+	t.Helper()
+	p, err := process.Start(name, nil, string(b), args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		p.Kill()
+		if t.Failed() {
+			t.Logf("last output of %s:\n%s", name, p.Tail(60))
+		}
+	})
+	return p
+}
 
 // Run runs a command until it exits or ctx ends, and returns its standard output. If the command fails, the error
 // includes its standard error and unwraps to *exec.ExitError.
-func (b *Binary) Run(ctx context.Context, args ...string) ([]byte, error) {
-	return process.Run(ctx, b.path, args...)
+func (b Binary) Run(ctx context.Context, args ...string) ([]byte, error) {
+	return process.Run(ctx, string(b), args...)
 }
 
 // Until polls a condition until it holds. It fails the test after the timeout.

@@ -1,5 +1,5 @@
-// Package proctest runs programs as real processes in tests. Build compiles a program, and Start runs as many instances
-// as the test needs. A test can wait until each is ready, read its metrics, and Kill it to simulate a crash.
+// Package proctest runs programs as real processes in tests. A [Program] is built once for all tests of a package, and
+// its [Binary] runs commands. Package launch starts nodes.
 //
 // A Network (internal/faultnet) between the processes can be cut and healed.
 //

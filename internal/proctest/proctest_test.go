@@ -51,10 +51,12 @@ const patience = 20 * time.Second
 
 func TestReadyAndKill(t *testing.T) {
 	t.Setenv(childKey, "wait")
-	b := &Binary{os.Args[0]}
+	b := Binary(os.Args[0])
 	p := b.Start(t, "child")
 	var said struct{ Port int }
-	p.Ready(&said, patience)
+	if err := p.Ready(t.Context(), &said); err != nil {
+		t.Fatal(err)
+	}
 	if said.Port != 7 {
 		t.Errorf("the child said %+v", said)
 	}
@@ -71,7 +73,7 @@ func TestReadyAndKill(t *testing.T) {
 }
 
 func TestRunReportsFailure(t *testing.T) {
-	b := &Binary{os.Args[0]}
+	b := Binary(os.Args[0])
 	if _, err := b.Run(t.Context(), "-no-such-flag"); err == nil || !strings.Contains(err.Error(), "no-such-flag") {
 		t.Errorf("got %v", err)
 	}

@@ -3,7 +3,6 @@ package sim_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"reflect"
 	"slices"
 	"sync"
@@ -15,8 +14,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/jobs"
 	pscore "github.com/tidemill/tidemill/ps/core"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
 	workercore "github.com/tidemill/tidemill/worker/core"
@@ -38,8 +39,7 @@ func TestARealRunReplays(t *testing.T) {
 	var trainers []took[trainercore.Config, trainercore.Event, trainercore.Effect]
 	workers := map[string][]took[workercore.Config, workercore.Event, workercore.Effect]{}
 	cfg := node.Config{
-		DataDir: t.TempDir(), Gossip: "-", Stream: "-", GRPC: "-", HTTP: "-", RPC: "127.0.0.1:0", Slots: 2,
-		Logger: slog.New(slog.DiscardHandler),
+		DataDir: t.TempDir(), GRPC: "-", HTTP: "-", Slots: 2,
 		RecordPS: func(_ string, ev *pscore.Event, effects []pscore.Effect) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -56,22 +56,9 @@ func TestARealRunReplays(t *testing.T) {
 			workers[of] = append(workers[of], took[workercore.Config, workercore.Event, workercore.Effect]{c, *ev, slices.Clone(effects)})
 		},
 	}
-	n, err := node.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	n := launchtest.Start(t, cfg)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	nctx, stop := context.WithCancel(ctx)
-	ran := make(chan error, 1)
-	go func() { ran <- n.Run(nctx) }()
-	defer func() { stop(); <-ran }()
-	select {
-	case <-n.Ready():
-	case err := <-ran:
-		ran <- nil
-		t.Fatal(err)
-	}
 	schema := arrow.NewSchema([]arrow.Field{{Name: "x", Type: arrow.PrimitiveTypes.Int64, Nullable: true}, {Name: "y", Type: arrow.PrimitiveTypes.Int64, Nullable: true}}, nil)
 	topic, err := n.Stream().Create(ctx, "t", 2, schema)
 	if err != nil {
@@ -103,22 +90,18 @@ gate: {mode: off}
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, ctx, func() bool { tr := n.Jobs(); return tr != nil && tr.Leads() })
-	if _, err := n.Jobs().SubmitSpec(ctx, doc); err != nil {
+	if err := n.Submit(ctx, doc); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, ctx, func() bool {
-		st, err := n.Jobs().Status(ctx, "replay")
-		if err == nil && st.State == tidemill.JobFailed {
-			t.Fatal(st.Reason)
-		}
-		return err == nil && st.State == tidemill.JobFinished && st.Examples == 1100
-	})
-	stop()
-	if err := <-ran; err != nil {
+	if _, err := n.AwaitRows(ctx, "replay", 1100); err != nil {
 		t.Fatal(err)
 	}
-	ran <- nil
+	if _, err := n.Await(ctx, "replay", func(st jobs.Status) bool { return st.State == tidemill.JobFinished }); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.Stop(); err != nil {
+		t.Fatal(err)
+	}
 	mu.Lock()
 	defer mu.Unlock()
 
@@ -148,19 +131,5 @@ func same[E any](t *testing.T, where string, want, got []E) {
 	}
 	if a, b := fmt.Sprintf("%+v", want), fmt.Sprintf("%+v", got); a != b && !reflect.DeepEqual(want, got) {
 		t.Fatalf("%s:\nreal   %s\nreplay %s", where, a, b)
-	}
-}
-
-// eventually polls cond until it returns true.
-func eventually(t *testing.T, ctx context.Context, cond func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-ctx.Done():
-			t.Fatal("the condition was not reached")
-		case <-tick.C:
-		}
 	}
 }

@@ -21,8 +21,7 @@ func TestAddedWorker(t *testing.T) {
 	}
 	t.Setenv("GOMAXPROCS", "1")
 	const job, partitions, batch, span = "power", 4, 2048, 60 * 1024
-	bin := proctest.Build(t, program)
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	f.start("stream", "stream")
 	for _, role := range []string{"trainer", "ps", "worker"} {
 		f.start(role, role)
@@ -62,7 +61,7 @@ func TestAddedWorker(t *testing.T) {
 		}
 		second := 0
 		for _, p := range st.Partitions {
-			if strings.HasPrefix(p, f.nodes["worker2"].info.ID+"-") {
+			if strings.HasPrefix(p, f.nodes["worker2"].Info().ID+"-") {
 				second++
 			}
 		}

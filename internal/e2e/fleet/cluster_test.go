@@ -14,41 +14,40 @@ import (
 // TestProcesses runs the program as users do, as processes that find each other by gossip. It kills them and cuts them
 // off from each other. With -short it runs only one process and one job.
 func TestProcesses(t *testing.T) {
-	bin := proctest.Build(t, program)
-	t.Run("one", func(t *testing.T) { testOne(t, bin) })
+	t.Run("one", testOne)
 	if testing.Short() {
 		return
 	}
-	t.Run("certificates", func(t *testing.T) { testCertificates(t, bin) })
+	t.Run("certificates", testCertificates)
 	t.Run("seven", func(t *testing.T) {
 		testrun.Slow(t, "jobs run on one process and on seven")
-		testSeven(t, bin)
+		testSeven(t)
 	})
-	t.Run("elastic", func(t *testing.T) { testElastic(t, bin) })
+	t.Run("elastic", testElastic)
 	t.Run("killed", func(t *testing.T) {
 		testrun.Slow(t, "processes are killed and started again")
-		testKilled(t, bin)
+		testKilled(t)
 	})
 	t.Run("histories", func(t *testing.T) {
 		testrun.Slow(t, "a node is killed and started again")
-		testHistories(t, bin)
+		testHistories(t)
 	})
-	t.Run("producer killed", func(t *testing.T) { testProducerKilled(t, bin) })
+	t.Run("producer killed", testProducerKilled)
 	for _, c := range cuts {
 		t.Run("cut off "+c.name, func(t *testing.T) {
 			if c.long {
 				testrun.OnlyLong(t, "each cut takes half a minute")
 			}
 			testrun.Slow(t, "leases have to run out")
-			testCut(t, bin, c.far, c.how)
+			testCut(t, c.far, c.how)
 		})
 	}
 }
 
 // testOne checks that a single process trains a job, prints the expected output, and shuts down gracefully.
-func testOne(t *testing.T, bin *proctest.Binary) {
+func testOne(t *testing.T) {
 	file, rows := powerRows(t, 0, 500)
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	m := f.start("stream")
 	f.produce("power", file, 1)
 	f.submit("power", "power", true)
@@ -56,7 +55,7 @@ func testOne(t *testing.T, bin *proctest.Binary) {
 	if st.Examples != int64(rows) || st.Digest == "" {
 		t.Errorf("%d examples of %d, digest %q", st.Examples, rows, st.Digest)
 	}
-	m.Stop(waitTimeout)
+	m.stop()
 }
 
 // topics lists the topics on which the same job is run.
@@ -66,9 +65,9 @@ var topics = []struct {
 }{{"one", 1}, {"four", 4}}
 
 // reference runs a job on each topic in one process, and returns the final statuses.
-func reference(t *testing.T, bin *proctest.Binary, file string) map[string]jobs.Status {
+func reference(t *testing.T, file string) map[string]jobs.Status {
 	t.Helper()
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	m := f.start("stream")
 	want := map[string]jobs.Status{}
 	for _, topic := range topics {
@@ -78,7 +77,7 @@ func reference(t *testing.T, bin *proctest.Binary, file string) map[string]jobs.
 		t.Logf("one process, %d partitions: digest %s of %d examples, loss %.4f",
 			topic.partitions, want[topic.name].Digest, want[topic.name].Examples, want[topic.name].Progress.Loss)
 	}
-	m.Stop(waitTimeout)
+	m.stop()
 	return want
 }
 
@@ -120,14 +119,14 @@ func (f *fleet) awaitMembership() {
 
 // testSeven checks that a job on a pre-filled topic ends with the same bits in one process and in seven, for any number
 // of workers. All parameter servers and workers must take part. The bits must also be the same after a process crashes.
-func testSeven(t *testing.T, bin *proctest.Binary) {
+func testSeven(t *testing.T) {
 	most := 2000
 	if full("TIDEMILL_TEST_ROWS", "all") {
 		most = everything
 	}
 	file, rows := powerRows(t, 0, most)
-	want := reference(t, bin, file)
-	f := newFleet(t, bin)
+	want := reference(t, file)
+	f := newFleet(t)
 	fewest := testrun.Size(2, 1) // smallest number of workers to test
 	f.startSeven(fewest)
 	for _, topic := range topics {
@@ -208,6 +207,6 @@ func testSeven(t *testing.T, bin *proctest.Binary) {
 func (f *fleet) stop() {
 	f.t.Helper()
 	for _, name := range slices.Backward(f.names) {
-		f.nodes[name].Stop(waitTimeout)
+		f.nodes[name].stop()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/proctest"
 	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
@@ -14,20 +15,20 @@ import (
 
 // testElastic lets parameter servers and workers join a running job and leave it on SIGTERM. The job must never rewind,
 // only the shards that the placement reassigns may move, and the result must equal that of one process.
-func testElastic(t *testing.T, bin *proctest.Binary) {
+func testElastic(t *testing.T) {
 	testrun.OnlyLong(t, "it starts and stops many processes")
 	file, rows := powerRows(t, 0, everything)
 	const topic, partitions, job = "power", 4, "power"
 	edits := fullRounds(partitions, "every: 250 rows", "every: 2000 rows")
 
-	whole := newFleet(t, bin)
+	whole := newFleet(t)
 	m := whole.start("stream")
 	whole.produce(topic, file, partitions)
 	whole.submit(job, topic, true, edits...)
 	want := whole.finished(job)
-	m.Stop(waitTimeout)
+	m.stop()
 
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	f.start("stream", "stream")
 	f.flags = map[string][]string{
 		"trainer": {"--keep-placement"}, // keep the placement fixed, because the test counts moved shards
@@ -63,7 +64,7 @@ func testElastic(t *testing.T, bin *proctest.Binary) {
 	}
 	id := func(shards map[string]int, node string) int {
 		for member, n := range shards {
-			if len(member) > len(f.nodes[node].info.ID) && member[:len(f.nodes[node].info.ID)] == f.nodes[node].info.ID {
+			if len(member) > len(f.nodes[node].Info().ID) && member[:len(f.nodes[node].Info().ID)] == f.nodes[node].Info().ID {
 				return n
 			}
 		}
@@ -84,10 +85,10 @@ func testElastic(t *testing.T, bin *proctest.Binary) {
 
 	f.start("worker2", "worker")
 	gap = f.longestGap("ps2", job)
-	f.nodes["worker1"].Stop(waitTimeout)
+	f.nodes["worker1"].stop()
 	t.Logf("a worker left, and training stood still for %v at most", gap())
 	gap = f.longestGap("ps2", job)
-	f.nodes["ps1"].Stop(waitTimeout)
+	f.nodes["ps1"].stop()
 	t.Logf("a ps left, and training stood still for %v at most", gap())
 
 	st = f.finished(job)
@@ -103,7 +104,7 @@ func testElastic(t *testing.T, bin *proctest.Binary) {
 // longestGap monitors a parameter server until stop is called. stop returns the longest time in which the server
 // applied no batch.
 func (f *fleet) longestGap(ps, job string) (stop func() time.Duration) {
-	url := "http://" + f.nodes[ps].info.HTTP + "/metrics"
+	url := "http://" + f.nodes[ps].Info().HTTP + "/metrics"
 	ctx, cancel := context.WithCancel(f.t.Context())
 	done := make(chan struct{})
 	var longest time.Duration
@@ -113,7 +114,7 @@ func (f *fleet) longestGap(ps, job string) (stop func() time.Duration) {
 		defer tick.Stop()
 		last, since := -1.0, time.Now()
 		for {
-			if m, err := proctest.Scrape(ctx, url); err == nil {
+			if m, err := process.Scrape(ctx, url); err == nil {
 				if n := m.Sum("tidemill_ps_examples", fmt.Sprintf("job=%q", job)); n != last {
 					if last >= 0 {
 						longest = max(longest, time.Since(since))

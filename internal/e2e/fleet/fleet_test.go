@@ -17,15 +17,21 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/examples"
 	"github.com/tidemill/tidemill/internal/faultnet"
-	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/launch"
+	"github.com/tidemill/tidemill/internal/launch/launchtest"
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/proctest"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/jobs"
 )
 
-// program is the import path of the command that the tests build.
-const program = "github.com/tidemill/tidemill/cmd/tidemill"
+// program is the command under test.
+var program = proctest.Program{Package: "github.com/tidemill/tidemill/cmd/tidemill"}
+
+func TestMain(m *testing.M) {
+	defer program.Remove()
+	m.Run()
+}
 
 // waitTimeout limits every wait. It is only a safety net, and no test result depends on its value.
 const waitTimeout = 3 * time.Minute
@@ -33,7 +39,7 @@ const waitTimeout = 3 * time.Minute
 // fleet is a cluster of processes on this machine, each with a data directory of its own.
 type fleet struct {
 	t           *testing.T
-	bin         *proctest.Binary
+	bin         proctest.Binary
 	dir         string
 	net         *proctest.Network // fault-injecting network between the nodes; nil if they dial each other directly
 	nodes       map[string]*member
@@ -46,17 +52,22 @@ type fleet struct {
 
 // member is one process of a fleet.
 type member struct {
-	*proctest.Process
-	name  string
+	*launch.Child
+	t     *testing.T
 	roles []string
-	info  node.Info
 	rpc   string // RPC address at which the test reaches the node, even while it is cut off
 }
 
 // ports holds the addresses of a node whose traffic passes through the fault-injecting network.
 type ports struct{ rpc, gossip, stream faultnet.Port }
 
-func newFleet(t *testing.T, bin *proctest.Binary) *fleet {
+// newFleet returns a fleet without nodes. It runs the executable that TIDEMILL_TEST_PROGRAM names, or else builds one.
+func newFleet(t *testing.T) *fleet {
+	t.Helper()
+	bin := proctest.Binary(os.Getenv("TIDEMILL_TEST_PROGRAM"))
+	if bin == "" {
+		bin = program.Binary(t)
+	}
 	return &fleet{t: t, bin: bin, dir: t.TempDir(), nodes: map[string]*member{}, ports: map[string]*ports{}}
 }
 
@@ -72,12 +83,12 @@ func (f *fleet) start(name string, roles ...string) *member {
 // launch starts a node's process, and returns without waiting until the node is ready.
 func (f *fleet) launch(name string, roles ...string) *member {
 	f.t.Helper()
-	args := []string{"start", "--json", "--data-dir", f.dataDir(name), "--listen", "127.0.0.1:0"}
+	var args []string
 	if len(roles) > 0 {
 		args = append(args, "--role", strings.Join(roles, ","))
 	}
 	if first, ok := f.nodes["stream"]; ok && name != "stream" {
-		args = append(args, "--join", first.info.Gossip)
+		args = append(args, "--join", first.Info().Gossip)
 	}
 	if f.certs != "" {
 		of := rpc.NodeCert
@@ -87,7 +98,7 @@ func (f *fleet) launch(name string, roles ...string) *member {
 		args = append(append(args, f.certFlags(of)...), "--gossip-key", filepath.Join(f.certs, "gossip.key"))
 	}
 	args = append(args, f.flags[name]...)
-	m := &member{name: name, roles: roles}
+	m := &member{t: f.t, roles: roles}
 	if f.net != nil {
 		p := f.ports[name]
 		if p == nil {
@@ -103,7 +114,7 @@ func (f *fleet) launch(name string, roles ...string) *member {
 			args = append(args, "--stream-listen", p.stream.Inside, "--advertise-stream", p.stream.Outside)
 		}
 	}
-	m.Process = f.bin.Start(f.t, name, args...)
+	m.Child = f.startChild(name, args)
 	if f.net != nil {
 		f.net.Host(name, m.PID())
 	}
@@ -117,11 +128,27 @@ func (f *fleet) launch(name string, roles ...string) *member {
 	return m
 }
 
+// startChild starts a node's process with the given flags.
+func (f *fleet) startChild(name string, flags []string) *launch.Child {
+	f.t.Helper()
+	return launchtest.StartChild(f.t, launch.Command{Program: string(f.bin), DataDir: f.dataDir(name), Flags: flags, Name: name})
+}
+
+// stop shuts the node down with SIGTERM. The test fails unless the node exits cleanly.
+func (m *member) stop() {
+	m.t.Helper()
+	ctx, cancel := context.WithTimeout(m.t.Context(), waitTimeout)
+	defer cancel()
+	if err := m.Stop(ctx); err != nil {
+		m.t.Errorf("node %s did not shut down cleanly: %v", m.Info().ID, err)
+	}
+}
+
 func (f *fleet) ready(m *member) {
 	f.t.Helper()
-	m.Ready(&m.info, waitTimeout)
+	launchtest.Ready(f.t, m)
 	if m.rpc == "" {
-		m.rpc = m.info.RPC
+		m.rpc = m.Info().RPC
 	}
 }
 
@@ -132,7 +159,7 @@ func (f *fleet) streamURL() string {
 	if p := f.ports["stream"]; p != nil {
 		return "nats://" + p.stream.Inside
 	}
-	return f.nodes["stream"].info.Stream
+	return f.nodes["stream"].Info().Stream
 }
 
 // runJSON runs a command with --json, and decodes its output into v unless v is nil.
@@ -227,7 +254,7 @@ func (f *fleet) trained(name string, examples int) jobs.Status {
 }
 
 // metrics reads a node's metrics. It returns nil if the node does not answer.
-func (f *fleet) metrics(name string) proctest.Metrics {
+func (f *fleet) metrics(name string) process.Metrics {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()
 	m, err := f.scrape(ctx, name)
@@ -237,9 +264,9 @@ func (f *fleet) metrics(name string) proctest.Metrics {
 	return m
 }
 
-func (f *fleet) scrape(ctx context.Context, name string) (proctest.Metrics, error) {
+func (f *fleet) scrape(ctx context.Context, name string) (process.Metrics, error) {
 	if f.certs == "" {
-		return proctest.Scrape(ctx, "http://"+f.nodes[name].info.HTTP+"/metrics")
+		return process.Scrape(ctx, "http://"+f.nodes[name].Info().HTTP+"/metrics")
 	}
 	config, err := f.security(rpc.RoleClient).ClientTLS()
 	if err != nil {
@@ -250,7 +277,7 @@ func (f *fleet) scrape(ctx context.Context, name string) (proctest.Metrics, erro
 		return nil, err
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}}
-	return process.ScrapeBy(ctx, client, "https://"+f.nodes[name].info.HTTP+"/metrics")
+	return process.ScrapeBy(ctx, client, "https://"+f.nodes[name].Info().HTTP+"/metrics")
 }
 
 func (f *fleet) security(name string) rpc.Security {
@@ -271,7 +298,7 @@ func (f *fleet) watchShards(job string, ps ...string) (stop func() map[string]fl
 	most := map[string]float64{}
 	urls := map[string]string{}
 	for _, name := range ps {
-		urls[name] = "http://" + f.nodes[name].info.HTTP + "/metrics"
+		urls[name] = "http://" + f.nodes[name].Info().HTTP + "/metrics"
 	}
 	ctx, cancel := context.WithCancel(f.t.Context())
 	done := make(chan struct{})
@@ -281,7 +308,7 @@ func (f *fleet) watchShards(job string, ps ...string) (stop func() map[string]fl
 		defer tick.Stop()
 		for {
 			for name, url := range urls {
-				if m, err := proctest.Scrape(ctx, url); err == nil {
+				if m, err := process.Scrape(ctx, url); err == nil {
 					n := m.Sum("tidemill_ps_shards", fmt.Sprintf("job=%q", job))
 					most[name] = max(most[name], n)
 				}

@@ -114,7 +114,7 @@ type ha struct {
 }
 
 func newHA(t *testing.T, natsServer string) *ha {
-	h := &ha{fleet: newFleet(t, proctest.At(os.Getenv("TIDEMILL_TEST_PROGRAM"))), natsServer: natsServer, password: "p" + rand.Text(), ports: brokertest.FreePorts(t, 12)}
+	h := &ha{fleet: newFleet(t), natsServer: natsServer, password: "p" + rand.Text(), ports: brokertest.FreePorts(t, 12)}
 	h.store = "file://" + filepath.ToSlash(t.TempDir())
 	if at := os.Getenv("TIDEMILL_TEST_BUCKET"); at != "" {
 		h.store = "s3://models/" + rand.Text() + "?endpoint=" + at
@@ -208,8 +208,7 @@ func (h *ha) startNodes() {
 				flags = strings.Replace(flags, "--store "+h.store, "", 1)
 			}
 		}
-		args := append([]string{"start", "--json", "--data-dir", h.dataDir(name)}, strings.Fields(flags)...)
-		h.nodes[name], h.commandNode = &member{name: name, Process: h.bin.Start(h.t, name, args...)}, name
+		h.nodes[name], h.commandNode = &member{t: h.t, Child: h.startChild(name, strings.Fields(flags))}, name
 	}
 	for _, m := range h.nodes {
 		h.ready(m)
@@ -220,7 +219,7 @@ func (h *ha) startNodes() {
 func (h *ha) topic() source.Topic {
 	ctx, cancel := context.WithTimeout(h.t.Context(), waitTimeout)
 	defer cancel()
-	nc, err := broker.Dial(ctx, h.nodes[h.commandNode].info.Stream, broker.DialConfig{Access: broker.Access{User: "tidemill", Password: h.password}})
+	nc, err := broker.Dial(ctx, h.nodes[h.commandNode].Info().Stream, broker.DialConfig{Access: broker.Access{User: "tidemill", Password: h.password}})
 	if err != nil {
 		h.t.Fatal(err)
 	}

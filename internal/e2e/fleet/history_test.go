@@ -39,7 +39,7 @@ type viewed struct {
 // testHistories trains on each user's recently viewed items, with the user's rows spread over 16 partitions. A job that
 // is killed must learn the same as one that is not. Serving must know the recent items from the whole topic, both
 // before and after the kill.
-func testHistories(t *testing.T, bin *proctest.Binary) {
+func testHistories(t *testing.T) {
 	const rows, users = 8000, 20
 	r, want := rand.New(rand.NewPCG(63, 0)), make([]viewed, users)
 	var log, requests strings.Builder
@@ -56,7 +56,7 @@ func testHistories(t *testing.T, bin *proctest.Binary) {
 	for user := range users {
 		fmt.Fprintf(&requests, "%d,u%d,i1\n", 1777000000+60*rows, user)
 	}
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	write := func(name, text string) string {
 		if err := os.WriteFile(filepath.Join(f.dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
@@ -68,7 +68,7 @@ func testHistories(t *testing.T, bin *proctest.Binary) {
 		var out []byte
 		proctest.Until(t, waitTimeout, model+" serves", func() bool {
 			var err error
-			out, err = bin.Run(t.Context(), "explain", model, "--json", "--file", write("requests.csv", requests.String()), "--data-dir", f.dataDir("stream"))
+			out, err = f.bin.Run(t.Context(), "explain", model, "--json", "--file", write("requests.csv", requests.String()), "--data-dir", f.dataDir("stream"))
 			return err == nil
 		})
 		var got []viewed

@@ -16,7 +16,6 @@ import (
 
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/proctest"
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
@@ -68,7 +67,7 @@ type growing struct {
 func newGrowing(t *testing.T) *growing {
 	ports := brokertest.FreePorts(t, 2)
 	g := &growing{
-		fleet: newFleet(t, proctest.At(os.Getenv("TIDEMILL_TEST_PROGRAM"))),
+		fleet: newFleet(t),
 		url:   fmt.Sprint("nats://127.0.0.1:", ports[0]), monitor: fmt.Sprint("http://127.0.0.1:", ports[1], "/varz"),
 	}
 	var err error
@@ -132,7 +131,7 @@ func (g *growing) usage() usage {
 	u := usage{at: time.Now(), messages: v.InMessages + v.OutMessages, bytes: v.InBytes + v.OutBytes}
 	all := []*process.Process{g.server}
 	for _, m := range g.nodes {
-		all = append(all, m.Process.Process)
+		all = append(all, m.Process)
 	}
 	for _, p := range all {
 		const ticksPerSecond = 100

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/proctest"
 	"github.com/tidemill/tidemill/internal/source/kafka/brokertest"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -25,7 +24,6 @@ import (
 // see brokertest.
 func TestKafka(t *testing.T) {
 	broker := brokertest.Start(t)
-	bin := proctest.Build(t, program)
 	most := 5000
 	if full("TIDEMILL_TEST_ROWS", "all") {
 		most = everything
@@ -33,7 +31,7 @@ func TestKafka(t *testing.T) {
 	file, rows := powerRows(t, 0, most)
 	const partitions = 2
 
-	own := newFleet(t, bin)
+	own := newFleet(t)
 	own.start("stream")
 	own.produce("power", file, partitions)
 	own.submit("power", "power", true)
@@ -41,7 +39,7 @@ func TestKafka(t *testing.T) {
 	own.stop()
 	t.Logf("the cluster's own stream: digest %s of %d examples", want.Digest, want.Examples)
 
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	f.start("stream", "stream", "trainer")
 	for _, name := range []string{"worker1", "worker2"} {
 		f.start(name, "worker")

@@ -68,10 +68,9 @@ features:
 // shared/data next to the repository, or from the directory that TIDEMILL_TEST_DATA names.
 func TestKafkaLanes(t *testing.T) {
 	broker := brokertest.Start(t)
-	bin := proctest.Build(t, program)
 	run := func(t *testing.T, table *keyedTable, end tidemill.Cut, round int) {
 		j := &keyedJob{table: table, name: fmt.Sprintf("%s-%d", table.topic, round), broker: broker.Addr, end: end, round: round}
-		j.checkCluster(t, bin, j.onOneNode(t, bin))
+		j.checkCluster(t, j.onOneNode(t))
 	}
 	file, _ := powerRows(t, 0, everything)
 	end := jsonTopic(t, broker.Addr, elec2.topic, file, keyedPartitions, elec2.key)
@@ -110,8 +109,8 @@ train: {%s}
 }
 
 // onOneNode trains the job in one process and returns its final status.
-func (j *keyedJob) onOneNode(t *testing.T, bin *proctest.Binary) jobs.Status {
-	f := newFleet(t, bin)
+func (j *keyedJob) onOneNode(t *testing.T) jobs.Status {
+	f := newFleet(t)
 	f.start("stream")
 	f.submitYAML(j.yaml(j.name+"-alone"), true)
 	st := f.finished(j.name)
@@ -129,8 +128,8 @@ func (j *keyedJob) onOneNode(t *testing.T, bin *proctest.Binary) jobs.Status {
 }
 
 // checkCluster trains the job in eight processes, kills two of them, and checks the result, the served version and the group.
-func (j *keyedJob) checkCluster(t *testing.T, bin *proctest.Binary, want jobs.Status) {
-	f := newFleet(t, bin)
+func (j *keyedJob) checkCluster(t *testing.T, want jobs.Status) {
+	f := newFleet(t)
 	f.startSeven(3)
 	f.submitYAML(j.yaml(j.name), true)
 	rows := int(j.end.Rows())
@@ -182,7 +181,7 @@ func (j *keyedJob) checkServed(t *testing.T, f *fleet) int64 {
 	var err error
 	defer func() { t.Logf("the last answer: %+v, %v", answer, err) }()
 	proctest.Until(t, waitTimeout, fmt.Sprintf("version %d to answer", st.Champion), func() bool {
-		err = f.runJSON(&answer, "predict", j.name, "--row", j.table.question, "--serving", f.nodes["serving"].info.GRPC)
+		err = f.runJSON(&answer, "predict", j.name, "--row", j.table.question, "--serving", f.nodes["serving"].Info().GRPC)
 		return err == nil && answer.Version == st.Champion
 	})
 	if !(answer.Prediction > 0 && answer.Prediction < 1) {

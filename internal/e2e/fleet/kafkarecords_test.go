@@ -104,7 +104,7 @@ func TestKafkaRecords(t *testing.T) {
 	fillTopic(t, broker.Addr, "changes", changes)
 	fillTopic(t, broker.Addr, "messages", messages)
 
-	f := newFleet(t, proctest.Build(t, program))
+	f := newFleet(t)
 	f.flags = map[string][]string{"stream": {"--registry", registry.URL}}
 	f.start("stream")
 	defer f.stop()

@@ -40,12 +40,12 @@ func seeded(t *testing.T) *rand.Rand {
 // testKilled checks that a process that is killed at any moment recovers from its disk and ends with the same bits as
 // an undisturbed one. The kills are triggered by row counts and files on disk, not by time, so that a busy machine
 // tests the same moments.
-func testKilled(t *testing.T, bin *proctest.Binary) {
+func testKilled(t *testing.T) {
 	r := seeded(t)
 	file, rows := powerRows(t, 0, testrun.Size(12_000, everything))
 	const topic, partitions = "power", 4
 
-	whole := newFleet(t, bin)
+	whole := newFleet(t)
 	whole.start("stream")
 	whole.produce(topic, file, partitions)
 	before := time.Now()
@@ -57,7 +57,7 @@ func testKilled(t *testing.T, bin *proctest.Binary) {
 		t.Fatalf("%d examples of %d", want.Examples, rows)
 	}
 
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	f.start("stream")
 	f.produce(topic, file, partitions)
 	disk := storeDir(filepath.Join(f.dataDir("stream"), "store"))
@@ -195,7 +195,7 @@ func (d storeDir) list(t *testing.T, dir string) []string {
 }
 
 // testProducerKilled checks that each row is stored exactly once if a producer is killed and run again.
-func testProducerKilled(t *testing.T, bin *proctest.Binary) {
+func testProducerKilled(t *testing.T) {
 	r := seeded(t)
 	const rows, partitions = 5000, 3
 	file := filepath.Join(t.TempDir(), "rows.csv")
@@ -211,7 +211,7 @@ func testProducerKilled(t *testing.T, bin *proctest.Binary) {
 	if err := errors.Join(w.Flush(), out.Close()); err != nil {
 		t.Fatal(err)
 	}
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	f.start("stream")
 	nc, err := broker.Dial(t.Context(), f.streamURL(), broker.DialConfig{})
 	if err != nil {
@@ -239,7 +239,7 @@ func testProducerKilled(t *testing.T, bin *proctest.Binary) {
 	for kill := 1; kill <= 6; kill++ {
 		before := there()
 		target := before + int64(r.IntN(600))
-		p := bin.Start(t, fmt.Sprintf("producer %d", kill), append(args, "--rate", "2000")...)
+		p := f.bin.Start(t, fmt.Sprintf("producer %d", kill), append(args, "--rate", "2000")...)
 		proctest.Until(t, waitTimeout, "the moment of the kill", func() bool {
 			select {
 			case <-p.Done():

@@ -31,19 +31,19 @@ var cuts = []struct {
 // testCut temporarily cuts the network between two groups of a seven-process cluster. Connections stay open but carry
 // no data, and only one group reaches the stream. After the cut heals, the nodes must form one cluster, each shard must
 // have one owner, and the job must end with the same bits as without the cut.
-func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proctest.Network, far ...string)) {
+func testCut(t *testing.T, far []string, how func(n *proctest.Network, far ...string)) {
 	lasts := testrun.Size(8*time.Second, 40*time.Second)
 	const topic, partitions, job = "power", 4, "power"
 	file, rows := powerRows(t, 0, 5000)
 
-	whole := newFleet(t, bin)
+	whole := newFleet(t)
 	whole.start("stream")
 	whole.produce(topic, file, partitions)
 	whole.submit(job, topic, true, fullRounds(partitions)...)
 	want := whole.finished(job)
 	whole.stop()
 
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	f.net = proctest.NewNetwork(t)
 	f.startSeven(2)
 	f.commandNode = "trainer"
@@ -110,7 +110,7 @@ func testCut(t *testing.T, bin *proctest.Binary, far []string, how func(n *proct
 		for _, ps := range []string{"ps1", "ps2"} {
 			record := 0
 			for m, n := range st.Shards {
-				if strings.HasPrefix(m, f.nodes[ps].info.ID+"-") {
+				if strings.HasPrefix(m, f.nodes[ps].Info().ID+"-") {
 					record += n
 				}
 			}

@@ -9,28 +9,27 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/proctest"
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // testCertificates runs the seven processes of docs/CLUSTER.md, each with a certificate for its single role. They must
 // train to the same bits as one process without TLS. Meanwhile a worker is killed, and all certificates are rotated to
 // another authority just by replacing files. Calls that a role or user is not allowed to make must be refused.
-func testCertificates(t *testing.T, bin *proctest.Binary) {
+func testCertificates(t *testing.T) {
 	testrun.OnlyLong(t, "it runs seven processes through a change of certificates")
 	file, rows := powerRows(t, 0, 2500)
-	plain := newFleet(t, bin)
+	plain := newFleet(t)
 	plain.start("stream")
 	plain.produce("power", file, 2)
 	plain.submit("power", "power", true)
 	want := plain.finished("power")
 	plain.stop()
 
-	f := newFleet(t, bin)
+	f := newFleet(t)
 	f.certs = filepath.Join(f.dir, "certs")
 	next := filepath.Join(f.dir, "next")
 	for _, dir := range []string{f.certs, next} {
-		if _, err := bin.Run(t.Context(), "certs", "--dir", dir); err != nil {
+		if _, err := f.bin.Run(t.Context(), "certs", "--dir", dir); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -106,14 +105,14 @@ func (f *fleet) refusals() {
 		"a worker passes commands":  {with("admin", "jobs", "--server", worker), "may not pass commands on"},
 		"serving adds rows":         {with("serving", "produce", "more", os.DevNull, "--format", "csv", "--stream-url", f.streamURL()), ""},
 		"a client reads the stream": {with("client", "produce", "power", os.DevNull, "--format", "csv", "--stream-url", f.streamURL()), "does not let this certificate"},
-		"a worker predicts":         {with("worker", "predict", "power", "--row", "period=1", "--serving", serving.info.GRPC), "caller's is for worker"},
+		"a worker predicts":         {with("worker", "predict", "power", "--row", "period=1", "--serving", serving.Info().GRPC), "caller's is for worker"},
 	} {
 		err := f.runJSON(nil, c.args...)
 		if err == nil || !strings.Contains(err.Error(), c.text) {
 			f.t.Errorf("%s: %v, want %q", name, err, c.text)
 		}
 	}
-	if err := f.runJSON(nil, with("client", "predict", "power", "--row", "period=1", "--serving", serving.info.GRPC)...); err != nil && strings.Contains(err.Error(), "denied") {
+	if err := f.runJSON(nil, with("client", "predict", "power", "--row", "period=1", "--serving", serving.Info().GRPC)...); err != nil && strings.Contains(err.Error(), "denied") {
 		f.t.Errorf("a client may not predict: %v", err)
 	}
 }
