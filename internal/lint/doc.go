@@ -1,6 +1,7 @@
 // Package lint enforces, as tests, the rules of this repository that neither the compiler nor a general linter checks:
 //   - allowed imports (imports_test.go)
 //   - banned calls in Go code (code_test.go)
+//   - one way for tests and benchmarks to start a node (nodes_test.go)
 //   - valid links and complete indexes (links_test.go)
 //   - banned words (words_test.go)
 //
