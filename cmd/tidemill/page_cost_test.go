@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -69,7 +70,10 @@ func processorTime(t *testing.T) time.Duration {
 }
 
 // openPageCost returns the processor time, in cores, of the requests that a browser sends through m during the period.
-// The models are idle, so it adds the request with which a page reloads its charts after a change, once for each model.
+//
+// The models are idle, so it adds the request with which a page reloads its charts after a change. A page shows one
+// model, and reloads at most every ten seconds. The median of the models counts, because one request can coincide with
+// a garbage collection.
 func openPageCost(t *testing.T, m *requestMeter, period time.Duration) float64 {
 	t.Helper()
 	m.take()
@@ -78,6 +82,7 @@ func openPageCost(t *testing.T, m *requestMeter, period time.Duration) float64 {
 	if requests < 3 {
 		t.Fatalf("the open page sent %d requests in %v, but it should poll every two seconds", requests, period)
 	}
+	var reloads []time.Duration
 	for model := range chartModels {
 		resp, err := http.Get(m.url + "/page/charts/" + model + "?range=all&width=1080")
 		if err != nil {
@@ -88,8 +93,10 @@ func openPageCost(t *testing.T, m *requestMeter, period time.Duration) float64 {
 		if err != nil || resp.StatusCode != http.StatusOK {
 			t.Fatal(resp.Status, err)
 		}
+		spent, _ := m.take()
+		reloads = append(reloads, spent)
 	}
-	reloading, _ := m.take()
-	t.Logf("%d requests of the open page took %v of processor time, and reloading the charts took %v", requests, polling, reloading)
-	return (polling + reloading).Seconds() / period.Seconds()
+	slices.Sort(reloads)
+	t.Logf("%d requests of the open page took %v of processor time, and the reloads of the charts took %v", requests, polling, reloads)
+	return (polling + reloads[len(reloads)/2]).Seconds() / period.Seconds()
 }
