@@ -14,31 +14,22 @@ import (
 // TestProcesses runs the program as users do, as processes that find each other by gossip. It kills them and cuts them
 // off from each other. With -short it runs only one process and one job.
 func TestProcesses(t *testing.T) {
+	testrun.Slow(t, "it links the program, and waits for processes and leases")
 	t.Run("one", testOne)
 	if testing.Short() {
 		return
 	}
 	t.Run("certificates", testCertificates)
-	t.Run("seven", func(t *testing.T) {
-		testrun.Slow(t, "jobs run on one process and on seven")
-		testSeven(t)
-	})
+	t.Run("seven", testSeven)
 	t.Run("elastic", testElastic)
-	t.Run("killed", func(t *testing.T) {
-		testrun.Slow(t, "processes are killed and started again")
-		testKilled(t)
-	})
-	t.Run("histories", func(t *testing.T) {
-		testrun.Slow(t, "a node is killed and started again")
-		testHistories(t)
-	})
+	t.Run("killed", testKilled)
+	t.Run("histories", testHistories)
 	t.Run("producer killed", testProducerKilled)
 	for _, c := range cuts {
 		t.Run("cut off "+c.name, func(t *testing.T) {
 			if c.long {
 				testrun.OnlyLong(t, "each cut takes half a minute")
 			}
-			testrun.Slow(t, "leases have to run out")
 			testCut(t, c.far, c.how)
 		})
 	}
