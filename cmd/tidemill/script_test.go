@@ -53,7 +53,7 @@ func runScripts(t *testing.T, dir string) {
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("TIDEMILL_DATA_DIR", filepath.Join(e.WorkDir, "data"))
 			e.Setenv("GOGC", os.Getenv("GOGC"))
-			e.Values[nodesKey] = map[string]*process{}
+			e.Values[nodesKey] = scriptNodes{}
 			if err := os.WriteFile(filepath.Join(e.WorkDir, "elec2.csv"), csv, 0o644); err != nil {
 				return err
 			}
