@@ -34,9 +34,9 @@ tensorflow: ## ./tidemill with the engine tensorflow; needs cc, and Python with 
 	@{ "$(abspath $(BIN))" doctor --data-dir "$$(mktemp -d)" || true; } | grep 'engine tensorflow: version'
 
 test-tensorflow: ## the tests of the engine tensorflow
-	$(TENSORFLOW) && go vet -tags tensorflow ./internal/engine/tensorflow ./internal/e2e ./cmd/tidemill \
+	$(TENSORFLOW) && go vet -tags tensorflow ./internal/engine/tensorflow ./internal/e2e/training ./cmd/tidemill \
 		&& go test -tags tensorflow ./internal/engine/tensorflow/... ./internal/model ./internal/scorer \
-		&& go test -tags tensorflow -run TensorFlow ./internal/e2e
+		&& go test -tags tensorflow -run TensorFlow ./internal/e2e/training
 
 kernels: ## recompile the GPU kernels and the bridge after a change to internal/engine/cuda; needs Python with pip
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" \

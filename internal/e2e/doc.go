@@ -1,9 +1,12 @@
-// Package e2e holds end-to-end tests of jobs. Each test starts a node with all roles in this process, fills a topic,
-// submits a spec, and reads the results as an operator would. The package has no non-test code.
+// Package e2e is the harness of the end-to-end tests of jobs. Such a test starts a node with all roles in its own
+// process, fills a topic, submits a spec, and reads the results as an operator would. The tests are in these packages:
 //
-//	ratings_test.go   the example job on MovieLens reaches its expected AUC
-//	same_test.go      results do not depend on slots, partitions, snapshots, crashes or processes
-//	learned_test.go   the same check for transforms with learned state
-//	models_test.go    every architecture learns, passes the gate and serves
-//	bad_test.go       unusable rows are skipped, listed and counted
+//	training   what a job learns, and that its result is reproducible
+//	versions   the gate, serving, live updates, imported models and damaged files
+//	streams    bad rows, event time, Kafka, external NATS servers and full disks
+//	fleet      real processes that are killed and partitioned; it has its own harness
+//
+// The tests are limited by CPU time. Give FewVersions to a job whose versions the test does not read, and leave large
+// sizes and further variants to the slow tier (see package testrun). Only tests that mostly wait are parallel. No
+// default test may depend on how fast a job runs.
 package e2e

@@ -1,8 +1,7 @@
 package proctest
 
 import (
-	"testing"
-	"time"
+"time"
 
 	"go.uber.org/goleak"
 )
@@ -11,8 +10,8 @@ import (
 // to exit. This is needed on a busy machine, because the embedded stream's server and client do not wait for all of
 // theirs.
 type Settled struct {
-	*testing.M
-	Ignore []goleak.Option
+	M      goleak.TestingM
+Ignore []goleak.Option
 }
 
 // Run implements goleak.TestingM.

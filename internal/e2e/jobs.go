@@ -1,0 +1,144 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// shards is the number of shards of a test's job. It is below the default, because a small snapshot costs about as much
+// per shard as a large one.
+const shards = 8
+
+// Parse reads a spec, gives the job few shards, makes it end at the end of its topic, and lets change edit it.
+func Parse(t *testing.T, yaml []byte, change func(*tidemill.Spec)) *spec.Document {
+	t.Helper()
+	doc, err := spec.Parse(yaml, "job.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	doc.Spec.Train.UntilEnd = true
+	doc.Spec.Shards = shards
+	if change != nil {
+		change(doc.Spec)
+	}
+	return doc
+}
+
+// Endless is a change for Parse that makes a job wait for new rows at the end of its topic.
+func Endless(s *tidemill.Spec) { s.Train.UntilEnd = false }
+
+// FewVersions is a change for Parse that makes versions only of a job's first and last snapshots. The job also takes no
+// extra snapshots for the gate. That saves most of the work of a small job whose test reads only its final state.
+func FewVersions(s *tidemill.Spec) { s.Gate.Every = time.Hour }
+
+// Jobs returns the job service of the node's current session. It waits for one, because a node briefly has none after
+// losing its lease.
+func (s *System) Jobs() (j *jobs.Service) {
+	s.T.Helper()
+	s.Until("the node has a trainer", func() bool { j = s.Node.Jobs(); return j != nil })
+	return j
+}
+
+// Submit submits a job. It fails the test if the job is refused.
+func (s *System) Submit(doc *spec.Document) {
+	s.T.Helper()
+	if _, err := s.Jobs().SubmitSpec(s.Ctx, doc); err != nil {
+		s.T.Fatal(err)
+	}
+}
+
+// SubmitFrom submits a job with a warm start. yes confirms the loss of state that cannot carry over.
+func (s *System) SubmitFrom(doc *spec.Document, from string, yes bool) (jobs.SubmitStatus, error) {
+	return s.Jobs().SubmitFrom(s.Ctx, doc, jobs.From{Name: from, Yes: yes})
+}
+
+// Command runs a job command and returns its JSON reply. It fails the test if the command is refused.
+func (s *System) Command(job, verb string, args map[string]string) []byte {
+	s.T.Helper()
+	answer, err := s.Jobs().Command(s.Ctx, job, verb, args)
+	if err != nil {
+		s.T.Fatalf("%s %s %v: %v", verb, job, args, err)
+	}
+	return answer
+}
+
+// Decode parses a command's JSON reply into v.
+func (s *System) Decode(answer []byte, v any) {
+	s.T.Helper()
+	if err := json.Unmarshal(answer, v); err != nil {
+		s.T.Fatalf("%v: %s", err, answer)
+	}
+}
+
+// Status returns the status of a job.
+func (s *System) Status(job string) jobs.Status {
+	s.T.Helper()
+	st, err := s.Jobs().Status(s.Ctx, job)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	return st
+}
+
+// Reach waits until a job is in the given state. It fails the test if the job ends in another state.
+func (s *System) Reach(job, state string) jobs.Status {
+	s.T.Helper()
+	var st jobs.Status
+	s.Until("job "+job+" is "+state, func() bool {
+		st = s.Status(job)
+		if st.State != state && (st.State == tidemill.JobFailed || st.State == tidemill.JobCancelled || st.State == tidemill.JobFinished || st.State == tidemill.JobPaused) {
+			s.T.Fatalf("job %s is %s: %s", job, st.State, st.Reason)
+		}
+		return st.State == state
+	})
+	return st
+}
+
+// Finish waits until a job has ended and every candidate has its decision.
+func (s *System) Finish(job string) jobs.Status {
+	s.T.Helper()
+	s.Reach(job, tidemill.JobFinished)
+	s.Until("the last decision on "+job, func() bool { return !s.Jobs().Busy(job) })
+	return s.Status(job)
+}
+
+// Exact waits until an unbounded job has a snapshot with the given number of rows, and checks that each row counts
+// once.
+func (s *System) Exact(job string, rows int) {
+	s.T.Helper()
+	s.Until(fmt.Sprintf("job %s has trained %d rows", job, rows), func() bool {
+		st := s.Status(job)
+		if st.State == tidemill.JobFailed || st.State == tidemill.JobPaused {
+			s.T.Fatalf("job %s is %s: %s", job, st.State, st.Reason)
+		}
+		return st.SnapshotExamples >= int64(rows)
+	})
+	m, sum := s.Manifest(job), int64(0)
+	for _, next := range m.Cut {
+		sum += next
+	}
+	if st := s.Status(job); m.Examples != int64(rows) || sum != int64(rows) || st.BadRows != 0 {
+		s.T.Errorf("job %s: %d examples up to %v, %d bad rows; there are %d rows", job, m.Examples, m.Cut, st.BadRows, rows)
+	}
+}
+
+// Manifest returns the manifest of a job's newest snapshot.
+func (s *System) Manifest(job string) *snapshot.Manifest {
+	s.T.Helper()
+	chain, err := snapshot.Snapshots(s.Bucket(), job)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	_, m, err := snapshot.Latest(s.Ctx, chain)
+	if err != nil || m == nil {
+		s.T.Fatalf("no manifest: %v", err)
+	}
+	return m
+}
