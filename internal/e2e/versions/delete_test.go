@@ -3,6 +3,7 @@ package versions
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/e2e"
@@ -15,7 +16,8 @@ import (
 // of the same name continues the version numbers.
 func TestDeleteJobAndModel(t *testing.T) {
 	yaml, csv := e2e.Power(t, 600)
-	s := e2e.Start(t, t.TempDir(), node.Config{})
+	// A replica is not notified when a model is deleted, and by default polls only every ten seconds.
+	s := e2e.Start(t, t.TempDir(), node.Config{ServePoll: 50 * time.Millisecond})
 	s.Produce("power", 2, csv)
 	job := func(ends bool) {
 		s.Submit(e2e.Parse(t, yaml, func(sp *tidemill.Spec) {
