@@ -50,8 +50,11 @@ func (s *System) Read(name string, f func(rec arrow.RecordBatch)) {
 	}
 	for p := range info.Partitions {
 		rows := tidemill.Range{First: info.First[p], Next: info.Next[p]}
-		if err := source.ReadRange(s.Ctx, topic, p, rows, func(_ int, rec arrow.RecordBatch) { f(rec) }); err != nil {
-			s.T.Fatal(err)
+		for b, err := range source.Scan(s.Ctx, topic, p, rows, 1000) {
+			if err != nil {
+				s.T.Fatal(err)
+			}
+			f(b.Rows)
 		}
 	}
 }
