@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -141,6 +142,9 @@ func TestLoadIntoAnOldJob(t *testing.T) {
 		truth              float32
 	}{"at its start": {1, 0, -1}, "in its middle": {16, 20_000, -1}, "near its end": {64, 36_000, -1}, "noise": {4, 0, 0}} {
 		t.Run(name, func(t *testing.T) {
+			if c.partitions > 4 {
+				testrun.Slow(t, "a variant with many partitions")
+			}
 			synctest.Test(t, func(t *testing.T) {
 				s := newScript(t, c.partitions, defaultGate)
 				s.rows(20_000/c.partitions, 1)

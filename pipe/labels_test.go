@@ -22,7 +22,7 @@ import (
 // be written once and in order, with the label that complete data would give it.
 func TestLabelsOnceInOrder(t *testing.T) {
 	seed := testrun.Seed(t)
-	for i := range testrun.Size[uint64](10, 30) {
+	for i := range testrun.Size(testrun.SlowSize[uint64](t, 4, 10), 30) {
 		t.Run(fmt.Sprintf("seed %d", seed+i), func(t *testing.T) { labelled(t, rand.New(rand.NewPCG(seed+i, 0))) })
 	}
 }

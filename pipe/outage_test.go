@@ -152,7 +152,7 @@ func (x *process) kill(rec *Record, note bool) {
 // to detect outages of that length, even if a stray label falls into them.
 func TestOutagesAndWrongTimes(t *testing.T) {
 	seed := testrun.Seed(t)
-	for i := range testrun.Size[uint64](24, 600) {
+	for i := range testrun.Size(testrun.SlowSize[uint64](t, 8, 24), 600) {
 		t.Run(fmt.Sprintf("seed %d", seed+i), func(t *testing.T) { outages(t, rand.New(rand.NewPCG(seed+i, 0))) })
 	}
 }

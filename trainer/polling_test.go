@@ -95,7 +95,7 @@ func TestNewPartitionsDoNotWaitForTheIdlePoll(t *testing.T) {
 		info, err := topic.Info(t.Context())
 		must(t, err)
 		a := ended(t, b, tidemill.JobRunning)
-		a.Identity = info.Identity
+		a.Identity, a.Spec.Train.Snapshot.Time = info.Identity, 10*time.Second
 		var log bytes.Buffer
 		tr, stop := leads(t, Config{Bucket: b, Source: stream, Logger: slog.New(slog.NewTextHandler(&log, nil))}, a)
 		retry.Sleep(t.Context(), 30*time.Second)

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/backup"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/inspect"
+	"github.com/tidemill/tidemill/internal/cli/inspectdir"
 )
 
 func newInspect(a *app) *cobra.Command {
@@ -42,7 +43,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 			if info, err := os.Stat(given[0]); err == nil && info.Mode().IsRegular() {
 				return a.inspectFile(given[0])
 			}
-			b, err := inspect.Open(given[0])
+			b, err := inspectdir.Open(given[0])
 			if err != nil {
 				return err
 			}
@@ -60,7 +61,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 			if err != nil {
 				return err
 			}
-			inspect.AddStates(cmd.Context(), given[0], r)
+			inspectdir.AddStates(cmd.Context(), given[0], r)
 			if _, err := os.Stat(filepath.Join(given[0], "stream")); err == nil && verify {
 				r.Unchecked = append(r.Unchecked, "the rows in the folder stream; a node checks them when it reads them")
 			}

@@ -263,6 +263,7 @@ func TestBaselinesOfNumbers(t *testing.T) {
 // The step, the number of labels per model update, stays small if the newest label improves predictions, and grows if
 // it does not. In both cases the loss is close to that of updating after every label.
 func TestStepAdapts(t *testing.T) {
+	testrun.Slow(t, "it replays three histories row by row")
 	for name, c := range map[string]struct {
 		rows        []event
 		delay       string

@@ -8,6 +8,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // largeVersion returns a version with one table that spans several files and one that is too small for the memory pool.
@@ -27,9 +28,10 @@ func largeVersion(number int64) *VersionFiles {
 func TestReadBeside(t *testing.T) {
 	b := memblob.OpenBucket(nil)
 	defer b.Close()
+	versions := testrun.SlowSize[int64](t, 2, 3)
 	var memory Memory
 	var before *float32
-	for n := int64(1); n <= 3; n++ {
+	for n := int64(1); n <= versions; n++ {
 		must(t, WriteVersion(ctx, b, largeVersion(n)))
 		want, err := ReadVersion(ctx, b, "model", n)
 		must(t, err)

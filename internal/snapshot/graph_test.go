@@ -21,6 +21,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // yieldingBucket is one caller's handle on an in-memory store. It yields before each access, so that the test can
@@ -123,6 +124,7 @@ func (t *yieldingBucket) Delete(_ context.Context, name string, _ *driver.Delete
 // Jobs are submitted and removed, and some operations never finish. A job's graph must be readable from the end of its
 // submission until its record stops referring to it. An uninterrupted collector must delete all unused graphs.
 func TestGraphsInUseStay(t *testing.T) {
+	testrun.FewChecks(t, testrun.SlowSize(t, 25, 100))
 	ctx := t.Context()
 	files := [][]byte{[]byte("one graph"), []byte("another")}
 	sums := make([]string, len(files))

@@ -59,7 +59,7 @@ func rotStore(t *testing.T, dir string) {
 // suggested for recovery, or 0 if there is none.
 func verify(t *testing.T, dir string) (r *inspect.Report, newest int64, err error) {
 	t.Helper()
-	b, err := inspect.Open(dir)
+	b, err := fileblob.Open(dir, fileblob.Options{ReadOnly: true})
 	if err != nil {
 		return nil, 0, err
 	}

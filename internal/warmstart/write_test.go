@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 var ctx = context.Background()
@@ -181,6 +182,7 @@ func sameBits(a, b []float32) bool {
 // With the same spec, every bit is carried over for any memory limit. With a different number of shards, every row ends
 // up in its correct shard.
 func TestWriteSame(t *testing.T) {
+	testrun.FewChecks(t, testrun.SlowSize(t, 25, 100))
 	rapid.Check(t, func(r *rapid.T) {
 		seed := rapid.Uint64().Draw(r, "seed")
 		limit := rapid.Int64Range(1, 1<<20).Draw(r, "bytes at a time")

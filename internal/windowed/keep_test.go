@@ -119,7 +119,7 @@ func TestManyDifferent(t *testing.T) {
 	p := compile(t, job(tidemill.MemorySpec{Name: "n", Distinct: "cents", By: []string{"card"}, Within: time.Hour}))
 	m, r := p.Pages(1000), rand.New(rand.NewPCG(seed, 0))
 	off, n := 0.0, 0
-	for _, size := range []int{10, 31, 100, 1000, 20_000} {
+	for _, size := range []int{10, 31, 100, 1000, testrun.SlowSize(t, 4000, 20_000)} {
 		for run := range 8 {
 			log := make([]payment, 2*size)
 			for i := range log {

@@ -1,7 +1,7 @@
 // Package inspect lists the jobs, snapshots, models and versions in an object store and verifies
 // their checksums.
 //
-// Open finds the store at a path. Look reads its records and, with Options.Verify, every file;
+// Look reads a store's records and, with Options.Verify, every file;
 // unreferenced files are listed in Report.LeftOver. A damaged record or blob is listed in
 // Report.Damage, and the rest is reported as usual.
 //

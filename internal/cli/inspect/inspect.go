@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -13,10 +11,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/backup"
-	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
 // Offline is the state of a job if no node can be reached and its snapshots do not show that it has finished.
@@ -48,7 +44,7 @@ type Job struct {
 	Job   string `json:"job"`
 	Model string `json:"model"`
 	Topic string `json:"topic"`
-	// State is finished for a bounded job whose last snapshot reaches its end, and Offline otherwise. AddStates
+	// State is finished for a bounded job whose last snapshot reaches its end, and Offline otherwise. inspectdir.AddStates
 	// replaces it with the state that a node reports.
 	State       string       `json:"state"`
 	Digest      string       `json:"digest"`
@@ -103,41 +99,6 @@ type Options struct {
 	Verify bool
 	// Progress, if set, is called before each snapshot, version or file is verified.
 	Progress func(what string)
-}
-
-// Open opens a store for reading. path is the store's directory or a data directory; for any other path the error wraps
-// tidemill.ErrInvalid. The caller closes the bucket.
-func Open(path string) (*blob.Bucket, error) {
-	bad := func(what, remedy string) error {
-		return &tidemill.InputError{Place: tidemill.Place{File: path}, What: what, Remedy: remedy}
-	}
-	const remedy = "name a node's data directory, its folder store, or a backup"
-	st, err := os.Stat(path)
-	switch {
-	case errors.Is(err, os.ErrNotExist):
-		return nil, bad("there is no such directory", remedy)
-	case errors.Is(err, os.ErrPermission):
-		return nil, bad("this user may not read the directory", "run the command as a user who may")
-	case err != nil:
-		return nil, bad("the directory cannot be read", remedy)
-	case !st.IsDir():
-		return nil, bad("this is a file", remedy)
-	}
-	if err := node.CheckRestore(path); err != nil {
-		return nil, err
-	}
-	dir := path
-	if !isStore(dir) {
-		if dir = filepath.Join(path, "store"); !isStore(dir) {
-			return nil, bad("there is no store in this directory", remedy)
-		}
-	}
-	return fileblob.Open(dir, fileblob.Options{ReadOnly: true})
-}
-
-func isStore(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, "FORMAT"))
-	return err == nil
 }
 
 // Look lists the contents of the store b. Damage is part of the report. Look fails only if the store cannot be read at

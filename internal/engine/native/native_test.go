@@ -14,11 +14,15 @@ import (
 	"github.com/tidemill/tidemill/internal/engine/enginetest"
 	"github.com/tidemill/tidemill/internal/engine/native"
 	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestConformance(t *testing.T) {
 	for _, level := range kernel.Levels() {
 		t.Run(level.String(), func(t *testing.T) {
+			if level != kernel.Best() {
+				testrun.Slow(t, "the default run checks only the level that this machine uses")
+			}
 			enginetest.Suite{Attention: true, Compile: func(s *tidemill.Spec, shape engine.Shape) (engine.Model, error) {
 				return native.Compile(s, shape, level, nil)
 			}}.Run(t)

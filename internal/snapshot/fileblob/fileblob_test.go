@@ -21,6 +21,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/snapshot/storetest"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -375,6 +376,7 @@ func FuzzCheckName(f *testing.F) {
 // TestPages lists stores with random names page by page. For any page size, prefix and delimiter, the concatenated
 // pages must equal a single large page.
 func TestPages(t *testing.T) {
+	testrun.FewChecks(t, testrun.SlowSize(t, 15, 100))
 	rapid.Check(t, func(r *rapid.T) {
 		dir, err := os.MkdirTemp("", "pages")
 		if err != nil {

@@ -1,15 +1,16 @@
-package inspect
+package inspectdir
 
 import (
 	"context"
 	"time"
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
+	"github.com/tidemill/tidemill/internal/cli/inspect"
 	"github.com/tidemill/tidemill/internal/node"
 )
 
 // AddStates sets the states of the report's jobs from the node that uses the data directory dir, if one is running.
-func AddStates(ctx context.Context, dir string, r *Report) {
+func AddStates(ctx context.Context, dir string, r *inspect.Report) {
 	if info, err := node.ReadInfo(dir); err != nil || info.RPC == "" || len(r.Jobs) == 0 {
 		return
 	}
