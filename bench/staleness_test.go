@@ -1,6 +1,10 @@
 package bench
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/tidemill/tidemill/internal/testrun"
+)
 
 // At every staleness, each row is trained once. At staleness 0, all runs end with identical bits.
 func TestStaleness(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/serving"
@@ -167,6 +168,7 @@ func call(t *testing.T, conn *grpc.ClientConn, method string) error {
 // TestWhoMayCallWhat calls every method on every server of a cluster with a node for each
 // role: without a certificate, with one of another authority, and with one of each role.
 func TestWhoMayCallWhat(t *testing.T) {
+	testrun.Slow(t, "it calls every method of five nodes with every certificate")
 	t.Parallel()
 	dir, other := t.TempDir(), t.TempDir()
 	for _, d := range []string{dir, other} {

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -76,9 +77,9 @@ func TestVersionRoundTrip(t *testing.T) {
 
 // dumpVersion formats v with the exact bits of every value.
 func dumpVersion(v *VersionFiles) string {
-	bits := func(v []float32) (out []uint32) {
+	bits := func(v []float32) (out []byte) {
 		for _, x := range v {
-			out = append(out, math.Float32bits(x))
+			out = binary.BigEndian.AppendUint32(out, math.Float32bits(x))
 		}
 		return out
 	}
