@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Ratios are computed for each pair of passes. Rounds that one side did not finish are ignored.
@@ -251,6 +252,7 @@ func TestAKilledPeerIsExplained(t *testing.T) {
 // The inference comparison writes the files from which the other system computes the same predictions. That system is
 // measured as many times as Tidemill.
 func TestPredictionsOfPeers(t *testing.T) {
+	testrun.Slow(t, "it runs a whole benchmark")
 	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
 		t.Skip("peers are pinned for Linux on x86-64")
 	}
