@@ -18,9 +18,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/serving"
 )
 

@@ -1,7 +1,7 @@
 package proctest
 
 import (
-"time"
+	"time"
 
 	"go.uber.org/goleak"
 )
@@ -11,7 +11,7 @@ import (
 // theirs.
 type Settled struct {
 	M      goleak.TestingM
-Ignore []goleak.Option
+	Ignore []goleak.Option
 }
 
 // Run implements goleak.TestingM.
