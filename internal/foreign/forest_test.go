@@ -51,7 +51,7 @@ func grow(r *rand.Rand, t *forest.Trees, depth int, tests []forest.Test) int32 {
 	if depth == 0 || r.IntN(5) == 0 {
 		from := int32(len(t.Weights))
 		for range r.IntN(3) {
-			t.Weights = append(t.Weights, forest.Weight{int32(r.IntN(len(t.Base))), r.NormFloat64()})
+			t.Weights = append(t.Weights, forest.Weight{Output: int32(r.IntN(len(t.Base))), Value: r.NormFloat64()})
 		}
 		t.Nodes[at] = forest.Node{Test: forest.Leaf, Left: from, Right: int32(len(t.Weights))}
 		return at
