@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -74,10 +73,8 @@ func (f *feeder) feed(ctx context.Context, lasts time.Duration) {
 
 // TestGateUnderFaults changes the meaning of the label while judges crash and the store fails.
 func TestGateUnderFaults(t *testing.T) {
-	dropPools()
-	defer dropPools()
 	end := endSeed(t)
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		for seed := *from; seed < end && !t.Failed(); seed++ {
 			playGate(t, seed)
 		}

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -381,7 +380,7 @@ func endSeed(t *testing.T) uint64 {
 // bubble, because pooled requests outlive a job.
 func TestRolesUnderFaults(t *testing.T) {
 	end := endSeed(t)
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		for _, job := range []struct{ staleness, lanes int }{{0, 0}, {2, 0}, {-1, 0}, {0, 4}, {2, 2}} {
 			staleness := job.staleness
 			calm := play(t, 0, staleness, job.lanes, false)

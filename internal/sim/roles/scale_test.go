@@ -52,7 +52,7 @@ const (
 // TestScale runs clusters without faults, and counts their traffic. One node is the trainer, a tenth are parameter servers, and
 // the rest are workers.
 func TestScale(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		if *sizes == "" {
 			s := runScale(t, 40)
 			if want := int64(40 * scalePartitions); s.links.Load() != want {

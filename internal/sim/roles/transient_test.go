@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"gocloud.dev/blob/driver"
@@ -255,11 +253,9 @@ func (k jobKind) train(t *testing.T, disturb func(c *cluster, ps, worker *proces
 // A transient error never fails a job of any kind, and a job that failed for another error can be resumed. In both
 // cases the job ends with a result that is bit-identical to that of an undisturbed job.
 func TestTransientErrors(t *testing.T) {
-	dropPools()
-	defer dropPools()
 	repeatable := []error{tidemill.ErrNotReady, tidemill.ErrUnavailable, tidemill.ErrFull, context.Canceled, context.DeadlineExceeded, os.ErrDeadlineExceeded}
 	kinds := jobKinds[:testrun.SlowSize(t, 3, len(jobKinds))]
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		for _, k := range kinds {
 			want := k.train(t, func(_ *cluster, _, worker *process) { worker.start() })
 			got := k.train(t, func(c *cluster, ps, worker *process) {
@@ -306,9 +302,7 @@ func TestTransientErrors(t *testing.T) {
 
 // Resume refuses a failed job whose topic was deleted and recreated. The job stays failed.
 func TestResumeWithoutRows(t *testing.T) {
-	dropPools()
-	defer dropPools()
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		ctx := context.Background()
 		c := newCluster(t, 1)
 		c.schedule, c.inject = "resume", &injector{queued: map[string][]error{}}
@@ -341,6 +335,3 @@ func TestResumeWithoutRows(t *testing.T) {
 		}
 	})
 }
-
-// dropPools empties every sync.Pool, because a pooled channel belongs to one synctest bubble.
-func dropPools() { runtime.GC(); runtime.GC() }
