@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/history"
@@ -19,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // chartVersions is the number of versions of each model.
