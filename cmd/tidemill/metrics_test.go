@@ -49,16 +49,24 @@ func TestMetricsStayBounded(t *testing.T) {
 		}
 	}
 	lines := bytes.SplitAfter(csv, []byte("\n"))
-	n.produce(job.Spec.Stream.Topic, bytes.Join(lines[:1+5*rows], nil))
+	produce := func(version int) { n.produce(job.Spec.Stream.Topic, bytes.Join(lines[:1+version*rows], nil)) }
+	// A trainer that is ahead of its version writer skips versions, so the rows of each version wait for the one before.
+	train := func(first, last int) {
+		for v := first; v <= last; v++ {
+			produce(v)
+			n.until(fmt.Sprint("version ", v, " serves"), func() bool { return n.Serving().Live(name) >= int64(v) })
+		}
+	}
+	produce(1)
 	n.submit(job)
-	n.until("the first versions serve", func() bool { return n.Serving().Live(name) >= 4 })
+	train(1, 5)
 	if err := request(name, ""); err != nil {
 		t.Fatal(err)
 	}
 	refused(0)
 	early := n.series()
-	n.produce(job.Spec.Stream.Topic, csv)
-	if champion := n.finish(name); champion < versions-1 {
+	train(6, versions)
+	if champion := n.finish(name); champion < versions {
 		t.Fatalf("the champion is version %d, this test means to make %d", champion, versions)
 	}
 	for i := range 20 {
