@@ -77,7 +77,7 @@ const (
 	// summed gradient.
 	RulesLanes = 3
 
-	// RulesNow is the newest edition, which new jobs get. Jobs of edition 4 learn exactly as those of RulesLanes do.
+	// RulesNow is the newest edition, and the default for new jobs. Edition 4 learns exactly as edition 3 does.
 	RulesNow = 4
 )
 

@@ -1,7 +1,7 @@
 // Package e2e is the harness of the end-to-end tests of jobs. Such a test starts a node with all roles in its own
 // process, fills a topic, submits a spec, and reads the results as an operator would. The tests are in these packages:
 //
-//	training   what a job learns, and that its result is reproducible
+//	training   training results and their reproducibility
 //	versions   the gate, serving, live updates, imported models and damaged files
 //	streams    bad rows, event time, Kafka, external NATS servers and full disks
 //	fleet      real processes that are killed and partitioned; it has its own harness

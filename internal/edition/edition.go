@@ -1,5 +1,5 @@
-// Package edition says what each edition of the learning rules (tidemill.Spec.Rules) can do. Code asks for a capability
-// by name:
+// Package edition lists the capabilities of each edition of the learning rules (tidemill.Spec.Rules). Code tests for a
+// capability by name:
 //
 //	if edition.LabelDelay.In(s.Rules) {
 //
@@ -63,7 +63,7 @@ const (
 	RankingKeys  Capability = 3 // columns[].recent, and a feature's ids, length and multi_hot.attend
 	KafkaKeys    Capability = 3 // Protobuf records, stream.kafka.updates and deletes, and further column types
 	ImportFacts  Capability = 3 // tidemill.ImportSpec
-	RecordedSums Capability = 3 // workers round windowed sums if the job's record says so
+	RecordedSums Capability = 3 // workers round windowed sums for the jobs that jobrecord.WholeSums selects
 	PipeEditions Capability = 3 // pipe records that name an edition (format 2)
 )
 

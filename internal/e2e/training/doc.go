@@ -1,4 +1,4 @@
-// Package training holds the end-to-end tests of what a job learns. It has no non-test code.
+// Package training holds the end-to-end tests of training results and their reproducibility. It has no non-test code.
 //
 //	models_test.go     every architecture learns, passes the gate and serves
 //	same_test.go       results do not depend on slots, snapshots or restarts
