@@ -29,5 +29,6 @@
 // served ensemble, and its table rows hold back their newest labels (embargo.go, epochs.go).
 //
 // plan.go lays out a model. view.go defines the public part of the state, and learned.go the whole state. inputs.go
-// builds x, stepper.go computes a batch, and delta.go defines the update that a batch sends.
+// builds x, stepper.go computes a batch, and delta.go defines the update that a batch sends. loops.go holds the
+// inner loops that have an assembly version.
 package auto

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"regexp"
@@ -28,10 +26,7 @@ var stands = regexp.MustCompile(`(?m)^\t(VFNMSUB231PS|VSCALEFPS) +Z(\d+), Z(\d+)
 
 // spell replaces the placeholders of bfloat16 instructions in the file that the flag -out names.
 func spell() error {
-	path, err := outFlag()
-	if err != nil {
-		return err
-	}
+	path := flagValue("out")
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -76,20 +71,6 @@ func evex(opcode, prefix, reg, vvvv, rm int) []int {
 		opcode,
 		0xc0 | reg&7<<3 | rm&7,
 	}
-}
-
-// outFlag returns the value of the flag -out, which avo does not expose.
-func outFlag() (string, error) {
-	path := ""
-	set := flag.NewFlagSet("spell", flag.ContinueOnError)
-	set.StringVar(&path, "out", "", "")
-	for _, name := range []string{"pkg", "stubs"} {
-		set.String(name, "", "")
-	}
-	if err := set.Parse(os.Args[1:]); err != nil || path == "" {
-		return "", errors.New("gen: give -pkg, -out and -stubs, nothing else")
-	}
-	return path, nil
 }
 
 // pairRows512 emits a function that rounds two rows to bfloat16 and interleaves them, with the first row's value in the

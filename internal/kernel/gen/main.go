@@ -1,16 +1,42 @@
-// Command gen generates the assembly of package kernel:
+// Command gen generates the assembly of package kernel, or with -pkg auto that of package internal/engine/auto:
 //
 //	go run . -pkg kernel -out ../asm_amd64.s -stubs ../asm_amd64.go
 //
-// It is a separate module, so that building Tidemill does not need avo. The comments of the Go functions in package
-// kernel are the specification. The generated code must compute the same sums in the same order.
+// It is a separate module, so that building Tidemill does not need avo. The comments of the Go functions in those
+// packages are the specification. The generated code must compute the same sums in the same order.
 package main
 
 import (
+	"flag"
+	"os"
+
 	. "github.com/mmcloughlin/avo/build"
 )
 
 func main() {
+	if flagValue("pkg") == "auto" {
+		autoLoops()
+	} else {
+		kernelLoops()
+	}
+	Generate()
+	if err := spell(); err != nil {
+		panic(err)
+	}
+}
+
+// flagValue returns the value of one of the flags that avo parses later.
+func flagValue(name string) string {
+	set := flag.NewFlagSet("gen", flag.ExitOnError)
+	for _, each := range []string{"pkg", "out", "stubs"} {
+		set.String(each, "", "as for avo")
+	}
+	_ = set.Parse(os.Args[1:]) // an error ends the program
+	return set.Lookup(name).Value.String()
+}
+
+// kernelLoops emits all loops of package kernel.
+func kernelLoops() {
 	ConstraintExpr("!noasm")
 	for mr := 1; mr <= 12; mr++ {
 		for _, half := range []bool{false, true} {
@@ -68,8 +94,4 @@ func main() {
 	normals(false)
 	normals(true)
 	sha256x8()
-	Generate()
-	if err := spell(); err != nil {
-		panic(err)
-	}
 }
