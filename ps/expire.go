@@ -1,6 +1,7 @@
 package ps
 
 import (
+	"math"
 	"math/bits"
 
 	"github.com/tidemill/tidemill"
@@ -19,9 +20,12 @@ const maxUses = 1 << 24
 // that have updated the row since the last scan.
 
 // used counts an update of a row.
-func (t *table) used(row []float32) {
-	if w := t.layout.UsesOf(row); w < maxUses<<1 {
-		t.layout.PutUses(row, w+2)
+func (t *table) used(row []float32) { countUse(&row[t.width-1]) }
+
+// countUse counts an update in a row's use word, which is its last value.
+func countUse(word *float32) {
+	if n := math.Float32bits(*word); n < maxUses<<1 {
+		*word = math.Float32frombits(n + 2)
 	}
 }
 

@@ -38,6 +38,10 @@ func applyRows(level kernel.Level, r Rule, rows, grads []*float32, dim int, scal
 			return
 		}
 	}
+	if t, ok := r.(Tally); ok {
+		t.applyRows(rows, grads, dim)
+		return
+	}
 	end := dim + r.StateLen(dim)
 	for i := range rows {
 		row := kernel.From(rows[i], end)
