@@ -47,7 +47,10 @@ func PassedOver(cause string) bool {
 
 // NoLabel reports whether text is a common spelling of a missing label, such as NA or ?.
 func NoLabel(text string) bool {
-	switch strings.ToLower(strings.TrimSpace(text)) {
+	if text = strings.TrimSpace(text); len(text) > len("null") {
+		return false
+	}
+	switch strings.ToLower(text) {
 	case "", "?", "na", "n/a", "nan", "null", "-":
 		return true
 	}

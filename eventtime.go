@@ -18,6 +18,9 @@ func ParseClock(text string) (t time.Time, zoned bool, err error) {
 	if t, err = time.Parse(time.RFC3339Nano, text); err == nil {
 		return t, true, nil
 	}
+	if len(text) < len("2006-1-2") || text[4] != '-' { // no layout can match, and each failure would allocate an error
+		return time.Time{}, false, err
+	}
 	text = strings.Replace(text, " ", "T", 1)
 	for _, layout := range []string{"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00", "2006-01-02T15:04Z07"} {
 		if t, err := time.Parse(layout, text); err == nil {

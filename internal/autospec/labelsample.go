@@ -86,7 +86,8 @@ func (w *labelSample) put(to int, rec arrow.RecordBatch, i int, before string) {
 		w.before = append(w.before, "")
 	}
 	w.before[to] = before
-	for k, f := range rec.Schema().Fields() {
+	for k := range int(rec.NumCols()) {
+		f := rec.Schema().Field(k)
 		w.columnFor(w.columns, f).keep(to, rec.Column(k), i)
 		if kindOf(f.Type) == number {
 			w.columnFor(w.prior, f).keep(to, rec.Column(k), i-1)

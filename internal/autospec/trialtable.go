@@ -1,0 +1,114 @@
+package autospec
+
+import (
+	"math/bits"
+	"slices"
+	"unsafe"
+
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/ps/optim"
+)
+
+// table holds parameter rows by id. Each row has its weights, followed by their optimizer state.
+type table struct {
+	rule  optim.Rule
+	dim   int
+	width int
+
+	used   int         // number of rows
+	slots  []slot      // hash table with linear probing
+	chunks [][]float32 // the rows, [chunkRows × width] each
+	found  []*float32  // rows of the last gather
+	grads  []*float32  // their gradients
+}
+
+// slot is an entry of a table's index. row is 1 plus the row's number, or 0 if the slot is free.
+type slot struct {
+	id  uint64
+	row int
+}
+
+// chunkRows is the number of rows that a table allocates at a time.
+const chunkRows = 1024
+
+// home returns the slot at which the search for an id begins.
+func (t *table) home(id uint64) int { return int(id*0x9e3779b97f4a7c15>>32) & (len(t.slots) - 1) }
+
+// find returns the slot that holds an id, or the free slot where it belongs.
+func (t *table) find(id uint64) *slot {
+	for at := t.home(id); ; at = (at + 1) & (len(t.slots) - 1) {
+		if s := &t.slots[at]; s.row == 0 || s.id == id {
+			return s
+		}
+	}
+}
+
+// reserve enlarges the index for n more rows. At most half of the slots are used.
+func (t *table) reserve(n int) {
+	if 2*(t.used+n) < len(t.slots) {
+		return
+	}
+	old := t.slots
+	t.slots = make([]slot, 2<<bits.Len(uint(t.used+n)))
+	for _, s := range old {
+		if s.row != 0 {
+			*t.find(s.id) = s
+		}
+	}
+}
+
+// row returns the row of an id, which it inserts if necessary. The index must have a free slot.
+func (t *table) row(id uint64) []float32 {
+	s := t.find(id)
+	fresh := s.row == 0
+	if fresh {
+		if t.used%chunkRows == 0 {
+			t.chunks = append(t.chunks, make([]float32, chunkRows*t.width))
+		}
+		t.used++
+		*s = slot{id, t.used}
+	}
+	row := t.chunks[(s.row-1)/chunkRows][(s.row-1)%chunkRows*t.width:][:t.width]
+	if fresh {
+		t.rule.Init(row[t.dim:], row[:t.dim])
+	}
+	return row
+}
+
+// gather writes the weights of ids to dst, and remembers their rows for apply. A new id starts with weights of 0.
+func (t *table) gather(dst []float32, ids []uint64) []float32 {
+	t.reserve(len(ids))
+	dst, t.found = engine.Sized(dst, len(ids)*t.dim), engine.Sized(t.found, len(ids))
+	var next [64]unsafe.Pointer
+	for from := 0; from < len(ids); from += len(next) { // prefetch a block's slots, and then its rows
+		some := ids[from:min(len(ids), from+len(next))]
+		for k, id := range some {
+			next[k] = unsafe.Pointer(&t.slots[t.home(id)])
+		}
+		kernel.Prefetch(next[:len(some)], 1)
+		for k, id := range some {
+			row := t.row(id)
+			t.found[from+k], next[k] = &row[0], unsafe.Pointer(&row[0])
+		}
+		kernel.Prefetch(next[:len(some)], 1)
+		for k, row := range t.found[from : from+len(some)] {
+			copy(dst[(from+k)*t.dim:], kernel.From(row, t.dim))
+		}
+	}
+	return dst
+}
+
+// apply updates the rows of the last gather with their gradients.
+func (t *table) apply(grads []float32) {
+	t.grads = engine.Sized(t.grads, len(t.found))
+	for i := range t.found {
+		t.grads[i] = &grads[i*t.dim]
+	}
+	engine.ApplyRows(t.rule, t.found, t.grads, t.dim, 1)
+}
+
+// clone returns a copy of the table's rows.
+func (t *table) clone() table {
+	return table{rule: t.rule, dim: t.dim, width: t.width, used: t.used, slots: slices.Clone(t.slots), chunks: cloneAll(t.chunks)}
+}
