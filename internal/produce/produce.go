@@ -131,7 +131,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 			}
 		}
 		if err == io.EOF {
-			r.progress()
+			r.progress(rs)
 			if err = r.checkLength(); err == nil && !prepared {
 				err = r.prepare(ctx, schema)
 			}
@@ -153,7 +153,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		if err != nil {
 			return err
 		}
-		r.progress()
+		r.progress(rs)
 	}
 }
 
@@ -382,7 +382,8 @@ func (r *runner) bad(b file.BadRow) error {
 	return nil
 }
 
-func (r *runner) progress() {
+// progress reports how far the run has got with the rows rs of the current input.
+func (r *runner) progress(rs file.Rows) {
 	if r.cfg.Progress == nil {
 		return
 	}
@@ -390,7 +391,9 @@ func (r *runner) progress() {
 	if r.cfg.Stdin == nil {
 		p.File = r.in.name
 	}
-	if r.in.read != nil {
+	if share, ok := file.Replayed(rs); ok {
+		p.Read = int64(share * float64(p.Size))
+	} else if r.in.read != nil {
 		p.Read = *r.in.read
 	}
 	r.cfg.Progress(p)

@@ -88,6 +88,12 @@ func (t *Table) Check(label *tidemill.LabelSpec) error {
 
 // Close frees the table.
 func (t *Table) Close() {
+	t.release()
+	t.cfg.Read.Spool.Close()
+}
+
+// release frees the rows that the table holds in memory.
+func (t *Table) release() {
 	for _, r := range t.sample {
 		r.Release()
 	}
@@ -97,9 +103,11 @@ func (t *Table) Close() {
 	t.sample, t.reordered = nil, nil
 }
 
-// Open reads all files once. The caller closes the table.
+// Open reads all files once. Later passes read their parsed rows from a temporary file; see file.Spool.
+// The caller closes the table.
 func Open(ctx context.Context, cfg Config) (*Table, error) {
 	t := &Table{cfg: cfg, labels: autospec.NewLabels(cfg.Label), order: autospec.NewOrder(cfg.Label)}
+	t.cfg.Read.Spool = new(file.Spool)
 	if t.cfg.Read.InferRows == 0 {
 		t.cfg.Read.InferRows = inferRows
 	}
@@ -123,7 +131,7 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	err := t.read(ctx, nil, take)
 	// later rows need wider types, so read again from the beginning
 	for wider := (*widerError)(nil); errors.As(err, &wider); err = t.read(ctx, nil, take) {
-		t.Close()
+		t.release()
 		t.cfg.Read.Types = maps.Clone(t.cfg.Read.Types)
 		if t.cfg.Read.Types == nil {
 			t.cfg.Read.Types = map[string]arrow.DataType{}

@@ -108,6 +108,9 @@ func (r crReader) Read(p []byte) (int, error) {
 // mostlyUTF8 reports whether b is valid UTF-8, or has more valid multi-byte characters than invalid bytes. An invalid
 // byte then makes only its own row bad.
 func mostlyUTF8(b []byte) bool {
+	if utf8.Valid(b) {
+		return true
+	}
 	good, bad := 0, 0
 	for len(b) > 0 {
 		r, n := utf8.DecodeRune(b)

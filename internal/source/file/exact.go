@@ -33,7 +33,7 @@ func OpenExact(name string, text []byte, format Format, schema *arrow.Schema) (R
 			return nil, err
 		}
 	}
-	t := &textRows{name: name, opts: opts, decision: d, sc: d.scanner(name, linesOf(text, opts.MaxLine), &opts)}
+	t := &textRows{name: name, opts: opts, decision: d, lines: linesOf(text, opts.MaxLine)}
 	if err := t.begin(); err != nil {
 		return nil, err
 	}

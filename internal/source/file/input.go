@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 
 	"github.com/tidemill/tidemill"
 )
@@ -165,6 +166,25 @@ func (l *lines) next() ([]byte, error) {
 		return b[:min(len(b), 200)], errTooLong
 	}
 	return b, nil
+}
+
+// unread pushes text back to be read again. line is the number of the line that it begins in.
+func (l *lines) unread(text io.Reader, line int) {
+	l.r = bufio.NewReaderSize(io.MultiReader(text, l.r), l.r.Size())
+	l.line = line - 1
+}
+
+// regularFile returns the properties of the file that r reads, or nil unless r reads a regular file.
+func regularFile(r io.Reader) fs.FileInfo {
+	f, ok := r.(interface{ Stat() (fs.FileInfo, error) })
+	if !ok {
+		return nil
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	return info
 }
 
 // trim removes a trailing line ending.

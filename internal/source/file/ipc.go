@@ -63,11 +63,15 @@ type batchRows struct {
 	cur      arrow.RecordBatch
 	at       int64 // index of the next row in the current batch
 	index    int64 // index of the next row in the file
+	spooling spooling
 }
 
 func (b *batchRows) Schema() *arrow.Schema { return b.schema }
 
-func (b *batchRows) Next(limit int) (c Chunk, err error) {
+func (b *batchRows) Next(limit int) (Chunk, error) { return b.spooling.next(limit, b.read, &b.index) }
+
+// read returns the next rows of the source.
+func (b *batchRows) read(limit int) (c Chunk, err error) {
 	for b.cur == nil || b.at >= b.cur.NumRows() {
 		if b.cur != nil {
 			b.cur.Release()
@@ -95,7 +99,7 @@ func (b *batchRows) Next(limit int) (c Chunk, err error) {
 		}
 		b.cur, b.at = fit, 0
 	}
-	n := min(int64(max(1, limit)), b.cur.NumRows()-b.at)
+	n := min(int64(limit), b.cur.NumRows()-b.at)
 	c = Chunk{First: b.index, Rows: b.cur.NewSlice(b.at, b.at+n)}
 	b.at += n
 	b.index += n
@@ -103,6 +107,7 @@ func (b *batchRows) Next(limit int) (c Chunk, err error) {
 }
 
 func (b *batchRows) Close() error {
+	b.spooling.queue.close()
 	if b.cur != nil {
 		b.cur.Release()
 		b.cur = nil

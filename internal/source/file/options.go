@@ -78,7 +78,7 @@ type Options struct {
 	Empty bool
 	// Plain disables decompression and unpacking, regardless of the input's first bytes.
 	Plain bool
-	// Sums enables the computation of Chunk.Sums.
+	// Sums enables the computation of Chunk.Sums. A Spool enables it too.
 	Sums bool
 	// Missing lists words that stand for a missing value in CSV and TSV files, such as NA. An empty field is always a
 	// missing value.
@@ -118,7 +118,9 @@ type Options struct {
 	// "" selects the first one that contains a table.
 	Workbook WorkbookReader
 	Sheet    string
-	// Mem allocates the arrays; nil means the Go heap.
+	// Spool, if set, keeps the rows of a text or Parquet file, so that opening the file again does not parse it again.
+	Spool *Spool
+	// Mem allocates the arrays that Arrow builds; nil means the Go heap.
 	Mem memory.Allocator
 }
 
@@ -221,7 +223,11 @@ func OpenRows(name string, r io.Reader, opts Options) (Rows, error) {
 		if err != nil {
 			return nil, err
 		}
-		return opts.Parquet(name, at, size, opts)
+		rs, err := opts.Parquet(name, at, size, opts)
+		if b, ok := rs.(*batchRows); ok {
+			b.spooling = opts.Spool.open(name, regularFile(r), b.settings(), opts.Mem)
+		}
+		return rs, err
 	}
 	return nil, tidemill.Invalid("there is no format %q", fmt.Sprintf("use one of %s, %s, %s, %s, %s, %s, %s", CSV, TSV, JSONL, LibSVM, VW, Arrow, Parquet), opts.Format)
 }
