@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delta"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/ps/core"
@@ -177,13 +178,20 @@ func (t *table) takeChanges(whole bool, at int) (p piece, gone []uint64) {
 // the job's lock.
 func (c *changed) delta() *delta.Delta {
 	at := uint64(c.out.Examples)
+	total := make([]int, len(c.out.Tables))
+	for _, p := range c.pieces {
+		total[p.table] += len(p.rows)
+	}
+	var values []float32
 	for _, p := range c.pieces {
 		if p.image == nil {
 			continue
 		}
 		t, m, l := &c.out.Tables[p.table], p.image, &p.image.t.layout
-		t.IDs, t.Weights = slices.Grow(t.IDs, len(p.rows)), slices.Grow(t.Weights, len(p.rows)*l.Dim)
-		values := make([]float32, min(len(p.rows), copiedRows)*m.width)
+		if t.IDs == nil {
+			t.IDs, t.Weights = make([]uint64, 0, total[p.table]), make([]float32, 0, total[p.table]*l.Dim)
+		}
+		values = engine.Sized(values, min(len(p.rows), copiedRows)*m.width)
 		for some := range slices.Chunk(p.rows, copiedRows) {
 			m.Copy(values, some)
 			for i, row := range some {

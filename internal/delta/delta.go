@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/sparse"
 )
 
 // Delta holds the model parameters that changed while a job trained from one set of partition offsets (a cut) to a
@@ -80,7 +81,8 @@ func (d *Delta) Rows() (n int) {
 	return n
 }
 
-// Join combines the parts that several parameter servers returned for the same cut into one Delta.
+// Join combines the parts that several parameter servers returned for the same cut into one Delta. The result may share
+// their memory.
 func Join(parts []*Delta) (*Delta, error) {
 	if len(parts) == 0 {
 		return nil, tidemill.Invalid("a delta without parts", "")
@@ -103,7 +105,11 @@ func Join(parts []*Delta) (*Delta, error) {
 			if o.Dim = t.Dim; len(t.Weights) != len(t.IDs)*t.Dim {
 				return nil, fmt.Errorf("delta: %d weights for %d rows of dimension %d: %w", len(t.Weights), len(t.IDs), t.Dim, tidemill.ErrCorrupt)
 			}
-			o.IDs, o.Weights, o.Gone = append(o.IDs, t.IDs...), append(o.Weights, t.Weights...), append(o.Gone, t.Gone...)
+			if o.Gone = append(o.Gone, t.Gone...); len(o.IDs) == 0 {
+				o.IDs, o.Weights = slices.Clip(t.IDs), slices.Clip(t.Weights)
+			} else {
+				o.IDs, o.Weights = append(o.IDs, t.IDs...), append(o.Weights, t.Weights...)
+			}
 			if more := len(t.Held) - len(o.Held); more > 0 {
 				o.Held = append(o.Held, make([]int64, more)...)
 			}
@@ -124,24 +130,15 @@ func (t *Table) sort() {
 	if slices.IsSorted(t.IDs) {
 		return
 	}
-	type at struct {
-		id  uint64
-		row int
-	}
-	order := make([]at, len(t.IDs))
+	order := make([]sparse.RowAt, len(t.IDs))
 	for i, id := range t.IDs {
-		order[i] = at{id, i}
+		order[i] = sparse.RowAt{ID: id, Row: uint32(i)}
 	}
-	slices.SortFunc(order, func(a, b at) int {
-		if a.id < b.id {
-			return -1
-		}
-		return 1
-	})
+	order, _ = sparse.SortByID(order, nil)
 	ids, weights := make([]uint64, len(t.IDs)), make([]float32, len(t.Weights))
 	for i, o := range order {
-		ids[i] = o.id
-		copy(weights[i*t.Dim:(i+1)*t.Dim], t.Weights[o.row*t.Dim:])
+		ids[i] = o.ID
+		copy(weights[i*t.Dim:(i+1)*t.Dim], t.Weights[int(o.Row)*t.Dim:])
 	}
 	t.IDs, t.Weights = ids, weights
 }

@@ -1,16 +1,15 @@
 package snapshot
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math/bits"
 	"slices"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/sparse"
 )
 
 // groupBytes is the minimum size of a table's blob, except for the last one. It is small enough that several blobs can
@@ -185,8 +184,8 @@ type rowWriter struct {
 	out        *arrowBlob
 	t          TableLayout
 	hash       uint64 // hash of the table's name
-	order      []rowAt
-	spare      []rowAt
+	order      []sparse.RowAt
+	spare      []sparse.RowAt
 	rows       []float32
 	rowNumbers []uint32
 	buf        []byte // scratch buffer for rowDigest
@@ -226,7 +225,7 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 				continue
 			}
 		}
-		w.order = append(w.order, rowAt{id, row})
+		w.order = append(w.order, sparse.RowAt{ID: id, Row: row})
 	}
 	if w.order, w.spare, err = sortRows(w.order, w.spare, w.t.Name); err != nil {
 		return Digest{}, fmt.Errorf("shard %d: %w", s.image.Shard, err)
@@ -237,16 +236,16 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 		for part := range slices.Chunk(batch, copied) {
 			w.rowNumbers = w.rowNumbers[:0]
 			for _, o := range part {
-				w.rowNumbers = append(w.rowNumbers, o.row)
+				w.rowNumbers = append(w.rowNumbers, o.Row)
 			}
 			w.rows = slices.Grow(w.rows[:0], len(part)*width)[:len(part)*width]
 			img.Rows.Copy(w.rows, w.rowNumbers)
 			for i, o := range part {
 				row := w.rows[i*width : (i+1)*width]
-				if !known || !s.whole && !merges || img.Rows.Changed(o.row) {
-					sum.Add(rowDigest(w.buf[:rowDigestBytes(width)], w.hash, o.id, row))
+				if !known || !s.whole && !merges || img.Rows.Changed(o.Row) {
+					sum.Add(rowDigest(w.buf[:rowDigestBytes(width)], w.hash, o.ID, row))
 				}
-				w.cols.add(s.image.Shard, o.id, row)
+				w.cols.add(s.image.Shard, o.ID, row)
 			}
 		}
 		if err := w.out.batch(s.image.Shard, w.cols.arrays()...); err != nil {
@@ -257,73 +256,16 @@ func (w *rowWriter) shard(s pieceShard, table int) (sum Digest, err error) {
 	return sum, nil
 }
 
-// rowAt pairs a row's id with its index in an image or list.
-type rowAt struct {
-	id  uint64
-	row uint32
-}
-
 // sortRows sorts a table's rows by id, using spare as scratch memory, and returns both slices. If an id occurs twice,
 // the error wraps tidemill.ErrInvalid.
-func sortRows(order, spare []rowAt, table string) (sorted, scratch []rowAt, err error) {
-	order, spare = radixSort(order, spare)
+func sortRows(order, spare []sparse.RowAt, table string) (sorted, scratch []sparse.RowAt, err error) {
+	order, spare = sparse.SortByID(order, spare)
 	for i := 1; i < len(order); i++ {
-		if order[i].id == order[i-1].id {
-			return order, spare, tidemill.Invalid("id %d is in table %q twice", "give each row once", order[i].id, table)
+		if order[i].ID == order[i-1].ID {
+			return order, spare, tidemill.Invalid("id %d is in table %q twice", "give each row once", order[i].ID, table)
 		}
 	}
 	return order, spare, nil
-}
-
-// radixSort sorts a by id, using b as scratch memory. It sorts by the highest three bytes in which the ids differ, and
-// then recursively sorts the few ids that tie. It returns the sorted slice and the scratch slice, which may be a and b
-// in either order.
-func radixSort(a, b []rowAt) ([]rowAt, []rowAt) {
-	var or, and uint64 = 0, ^uint64(0)
-	sorted := true
-	for i, r := range a {
-		or |= r.id
-		and &= r.id
-		sorted = sorted && (i == 0 || a[i-1].id <= r.id)
-	}
-	if sorted {
-		return a, b
-	}
-	if len(a) <= 32 {
-		slices.SortFunc(a, func(x, y rowAt) int { return cmp.Compare(x.id, y.id) })
-		return a, b
-	}
-	b = slices.Grow(b[:0], len(a))[:len(a)]
-	low := max(0, bits.Len64(or^and)-24)
-	for shift := low; shift < low+24; shift += 8 {
-		if byte(or>>shift) == byte(and>>shift) {
-			continue
-		}
-		var at [256]int
-		for _, r := range a {
-			at[byte(r.id>>shift)]++
-		}
-		n := 0
-		for i, c := range at {
-			at[i] = n
-			n += c
-		}
-		for _, r := range a {
-			k := byte(r.id >> shift)
-			b[at[k]] = r
-			at[k]++
-		}
-		a, b = b, a
-	}
-	for i, j := 0, 0; low > 0 && i < len(a); i = j {
-		for j = i + 1; j < len(a) && a[j].id>>low == a[i].id>>low; j++ {
-		}
-		if j > i+1 {
-			same, _ := radixSort(a[i:j:j], b[i:j:j])
-			copy(a[i:j], same)
-		}
-	}
-	return a, b
 }
 
 // tableColumns are the columns of one batch of a table, reused for the next.

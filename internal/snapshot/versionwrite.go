@@ -223,9 +223,9 @@ func (t Frozen) Ascending() (Frozen, error) {
 
 // sorted returns t with a sorted copy of its rows.
 func (t Frozen) sorted() (Frozen, error) {
-	order := make([]rowAt, len(t.IDs))
+	order := make([]sparse.RowAt, len(t.IDs))
 	for i, id := range t.IDs {
-		order[i] = rowAt{id, uint32(i)}
+		order[i] = sparse.RowAt{ID: id, Row: uint32(i)}
 	}
 	order, _, err := sortRows(order, nil, t.Name)
 	if err != nil {
@@ -233,8 +233,8 @@ func (t Frozen) sorted() (Frozen, error) {
 	}
 	ids, weights := make([]uint64, len(t.IDs)), make([]float32, len(t.Weights))
 	for i, o := range order {
-		ids[i] = o.id
-		copy(weights[i*t.Dim:(i+1)*t.Dim], t.Weights[int(o.row)*t.Dim:])
+		ids[i] = o.ID
+		copy(weights[i*t.Dim:(i+1)*t.Dim], t.Weights[int(o.Row)*t.Dim:])
 	}
 	t.IDs, t.Weights = ids, weights
 	return t, nil

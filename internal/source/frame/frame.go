@@ -36,7 +36,7 @@ const (
 )
 
 // New encodes f without its first offset and checksum, which Seal adds. The offset is not yet known when rows are
-// encoded, and may change when an append is retried.
+// encoded, and may change when an append is retried. The body comes last, so a caller may append it to the result.
 func New(f Frame) []byte {
 	pad := -len(f.Key) & 7
 	b := make([]byte, headerSize, headerSize+len(f.Key)+pad+len(f.Body))

@@ -122,12 +122,12 @@ func (a *attempt) encode(ctx context.Context, rs arrow.RecordBatch) error {
 		return fmt.Errorf("append to %v: %w", a.p, err)
 	}
 	defer fit.Release()
-	body, err := rows.EncodeWithin(MaxAppendBytes, fit, t.s.cfg.Mem)
+	a.rows = fit.NumRows()
+	header := frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.Stored()})
+	a.data, err = rows.AppendWithin(header, MaxAppendBytes, fit, t.s.cfg.Mem)
 	if err != nil {
 		return fmt.Errorf("append to %v: %w", a.p, err)
 	}
-	a.rows = fit.NumRows()
-	a.data = frame.New(frame.Frame{Rows: a.rows, Fingerprint: print, Mark: a.mark, Key: a.key.Stored(), Body: body})
 	return nil
 }
 

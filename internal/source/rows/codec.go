@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"unsafe"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -224,9 +225,9 @@ func DecodeSchema(b []byte) (*arrow.Schema, error) {
 // limits of NATS and Kafka. A row cannot span appends, so this also limits the size of a row.
 const MaxAppend = 900 << 10
 
-// EncodeWithin encodes rows for one append of at most limit bytes. Rows that take more, or that
+// AppendWithin is like AppendEncoded, for one append of at most limit bytes. Rows that take more, or that
 // have text which is not UTF-8, are refused with tidemill.ErrInvalid.
-func EncodeWithin(limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byte, error) {
+func AppendWithin(dst []byte, limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byte, error) {
 	if err := CheckText(rec); err != nil {
 		return nil, err
 	}
@@ -238,9 +239,9 @@ func EncodeWithin(limit int, rec arrow.RecordBatch, mem memory.Allocator) ([]byt
 	if size > 64*limit {
 		return nil, tooLarge(size)
 	}
-	body, err := AppendEncoded(make([]byte, 0, min(size, limit)), rec, mem)
-	if err == nil && len(body) > limit {
-		return nil, tooLarge(len(body))
+	out, err := AppendEncoded(slices.Grow(dst, min(size, limit)), rec, mem)
+	if n := len(out) - len(dst); err == nil && n > limit {
+		return nil, tooLarge(n)
 	}
-	return body, err
+	return out, err
 }

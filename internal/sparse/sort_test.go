@@ -1,4 +1,4 @@
-package snapshot
+package sparse
 
 import (
 	"math/rand/v2"
@@ -8,9 +8,9 @@ import (
 	"github.com/tidemill/tidemill/internal/testrun"
 )
 
-// TestRadixSort sorts several distributions of ids: uniform, small, clustered in their high bytes with a few outliers,
+// TestSortByID sorts several distributions of ids: uniform, small, clustered in their high bytes with a few outliers,
 // and two values that differ only in the last bit.
-func TestRadixSort(t *testing.T) {
+func TestSortByID(t *testing.T) {
 	seed := testrun.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for name, draw := range map[string]func() uint64{
@@ -25,18 +25,18 @@ func TestRadixSort(t *testing.T) {
 		"two": func() uint64 { return 1<<63 | rng.Uint64N(2) },
 	} {
 		for _, n := range []int{0, 1, 2, 33, 5000, 100_000} {
-			rows, want := make([]rowAt, n), make([]uint64, n)
+			rows, want := make([]RowAt, n), make([]uint64, n)
 			for i := range rows {
 				want[i] = draw()
-				rows[i] = rowAt{want[i], uint32(want[i] * 31)}
+				rows[i] = RowAt{want[i], uint32(want[i] * 31)}
 			}
 			slices.Sort(want)
-			sorted, _ := radixSort(rows, nil)
+			sorted, _ := SortByID(rows, nil)
 			if len(sorted) != n {
 				t.Fatalf("%s: %d rows became %d", name, n, len(sorted))
 			}
 			for i, r := range sorted {
-				if r.id != want[i] || r.row != uint32(r.id*31) {
+				if r.ID != want[i] || r.Row != uint32(r.ID*31) {
 					t.Fatalf("%s: of %d rows, number %d is %v, want id %d", name, n, i, r, want[i])
 				}
 			}
