@@ -217,6 +217,20 @@ func (c *Columns) Reads(name string) (columns []string, made bool) {
 	return nil, false
 }
 
+// Inputs returns the topic's columns that the filter or any computed column reads. A name may occur twice.
+func (c *Columns) Inputs() (names []string) {
+	if c == nil {
+		return nil
+	}
+	if c.where != nil {
+		names = append(names, c.where.columns...)
+	}
+	for _, m := range c.computed {
+		names = append(names, m.columns...)
+	}
+	return names
+}
+
 // Needs returns an error if schema lacks a column that the job's filter reads.
 func (c *Columns) Needs(schema *arrow.Schema) error {
 	if c == nil || c.where == nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/bitutil"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/classes"
+	arrowrows "github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // BadRow identifies a row that cannot be used, and gives the reason.
@@ -271,47 +271,18 @@ func Drop(rows arrow.RecordBatch, bad []BadRow) arrow.RecordBatch {
 		rows.Retain()
 		return rows
 	}
-	type run struct{ lo, hi int64 }
-	var runs []run
-	next := int64(0)
-	for _, b := range bad {
-		if r := int64(b.Row); r > next {
-			runs = append(runs, run{next, r})
+	kept := make([]int, 0, rows.NumRows())
+	for i := range int(rows.NumRows()) {
+		if len(bad) == 0 || bad[0].Row != i {
+			kept = append(kept, i)
 		}
-		next = int64(b.Row) + 1
-	}
-	if n := rows.NumRows(); next < n {
-		runs = append(runs, run{next, n})
-	}
-	switch len(runs) {
-	case 0:
-		return rows.NewSlice(0, 0)
-	case 1:
-		return rows.NewSlice(runs[0].lo, runs[0].hi)
-	}
-	var total int64
-	for _, r := range runs {
-		total += r.hi - r.lo
-	}
-	cols := make([]arrow.Array, rows.NumCols())
-	for i := range cols {
-		parts := make([]arrow.Array, len(runs))
-		for k, r := range runs {
-			parts[k] = array.NewSlice(rows.Column(i), r.lo, r.hi)
+		for len(bad) > 0 && bad[0].Row == i {
+			bad = bad[1:]
 		}
-		col, err := array.Concatenate(parts, memory.DefaultAllocator)
-		for _, part := range parts {
-			part.Release()
-		}
-		if err != nil {
-			// Concatenating slices of one array fails only for a type that Arrow cannot copy.
-			panic("feature: " + err.Error())
-		}
-		cols[i] = col
 	}
-	out := array.NewRecordBatch(rows.Schema(), cols, total)
-	for _, col := range cols {
-		col.Release()
+	out, err := arrowrows.Take(rows, kept, nil)
+	if err != nil {
+		panic("feature: " + err.Error()) // taking rows of one batch fails only for a type that Arrow cannot copy
 	}
 	return out
 }

@@ -96,6 +96,15 @@ func (p *Plan) Sources(name string) []string {
 	return []string{name}
 }
 
+// Reads returns the columns that training reads, directly or through the job's expressions. A name may occur twice.
+func (p *Plan) Reads() []string {
+	names := p.computed.Inputs()
+	for i := range p.columns {
+		names = append(names, p.Sources(p.columns[i].Name)...)
+	}
+	return names
+}
+
 // Computed returns the computed columns that a prediction reads, in the job's order.
 func (p *Plan) Computed() []Column {
 	var out []Column

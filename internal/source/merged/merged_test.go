@@ -217,3 +217,48 @@ func TestColumnMustRise(t *testing.T) {
 		}
 	}
 }
+
+// A View that may return slices has the rows of one that copies, and shares the memory of long runs.
+func TestSlicesHaveTheSameRows(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var (
+			span  = order.Span{From: tidemill.Cut{0, 0}}
+			times [2][]int64
+		)
+		for i, n := range rapid.SliceOfN(rapid.SampledFrom([]int64{1, 40, sliceRows, 3 * sliceRows}), 1, 8).Draw(t, "runs") {
+			span.Picks = span.Picks.Append(i%2, n)
+			for range n {
+				times[i%2] = append(times[i%2], span.Rows)
+				span.Rows++
+			}
+		}
+		f := NewFetcher(nil, 2)
+		for p := range times {
+			for part := range slices.Chunk(times[p], 2*sliceRows+7) {
+				first := int64(len(f.parts[p].batches)) * (2*sliceRows + 7)
+				f.parts[p].batches = append(f.parts[p].batches, tidemill.Batch{Range: tidemill.Range{First: first, Next: first + int64(len(part))}, Rows: record(part...)})
+			}
+		}
+		rows, lanes := rapid.SampledFrom([]int64{1, 100, sliceRows + 1}).Draw(t, "batch"), rapid.Int64Range(1, 2).Draw(t, "lanes")
+		share := order.Share{Skip: rows * rapid.Int64Range(0, lanes-1).Draw(t, "lane"), Rows: rows, Every: rows * lanes}
+		v := must(f.Open(t.Context(), nil, span, share))
+		defer v.Close()
+		v.Slices = true
+		for at := int64(0); v.Left() > 0; {
+			long := at == 0 && lanes == 1 && v.Left() >= sliceRows && times[0][min(sliceRows, len(times[0]))-1] == sliceRows-1
+			b := must(v.Next(at, 1000, nil))
+			if b.Range.First != at || b.Rows.NumRows() != b.Range.Next-at {
+				t.Fatalf("%d rows for the range %v at offset %d", b.Rows.NumRows(), b.Range, at)
+			}
+			if long && &timesOf(b)[0] != &timesOf(f.parts[0].batches[0])[0] {
+				t.Fatalf("the first run was copied")
+			}
+			for _, got := range timesOf(b) {
+				if got != share.Rank(at) {
+					t.Fatalf("offset %d has the row %d, want %d", at, got, share.Rank(at))
+				}
+				at++
+			}
+		}
+	})
+}

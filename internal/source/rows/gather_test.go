@@ -74,3 +74,26 @@ func TestGatherEqualsConcatAndTake(t *testing.T) {
 		}
 	})
 }
+
+func TestGatherLargeTextsAndUnreadColumns(t *testing.T) {
+	schema := arrow.NewSchema([]arrow.Field{
+		{Name: "large", Type: arrow.BinaryTypes.LargeString, Nullable: true}, {Name: "unread", Type: arrow.ListOf(arrow.BinaryTypes.String), Nullable: true},
+		{Name: "required", Type: arrow.PrimitiveTypes.Int64},
+	}, nil)
+	parse := func(text string) arrow.RecordBatch {
+		rec, _, err := array.RecordFromJSON(memory.DefaultAllocator, schema, strings.NewReader(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return rec
+	}
+	rec := parse(`[{"large":"a","unread":["x"],"required":1},{"unread":[],"required":2},{"large":"","required":3},{"large":"long text","unread":["y"],"required":4}]`)
+	want := parse(`[{"large":"long text","required":4},{"large":"a","required":1},{"required":2},{"large":"","required":3}]`)
+	for _, mem := range []memory.Allocator{nil, Reused, Reused} { // the second use of the pool gets memory that is not cleared
+		got, err := GatherExcept([]arrow.RecordBatch{rec, rec.NewSlice(1, 4)}, []Ref{{1, 2}, {0, 0}, {1, 0}, {0, 2}}, map[string]bool{"unread": true, "required": true}, mem)
+		if err != nil || !array.RecordEqual(got, want) || Validate(got) != nil {
+			t.Fatalf("got %v, want %v: %v", got, want, err)
+		}
+		got.Release()
+	}
+}

@@ -1,0 +1,35 @@
+package model
+
+import "github.com/apache/arrow-go/v18/arrow"
+
+// Unread returns the names of the topic's columns whose values training never reads.
+func (m *Model) Unread() map[string]bool {
+	read := map[string]bool{}
+	for _, name := range m.Plan.Reads() {
+		read[name] = true
+	}
+	if m.Memory != nil {
+		read[m.Memory.IDColumn()] = true
+		for _, f := range append(m.Memory.Needs(), m.Memory.TimeFields()...) {
+			read[f.Name] = true
+		}
+	}
+	var kept []arrow.Field
+	unread := map[string]bool{}
+	for _, f := range m.Schema.Fields() {
+		if read[f.Name] {
+			kept = append(kept, f)
+		} else {
+			unread[f.Name] = true
+		}
+	}
+	if len(unread) == 0 {
+		return nil
+	}
+	// A column that is wrongly listed would silently be trained on as missing. A job that compiles without the columns
+	// cannot read them.
+	if _, _, err := Plans(m.Spec, arrow.NewSchema(kept, nil)); err != nil {
+		return nil
+	}
+	return unread
+}
