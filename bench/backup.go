@@ -91,7 +91,7 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 		if err != nil {
 			return err
 		}
-		into, began, cpu := &res.Without, time.Now(), c.fleet.cpu()+childSeconds()
+		into, began, cpu := &res.Without, time.Now(), c.fleet.cpu()+process.ChildSeconds()
 		if i%2 == 1 {
 			t, err := c.backUp(ctx)
 			if err != nil {
@@ -109,7 +109,7 @@ func (res *BackupResult) measure(ctx context.Context, c *chaos, cfg *BackupConfi
 		}
 		into.Seconds += time.Since(began).Seconds()
 		into.Rows += now - rows
-		into.CPUSeconds += c.fleet.cpu() + childSeconds() - cpu
+		into.CPUSeconds += c.fleet.cpu() + process.ChildSeconds() - cpu
 	}
 	res.Backups, res.BackupSeconds = len(took), spreadOf(took)
 	return nil

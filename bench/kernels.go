@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/bench/peers"
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/internal/kernel"
+	"github.com/tidemill/tidemill/internal/peerenv"
 )
 
 // Product describes the matrix product C[m × n] += op(A)·op(B) with inner dimension k. Op is NN, TN (A transposed) or
@@ -161,7 +162,7 @@ func openBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, core st
 		return ctx.Err()
 	}
 	if err != nil {
-		return fmt.Errorf("OpenBLAS cannot be measured: %s: %w", lastLine(stderr.String()), tidemill.ErrUnavailable)
+		return fmt.Errorf("OpenBLAS cannot be measured: %s: %w", peerenv.LastLine(stderr.String()), tidemill.ErrUnavailable)
 	}
 	for line := range strings.Lines(string(out)) {
 		var x struct {
@@ -177,12 +178,6 @@ func openBLAS(ctx context.Context, r *report.Report, cfg *KernelsConfig, core st
 		r.Add(kernelName("openblas-"+strings.ToLower(x.Core), p), 1, map[string]float64{"ns/op": p.flops() / x.Gflops, "GFLOP/s": x.Gflops})
 	}
 	return nil
-}
-
-// lastLine returns the last non-empty line of text.
-func lastLine(text string) string {
-	lines := strings.Split(strings.TrimSpace(text), "\n")
-	return strings.TrimSpace(lines[len(lines)-1])
 }
 
 func (cfg *KernelsConfig) plot(r *report.Report) report.Plot {

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -177,13 +178,13 @@ func (l *largeRun) version(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		began := cpuSeconds()
+		began := process.CPUSeconds()
 		v, err := snapshot.ExportThin(ctx, b, m, prev)
 		if err == nil {
 			v.Version.Number = newest.Version.Number
 			err = errors.Join(checkLoads(v), snapshot.WriteVersion(ctx, scratch, v))
 		}
-		took := cpuSeconds() - began
+		took := process.CPUSeconds() - began
 		if err = errors.Join(err, scratch.Close()); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/bench/report"
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -143,7 +144,7 @@ func (l *largeRun) recovery(ctx context.Context) error {
 	before := map[int]int64{}
 	for _, s := range f.withRole(node.RolePS) {
 		before[s.pid()] = residentBytesOf(s.pid())
-		resetPeakOf(s.pid())
+		process.ResetPeak(s.pid())
 	}
 	rewind, err := restart(node.RoleTrainer)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
@@ -215,10 +216,10 @@ func (m *manyJobs) measure(ctx context.Context, logf func(string, ...any)) (*Man
 type timings struct{ wall, cpu []time.Duration }
 
 func (t *timings) add(f *fleet, call func() error) error {
-	began, cpu := time.Now(), f.cpu()+childSeconds()
+	began, cpu := time.Now(), f.cpu()+process.ChildSeconds()
 	err := call()
 	t.wall = append(t.wall, time.Since(began))
-	t.cpu = append(t.cpu, time.Duration((f.cpu()+childSeconds()-cpu)*float64(time.Second)))
+	t.cpu = append(t.cpu, time.Duration((f.cpu()+process.ChildSeconds()-cpu)*float64(time.Second)))
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delaynet"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
@@ -81,7 +82,7 @@ type sample struct {
 
 func (d *delayedJob) sample(ctx context.Context) (sample, error) {
 	rows, err := d.trained(ctx)
-	s := sample{at: time.Now(), rows: rows, cpu: d.fleet.cpu() + cpuSeconds(), others: bytesOf(d.others...)}
+	s := sample{at: time.Now(), rows: rows, cpu: d.fleet.cpu() + process.CPUSeconds(), others: bytesOf(d.others...)}
 	for _, p := range d.servers {
 		s.servers = append(s.servers, bytesOf(p))
 	}

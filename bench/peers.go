@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 	"github.com/tidemill/tidemill/internal/kernel"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/peerenv"
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/source/file"
 )
@@ -502,8 +503,8 @@ func (cfg *PeersConfig) train(ctx context.Context, rows int64, args []string) (*
 		return nil, err
 	}
 	var t TrainResult
-	if err := json.Unmarshal([]byte(lastLine(string(out))), &t); err != nil || t.Rows != rows {
-		return nil, fmt.Errorf("unexpected output %q: %w", lastLine(string(out)), tidemill.ErrCorrupt)
+	if err := json.Unmarshal([]byte(peerenv.LastLine(string(out))), &t); err != nil || t.Rows != rows {
+		return nil, fmt.Errorf("unexpected output %q: %w", peerenv.LastLine(string(out)), tidemill.ErrCorrupt)
 	}
 	return &t, nil
 }
@@ -526,8 +527,8 @@ func (e *environment) run(ctx context.Context, p *peerSystem, rows string) (*pas
 		return nil, fmt.Errorf("it failed: %s: %w", whyFailed(err, stderr.String()), tidemill.ErrUnavailable)
 	}
 	var got pass
-	if err := json.Unmarshal([]byte(lastLine(string(out))), &got); err != nil || got.Speed <= 0 {
-		return nil, fmt.Errorf("unexpected output %q: %w", lastLine(string(out)), tidemill.ErrCorrupt)
+	if err := json.Unmarshal([]byte(peerenv.LastLine(string(out))), &got); err != nil || got.Speed <= 0 {
+		return nil, fmt.Errorf("unexpected output %q: %w", peerenv.LastLine(string(out)), tidemill.ErrCorrupt)
 	}
 	return &got, nil
 }
@@ -535,7 +536,7 @@ func (e *environment) run(ctx context.Context, p *peerSystem, rows string) (*pas
 // whyFailed explains why a peer's process failed. Python prints its exception on the last line of stderr, but prints
 // nothing if a signal kills it.
 func whyFailed(err error, stderr string) string {
-	last := lastLine(stderr)
+	last := peerenv.LastLine(stderr)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() && last != "" {
 		return last
 	}

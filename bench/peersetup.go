@@ -2,129 +2,22 @@ package bench
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
-	"strings"
 
-	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/bench/peers"
+	"github.com/tidemill/tidemill/internal/peerenv"
 )
 
-// environment is a Python environment with the peers' packages and their unpacked scripts.
+// environment is a Python environment in which peers run; see peerenv.Env.
 type environment struct {
-	python  string // path of the environment's interpreter
-	scripts string // directory that holds the scripts
-	// missing holds the error for each lock file whose packages could not be installed.
+	python  string
+	scripts string
 	missing map[string]error
 }
 
-// pythons are the versions of Python that the lock files have wheels for.
-var pythons = []string{"3.11", "3.12", "3.13"}
-
-// setUp creates the Python environment in venv, unless it exists, and unpacks the peers' scripts into the directory
-// scripts. If python is empty, it uses the first supported version among python3 and python3.N. It installs the
-// packages of the lock files with pip, using the local pip configuration. Lock files that fail to install are recorded
-// in the result's missing field.
+// setUp returns the environment that peerenv.SetUp prepares.
 func setUp(ctx context.Context, venv, python, scripts string, locks []string, logf func(string)) (*environment, error) {
-	if err := os.MkdirAll(scripts, 0o755); err != nil {
-		return nil, fmt.Errorf("the peers' scripts cannot be written: %w", err)
-	}
-	if err := peers.Unpack(scripts); err != nil {
+	e, err := peerenv.SetUp(ctx, venv, python, scripts, locks, logf)
+	if err != nil {
 		return nil, err
 	}
-	e := &environment{python: filepath.Join(venv, "bin", "python"), scripts: scripts, missing: map[string]error{}}
-	if _, err := os.Stat(e.python); err != nil {
-		if err := makeVenv(ctx, venv, python, logf); err != nil {
-			return nil, err
-		}
-	}
-	for _, lock := range locks {
-		if err := e.install(ctx, venv, lock, logf); err != nil {
-			if ctx.Err() != nil {
-				return nil, ctx.Err()
-			}
-			e.missing[lock] = err
-			logf(err.Error())
-		}
-	}
-	return e, nil
-}
-
-// makeVenv creates a Python virtual environment in venv.
-func makeVenv(ctx context.Context, venv, python string, logf func(string)) error {
-	candidates := []string{python}
-	if python == "" {
-		candidates = []string{"python3"}
-		for _, v := range pythons {
-			candidates = append(candidates, "python"+v)
-		}
-	}
-	var found []string
-	for _, c := range candidates {
-		out, err := exec.CommandContext(ctx, c, "-c", "import sys; print('%d.%d' % sys.version_info[:2])").Output()
-		if err != nil {
-			continue
-		}
-		v := strings.TrimSpace(string(out))
-		found = append(found, v)
-		for _, fits := range pythons {
-			if v == fits {
-				logf(fmt.Sprintf("creating a Python %s environment for the peers", v))
-				return command(ctx, "cannot create the Python environment", "install Python's venv module (python3-venv on some systems)", c, "-m", "venv", venv)
-			}
-		}
-	}
-	need := "install Python " + strings.Join(pythons, ", ") + ", or name one with --python"
-	if len(found) == 0 {
-		return tidemill.Invalid("no Python was found", need)
-	}
-	return tidemill.Invalid("found Python %s, but the peers' packages are pinned for other versions", need, strings.Join(found, ", "))
-}
-
-// install installs the packages of a lock file, unless they are already installed.
-func (e *environment) install(ctx context.Context, venv, lock string, logf func(string)) error {
-	data, err := peers.Lock(lock + ".lock")
-	if err != nil {
-		return err
-	}
-	sum := sha256.Sum256(data)
-	done := filepath.Join(venv, "tidemill-"+lock+"-"+hex.EncodeToString(sum[:6]))
-	if _, err := os.Stat(done); err == nil {
-		return nil
-	}
-	if runtime.GOOS != "linux" || runtime.GOARCH != "amd64" {
-		return tidemill.Invalid("the packages of %s are pinned for Linux on x86-64, and this is %s on %s", "run lock.py of bench/peers on this system", lock, runtime.GOOS, runtime.GOARCH)
-	}
-	size := ""
-	if lock == "torch" {
-		size = "; with its CUDA packages this downloads about 2.5 GB and needs 5 GB on disk"
-	}
-	logf("installs " + lock + " with pip" + size)
-	err = command(ctx, "pip could not install "+lock, "check that pip can reach its index and that the disk has free space, then run this again; pip's own configuration selects the index",
-		e.python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-cache-dir", "--no-compile", "--only-binary=:all:", "--require-hashes", "-r", filepath.Join(e.scripts, lock+".lock"))
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(done, nil, 0o644)
-}
-
-// command runs a program and waits for it. If the program fails, the error includes the last line of its output.
-func command(ctx context.Context, what, remedy, name string, args ...string) error {
-	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
-	if err == nil {
-		return nil
-	}
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	last := lastLine(string(out))
-	if last == "" {
-		last = err.Error()
-	}
-	return tidemill.Invalid("%s: %s", remedy, what, last)
+	return &environment{python: e.Python, scripts: e.Scripts, missing: e.Missing}, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delaynet"
+	"github.com/tidemill/tidemill/internal/process"
 )
 
 // peerTask is one process of a distributed peer. peers/delayed.py describes its messages.
@@ -123,7 +124,7 @@ func serveTasks(ctx context.Context, messages <-chan taskMessage, network *delay
 			proxies = append(proxies, p)
 			_, _ = fmt.Fprintln(m.from.stdin, p.Addr())
 		case m.Clock != "":
-			clocks[m.Clock] = pass{Bytes: float64(bytesOf(proxies...)), CPU: sumOf(pids, cpuSecondsOf) + cpuSeconds(), RSS: float64(sumOf(pids, residentBytesOf))}
+			clocks[m.Clock] = pass{Bytes: float64(bytesOf(proxies...)), CPU: sumOf(pids, cpuSecondsOf) + process.CPUSeconds(), RSS: float64(sumOf(pids, residentBytesOf))}
 			_, _ = fmt.Fprintln(m.from.stdin)
 		case m.Speed > 0:
 			start, stop := clocks["start"], clocks["stop"]

@@ -20,6 +20,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/demo"
+	"github.com/tidemill/tidemill/internal/peerenv"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/tableload"
@@ -256,7 +257,7 @@ func (e *environment) sets(ctx context.Context, cfg *QualityConfig) ([]set, erro
 	cmd.Stderr = &stderr
 	text, err := cmd.Output()
 	if err != nil {
-		return nil, tidemill.Invalid("cannot generate the tables: %s", "check that the folder given with --data contains them, or choose others with --sets", lastLine(stderr.String()))
+		return nil, tidemill.Invalid("cannot generate the tables: %s", "check that the folder given with --data contains them, or choose others with --sets", peerenv.LastLine(stderr.String()))
 	}
 	var out []set
 	for line := range bytes.Lines(text) {
@@ -335,7 +336,7 @@ func startLearn(ctx context.Context, cfg *QualityConfig, name, label string, fla
 	line, err := bufio.NewReader(stdout).ReadBytes('\n')
 	if err != nil {
 		werr := l.end()
-		return nil, errors.Join(werr, errors.New(lastLine(l.stderr.String())))
+		return nil, errors.Join(werr, errors.New(peerenv.LastLine(l.stderr.String())))
 	}
 	if err := json.Unmarshal(line, &l.summary); err != nil {
 		_ = l.end()

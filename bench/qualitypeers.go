@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/peerenv"
 )
 
 // peerScript is a script that runs other learners on a table.
@@ -69,7 +70,7 @@ func (t *trial) runPeers(ctx context.Context, script peerScript, out any, args .
 	cmd.Stderr = &stderr
 	text, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("the peers failed on %s: %w: %s", t.set.Set, err, lastLine(stderr.String()))
+		return fmt.Errorf("the peers failed on %s: %w: %s", t.set.Set, err, peerenv.LastLine(stderr.String()))
 	}
 	if err := json.Unmarshal(text, out); err != nil {
 		return fmt.Errorf("%s: %w", script.name, err)

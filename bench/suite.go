@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/process"
 )
 
 // cost is the wall time and CPU time of an operation.
@@ -19,9 +20,9 @@ type cost struct {
 
 // timed runs f and returns its wall time and CPU time.
 func timed(f func() error) (cost, error) {
-	cpu, start := cpuSeconds(), time.Now()
+	cpu, start := process.CPUSeconds(), time.Now()
 	err := f()
-	return cost{time.Since(start).Seconds(), cpuSeconds() - cpu}, err
+	return cost{time.Since(start).Seconds(), process.CPUSeconds() - cpu}, err
 }
 
 // metrics returns the throughput and the time per item, for n items. unit names the items, as in "rows".

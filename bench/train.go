@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/file"
@@ -220,7 +221,7 @@ func measure(ctx context.Context, cfg *TrainConfig, n *launch.Local, doc *spec.D
 	if cfg.MemoryLimit > 0 {
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(cfg.MemoryLimit))
 	}
-	resetPeak()
+	process.ResetPeak(os.Getpid())
 	before := readUsage()
 	var run staleRun
 	loaded, err := loadFile(ctx, cfg, n)

@@ -1,6 +1,10 @@
 package bench
 
-import "runtime/metrics"
+import (
+	"runtime/metrics"
+
+	"github.com/tidemill/tidemill/internal/process"
+)
 
 // usage holds the resources that this process has used since it started.
 type usage struct {
@@ -14,5 +18,5 @@ func readUsage() usage {
 		{Name: "/gc/heap/allocs:objects"}, {Name: "/gc/heap/allocs:bytes"},
 	}
 	metrics.Read(s)
-	return usage{cpuSeconds(), s[0].Value.Float64() - s[1].Value.Float64(), s[2].Value.Uint64(), s[3].Value.Uint64()}
+	return usage{process.CPUSeconds(), s[0].Value.Float64() - s[1].Value.Float64(), s[2].Value.Uint64(), s[3].Value.Uint64()}
 }

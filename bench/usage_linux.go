@@ -4,24 +4,8 @@ import (
 	"bytes"
 	"os"
 	"strconv"
-	"syscall"
 	"time"
 )
-
-// cpuSeconds returns the user and system CPU time of this process.
-func cpuSeconds() float64 { return rusageSeconds(syscall.RUSAGE_SELF) }
-
-// childSeconds is the CPU time of all child processes that have ended.
-func childSeconds() float64 { return rusageSeconds(syscall.RUSAGE_CHILDREN) }
-
-func rusageSeconds(who int) float64 {
-	var u syscall.Rusage
-	if syscall.Getrusage(who, &u) != nil {
-		return 0
-	}
-	of := func(t syscall.Timeval) float64 { return float64(t.Sec) + float64(t.Usec)/1e6 }
-	return of(u.Utime) + of(u.Stime)
-}
 
 // cpuSecondsOf returns the CPU time of the process with the given PID, or 0 if it is unknown.
 func cpuSecondsOf(pid int) float64 {
@@ -68,13 +52,6 @@ func residentBytesOf(pid int) int64 {
 	}
 	return 0
 }
-
-// resetPeak resets the peak that peakRSS reports. If the system does not allow that, the peak covers the whole life of
-// the process.
-func resetPeak() { resetPeakOf(os.Getpid()) }
-
-// resetPeakOf resets the recorded peak resident memory of the process with the given PID, if the system allows it.
-func resetPeakOf(pid int) { _ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/clear_refs", []byte("5"), 0) }
 
 // peakRSS returns the peak resident memory of this process in bytes, or 0 if it is unknown.
 func peakRSS() int64 { return peakRSSOf(os.Getpid()) }

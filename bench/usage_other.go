@@ -4,12 +4,6 @@ package bench
 
 import "time"
 
-// cpuSeconds returns 0, because CPU time is measured only on Linux.
-func cpuSeconds() float64 { return 0 }
-
-// childSeconds returns 0, because CPU time is measured only on Linux.
-func childSeconds() float64 { return 0 }
-
 // cpuSecondsOf returns 0, because CPU time is measured only on Linux.
 func cpuSecondsOf(int) float64 { return 0 }
 
@@ -26,12 +20,7 @@ func residentBytes() int64 { return 0 }
 // residentBytesOf returns 0, because memory use is measured only on Linux.
 func residentBytesOf(int) int64 { return 0 }
 
-// resetPeak does nothing, because memory use is measured only on Linux.
-func resetPeak() {}
-
 // peakRSS returns 0, because memory use is measured only on Linux.
 func peakRSS() int64 { return 0 }
-
-func resetPeakOf(int) {}
 
 func peakRSSOf(int) int64 { return 0 }

@@ -19,7 +19,7 @@ func newBench(a *app) *cobra.Command {
 	}
 	cmd.AddCommand(newBenchAll(a), newBenchStream(a), newBenchPS(a), newBenchKernel(a), newBenchSnapshot(a), newBenchServe(a), newBenchSwap(a), newBenchOverload(a), newBenchFreshness(a), newBenchScale(a), newBenchNetwork(a), newBenchLarge(a), newBenchPeers(a), newBenchQuality(a))
 	cmd.AddCommand(newBenchChaos(a), newBenchDisk(a), newBenchRecovery(a), newBenchStaleness(a), newBenchTrain(a), newBenchGate(a), newBenchIdle(a))
-	cmd.AddCommand(newBenchJobs(a), newBenchBackup(a), newBenchPartitions(a), newBenchSequencer(a))
+	cmd.AddCommand(newBenchJobs(a), newBenchBackup(a), newBenchPartitions(a), newBenchSequencer(a), newBenchLearn(a))
 	return cmd
 }
 

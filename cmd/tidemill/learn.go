@@ -41,8 +41,8 @@ A job file is written next to the first input file. Edit it to change any inferr
 
 With --json the output is one object: model, rows, loss, constant_loss, accuracy, auc,
 relative_error (for regression: the squared error divided by that of the baseline), served_version,
-decision, reason, columns, notes, rows_per_second, task and classes (the label's values in the order
-of the predictions).`,
+decision, reason, columns, notes, rows_per_second, task, classes (the label's values in the order
+of the predictions) and stages (the seconds of read, start, store, choose, train and gate).`,
 		Example: `  tidemill learn clicks.csv --label clicked
   tidemill learn monday.parquet tuesday.parquet --label price --exit --json`,
 		Args: args(1, -1, "FILE"),

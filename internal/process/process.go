@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -52,6 +53,12 @@ func StartIn(dir, name string, logs io.Writer, path string, args ...string) (*Pr
 // Run runs a command until it exits or ctx ends, and returns its standard output. If the command fails, the error
 // includes its standard error and unwraps to *exec.ExitError.
 func Run(ctx context.Context, path string, args ...string) ([]byte, error) {
+	out, _, err := run(ctx, path, args)
+	return out, err
+}
+
+// run implements Run, and also returns the state of the ended process.
+func run(ctx context.Context, path string, args []string) ([]byte, *os.ProcessState, error) {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.SysProcAttr = dieWithParent()
 	var stdout, stderr bytes.Buffer
@@ -60,7 +67,7 @@ func Run(ctx context.Context, path string, args ...string) ([]byte, error) {
 	if err != nil {
 		err = fmt.Errorf("%s: %w: %s", strings.Join(args, " "), errors.Join(ctx.Err(), err), bytes.TrimSpace(stderr.Bytes()))
 	}
-	return stdout.Bytes(), err
+	return stdout.Bytes(), cmd.ProcessState, err
 }
 
 // PID returns the process id.

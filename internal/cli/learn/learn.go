@@ -49,6 +49,7 @@ type learner struct {
 	table  *tableload.Table
 	task   string // Job.Task, or else the task inferred from the label's values
 	notes  []string
+	watch  *stopwatch
 
 	embedded    bool  // whether the node runs in this process
 	submitted   bool  // whether this call started the job, rather than finding it running
@@ -61,7 +62,7 @@ type learner struct {
 func Run(ctx context.Context, o Options, report func(*Result) error) error {
 	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task
 	o.Table.Read.Names = append([]string{o.Job.Label}, o.Job.Ignore...)
-	l := &learner{Options: o, report: report}
+	l := &learner{Options: o, report: report, watch: newStopwatch()}
 	return l.run(ctx)
 }
 
@@ -79,6 +80,7 @@ func (l *learner) run(ctx context.Context) error {
 	if err := l.check(); err != nil {
 		return err
 	}
+	l.watch.end(stageRead)
 	if l.nodeRunning(ctx) {
 		return l.learn(ctx)
 	}
@@ -100,6 +102,7 @@ func (l *learner) learn(ctx context.Context) error {
 		return err
 	}
 	defer closeStream()
+	l.watch.end(stageStart)
 	have, err := l.chooseTopic(ctx, stream)
 	if err != nil {
 		return err
@@ -116,6 +119,7 @@ func (l *learner) learn(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	l.watch.end(stageStore)
 	began := time.Now()
 	st, before, err := l.submit(ctx, c, stream, have)
 	if errors.Is(err, tidemill.ErrInvalid) && !slices.Contains(topics, l.Job.Topic) { // the topic was created for this job, so delete it again
@@ -126,12 +130,14 @@ func (l *learner) learn(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	l.watch.end(stageChoose)
 	if st, err = l.follow(ctx, c, st); err != nil {
 		if ctx.Err() != nil && l.submitted && !l.embedded { // the job on an embedded node stops with the node
 			l.stopJob(ctx, c, st.Job)
 		}
 		return err
 	}
+	l.watch.end(stageGate)
 	r, err := l.result(ctx, c, st, float64(st.Examples-before)/time.Since(began).Seconds())
 	if err != nil {
 		return err
@@ -187,6 +193,9 @@ func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status
 		st = now
 		if st.State == tidemill.JobPaused || tidemill.JobOver(st.State) && st.State != tidemill.JobFinished {
 			return false, fmt.Errorf("job %q is %s: %s", job, st.State, cmp.Or(st.Reason, "no reason was recorded"))
+		}
+		if st.State == tidemill.JobFinished {
+			l.watch.end(stageTrain)
 		}
 		if st.State == tidemill.JobFinished && !st.Judging {
 			return true, nil

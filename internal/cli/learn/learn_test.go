@@ -47,6 +47,15 @@ func TestStartsANodeIfNoneRuns(t *testing.T) {
 	if r.Loss >= r.ConstantLoss || r.ServedVersion == 0 || r.Version == nil || !r.Version.Serves {
 		t.Errorf("loss %v, baseline %v, champion %d", r.Loss, r.ConstantLoss, r.ServedVersion)
 	}
+	var stages []string
+	for _, s := range r.Stages {
+		if s.Seconds > 0 {
+			stages = append(stages, s.Name)
+		}
+	}
+	if got := strings.Join(stages, " "); got != "read start store choose train gate" {
+		t.Errorf("stages: %+v", r.Stages)
+	}
 	if e := r.Example; e.Err != nil || !strings.HasPrefix(e.Predict, "tidemill predict rows --row ") || !strings.Contains(e.Curl, "/v2/models/rows/infer") {
 		t.Errorf("example: %+v", e)
 	}

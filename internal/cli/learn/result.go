@@ -41,6 +41,7 @@ type Result struct {
 	RowsPerSecond float64           `json:"rows_per_second"`
 	Task          string            `json:"task"`    // binary, regression or multiclass
 	Classes       []string          `json:"classes"` // label values in the order of the predictions; a binary model predicts the second
+	Stages        []Stage           `json:"stages"`  // the time of each stage, in order
 
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
 
@@ -60,7 +61,7 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	p := st.Progress
 	r := Result{
 		Model: st.Model, Rows: st.Examples - l.earlierRows, Loss: p.Loss, ConstantLoss: p.PriorLoss, ServedVersion: st.Champion, Served: st.Served,
-		Columns: map[string]string{}, Notes: []string{}, RowsPerSecond: speed,
+		Columns: map[string]string{}, Notes: []string{}, RowsPerSecond: speed, Stages: l.watch.stages,
 	}
 	text, err := connect.CallJob(ctx, c, st.Job, c.Jobs.Spec)
 	if err != nil {

@@ -1,0 +1,33 @@
+package process
+
+import (
+	"context"
+	"os"
+	"runtime/debug"
+	"strconv"
+	"time"
+)
+
+// Usage holds the resources that a process has used.
+type Usage struct {
+	Seconds    float64 // wall time
+	CPUSeconds float64 // user and system time
+	PeakBytes  int64   // peak resident memory; 0 if it is unknown
+}
+
+// Measure is like Run, and also returns the resources that the command has used.
+func Measure(ctx context.Context, path string, args ...string) ([]byte, Usage, error) {
+	// On Linux a child's peak memory is at least its parent's, so that is reset first.
+	debug.FreeOSMemory()
+	ResetPeak(os.Getpid())
+	began := time.Now()
+	out, state, err := run(ctx, path, args)
+	if err != nil {
+		return out, Usage{}, err
+	}
+	cpu := state.UserTime() + state.SystemTime()
+	return out, Usage{Seconds: time.Since(began).Seconds(), CPUSeconds: cpu.Seconds(), PeakBytes: peakBytes(state)}, nil
+}
+
+// ResetPeak resets the recorded peak resident memory of the process with the given PID, if the system allows it.
+func ResetPeak(pid int) { _ = os.WriteFile("/proc/"+strconv.Itoa(pid)+"/clear_refs", []byte("5"), 0) }
