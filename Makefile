@@ -12,19 +12,27 @@ LDFLAGS := -s -w -X main.release=$(VERSION)
 RELEASE_TAGS := cloud,disable_grpc_modules
 # With TRIM empty, a build reuses the cached output of `go build` and `go test`.
 TRIM := -trimpath
+# Builds for amd64 are optimized with this CPU profile. It is not named default.pgo, because `go run` and `go test` would then compile
+# every library twice. Other architectures do without: their compiler fuses arithmetic across inlined calls, which would change models.
+PROFILE := cmd/tidemill/amd64.pgo
 PYTHON ?= python3
 PKG ?= ./...
 FUZZTIME ?= 60s
 
 .DEFAULT_GOAL := help
 
-.PHONY: help build tensorflow kernels cuda-check cuda-check-bundle test full list-full test-tensorflow race fuzz clients-full lint release wheels clean
+.PHONY: help build profile tensorflow kernels cuda-check cuda-check-bundle test full list-full test-tensorflow race fuzz clients-full lint release wheels clean
 
 help: ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-17s %s\n", $$1, $$2}'
 
 build: ## ./tidemill for this machine
-	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/tidemill
+	CGO_ENABLED=0 go build -trimpath -pgo=$(if $(filter amd64/v1,$(shell go env GOARCH)/$(shell go env GOAMD64)),$(PROFILE),off) -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/tidemill
+
+profile: ## renew the CPU profile with which build and release optimize; needs an idle amd64 machine
+	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT \
+		&& TIDEMILL_TEST_LONG=1 go test -trimpath -run '^$$' -bench TimedCommands -benchtime 2x -o "$$dir/test" -cpuprofile "$$dir/cpu" ./cmd/tidemill \
+		&& mv "$$dir/cpu" $(PROFILE)
 
 # Loads the cgo settings for TensorFlow from a generated file. LIBTENSORFLOW=DIR uses the libraries in DIR instead of the wheel's.
 TENSORFLOW = env="$$(go run ./internal/engine/tensorflow/setup)" && set -a && . "$$env" && set +a
@@ -60,7 +68,7 @@ test: ## all tests, or those of PKG=./ps
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
-FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk
+FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-speed
 
 .PHONY: $(FULL)
 
@@ -117,6 +125,9 @@ full-disk: ## half an hour on a small disk that is always full; FULL_SECONDS=60 
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && go build -o "$$dir/tidemill" ./cmd/tidemill \
 		&& "$$dir/tidemill" bench disk --disk 1GB --seconds $(FULL_SECONDS) --kills 3 $(if $(FULL_RATE),--rate $(FULL_RATE))
 
+full-speed: ## CPU time of learn, produce and training against the last release, in nine alternating pairs
+	TIDEMILL_TEST_LONG=1 go test -count=1 -timeout 1h -v -run '^TestSpeed$$' ./cmd/tidemill -pairs 9
+
 race: ## all tests with the race detector, or those of PKG=./ps
 	go test -race -short $(PKG)
 
@@ -132,7 +143,8 @@ release: ## dist/tidemill-VERSION-OS-ARCH for linux and darwin, with checksums
 	@for p in $(PLATFORMS); do \
 		out=$(DIST)/tidemill-$(VERSION)-$${p%/*}-$${p#*/}; \
 		echo "$$out"; \
-		GOGC=400 CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -gcflags=all=-dwarf=false -tags '$(RELEASE_TAGS)' -ldflags '$(LDFLAGS)' -o "$$out" ./cmd/tidemill; \
+		pgo=off; [ "$${p#*/}" != amd64 ] || pgo=$(PROFILE); \
+		GOGC=400 CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -pgo="$$pgo" -gcflags=all=-dwarf=false -tags '$(RELEASE_TAGS)' -ldflags '$(LDFLAGS)' -o "$$out" ./cmd/tidemill; \
 	done
 	@cd $(DIST) && if command -v sha256sum >/dev/null; then sha256sum tidemill-*; else shasum -a 256 tidemill-*; fi >SHA256SUMS
 

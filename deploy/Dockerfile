@@ -9,7 +9,9 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=devel
-RUN CGO_ENABLED=0 go build -trimpath -tags cloud,disable_grpc_modules -ldflags "-s -w -X main.release=${VERSION}" -o /out/tidemill ./cmd/tidemill \
+# The Makefile says why only amd64 is optimized with a profile.
+RUN pgo=off; [ "$(go env GOARCH)" != amd64 ] || pgo=cmd/tidemill/amd64.pgo; \
+    CGO_ENABLED=0 go build -trimpath -pgo="$pgo" -tags cloud,disable_grpc_modules -ldflags "-s -w -X main.release=${VERSION}" -o /out/tidemill ./cmd/tidemill \
  && mkdir /out/data
 
 FROM gcr.io/distroless/base-debian12:nonroot
