@@ -141,7 +141,7 @@ func reviews(seed uint64, first int64, n int) arrow.RecordBatch {
 		for i := range words {
 			rank := zipf(r, 20_000)
 			words[i] = word(rank)
-			if rank >= 20 { // the commonest words tell nothing
+			if rank >= 20 { // the 20 most frequent words have no effect on the label
 				mood += effect(seed, 0, rank)
 			}
 		}
