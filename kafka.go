@@ -3,6 +3,7 @@ package tidemill
 import (
 	"cmp"
 	"reflect"
+	"slices"
 )
 
 // Formats of the records of a Kafka topic.
@@ -71,6 +72,10 @@ func (k *KafkaSpec) sameRows(o *KafkaSpec) bool {
 	a, b := *k, *o
 	for _, s := range []*KafkaSpec{&a, &b} {
 		s.Updates, s.Deletes = cmp.Or(s.Updates, ChangeKeep), cmp.Or(s.Deletes, ChangeSkip)
+		s.Schema = slices.Clone(s.Schema)
+		for i := range s.Schema {
+			s.Schema[i].Zone = ""
+		}
 	}
 	return reflect.DeepEqual(a, b)
 }
@@ -84,6 +89,9 @@ type ColumnSpec struct {
 	// Unit is the unit of numbers in a timestamp column: days, s, ms, us or ns since 1970. If it is empty, the unit is
 	// inferred from the number's magnitude.
 	Unit string `json:"unit,omitempty" yaml:"unit"`
+	// Zone is set if a timestamp column holds local times, which the records write without an offset from UTC. A time
+	// that does have an offset is converted to this zone. If Zone is empty, a time without an offset is in UTC.
+	Zone string `json:"zone,omitempty" yaml:"zone"`
 }
 
 // KafkaTLS configures TLS for the connection to the brokers. All fields may be empty; the brokers' certificates are

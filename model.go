@@ -34,6 +34,8 @@ type Spec struct {
 	Import *ImportSpec `json:"import,omitempty" yaml:"-"`
 	// Dedup makes the job skip events that were sent more than once.
 	Dedup DedupSpec `json:"dedup,omitzero" yaml:"dedup"`
+	// Updates is set if later records of the topic update a row, for example to bring its label.
+	Updates UpdateSpec `json:"updates,omitzero" yaml:"updates"`
 	// Where is a condition on rows. The job skips rows for which it is not true. It does not restrict prediction
 	// requests.
 	Where        string        `json:"where,omitempty" yaml:"where"`
@@ -77,7 +79,8 @@ const (
 	// summed gradient.
 	RulesLanes = 3
 
-	// RulesNow is the newest edition, and the default for new jobs. Edition 4 learns exactly as edition 3 does.
+	// RulesNow is the newest edition, and the default for new jobs. In edition 4, training reads only inputs that a
+	// request can have: windows hide the labels of rows with the same time, and count an updated row once.
 	RulesNow = 4
 )
 
@@ -136,6 +139,9 @@ type StreamSpec struct {
 	// Follow names a second topic, from which serving replicas update their windowed aggregates. It is for jobs whose
 	// rows reach Topic late, for example only after their labels have arrived.
 	Follow string `json:"follow,omitempty" yaml:"follow"`
+	// Pipes lists the pipes that lead from the topic Follow to Topic, in the order in which a row passes them. Replicas
+	// apply them to the rows of Follow. Set at submit.
+	Pipes []PipeStep `json:"pipes,omitempty" yaml:"-"`
 	// Kafka is set if the topic is stored in Kafka and not in the cluster's own stream.
 	Kafka *KafkaSpec `json:"kafka,omitempty" yaml:"kafka"`
 	// FromEventTime is an RFC 3339 time. Rows with an earlier event time are not trained on.
@@ -159,6 +165,15 @@ type ImportSpec struct {
 type DedupSpec struct {
 	Column string        `json:"column,omitempty" yaml:"column"` // column that holds the event id; if empty, repeats are kept
 	Within time.Duration `json:"within,omitempty" yaml:"within"` // length of the window; default 1h
+}
+
+// UpdateSpec describes a topic in which several records belong to one row. Windowed aggregates count the row once, at
+// its first record. Its later records get the aggregates that the first one had.
+type UpdateSpec struct {
+	ID []string `json:"id,omitempty" yaml:"id"` // columns that identify a row; if empty, each record is a row of its own
+	// Where selects the records that windowed aggregates read, in place of Spec.Where, which selects the records to
+	// train on. If it is empty, they read all records.
+	Where string `json:"where,omitempty" yaml:"where"`
 }
 
 // Label types.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/route"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/source/rows"
@@ -59,6 +61,21 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 // read their events from a topic other than the job's, that topic must have the key and time columns with the same
 // types.
 func (svc *Service) keepFollowedKeys(ctx context.Context, s *tidemill.Spec, keys *autospec.Keys, schema *arrow.Schema) error {
+	if edition.FollowedPipes.In(s.Rules) {
+		pipes, err := svc.listPipes(ctx)
+		if err != nil {
+			return err
+		}
+		followed := false // whether pipes lead from the followed topic to the job's
+		keys.All = slices.DeleteFunc(keys.All, func(k autospec.Key) bool {
+			steps, err := route.Find(autospec.WithCounts(s, keys.Time, []autospec.Key{k}), schema, pipes)
+			followed = followed || len(steps) > 0
+			return err != nil
+		})
+		if followed || s.Stream.Follow == "" {
+			return nil
+		}
+	}
 	name := s.Stream.Follow
 	if name == "" && s.Stream.Kafka == nil {
 		var err error

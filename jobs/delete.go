@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/deadletter"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/skew"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -34,6 +35,8 @@ type Deletion struct {
 	Serves     int64    `json:"serves,omitempty"` // number of the version that currently serves
 	Bytes      int64    `json:"bytes"`
 	Deleted    bool     `json:"deleted"`
+	// Note says what becomes of the pipe that joins the job's labels. It is empty if the job has none.
+	Note string `json:"note,omitempty"`
 }
 
 // Delete removes an ended job with all its stored data, or a model with all its versions. With dry, it only reports the
@@ -101,8 +104,8 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 	if d.Topics, err = svc.ownTopics(ctx, job); err != nil {
 		return d, err
 	}
-	if dry {
-		return d, nil
+	if d.Note, err = svc.stopOwnPipe(ctx, job, dry); err != nil || dry {
+		return d, err
 	}
 	chain, err := snapshot.Snapshots(b, job)
 	if err != nil {
@@ -143,6 +146,7 @@ func (svc *Service) deleteJob(ctx context.Context, job string, dry bool) (Deleti
 		}
 	}
 	err = jobrecord.Delete(ctx, svc.cfg.Records, job)
+	svc.inputs.Forget(job)
 	d.Deleted = err == nil
 	return d, err
 }
@@ -206,6 +210,7 @@ func (svc *Service) deleteModel(ctx context.Context, model string, dry bool, by 
 		return d, err
 	}
 	err = registry.DeleteModel(ctx, b, model, by, time.Now())
+	_ = skew.Withdraw(ctx, svc.cfg.Sessions, model) // the reports also expire by themselves
 	if svc.cfg.Judge != nil {
 		svc.cfg.Judge.Offered(model) // the judge may still be following versions of this model
 	}

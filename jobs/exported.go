@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -74,6 +75,7 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 	if !oldest.Know(s.Rules) {
 		return nil, tidemill.Invalid("%s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first", o.File, s.Rules, strings.Join(oldest.Members, ", "))
 	}
+	trained := s.Stream
 	if err := svc.adoptSpec(ctx, o, s); err != nil {
 		return nil, err
 	}
@@ -89,6 +91,9 @@ func (svc *Service) exportedVersion(ctx context.Context, o *Import, f *exported.
 		return nil, err
 	}
 	if out.Joins, err = sameColumns(s, f.Schema, info.Schema); err != nil {
+		return nil, withFilePlace(err, o.File)
+	}
+	if err := svc.followImported(ctx, s, &trained, info.Schema, out); err != nil {
 		return nil, withFilePlace(err, o.File)
 	}
 	if v.SchemaIPC, err = model.EncodeSchema(info.Schema); err != nil {
@@ -150,6 +155,34 @@ func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) 
 		} else if !errors.Is(err, tidemill.ErrNotFound) {
 			return err
 		}
+	}
+	return nil
+}
+
+// followImported sets the topic and the pipes from which replicas compute the windows of an exported version. This
+// cluster's pipes come first, then the model's stream.follow, and then the stream that the version was trained on.
+func (svc *Service) followImported(ctx context.Context, s *tidemill.Spec, trained *tidemill.StreamSpec, schema *arrow.Schema, out *Imported) error {
+	host := s.Stream
+	s.Stream.Follow, s.Stream.Pipes = "", nil
+	steps, notes, err := svc.pipesOf(ctx, s, schema)
+	out.Notes = append(out.Notes, notes...)
+	switch {
+	case err != nil || !s.Remembers():
+		return err
+	case len(steps) > 0:
+		s.Stream.Follow, s.Stream.Pipes = steps[0].Topic, steps
+	case host.Follow != "" && len(host.Pipes) == 0:
+		s.Stream.Follow = host.Follow
+	case trained.Follow != "" && trained.Topic == host.Topic:
+		with := *s
+		with.Stream.Follow, with.Stream.Pipes = trained.Follow, trained.Pipes
+		l, err := follow.OpenEvents(ctx, svc.cfg.Source, &with)
+		if err != nil {
+			out.Notes = append(out.Notes, fmt.Sprintf("its replicas followed topic %s, which cannot be read here, so windows count a row only once it is in topic %s", trained.Follow, host.Topic))
+			return ctx.Err()
+		}
+		l.Topic.Close()
+		s.Stream = with.Stream
 	}
 	return nil
 }

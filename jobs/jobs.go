@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/skew"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/upload"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -78,6 +79,7 @@ type Service struct {
 	cfg     Config
 	log     *slog.Logger
 	uploads *upload.Desk
+	inputs  *skew.Monitor
 
 	submits sync.Mutex // held while a job is created or deleted
 	// lateSubmits has one lock per pipe, held while a job with delayed labels is submitted. Take it before the submits
@@ -89,6 +91,7 @@ type Service struct {
 // New returns a Service. It starts no background work.
 func New(cfg Config) *Service {
 	svc := &Service{cfg: cfg, log: cfg.Logger}
+	svc.inputs = &skew.Monitor{Stream: cfg.Source, Reports: &skew.Reports{Sessions: cfg.Sessions}, Pipes: svc.listPipes, Logger: cfg.Logger}
 	uploads := upload.Config{Bucket: cfg.Bucket, Logger: cfg.Logger, Member: cfg.Member, Named: svc.graphs}
 	if cfg.TryGraph != nil {
 		uploads.TryModel = func(ctx context.Context, file []byte) error { return cfg.TryGraph(ctx, nil, nil, file) }

@@ -23,6 +23,9 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 		if own.Deletes = cmp.Or(own.Deletes, host.Deletes); own.Schema == nil {
 			own.Schema = host.Schema
 		}
+		if host.Updates == tidemill.ChangeKeep {
+			own.Updates = cmp.Or(own.Updates, host.Updates)
+		}
 		if reflect.DeepEqual(&own, host) {
 			job.Stream.Kafka, job.Rules = &own, j.host.Rules
 		}

@@ -102,7 +102,14 @@ func (svc *Service) validateBeforePipe(ctx context.Context, s *Submission, rows 
 
 // placeholderTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have.
 func (svc *Service) placeholderTopic(ctx context.Context, scratch source.Stream, doc *spec.Document, rows *sql.Rows) (source.Topic, error) {
-	events, err := svc.cfg.Source.Open(ctx, rows.Topic)
+	input, err := rows.Input()
+	if err != nil {
+		return nil, err
+	}
+	if input.Stream.Kafka, _, err = source.CompletePipe(ctx, svc.cfg.Source, input); err != nil {
+		return nil, openTopicError(doc, err)
+	}
+	events, err := source.OpenSpec(ctx, svc.cfg.Source, &input.Stream)
 	if err != nil {
 		return nil, openTopicError(doc, err)
 	}

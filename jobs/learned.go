@@ -28,7 +28,7 @@ func Now(j *Status) history.Now {
 		n.Live = &history.Losses{Version: j.Live.Version, Rows: j.Live.Rows, Loss: j.Live.Loss, Constant: j.Live.Constant}
 	}
 	for _, d := range j.Notices {
-		if d.Kind == wire.NoticeDrift || d.Column != "" && d.Kind != wire.NoticeNumber {
+		if d.Kind == wire.NoticeDrift || d.Column != "" && d.Kind != wire.NoticeNumber && !d.OfInputs() {
 			n.Drift = append(n.Drift, history.Drift{Column: d.Column, What: d.What})
 		}
 	}

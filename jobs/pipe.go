@@ -1,16 +1,23 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/errtext"
 	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/route"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -61,28 +68,65 @@ func (svc *Service) pipe(ctx context.Context, name string) (wire.PipeStatus, err
 	return svc.cfg.Pipes.Get(ctx, name)
 }
 
-// followEventTopic sets stream.follow for a job that has windowed aggregates and trains on the output of a label join.
-// Rows reach that topic only when their labels are settled, possibly days later, so replicas must follow the original
-// event topic. It returns a note for the user.
-func (svc *Service) followEventTopic(ctx context.Context, doc *spec.Document) (string, error) {
-	s := doc.Spec
-	if svc.cfg.Pipes == nil || !s.Remembers() || s.Stream.Follow != "" || s.Stream.Kafka != nil {
-		return "", nil
+// listPipes returns the status of all pipes.
+func (svc *Service) listPipes(ctx context.Context) ([]wire.PipeStatus, error) {
+	if svc.cfg.Pipes == nil {
+		return nil, nil
 	}
-	topic, err := svc.eventTopic(ctx, s.Stream.Topic)
-	if err != nil || topic == "" {
-		return "", err
+	return svc.cfg.Pipes.List(ctx)
+}
+
+// followEvents makes replicas compute the job's windows from the events before their label join, if pipes fill the
+// job's topic. Rows reach that topic only when their labels are settled, possibly days later.
+func (j *newJob) followEvents(ctx context.Context) error {
+	s := j.doc.Spec
+	if !s.Remembers() {
+		return nil
 	}
-	doc.Change(func(s *tidemill.Spec) { s.Stream.Follow = topic })
-	return fmt.Sprintf("rows reach topic %s only once their labels are final, so replicas follow topic %s to keep the windowed aggregates current (stream.follow)", s.Stream.Topic, topic), nil
+	steps, notes, err := j.svc.pipesOf(ctx, s, j.info.Schema)
+	if err != nil {
+		return withPlace(j.doc, "columns", err)
+	}
+	j.out.Notes = append(j.out.Notes, notes...)
+	if len(steps) == 0 {
+		return nil
+	}
+	if edition.FollowedPipes.In(s.Rules) {
+		j.doc.Change(func(s *tidemill.Spec) { s.Stream.Follow, s.Stream.Pipes = steps[0].Topic, steps })
+		return nil
+	}
+	// The programs of earlier editions refuse a record that lists pipes, so replicas look them up. Such programs can
+	// follow the input of a join that copies its rows.
+	topic, err := j.svc.eventTopic(ctx, s.Stream.Topic)
+	if s.Stream.Follow == "" && topic == steps[0].Topic && steps[0].Kafka == nil {
+		j.doc.Change(func(s *tidemill.Spec) { s.Stream.Follow = topic })
+	}
+	return err
+}
+
+// pipesOf returns the pipes that replicas apply for the windows of s, and notes for the user. If replicas cannot compute
+// the windows, a job of a current edition is refused, and an earlier one gets a note.
+func (svc *Service) pipesOf(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) (steps []tidemill.PipeStep, notes []string, err error) {
+	pipes, err := svc.listPipes(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	steps, err = route.Find(s, schema, pipes)
+	if err = cmp.Or(err, route.CheckLabel(s, pipes)); err != nil {
+		if edition.FollowedPipes.In(s.Rules) {
+			return nil, nil, err
+		}
+		notes = append(notes, "requests will get other windows than training: "+errtext.WithoutKind(err.Error()))
+	}
+	if len(steps) > 0 && s.Stream.Follow == "" {
+		notes = append(notes, fmt.Sprintf("rows reach topic %s only once their labels are final, so replicas follow topic %s to keep the windowed aggregates current (stream.follow)", s.Stream.Topic, steps[0].Topic))
+	}
+	return steps, notes, nil
 }
 
 // eventTopic returns the input topic of the label join that fills the topic settled, or "" if no label join fills it.
 func (svc *Service) eventTopic(ctx context.Context, settled string) (string, error) {
-	if svc.cfg.Pipes == nil {
-		return "", nil
-	}
-	pipes, err := svc.cfg.Pipes.List(ctx)
+	pipes, err := svc.listPipes(ctx)
 	for i := range pipes {
 		if p := &pipes[i]; p.Into == settled && p.Settles {
 			return p.Topic, nil
@@ -158,6 +202,59 @@ func (svc *Service) controlPipe(ctx context.Context, name, state, reason string)
 	}
 	now, err := svc.pipe(ctx, name)
 	return statusOfPipe(&now), true, err
+}
+
+// stopOwnPipe cancels the pipe that a job's statement has created to join its labels, and returns a note for the user.
+// The pipe keeps running if something else needs its rows. With dry, nothing is cancelled.
+func (svc *Service) stopOwnPipe(ctx context.Context, job string, dry bool) (string, error) {
+	a, err := svc.record(ctx, job)
+	if err != nil {
+		return "", err
+	}
+	name := sql.RowsOf(job)
+	pipes, err := svc.listPipes(ctx)
+	at := slices.IndexFunc(pipes, func(p wire.PipeStatus) bool { return p.Name == name && p.Into == a.Spec.Stream.Topic && p.Labels != "" })
+	if at < 0 {
+		return "", err
+	}
+	remove := fmt.Sprintf("tidemill delete job %[1]s, and tidemill delete topic %[1]s", name)
+	if tidemill.JobOver(pipes[at].State) {
+		return fmt.Sprintf("its pipe %s has ended. To remove the pipe and its rows: %s", name, remove), nil
+	}
+	reader, err := svc.readerOf(ctx, &a, pipes)
+	switch {
+	case err != nil:
+		return "", err
+	case reader != "":
+		return fmt.Sprintf("its pipe %[1]s keeps running, because %[2]s. To end it: tidemill job %[1]s cancel", name, reader), nil
+	case !dry:
+		err = svc.cfg.Pipes.Set(ctx, name, tidemill.JobCancelled, "its job was deleted")
+	}
+	return fmt.Sprintf("its pipe %s is cancelled with it. To remove the pipe and its rows: %s", name, remove), err
+}
+
+// readerOf describes a job, pipe or model that still needs the topic of the ended job a. It returns "" if there is none.
+func (svc *Service) readerOf(ctx context.Context, a *tidemill.Assignment, pipes []wire.PipeStatus) (string, error) {
+	topic := a.Spec.Stream.Topic
+	for i := range pipes {
+		if p := &pipes[i]; !tidemill.JobOver(p.State) && (p.Topic == topic || p.Labels == topic) {
+			return "pipe " + p.Name + " reads its rows", nil
+		}
+	}
+	all, err := jobrecord.All(ctx, svc.cfg.Records)
+	if err != nil {
+		return "", err
+	}
+	for i := range all {
+		if o := &all[i]; !tidemill.JobOver(o.State) && o.Spec.Stream.Topic == topic {
+			return "job " + o.Job + " trains on its rows", nil
+		}
+	}
+	champion, err := registry.Serving(ctx, svc.cfg.Bucket, a.Spec.Model)
+	if champion != nil && readsLabel(&a.Spec) {
+		return "model " + a.Spec.Model + " still serves, and reads earlier labels from its rows", nil
+	}
+	return "", err
 }
 
 // deletePipe removes a pipe's record and its event history. The pipe's output topic is kept.

@@ -107,7 +107,7 @@ func (j *newJob) checkRival(ctx context.Context) error {
 		return err
 	}
 	if own = slices.DeleteFunc(own, func(c string) bool { return slices.Contains(theirs, c) }); len(own) > 0 {
-		j.note(fmt.Sprintf("it reads columns that %s does not: %s. Requests need them once it takes over", name, strings.Join(own, ", ")))
+		j.note(fmt.Sprintf("it reads columns that %s does not: %s. It does not take over while requests lack them", name, strings.Join(own, ", ")))
 	}
 	return nil
 }

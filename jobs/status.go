@@ -88,6 +88,8 @@ type Status struct {
 	Gradients string `json:"gradients,omitempty"`
 	// Notices are warnings that the newest rows differ from the job's expectations, or that the model is not learning.
 	Notices []wire.Notice `json:"notices,omitempty"`
+	// Windows compares the windowed aggregates of training with those of requests. It is nil until there are enough rows.
+	Windows *wire.WindowCheck `json:"windows,omitempty"`
 	// Blocked lists the nodes that cannot reach each other, and therefore do not share the job's work.
 	Blocked []wire.Blocked `json:"blocked,omitempty"`
 	// Waits describes why the job cannot proceed: a role has no node, or a response is several seconds overdue.
@@ -265,7 +267,8 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			st.ShardLoads, st.PSLoads = live.Shards, psLoads(live.Shards)
 		}
 	}
-	st.Notices = withDrift(st.Notices, drift)
+	inputs := svc.checkInputs(ctx, a, judging, quick)
+	st.Windows, st.Notices = inputs.Windows, append(withDrift(st.Notices, drift), inputs.Notices...)
 	if st.State == tidemill.JobRunning && st.Examples == 0 && len(st.Bad.Counts) > 0 {
 		st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeUnusable, What: progress.NoUsableRow(&a.Spec, st.Bad.Counts)})
 	}

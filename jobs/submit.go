@@ -51,8 +51,15 @@ func (svc *Service) submit(ctx context.Context, doc *spec.Document, from From, r
 	if err := j.validate(ctx); err != nil {
 		return j.out, err
 	}
-	err := j.start(ctx)
-	return j.out, err
+	if err := j.start(ctx); err != nil {
+		return j.out, err
+	}
+	for _, n := range svc.inputs.Check(ctx, &j.a, false).Notices {
+		if n.Kind != wire.NoticeRequests { // the requests are those of an earlier version
+			j.note(n.What)
+		}
+	}
+	return j.out, nil
 }
 
 // runSteps calls the steps in order, until one fails or ctx ends.
@@ -89,7 +96,9 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.readFiles,
 		j.completeLabel,
 		j.implyDelay,
+		j.inferUpdates,
 		j.chooseFeatures,
+		j.confirmUpdates,
 		j.followEvents,
 		j.measureVectors,
 		j.checkRules,
@@ -147,6 +156,7 @@ type newJob struct {
 	out  SubmitStatus
 
 	writtenLabel tidemill.LabelSpec // label settings as written in the job file
+	updatesNote  string             // describes the inferred updates settings
 
 	rivalOf   string         // model that the job competes with; "" if the job is not a rival
 	host      *tidemill.Spec // spec of the model that the job competes with
@@ -189,14 +199,6 @@ func (j *newJob) readOrigin(ctx context.Context) (err error) {
 	if j.from.Name != "" {
 		j.origin, j.label, err = j.svc.origin(ctx, j.from.Name, j.doc.Spec.Model)
 	}
-	return err
-}
-
-// followEvents makes serving replicas compute windowed aggregates from the input topic of the label join that writes the
-// job's topic, if there is such a join.
-func (j *newJob) followEvents(ctx context.Context) error {
-	note, err := j.svc.followEventTopic(ctx, j.doc)
-	j.note(note)
 	return err
 }
 

@@ -9,10 +9,11 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/warmstart"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -61,7 +62,7 @@ func prepareWindows(ctx context.Context, stream source.Stream, doc *spec.Documen
 	}
 	begin, cut := tidemill.Cut(s.Stream.Offsets).Clone(), false
 	for p, first := range begin {
-		from, err := model.WindowBack(ctx, topic, p, info.First[p], first, plan, s.Time.MaxOutOfOrder.Milliseconds())
+		from, err := follow.Of(topic, info, s).Back(ctx, plan, p, info.First[p], first)
 		if err != nil {
 			return nil, err
 		}
@@ -84,27 +85,21 @@ func checkFollowedTopic(ctx context.Context, stream source.Stream, doc *spec.Doc
 	if plan == nil {
 		return err
 	}
-	events := doc.Spec.Stream
-	events.Topic = events.Follow
 	wrong := func(remedy, what string, args ...any) error {
 		return &tidemill.InputError{Place: doc.Place("stream.follow"), What: fmt.Sprintf(what, args...), Remedy: remedy}
 	}
-	topic, err := source.OpenSpec(ctx, stream, &events)
+	l, err := follow.OpenEvents(ctx, stream, doc.Spec)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return wrong("name the topic with the events as they happen", "%v", err)
 	}
 	if err != nil {
 		return err
 	}
-	defer topic.Close()
-	info, err := topic.Info(ctx)
-	if err != nil {
-		return err
-	}
+	defer l.Topic.Close()
 	for _, f := range append(plan.Needs(), plan.TimeFields()...) {
-		at := info.Schema.FieldIndices(f.Name)
-		if len(at) == 0 || !arrow.TypeEqual(info.Schema.Field(at[0]).Type, f.Type) {
-			return wrong("name a topic with the same events", "topic %s has no column %q of type %s, which the windowed aggregates need", events.Follow, f.Name, f.Type)
+		found, _ := l.Schema().FieldsByName(f.Name)
+		if len(found) == 0 || !arrow.TypeEqual(found[0].Type, f.Type) && !rows.Widens(found[0].Type, f.Type) && !rows.Widens(f.Type, found[0].Type) {
+			return wrong("name a topic with the same events", "topic %s has no column %q of type %s, which the windowed aggregates need", l.Info.Name, f.Name, f.Type)
 		}
 	}
 	return nil
@@ -117,56 +112,24 @@ func (svc *Service) backfillWindows(ctx context.Context, a *tidemill.Assignment,
 	if memory == nil {
 		return nil, nil
 	}
-	features, _, err := model.Plans(&a.Spec, info.Schema)
+	at := order.OfTopic(a, a.Cut)
+	f, err := follow.Of(topic, info, &a.Spec).Restore(ctx, memory, follow.Start{At: at})
+	if err == nil {
+		err = f.CatchUp(ctx, at)
+	}
 	if err != nil {
 		return nil, err
 	}
-	most := maxPages
-	if n := a.Spec.Train.MaxRows; n > 0 {
-		most = int(min(n, maxPages))
+	for k := range a.Cut {
+		if o := a.Origin(k); o.Topic == a.Spec.Stream.Topic && o.Partition < len(f.Pages) {
+			p.AddPages(k, f.Pages[o.Partition])
+		}
 	}
-	var notes []string
-	merges, back := order.FirstLanes(a) != nil, order.OfTopic(a, a.Cut)
-	for k, to := range a.Cut {
-		o := a.Origin(k)
-		if o.Topic != a.Spec.Stream.Topic {
-			continue
-		}
-		from, err := model.WindowBack(ctx, topic, o.Partition, info.First[o.Partition], to, memory, a.Spec.Time.MaxOutOfOrder.Milliseconds())
-		if err != nil {
-			return nil, err
-		}
-		if from > 0 && from == info.First[o.Partition] {
-			notes = []string{incompleteWindowsNote(memory)}
-		}
-		if back[o.Partition] = from; merges {
-			continue
-		}
-		pages := memory.Pages(most)
-		for b, err := range source.Scan(ctx, topic, o.Partition, tidemill.Range{First: from, Next: to}, 4096) {
-			if err != nil {
-				return nil, err
-			}
-			b.Rows.Retain() // Note releases the rows
-			if err := memory.Note(features, pages, b); err != nil {
-				return nil, err
-			}
-		}
-		p.AddPages(k, pages)
+	if f.Incomplete {
+		return []string{incompleteWindowsNote(memory)}, nil
 	}
-	if merges {
-		pages := memory.Pages(most)
-		p.AddPages(0, pages)
-		err = merged.Scan(ctx, topic, info, &a.Spec, back, order.OfTopic(a, a.Cut), func(b tidemill.Batch, _ order.Span) (bool, error) {
-			return true, memory.Note(features, pages, b)
-		})
-	}
-	return notes, err
+	return nil, nil
 }
-
-// maxPages limits the state entries (pages) that windowed aggregates keep per partition and window length, if the job
-// sets no train.max_rows.
-const maxPages = 1 << 26
 
 func incompleteWindowsNote(plan *windowed.Plan) string {
 	return fmt.Sprintf("the topic no longer holds its first rows: windowed aggregates are incomplete for %s after its oldest remaining row", plan.Reach())

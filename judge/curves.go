@@ -17,13 +17,16 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
-// Limits of the evaluation behind the web page's curves.
+// Limits of the evaluation behind the web page's curves and column importance.
 const (
 	minCurveRows    = 100    // minimum number of unseen rows for an evaluation
 	wantedCurveRows = 10_000 // preferred number of rows, enough for a rare class; small topics use a twentieth of their rows
 	maxCurveRows    = 20_000
 	maxVersionsBack = 128
 	curvesTimeout   = 10 * time.Second
+
+	minImportanceRows, maxImportanceRows = 500, 2500
+	maxImportanceColumns                 = 100 // more columns would take too long
 )
 
 // Curves evaluates the champion on rows that it was not trained on. A job that keeps training has few
@@ -31,34 +34,60 @@ const (
 func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, error) {
 	ctx, cancel := context.WithTimeout(ctx, curvesTimeout)
 	defer cancel()
-	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
+	e, s, err := j.evaluateRecent(ctx, model, false)
 	if err != nil {
 		return nil, err
 	}
-	champion, err := registry.Serving(ctx, j.cfg.Bucket, model)
+	return &history.Evaluation{
+		Version: e.Version, Label: history.Label{Column: e.Label, Type: s.Label.Type, Positive: e.Positive},
+		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
+	}, nil
+}
+
+// Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
+func (j *Judge) Importance(ctx context.Context, model string) (*history.Matters, error) {
+	e, _, err := j.evaluateRecent(ctx, model, true)
 	if err != nil {
 		return nil, err
+	}
+	return &history.Matters{Version: e.Version, Importance: e.Importance}, nil
+}
+
+// evaluateRecent evaluates the champion or an earlier version on rows that it was not trained on. It also returns that
+// version's spec.
+func (j *Judge) evaluateRecent(ctx context.Context, model string, importance bool) (*replay.Evaluation, *tidemill.Spec, error) {
+	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
+	if err != nil {
+		return nil, nil, err
+	}
+	champion, err := registry.Serving(ctx, j.cfg.Bucket, model)
+	if err != nil {
+		return nil, nil, err
 	}
 	if champion != nil && len(champion.Constant) == 0 {
 		numbers = slices.DeleteFunc(numbers, func(n int64) bool { return n > champion.Version })
 	}
 	if len(numbers) == 0 {
-		return nil, fmt.Errorf("model %s has no version: %w", model, tidemill.ErrNotFound)
+		return nil, nil, fmt.Errorf("model %s has no version: %w", model, tidemill.ErrNotFound)
 	}
 	newest, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, model, numbers[len(numbers)-1])
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	log, err := (&replay.Replay{Spec: &newest.Spec, Stream: j.cfg.Source}).OpenLog(ctx, newest.Spec.Stream.Topic)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer log.Topic.Close()
 	v, err := j.versionWithUnseenRows(ctx, log, newest, numbers)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return j.evaluateUnseen(ctx, log, v)
+	if importance && log.Unseen(&v.Version) < minImportanceRows {
+		return nil, nil, fmt.Errorf("cannot measure column importance: fewer than %d rows arrived after the recent versions of model %s: %w", minImportanceRows, model, tidemill.ErrNotFound)
+	}
+	e, err := j.evaluateUnseen(ctx, log, v, importance)
+	return e, &v.Spec, err
 }
 
 // versionWithUnseenRows searches for a version that is followed by enough rows that it was not trained on. It goes back
@@ -83,7 +112,7 @@ func (j *Judge) versionWithUnseenRows(ctx context.Context, log *replay.Log, newe
 	return v, nil
 }
 
-func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot.VersionManifest) (*history.Evaluation, error) {
+func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot.VersionManifest, importance bool) (*replay.Evaluation, error) {
 	files, err := j.cfg.Tables.ReadFiles(ctx, j.cfg.Bucket, v, nil)
 	if err != nil {
 		return nil, err
@@ -93,19 +122,25 @@ func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot
 		return nil, err
 	}
 	defer m.Close()
-	scorer := m.NewScorer()
+	var inputs []string
+	for _, c := range m.Columns() {
+		inputs = append(inputs, c.Name)
+	}
+	rows := int64(maxCurveRows)
+	if importance {
+		if len(inputs) > maxImportanceColumns {
+			return nil, tidemill.Invalid("column importance is not measured here for a model with more than %d columns", "run tidemill evaluate MODEL ROWS --importance", maxImportanceColumns)
+		}
+		rows = maxImportanceRows
+	}
 	evaluator := replay.Evaluator{
 		Replay:  replay.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
 		Version: v.Version,
-		Inputs:  func(*arrow.Schema) []string { return nil }, // the inputs are needed only for column importance
-		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) { return scorer.Predict(nil, rows) },
+		Options: replay.Options{Importance: importance},
+		Inputs:  func(*arrow.Schema) []string { return inputs },
+		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
+			return m.NewScorer().Predict(nil, rows)
+		},
 	}
-	e, err := evaluator.OnUnseen(ctx, log, maxCurveRows)
-	if err != nil {
-		return nil, err
-	}
-	return &history.Evaluation{
-		Version: e.Version, Label: history.Label{Column: e.Label, Type: v.Spec.Label.Type, Positive: e.Positive},
-		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
-	}, nil
+	return evaluator.OnUnseen(ctx, log, rows)
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
@@ -17,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/ram"
+	"github.com/tidemill/tidemill/internal/skew"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -30,6 +32,8 @@ type Config struct {
 	Sessions lease.Store // leases, which expire after a TTL
 	Bucket   *blob.Bucket
 	Source   source.Stream
+	// WithPipes is as in package serving. It completes the spec that Explain returns, and may be nil.
+	WithPipes func(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) *tidemill.Spec
 	// Peer returns a client of another process's judge. Orders for the models that it judges are forwarded to it.
 	Peer   func(ctx context.Context, m tidemill.Member) (Hand, error)
 	Logger *slog.Logger
@@ -61,6 +65,7 @@ type Judge struct {
 	log      *slog.Logger
 	requests chan request // requests for models that have no run in this process
 	stored   storedFigures
+	reports  *skew.Reports
 
 	mu         sync.Mutex
 	runs       map[string]*run
@@ -139,7 +144,7 @@ func New(cfg Config) *Judge {
 		cfg.free = ram.Free
 	}
 	return &Judge{
-		cfg: cfg, log: cfg.Logger, requests: make(chan request, 1024), runs: map[string]*run{}, jobs: map[string]job{},
+		cfg: cfg, log: cfg.Logger, reports: &skew.Reports{Sessions: cfg.Sessions}, requests: make(chan request, 1024), runs: map[string]*run{}, jobs: map[string]job{},
 		last: map[string]int64{}, idle: map[string]idleModel{}, waiting: map[string]bool{}, allDecided: map[string]int64{}, members: jobrecord.Roster{}, relays: map[string]*relay.Relay{},
 	}
 }

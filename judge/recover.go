@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/skew"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/book"
@@ -79,8 +80,12 @@ func newPolicy(ctx context.Context, r *run, cfg gate.Config, lineage string) (po
 	}
 	return line.New(ctx, line.Config{
 		Gate: cfg, Lineage: lineage, Running: running, Rows: r.rows, Models: r.models, Records: r.records, Relay: r.j.relay(r.model), Logger: r.log,
-		Backlog: func(ctx context.Context, job string) (int64, error) { return r.j.backlogOf(ctx, r.model, job) },
-		Rivals:  func() map[string]string { return r.j.rivalsOf(r.model) },
+		Backlog:  func(ctx context.Context, job string) (int64, error) { return r.j.backlogOf(ctx, r.model, job) },
+		Rivals:   func() map[string]string { return r.j.rivalsOf(r.model) },
+		Requests: func(ctx context.Context) *skew.Requests { return r.j.reports.Of(ctx, r.model) },
+		Presence: func(ctx context.Context) (*skew.Presence, error) {
+			return skew.ReadPresence(ctx, r.j.cfg.Source, &r.rows.Spec)
+		},
 	})
 }
 

@@ -42,6 +42,8 @@ type policy interface {
 	// judged.
 	Demand(moreRows bool) rows.Demand
 	Contenders() []wire.Contender
+	// Awaited returns a notice for each column that requests lack, and that keeps a contender from taking over.
+	Awaited() []wire.Notice
 	Close()
 }
 
@@ -353,7 +355,7 @@ func (r *run) caughtUp(d rows.Demand) bool {
 func (r *run) status(d rows.Demand) wire.Judging {
 	return wire.Judging{
 		Judge: r.j.cfg.Member, Seen: r.seen, Record: r.records.Last, From: d.Retain, Contenders: r.policy.Contenders(),
-		Drift: r.rows.Notices(), Distributions: r.rows.Distributions(),
+		Awaited: r.policy.Awaited(), Drift: r.rows.Notices(), Distributions: r.rows.Distributions(),
 	}
 }
 

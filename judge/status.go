@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -225,11 +226,24 @@ func (j *Judge) Explain(ctx context.Context, model string, version int64) (Expla
 		e.Choice = a.Spec.Choice
 	}
 	if m, err := snapshot.ReadVersionManifest(ctx, b, model, version); err == nil {
-		e.Spec = &m.Spec
+		e.Spec = j.withPipes(ctx, m)
 	} else if !retry.Lost(err) {
 		return e, err
 	}
 	return e, nil
+}
+
+// withPipes returns a version's spec with the pipes that its replicas follow.
+func (j *Judge) withPipes(ctx context.Context, m *snapshot.VersionManifest) *tidemill.Spec {
+	if j.cfg.WithPipes == nil || !m.Spec.Remembers() || len(m.Spec.Stream.Pipes) > 0 || m.Spec.Stream.Kafka != nil {
+		return &m.Spec
+	}
+	l, err := follow.Open(ctx, j.cfg.Source, &m.Spec)
+	if err != nil {
+		return &m.Spec
+	}
+	l.Topic.Close()
+	return j.cfg.WithPipes(ctx, &m.Spec, l.Info.Schema)
 }
 
 // record reads a job's record.

@@ -20,6 +20,9 @@ func (s *submission) lowerRules(ctx context.Context) (err error) {
 		s.oldest.Rules = edition.PipeEditions.Since()
 	}
 	s.doc.Within(s.oldest.Rules)
+	if !edition.PipeEditions.In(s.doc.Spec.Rules) { // the pipe of a model with an earlier edition
+		s.doc.Spec.Rules = edition.PipeEditions.Since()
+	}
 	return nil
 }
 
@@ -30,8 +33,11 @@ func (s *submission) checkRules() error {
 	switch {
 	case !s.oldest.Know(rules):
 		return tidemill.Invalid("pipe %s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first, or fill another topic", s.rec.Name, rules, older)
-	case !s.continues && !s.oldest.Know(tidemill.RulesNow):
+	case !s.continues && !s.doc.Says("rules") && !s.oldest.Know(tidemill.RulesNow):
 		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
+	}
+	if r := &s.rec.Reads; r.Labels != nil && r.Time.Zone != "" && !edition.LocalTimes.In(rules) {
+		s.notes = append(s.notes, fmt.Sprintf("with rules: %d the label join reads local times as UTC, whatever time.zone says", rules))
 	}
 	return nil
 }

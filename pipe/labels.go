@@ -12,10 +12,12 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // A labelJoiner reads the label topic into a join.Join, which all source partitions of a pipe share. Rows wait in the
@@ -30,6 +32,7 @@ type labelJoiner struct {
 	topic   source.Topic // topic that holds the labels
 	offsets []int64      // the pipe's start offsets in the source topic
 	bounded bool
+	zone    *zone.Clock // zone of local times in both topics; nil means UTC
 
 	// These fields belong to the goroutine that calls run.
 	next   tidemill.Cut // the offsets of the next labels to read
@@ -54,8 +57,11 @@ const (
 func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *labelJoiner {
 	l := rec.Reads.Labels
 	s := &labelJoiner{
-		l: l, query: l.query(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
+		l: l, query: rec.Reads.query(), name: rec.Name, log: log, slack: rec.Reads.Time.MaxOutOfOrder.Milliseconds(), from: from, topic: topic,
 		offsets: rec.Reads.Stream.Offsets, bounded: rec.Reads.End != nil, begun: map[int]bool{}, blocked: map[int]bool{}, changed: make(chan struct{}),
+	}
+	if edition.LocalTimes.In(rec.Reads.Rules) {
+		s.zone, _ = zone.New(rec.Reads.Time.Zone) // submit has checked the zone
 	}
 	s.join = join.New(join.Config{Within: l.Within.Milliseconds(), Slack: s.slack, Silence: rec.silence().Milliseconds(), Function: s.query.Function, Bounded: s.bounded})
 	if rec.FirstTime != nil {
@@ -65,16 +71,13 @@ func newLabelJoiner(rec *Record, from, topic source.Topic, log *slog.Logger) *la
 }
 
 // keysAndTimes returns the named key column of rows, and the values of the named time column.
-func keysAndTimes(rows arrow.RecordBatch, key, time string) (arrow.Array, []int64, error) {
-	var columns [2]arrow.Array
-	for i, name := range []string{key, time} {
-		at := rows.Schema().FieldIndices(name)
-		if len(at) == 0 {
+func (s *labelJoiner) keysAndTimes(rows arrow.RecordBatch, key, time string) (arrow.Array, []int64, error) {
+	for _, name := range []string{key, time} {
+		if !rows.Schema().HasField(name) {
 			return nil, nil, tidemill.Invalid("there is no column %q any more", "submit the pipe again", name)
 		}
-		columns[i] = rows.Column(at[0])
 	}
-	return columns[0], feature.ColumnTimes(nil, columns[1]), nil
+	return rows.Column(rows.Schema().FieldIndices(key)[0]), feature.TimesIn(rows, time, s.zone), nil
 }
 
 // times returns the event times of the source rows of partition p in [from, end).
@@ -83,7 +86,7 @@ func (s *labelJoiner) times(ctx context.Context, p int, from, end int64) (all []
 		if err != nil {
 			return nil, err
 		}
-		_, times, err := keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+		_, times, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
 		if err != nil {
 			return nil, err
 		}
@@ -229,7 +232,7 @@ func (s *labelJoiner) readEnds(ctx context.Context, p int, first, end int64) err
 
 // add passes a batch from partition p of the label topic to the join.
 func (s *labelJoiner) add(p int, b tidemill.Batch) error {
-	key, times, err := keysAndTimes(b.Rows, s.l.Key, s.l.Time)
+	key, times, err := s.keysAndTimes(b.Rows, s.l.Key, s.l.Time)
 	if err != nil {
 		return err
 	}
@@ -258,7 +261,7 @@ type settled struct {
 
 // settle waits until the join has decided the first rows of a batch of partition p.
 func (s *labelJoiner) settle(ctx context.Context, p int, b tidemill.Batch) (out settled, err error) {
-	key, own, err := keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+	key, own, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
 	if err != nil {
 		return out, err
 	}
@@ -316,7 +319,7 @@ func (s *labelJoiner) remainder(ctx context.Context, p int, from, end int64, exc
 		if err != nil {
 			return nil, err
 		}
-		_, times, err := keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
+		_, times, err := s.keysAndTimes(b.Rows, s.l.RowKey, s.l.RowTime)
 		if err != nil {
 			return nil, err
 		}

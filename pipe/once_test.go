@@ -307,7 +307,7 @@ func compare(t *testing.T, w *world, rec *Record, logs [][]arrow.RecordBatch, fi
 	}
 	for p, log := range logs {
 		all[p] = map[int64]row{}
-		pages := plan.Pages(1 << 20)
+		pages := plan.Pages()
 		for _, b := range log {
 			for i := range int(b.NumRows()) {
 				price, city := b.Column(0).(*array.Float64).Value(i), b.Column(2).(*array.String).Value(i)

@@ -323,6 +323,7 @@ func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Reads.Stream.Kafka == nil && rec.Reads.Dedup == nil,
 		LeftOut: maxCounts(rec.LeftOut, nil),
 	}
+	st.Step, st.Unknown = rec.step()
 	if l := rec.Reads.Labels; l != nil {
 		st.Labels, st.Within = l.Topic, l.Within
 		if i := slices.IndexFunc(rec.Select, func(it Item) bool { return it.Column == l.RowTime }); i >= 0 {

@@ -12,10 +12,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/join"
-	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/produce"
+	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -28,6 +29,7 @@ type query struct {
 	computed *expr.Columns  // computed columns and WHERE condition; may be nil
 	windows  *windowed.Plan // plan of the statement's windowed aggregates; nil if it has none
 	ids      *windowed.Plan // plan that detects repeats; nil if the pipe keeps repeats
+	input    *arrow.Schema  // schema of the source topic at submit
 	schema   *arrow.Schema  // schema of the output rows
 	models   []string       // distinct names of the models that score rows
 	dealer   *produce.Dealer
@@ -40,6 +42,7 @@ func compile(rec *Record) (*query, error) {
 	if err != nil {
 		return nil, err
 	}
+	q.input = topic
 	if q.schema, err = rows.DecodeSchema(rec.Fills.Schema); err != nil {
 		return nil, err
 	}
@@ -86,6 +89,7 @@ type transformer struct {
 type modelState struct {
 	v          *version // the version that the scorer was made for; no reference is held between batches
 	scorer     *predict.Scorer
+	times      *replay.Times // converts the source's times to those of the model's topic
 	windows    *windowState
 	windowsKey string // identifies the aggregate definitions for which the window state was built
 	columns    []arrow.Array
@@ -199,7 +203,7 @@ func (h *transformer) windows(ctx context.Context, b tidemill.Batch) (columns []
 		return nil, nil, nil
 	}
 	if h.own == nil || h.own.next != b.Range.First {
-		if h.own, err = h.windowsAt(ctx, plan, without, "", "", b.Range.First); err != nil {
+		if h.own, err = h.windowsAt(ctx, &windowState{plan: plan, without: without}, "", "", b.Range.First); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -225,7 +229,7 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 		h.models[name] = x
 	}
 	if x.v != v {
-		x.v, x.scorer = v, v.model.NewScorer()
+		x.v, x.scorer, x.times = v, v.model.NewScorer(), replay.NewTimes(v.model.Spec(), v.model.Schema(), h.q.input)
 	}
 	plan := v.model.Memory()
 	if !plan.Aggregates() {
@@ -235,7 +239,7 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 	if x.windows == nil || x.windows.next != b.Range.First || x.windowsKey != v.windowsKey {
 		excluded := func(rows arrow.RecordBatch) ([]int, error) {
 			var out []int
-			for _, bad := range v.model.Features().Excluded(rows) {
+			for _, bad := range plan.Excluded(rows) {
 				out = append(out, bad.Row)
 			}
 			return out, nil
@@ -244,7 +248,7 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 		if s := &v.model.Spec().Stream; s.Topic == h.q.spec.Stream.Topic && (s.Kafka == nil) == (h.q.spec.Stream.Kafka == nil) {
 			job = v.model.Version().Job
 		}
-		if x.windows, err = h.windowsAt(ctx, plan, excluded, v.windowsKey, job, b.Range.First); err != nil {
+		if x.windows, err = h.windowsAt(ctx, &windowState{plan: plan, without: excluded, times: x.times}, v.windowsKey, job, b.Range.First); err != nil {
 			return err
 		}
 		x.windowsKey = v.windowsKey
@@ -264,31 +268,27 @@ func (h *transformer) widest() (w *windowed.Plan) {
 	return w
 }
 
-// windowsAt builds the windowed aggregates of the rows before offset. It starts from a snapshot of job at or before
+// windowsAt fills m with the windowed aggregates of the rows before offset. It starts from a snapshot of job at or before
 // that offset if there is one, and otherwise rereads one window of rows.
-func (h *transformer) windowsAt(ctx context.Context, plan *windowed.Plan, without func(arrow.RecordBatch) ([]int, error), of, job string, offset int64) (*windowState, error) {
+func (h *transformer) windowsAt(ctx context.Context, m *windowState, of, job string, offset int64) (*windowState, error) {
 	first, err := h.first(ctx)
 	if err != nil {
 		return nil, err
 	}
-	m := &windowState{plan: plan, without: without}
+	plan := m.plan
 	if job != "" {
 		if m.pages, m.next, err = h.snapshots.take(ctx, of, job, plan, h.p, h.partitions, offset); err != nil {
 			return nil, err
 		}
 	}
 	if m.pages == nil || m.next < first {
-		most := maxPages
-		if n := h.q.rec.Reads.MaxRows; job == "" && n > 0 {
-			most = int(min(n, maxPages))
-		}
-		m.pages = plan.Pages(most)
-		if m.next, err = model.WindowBack(ctx, h.topic, h.p, first, offset, plan, h.q.spec.Time.MaxOutOfOrder.Milliseconds()); err != nil {
+		m.pages = plan.Pages()
+		if m.next, err = follow.Of(h.topic, source.Info{}, h.q.spec).Back(ctx, plan, h.p, first, offset); err != nil {
 			return nil, err
 		}
 	}
 	if plan == h.q.windows && h.q.ids != nil {
-		if m.ids, err = h.windowsAt(ctx, h.q.ids, noRows, "", "", m.next); err != nil {
+		if m.ids, err = h.windowsAt(ctx, &windowState{plan: h.q.ids, without: noRows}, "", "", m.next); err != nil {
 			return nil, err
 		}
 	}
@@ -333,7 +333,7 @@ func (h *transformer) project(all arrow.RecordBatch, own []arrow.Array, kept []i
 		var a arrow.Array
 		switch {
 		case it.Label:
-			query := h.q.rec.Reads.Labels.query()
+			query := h.q.rec.Reads.query()
 			a = query.Column(labels)
 			held = append(held, a)
 		case it.Version:
@@ -404,6 +404,11 @@ func (x *modelState) predict(few arrow.RecordBatch, kept []int, t arrow.DataType
 	if n := m.Outputs(); !several && n != 1 || several && int(list.Len()) != n && m.Spec().Label.MaxClasses == 0 {
 		return nil, tidemill.Invalid("version %d has %d outputs, which does not match the target column", "submit the pipe again, into another topic", m.Version().Number, n)
 	}
+	few, err := x.times.Convert(few)
+	if err != nil {
+		return nil, err
+	}
+	defer few.Release()
 	input := few
 	if x.windows != nil {
 		fields, columns := few.Schema().Fields(), slices.Clone(few.Columns())

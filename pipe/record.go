@@ -1,19 +1,30 @@
 package pipe
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // Format is the format number of new records; see docs/format/pipe.md. A record of format 1 keeps its format.
-const Format = 2
+const Format = 3
+
+// formatOf returns the format of a new record. A pipe of an earlier edition keeps format 2, so that the programs of
+// that edition can run it.
+func formatOf(rules int) int {
+	if edition.EmptyIsNull.In(rules) {
+		return Format
+	}
+	return 2
+}
 
 // Record is the durable description and checkpoint of a pipe. It is updated by compare-and-set: the process that runs
 // the pipe saves its progress, and users change its state through the leading trainer.
@@ -94,8 +105,10 @@ type Labels struct {
 	Default  *float64 `json:"default,omitempty"` // value that replaces a null result
 }
 
-func (l *Labels) query() join.Query {
-	q := join.Query{Where: l.Where, Function: join.Function(l.Function), Value: l.Value}
+// query returns the query of the pipe's label join.
+func (r *Reads) query() join.Query {
+	l := r.Labels
+	q := join.Query{Rules: r.Rules, Where: l.Where, Function: join.Function(l.Function), Value: l.Value}
 	if l.Default != nil {
 		q.Default, q.HasDefault = *l.Default, true
 	}
@@ -115,7 +128,34 @@ func (r *Record) silence() time.Duration {
 
 // spec returns a partial job spec that reads the same rows and computes the same columns as r.
 func (r *Reads) spec() *tidemill.Spec {
-	return &tidemill.Spec{Stream: r.Stream, Time: r.Time, Columns: r.Columns, Where: r.Where, Rules: r.Rules}
+	return &tidemill.Spec{Stream: r.Stream, Time: r.Time, Columns: r.Columns, Where: r.Where, Rules: r.Rules, Train: tidemill.TrainSpec{MaxRows: r.MaxRows}}
+}
+
+// step describes the columns that the pipe computes from its input alone. unknown lists its other columns.
+func (r *Record) step() (step tidemill.PipeStep, unknown []string) {
+	in := &r.Reads
+	step = tidemill.PipeStep{
+		Name: r.Name, Topic: in.Stream.Topic, Kafka: in.Stream.Kafka, Time: in.Time, Where: in.Where, Columns: in.Columns,
+		Copies: map[string]string{}, MaxRows: in.MaxRows, Rules: in.Rules,
+	}
+	if in.Dedup != nil {
+		step.Dedup = tidemill.DedupSpec(*in.Dedup)
+	}
+	if l := in.Labels; l != nil {
+		step.Delay, step.Time.Column = l.Within, cmp.Or(in.Time.Column, l.RowTime)
+	}
+	if r.Fills.Key == "" {
+		step.Partitions = r.Fills.Partitions
+	}
+	for _, it := range r.Select {
+		switch {
+		case it.Label || it.Model != "":
+			unknown = append(unknown, it.Name)
+		case it.Column != "":
+			step.Copies[it.Name] = it.Column
+		}
+	}
+	return step, unknown
 }
 
 // Item is one column of the target. It is a copy of a source column if Column is set, or a model's prediction if Model

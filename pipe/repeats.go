@@ -2,14 +2,11 @@ package pipe
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -24,10 +21,7 @@ func (r *Reads) idPlan(topic *arrow.Schema) (*windowed.Plan, error) {
 	if r.Dedup == nil {
 		return nil, nil
 	}
-	s := r.spec()
-	s.Where = ""
-	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: r.Dedup.Column, By: []string{r.Dedup.Column}, Within: r.Dedup.Within}}
-	return windowed.Compile(s, topic, nil)
+	return windowed.CompileIDs(*r.spec(), tidemill.DedupSpec(*r.Dedup), topic)
 }
 
 // dedup validates the options that drop repeats, and adds them to the record.
@@ -74,11 +68,9 @@ func (m *windowState) repeated(b tidemill.Batch) (repeats []int, err error) {
 		}
 	}
 	// Most ids occur only once, so expire old pages now instead of waiting for the table to fill up.
-	if m.recent = append(m.recent, m.plan.Times(nil, b.Rows)...); len(m.recent) >= chunkRows {
-		if t, n := join.Median(m.recent); n > 0 {
-			m.pages.Expire(min(t, time.Now().UnixMilli()) - m.plan.Longest().Milliseconds())
-		}
-		m.recent = m.recent[:0]
+	if m.recent += int(b.Rows.NumRows()); m.recent >= chunkRows {
+		m.pages.ExpireBefore(m.plan.Longest())
+		m.recent = 0
 	}
 	return repeats, nil
 }

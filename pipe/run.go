@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -562,7 +562,7 @@ func (r *run) needed(ctx context.Context, from source.Topic, cut tidemill.Cut, p
 	cut = cut.Clone()
 	for p := range min(len(cut), len(info.First)) {
 		for _, plan := range plans {
-			if cut[p], err = model.WindowBack(ctx, from, p, info.First[p], cut[p], plan, r.rec.Reads.Time.MaxOutOfOrder.Milliseconds()); err != nil {
+			if cut[p], err = follow.Of(from, info, r.rec.Reads.spec()).Back(ctx, plan, p, info.First[p], cut[p]); err != nil {
 				return nil, err
 			}
 		}

@@ -2,7 +2,6 @@ package pipe
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -135,12 +134,7 @@ func (c *champions) refresh(ctx context.Context, model string, s *championSlot) 
 		v.number, v.constant = 0, rec.Constant
 	}
 	if v.model.Memory() != nil {
-		spec := v.model.Spec()
-		of, err := json.Marshal([]any{v.model.Version().Job, spec.Columns, spec.Where, spec.Dedup, spec.Time, spec.Stream.Topic, spec.Stream.Kafka})
-		if err != nil {
-			return err
-		}
-		v.windowsKey = string(of)
+		v.windowsKey = v.model.Version().Job + " " + v.model.Memory().Key()
 	}
 	v.refs.Store(1)
 	if s.current != nil {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/colname"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/join"
@@ -30,6 +31,7 @@ import (
 	"github.com/tidemill/tidemill/internal/sql"
 	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // partitionSampleRows is the number of rows sampled to check how a topic's keys are spread over its partitions.
@@ -80,7 +82,7 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	var lineage [8]byte
 	_, _ = rand.Read(lineage[:])
 	s.rec = &Record{
-		Format: Format, Name: s.stmt.Name, SQL: string(bytes.TrimSpace(o.SQL)), Lineage: hex.EncodeToString(lineage[:]), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning,
+		Name: s.stmt.Name, SQL: string(bytes.TrimSpace(o.SQL)), Lineage: hex.EncodeToString(lineage[:]), Submitted: time.Now().Round(0).UTC(), State: tidemill.JobRunning,
 		Reads: Reads{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where, MaxRows: s.spec.Train.MaxRows, Rules: s.spec.Rules},
 		Fills: Fills{Topic: s.stmt.Into, Key: s.stmt.Key},
 	}
@@ -97,8 +99,11 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err := free(ctx, s.rec.Name); err != nil {
 		return err
 	}
-	// The spec passed here sets no rules edition (Spec.Rules), so the defaults of the first edition apply.
-	kafka, notes, err := source.Complete(ctx, s.t.cfg.Source, &tidemill.Spec{Stream: s.spec.Stream, Time: s.spec.Time, Columns: s.spec.Columns, Where: s.spec.Where})
+	if was != nil { // a pipe that continues an earlier one keeps its edition
+		s.spec.Rules = was.Reads.Rules
+	}
+	kafka, notes, err := source.CompletePipe(ctx, s.t.cfg.Source, s.spec)
+	s.spec.Rules = s.rec.Reads.Rules
 	if err == nil {
 		s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)
 		s.from, err = source.OpenSpec(ctx, s.t.cfg.Source, &s.spec.Stream)
@@ -195,6 +200,7 @@ func (s *submission) undo(ctx context.Context) {
 // pipe has written a final checkpoint in the meantime.
 func (s *submission) store(ctx context.Context, was *Record, revision uint64) error {
 	for {
+		s.rec.Format = formatOf(s.rec.Reads.Rules)
 		value, err := json.Marshal(s.rec)
 		if err != nil {
 			return err
@@ -303,7 +309,11 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 			return s.stmt.WrongItem(i, fmt.Sprintf("column %q is there already", it.Name), "give one of them another name")
 		}
 		s.rec.Select = append(s.rec.Select, it)
-		fields = append(fields, arrow.Field{Name: it.Name, Type: t, Nullable: true})
+		f := arrow.Field{Name: it.Name, Type: t, Nullable: true}
+		if from, _ := topic.FieldsByName(it.Column); len(from) > 0 && edition.LocalTimes.In(s.rec.Reads.Rules) {
+			f.Metadata = zone.Keep(from[0]) // local times stay local
+		}
+		fields = append(fields, f)
 		return nil
 	}
 	for i, it := range s.stmt.Items {
@@ -496,8 +506,12 @@ func needs(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
 			return
 		}
 		m := &s.Columns[at]
-		names = append(append(names, expr.Names(m.Expr)...), windowed.Reads(m, s.Stream.Topic, topic)...)
-		if m.Expr == "" {
+		if m.Expr == "" && windowed.OverLabel(s, m) { // in a topic without labels, earlier labels are missing
+			names = append(names, m.By...)
+		} else {
+			names = append(append(names, expr.Names(m.Expr)...), windowed.Reads(m, s.Stream.Topic, topic)...)
+		}
+		if m.Expr == "" && windowed.Timed(s) {
 			names = append(names, s.Time.Column)
 		}
 	}

@@ -13,7 +13,8 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/follow"
+	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -25,18 +26,15 @@ type windowState struct {
 	plan *windowed.Plan
 	// without is a filter that returns the indices of the rows to leave out of the aggregates, in ascending order.
 	without func(arrow.RecordBatch) ([]int, error)
+	times   *replay.Times // converts the times before the plan reads them; may be nil
 	pages   *windowed.Pages
 	next    int64 // offset of the next row to read
 	looker  windowed.Looker
 
 	ids     *windowState // detects repeats, which are excluded from the aggregates; nil if the pipe keeps repeats
 	repeats []int        // indices of the repeats in the last batch
-	recent  []int64      // event times of the rows since old state was last expired; used only to detect duplicates
+	recent  int          // number of rows since old state was last expired; used only to detect duplicates
 }
-
-// maxPages is the default limit on the state entries (pages) that windowed aggregates keep per partition and window
-// length.
-const maxPages = 1 << 26
 
 // columns adds the rows of b to the aggregates and returns their windowed columns, in the order of plan.Made. Excluded
 // rows are not added, but still get the aggregates' current values. Rows without a time use their append time. The
@@ -45,6 +43,12 @@ func (m *windowState) columns(b tidemill.Batch) ([]arrow.Array, error) {
 	if b.Range.First != m.next {
 		return nil, fmt.Errorf("read rows %v, but expected rows from offset %d: %w", b.Range, m.next, tidemill.ErrCorrupt)
 	}
+	converted, err := m.times.Convert(b.Rows)
+	if err != nil {
+		return nil, err
+	}
+	defer converted.Release()
+	b.Rows = converted
 	out, err := m.without(b.Rows)
 	if err != nil {
 		return nil, err
@@ -154,7 +158,7 @@ type snapshotWindows struct {
 	store      *blob.Bucket
 	mu         sync.Mutex
 	windowsKey string
-	past       *model.Past
+	past       *follow.Past
 }
 
 // take returns a job's windowed aggregates for partition p from a snapshot at or before offset, and that snapshot's
@@ -169,7 +173,7 @@ func (s *snapshotWindows) take(ctx context.Context, of, job string, plan *window
 		until := slices.Repeat(tidemill.Cut{math.MaxInt64}, max(partitions, p+1))
 		until[p] = offset
 		var err error
-		if s.past, err = model.ReadPast(ctx, s.store, job, plan, false, until); err != nil {
+		if s.past, err = follow.ReadPast(ctx, s.store, job, plan, false, until); err != nil {
 			return nil, 0, err
 		}
 		if s.windowsKey = of; !fits() {

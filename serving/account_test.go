@@ -25,7 +25,7 @@ func TestListsOfShortNumbers(t *testing.T) {
 		fine     bool
 	}{{"UINT8", 1, false}, {"INT64", 8, true}} {
 		in := []Input{{Name: "tags", Datatype: x.datatype, Shape: []int64{256, 1024}, Raw: make([]byte, 256*1024*x.bytes)}}
-		place, _, err := v.arrange(in)
+		place, _, err := v.arrange(&Call{Inputs: in}, new(topicColumns).known)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -21,12 +21,12 @@ const (
 	maxName   = 256 // longest unknown name, in bytes, for which a similar name is suggested
 )
 
-// answer runs the request on v, which the caller has pinned.
-func (v *version) answer(ctx context.Context, model string, client any, c *Call, q *queue, grown *Growth) (*Answer, error) {
+// answer runs the request on v, which the caller has pinned. added is as for version.topicColumn.
+func (v *version) answer(ctx context.Context, model string, client any, c *Call, q *queue, grown *Growth, added func(string) (string, bool)) (*Answer, error) {
 	if err := v.checkMade(c.Made); err != nil {
 		return nil, err
 	}
-	place, rows, err := v.arrange(c.Inputs)
+	place, rows, err := v.arrange(c, added)
 	if err == nil {
 		err = v.widen(c.Inputs, place, grown)
 	}
@@ -58,7 +58,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	}
 	a.Made = c.made
 	if v.windows != nil {
-		a.MemoryThrough, a.Stale = v.windows.newestAppend(), v.windows.disconnected.Load()
+		a.MemoryThrough, a.Stale = v.windows.newestAppend(), v.windows.stale()
 	}
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
 	for i, p := range a.Values {
@@ -83,6 +83,9 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 			return nil, err
 		}
 		defer batch.Release()
+	}
+	if c.tally.model != nil {
+		h.values = c.tally.count(v, c, batch, place, h.values)
 	}
 	if v.windows != nil && (v.constant == nil || len(c.Made) > 0) && !v.bringsMade(place) {
 		if batch, err = v.windows.addAggregates(batch, now); err != nil {
@@ -124,7 +127,8 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 // arrange matches a request's inputs to the version's columns. It returns a slice that holds, for each column, 1 plus
 // the index of its input, or 0 if it has no input. It also returns the number of rows n; each input must have either n
 // rows or a single row.
-func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
+func (v *version) arrange(call *Call, added func(string) (string, bool)) (place []int, n int, err error) {
+	inputs := call.Inputs
 	if len(inputs) > maxInputs {
 		return nil, 0, tidemill.Invalid("%d inputs", "at most 4096", len(inputs))
 	}
@@ -137,10 +141,13 @@ func (v *version) arrange(inputs []Input) (place []int, n int, err error) {
 			c = v.column(name)
 		}
 		if c < 0 {
-			if v.model.InStream(name) {
-				continue // ignore a topic column that this version does not read: clients may send it for another version
+			column, ok := v.topicColumn(inputs[i].Name, added)
+			if !ok {
+				return nil, 0, v.unknownInput(inputs[i].Name)
 			}
-			return nil, 0, v.unknownInput(inputs[i].Name)
+			// Clients may send a column of the topic for another version.
+			call.tally.unread = append(call.tally.unread, unreadInput{column, i})
+			continue
 		}
 		if place[c] != 0 {
 			return nil, 0, tidemill.Invalid("input %s is given twice", "", Quote(inputs[i].Name))

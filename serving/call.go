@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/peer"
@@ -23,11 +24,14 @@ type Call struct {
 	ID       string // request ID given by the client; may be empty
 	Inputs   []Input
 	Made     []string // extra outputs to return: columns of Description.Made, or ContributionsName
+	// Others names columns that the client has, and would send if the version read them.
+	Others []string
 
 	explains   bool        // the request asks for column contributions
 	words      bool        // the request asks for word contributions
 	background *background // background rows for contributions; nil if the constant baseline answers
 	made       []Made
+	tally      tally // its field model is nil if the request is not counted
 	sampled    bool
 	features   []string // for a sampled request, each row as a JSON object
 }
@@ -144,9 +148,14 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 			return nil, err
 		}
 	}
+	// Commands that evaluate a version hold it, and send rows that are not those of clients.
+	if !c.explains && !c.words && !strings.HasPrefix(c.Version, holdPrefix) {
+		c.tally = tally{server: s, model: m}
+	}
 	grown := s.Growth()
 	defer grown.Release()
-	if a, err = v.answer(ctx, m.name, from, c, s.queue, &grown); err == nil {
+	added := func(name string) (string, bool) { return s.addedColumn(ctx, m, v, name) }
+	if a, err = v.answer(ctx, m.name, from, c, s.queue, &grown, added); err == nil {
 		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale
 		if c.sampled {
 			s.cfg.OnSampled(Sampled{At: s.cfg.Now(), ID: c.ID, Features: c.features, Answer: a})

@@ -27,7 +27,7 @@ type column struct {
 	list     bool
 	datatype string // datatype that the metadata advertises
 	role     role
-	clock    *zone.Clock // time zone of a column of local times; nil if it holds absolute times
+	times    zone.Column // how a timestamp column holds its times
 }
 
 // newColumn returns the decoder for a stream column of type t.
@@ -120,7 +120,7 @@ func (c *column) array(t *Input) (arrow.Array, error) {
 		return array.MakeArrayOfNull(memory.DefaultAllocator, c.elem, n), nil
 	}
 	if d.kind == kindBytes {
-		if parse := file.ValueParser(c.elem); parse != nil {
+		if parse := file.ValueParser(c.elem, c.times); parse != nil {
 			if d, err = c.parse(t, v, parse); err != nil {
 				return nil, err
 			}
@@ -304,10 +304,10 @@ func (c *column) element() arrow.DataType {
 // localTime converts t to the local time that the column would store, labelled as UTC. It returns t unchanged if the
 // column holds absolute times.
 func (c *column) localTime(t time.Time) time.Time {
-	if c.clock == nil {
+	if !c.times.Local || c.times.Clock == nil {
 		return t
 	}
-	return time.UnixMicro(c.clock.Again().Shows(t.UnixMicro())).UTC()
+	return time.UnixMicro(c.times.Clock.Again().Shows(t.UnixMicro())).UTC()
 }
 
 // missing marks NaN values as missing, following the convention of pandas.
@@ -376,10 +376,6 @@ func (c *column) parse(t *Input, v *Values, parse func([]byte) (file.Value, stri
 			}
 		} else {
 			x, problem = parse(text)
-			if unit, ok := c.elem.(*arrow.TimestampType); ok && c.clock != nil && file.HasOffset(text) {
-				each := int64(unit.Unit.Multiplier())
-				x.Int += int64(c.localTime(time.Unix(0, x.Int*each)).Sub(time.Unix(0, x.Int*each))) / each
-			}
 		}
 		switch {
 		case problem != "":

@@ -10,63 +10,27 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
-	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/predict"
 )
 
 // This file fills in the current time as the event time of request rows that omit it.
 
-// timeColumn returns the name of the model's event time column if a request may omit it, and otherwise "". That column
-// is the job's time.column, or else the only time column that the model reads.
+// timeColumn returns the name of the model's event time column if a request may omit it, and otherwise "".
 func timeColumn(m *predict.Model) string {
-	spec, columns := m.Spec(), m.Columns()
-	if len(columns) < 2 {
-		return "" // the model's only column cannot be optional, or a request could be empty
-	}
-	parts := func(name string) bool {
-		return slices.ContainsFunc(spec.Features, func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part != "" })
-	}
-	dated := func(name string) bool { // a date such as a date of birth must not default to now
-		return spec.Choice != nil && slices.ContainsFunc(spec.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.Name == name && u.As == tidemill.AsDate })
-	}
-	named := m.InStream(spec.Time.Column) // false if the job has no time column or computes it from another
-	var times []feature.Column
-	for _, c := range columns {
-		if c.Name == spec.Time.Column || !named && !dated(c.Name) && (isTime(c.Type) || parts(c.Name)) {
-			times = append(times, c)
-		}
-	}
-	if len(times) != 1 {
+	at := m.EventTime()
+	if at == nil {
 		return ""
 	}
-	name := times[0].Name
-	if isTime(times[0].Type) {
-		return name
-	}
-	// Numbers and strings can encode a time in many ways. The encoding matters unless the model reads only parts such
-	// as the hour and weekday.
-	other := func(f tidemill.FeatureSpec) bool { return f.Column == name && f.Part == "" }
-	if !parts(name) || slices.ContainsFunc(spec.Features, other) || len(m.Features().Computed()) > 0 {
-		return ""
-	}
-	c, err := newColumn(name, times[0].Type)
+	name := at.Name
+	c, err := newColumn(name, at.Type)
 	if err != nil {
 		return ""
 	}
 	switch c.elem.ID() {
-	case arrow.INT64, arrow.FLOAT64, arrow.STRING:
+	case arrow.INT64, arrow.FLOAT64, arrow.STRING, arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64:
 		return name
 	}
 	return ""
-}
-
-func isTime(t arrow.DataType) bool {
-	switch t.ID() {
-	case arrow.TIMESTAMP, arrow.DATE32, arrow.DATE64:
-		return true
-	}
-	return false
 }
 
 // encodeTime returns t in the column's representation, either as a number or as a string. A column without a time zone

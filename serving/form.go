@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/skew"
 )
 
 // workspace holds the reusable buffers for one request at a time to a version.
@@ -18,6 +19,7 @@ type workspace struct {
 	scorer *predict.Scorer
 	forms  [4]*form // reusable batches, each for a different number of rows
 	oldest int
+	values []skew.Value
 }
 
 // form returns the reusable batch for requests with the given number of rows.

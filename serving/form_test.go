@@ -73,7 +73,7 @@ func TestFormIsDecode(t *testing.T) {
 			}
 			inputs = append(inputs, in)
 		}
-		place, n, err := v.arrange(inputs)
+		place, n, err := v.arrange(&Call{Inputs: inputs}, new(topicColumns).known)
 		if err != nil || n != rows {
 			r.Fatalf("%d rows, %v", n, err)
 		}

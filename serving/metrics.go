@@ -16,6 +16,7 @@ type metrics struct {
 	requests  *prometheus.CounterVec
 	latency   *prometheus.HistogramVec
 	rows      *prometheus.CounterVec
+	missing   *prometheus.CounterVec
 	loads     *prometheus.CounterVec
 	swap      *prometheus.HistogramVec
 	deltas    *prometheus.HistogramVec
@@ -50,6 +51,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		requests:  counter("requests_total", "Inference requests by the code they ended with.", "model", "protocol", "code"),
 		latency:   histogram("request_seconds", "Time to answer an inference request, failed ones included.", prometheus.ExponentialBuckets(50e-6, 2, 16), "model", "protocol"),
 		rows:      counter("rows_total", "Rows predicted.", "model"),
+		missing:   counter("missing_inputs_total", "Rows of requests in which a column that the version reads was absent, null or empty.", "model", "column"),
 		loads:     counter("loads_total", "Attempts to load a version, by outcome.", "model", "outcome"),
 		swap:      histogram("swap_seconds", "Time from reading a champion record until its version is live.", prometheus.ExponentialBuckets(1e-3, 2, 16), "model"),
 		deltas:    histogram("delta_seconds", "Time from receiving a live update until it is served.", prometheus.ExponentialBuckets(250e-6, 2, 16), "model"),
@@ -61,7 +63,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	if r == nil {
 		return m, nil
 	}
-	for _, c := range []prometheus.Collector{m.requests, m.latency, m.rows, m.loads, m.swap, m.deltas, m.version, m.bytes, m.created, m.watermark, m.refused} {
+	for _, c := range []prometheus.Collector{m.requests, m.latency, m.rows, m.missing, m.loads, m.swap, m.deltas, m.version, m.bytes, m.created, m.watermark, m.refused} {
 		if err := r.Register(c); err != nil {
 			return nil, err
 		}

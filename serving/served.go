@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/skew"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -53,6 +54,8 @@ type served struct {
 	loaded    time.Time // time of the last load of a version; owned by the goroutine that follows the model
 
 	traffic     traffic
+	requests    skew.Counter
+	topic       topicColumns
 	backgrounds backgrounds
 }
 
@@ -74,6 +77,7 @@ type version struct {
 	// computes is true if the model has computed columns, which are cached with the batch that they were computed from.
 	computes   bool
 	workspaces sync.Pool // pool of *workspace
+	counters   counters
 
 	// constant holds the constant baseline's prediction for each output, if the baseline answers. It is nil if the
 	// model answers.
@@ -104,7 +108,10 @@ func newVersion(m *predict.Model, f *windowState, free func()) (v *version, err 
 		if err != nil {
 			return nil, err
 		}
-		col.role, col.clock = c.role, m.Features().ClockOf(c.Name)
+		col.role = c.role
+		if found, _ := m.Schema().FieldsByName(c.Name); len(found) > 0 {
+			col.times = feature.TimesOf(m.Spec(), found[0])
+		}
 		v.columns = append(v.columns, col)
 		fields = append(fields, arrow.Field{Name: col.name, Type: col.batch, Nullable: true})
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/prometheus/client_golang/prometheus"
 	"gocloud.dev/blob"
 	"golang.org/x/sync/errgroup"
@@ -32,6 +33,9 @@ type Config struct {
 	// Source provides the topics, for windowed aggregates and for the background of contributions. If it is nil,
 	// aggregates stay as of the job's newest snapshot, and the background is a version's probe rows.
 	Source source.Stream
+	// WithPipes returns a spec with Stream.Pipes filled in from the cluster's pipes, or the spec itself if none applies.
+	// schema is that of the job's topic. If WithPipes is nil, only the pipes that a spec lists are followed.
+	WithPipes func(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema) *tidemill.Spec
 	// Deltas calls f with each live update of a model, until ctx ends or f fails. It returns tidemill.ErrNotFound if no
 	// job trains the model. If Deltas is nil, only stored versions serve.
 	Deltas func(ctx context.Context, model string, f func(*delta.Delta) error) error
@@ -128,6 +132,8 @@ type Server struct {
 	ready   bool
 	// rescan requests a new listing of the store's models.
 	rescan chan struct{}
+	// counted wakes ReportRequests; capacity 1.
+	counted chan struct{}
 }
 
 // New returns a Server, which does nothing until Run is called. It returns ErrInvalid for an invalid configuration.
@@ -167,7 +173,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, log: cfg.Logger, health: health.NewServer(), slots: make(chan struct{}, cfg.MaxConcurrent),
-		models: map[string]*served{}, rescan: make(chan struct{}, 1), loading: make(chan struct{}, processors()), bodies: rpc.NewBodies(cfg.MaxBodies),
+		models: map[string]*served{}, rescan: make(chan struct{}, 1), counted: make(chan struct{}, 1), loading: make(chan struct{}, processors()), bodies: rpc.NewBodies(cfg.MaxBodies),
 	}
 	s.queue, s.readings, s.retries = newQueue(processors(), cfg.Now), newQueue(processors(), cfg.Now), newRetryPacer(processors())
 	var err error

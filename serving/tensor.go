@@ -26,6 +26,10 @@ type Input struct {
 	// array or a null for each row.
 	Lengths string
 
+	// Missing is for an input without a shape and data, which only names a column that the version does not read. It is
+	// the number of rows that have no value.
+	Missing int
+
 	ragged *ragged // row lengths of a list column; set by the method measure
 }
 

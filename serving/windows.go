@@ -1,10 +1,12 @@
 package serving
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,12 +15,10 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -26,14 +26,14 @@ import (
 // and then follows the topic in the background, whether or not the job is training. Versions with the same aggregate
 // definitions share one windowState.
 type windowState struct {
-	key      string // encoded definition of the aggregates; versions with equal keys share the state
-	spec     *tidemill.Spec
-	job      string
-	plan     *windowed.Plan
-	features *feature.Plan
-	log      *slog.Logger
-	store    *blob.Bucket
-	src      source.Stream
+	key  string // encoded definition of the aggregates; versions with equal keys share the state
+	spec *tidemill.Spec
+	job  string
+	part follow.Part
+
+	log   *slog.Logger
+	store *blob.Bucket
+	src   source.Stream
 	// The field labels holds a second window state, for the aggregates over the label. It is set if the main state
 	// reads a topic without labels (stream.follow). The second state reads the job's own topic.
 	labels *windowState
@@ -41,7 +41,12 @@ type windowState struct {
 	mu    sync.RWMutex // guards the stored state of the aggregates; requests take the read lock
 	pages []*windowed.Pages
 
-	next         tidemill.Cut // next offsets to read; owned by the goroutine that follows the topic
+	// follower and the identity of its topic belong to the goroutine that follows the topic. follower is nil until the
+	// topic has been opened.
+	follower *follow.Follower
+	identity string
+
+	// Requests read the following fields.
 	through      atomic.Int64 // append time of the newest included row, in Unix milliseconds; 0 if none
 	disconnected atomic.Bool  // the topic cannot be read at present
 	ready        chan struct{}
@@ -66,15 +71,18 @@ func (s *Server) acquireWindows(ctx context.Context, m *served, p *predict.Model
 	if !plan.Aggregates() || s.standalone {
 		return nil, nil
 	}
-	spec := p.Spec()
-	of, err := json.Marshal([]any{spec.Columns, spec.Where, spec.Dedup, spec.Time, spec.Stream.Topic, spec.Stream.Follow, spec.Train.Lanes, p.Version().Job, labelOf(plan, spec)})
+	spec, err := s.withPipes(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	of, err := json.Marshal([]any{plan.Key(), spec.Stream.Follow, spec.Stream.Pipes, spec.Train.Lanes, p.Version().Job})
 	if err != nil {
 		return nil, err
 	}
 	m.mu.Lock()
 	f := m.windows
 	if f == nil || f.key != string(of) {
-		if f, err = s.newWindowState(m.name, p); err != nil {
+		if f, err = s.newWindowState(m.name, p, spec); err != nil {
 			m.mu.Unlock()
 			return nil, err
 		}
@@ -112,39 +120,26 @@ func (s *Server) acquireWindows(ctx context.Context, m *served, p *predict.Model
 	return f, nil
 }
 
-// labelOf returns a job's label if its windows read it, or else nil.
-func labelOf(plan *windowed.Plan, spec *tidemill.Spec) *tidemill.LabelSpec {
-	if plan.LabelColumns() == nil {
-		return nil
+// withPipes returns a version's spec with the pipes that fill its topic. Specs of earlier releases do not list them.
+func (s *Server) withPipes(ctx context.Context, p *predict.Model) (*tidemill.Spec, error) {
+	if s.cfg.WithPipes == nil || len(p.Spec().Stream.Pipes) > 0 || p.Spec().Stream.Kafka != nil {
+		return p.Spec(), nil
 	}
-	return &spec.Label
+	return s.cfg.WithPipes(ctx, p.Spec(), p.Schema()), ctx.Err()
 }
 
-// newWindowState returns an empty window state for a version.
-func (s *Server) newWindowState(name string, p *predict.Model) (*windowState, error) {
-	part := func(spec *tidemill.Spec, plan *windowed.Plan) *windowState {
-		f := &windowState{
-			spec: spec, job: p.Version().Job, plan: plan, features: p.Features(), log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source,
+// newWindowState returns an empty window state for a version with the given spec.
+func (s *Server) newWindowState(name string, p *predict.Model, spec *tidemill.Spec) (*windowState, error) {
+	parts, err := follow.Parts(spec, p.Memory())
+	var f *windowState
+	for _, part := range slices.Backward(parts) {
+		f = &windowState{
+			spec: spec, job: p.Version().Job, part: part, labels: f, log: s.log.With("model", name), store: s.cfg.Store, src: s.cfg.Source,
 			ready: make(chan struct{}), grown: make(chan struct{}, 1),
 		}
 		f.lookers.New = func() any { return &windowed.Looker{Request: true} }
-		return f
 	}
-	spec, plan := p.Spec(), p.Memory()
-	if spec.Stream.Follow == "" || plan.LabelColumns() == nil {
-		return part(spec, plan), nil
-	}
-	overLabel, others, err := plan.Split()
-	if err != nil {
-		return nil, err
-	}
-	own := *spec
-	if own.Stream.Follow = ""; others == nil {
-		return part(&own, overLabel), nil
-	}
-	f := part(spec, others)
-	f.labels = part(&own, overLabel)
-	return f, nil
+	return f, err
 }
 
 // releaseWindows removes one user of a window state. After the last user, the state stops following the topic.
@@ -197,187 +192,126 @@ var (
 	errGrown = errors.New("the topic has new partitions")
 )
 
-// merges reports whether the job merges its topic's partitions into one log. The aggregates then have one state for all
-// partitions.
-func (f *windowState) merges() bool { return f.spec.Train.Lanes > 0 }
-
-// read adds the topic's rows to the window state until an error occurs.
-func (f *windowState) read(ctx context.Context) error {
-	events := f.spec.Stream
-	if events.Follow != "" {
-		events.Topic = events.Follow
-	} else if f.next == nil {
-		was, err := model.ReadPast(ctx, f.store, f.job, f.plan, f.merges(), nil)
-		if err != nil {
-			return err
-		}
-		if was != nil {
-			f.mu.Lock()
-			f.pages = was.Pages
-			f.mu.Unlock()
-			f.next = was.Cut.Clone()
-		}
-	}
+// open opens the topic that the state follows.
+func (f *windowState) open(ctx context.Context) (*follow.Log, error) {
 	if f.src == nil {
-		return errNoLog
+		return nil, errNoLog
 	}
-	topic, err := source.OpenSpec(ctx, f.src, &events)
-	if err != nil {
-		return err
-	}
-	defer topic.Close()
-	info, err := topic.Info(ctx)
-	if err != nil {
-		return err
-	}
-	if err := f.initOffsets(ctx, topic, &info); err != nil {
-		return err
-	}
-	if err := f.findNewestAppend(ctx, topic, &info); err != nil {
-		return err
-	}
-	ctx, stop := context.WithCancel(ctx)
-	var readers sync.WaitGroup
-	defer readers.Wait()
-	defer stop()
-	pieces, broken := make(chan piece), make(chan error, len(f.next))
-	pass := func(next func() (piece, error)) {
-		for {
-			b, err := next()
-			if err != nil {
-				broken <- err
-				return
-			}
-			select {
-			case pieces <- b:
-			case <-ctx.Done():
-				b.Rows.Release()
-			}
-		}
-	}
-	direct := f.next
-	if f.merges() && len(f.next) > 1 {
-		r, err := merged.NewReader(ctx, topic, info, f.mergeConfig(&info))
-		if err != nil {
-			return err
-		}
-		direct = nil
-		readers.Go(func() {
-			defer r.Close()
-			pass(func() (piece, error) {
-				b, _, err := r.Next(ctx, followRows)
-				return piece{b, r.Cut()}, err
-			})
-		})
-	}
-	for p, from := range direct {
-		r, err := topic.Reader(ctx, p, from)
-		if err != nil {
-			return err
-		}
-		readers.Go(func() {
-			defer r.Close()
-			pass(func() (piece, error) {
-				b, err := r.Next(ctx, followRows)
-				return piece{Batch: b}, err
-			})
-		})
-	}
-	recheck := time.NewTicker(time.Minute) // ticker for the periodic check for new partitions
-	defer recheck.Stop()
-	f.disconnected.Store(false)
-	for {
-		if f.next.Max(info.Next).Rows() == f.next.Rows() {
-			f.caughtUp()
-		}
-		select {
-		case b := <-pieces:
-			if err := f.take(b); err != nil {
-				return err
-			}
-		case err := <-broken:
-			return err
-		case <-recheck.C:
-			if err := f.checkPartitions(ctx, topic); err != nil {
-				return err
-			}
-		case <-f.grown:
-			if err := f.checkPartitions(ctx, topic); err != nil {
-				return err
-			}
-		}
-	}
+	return f.part.Open(ctx, f.src)
 }
 
-// piece is a batch of rows from one partition or from the merged log.
-type piece struct {
-	tidemill.Batch
-	cut tidemill.Cut // position after these rows in the merged log; nil for rows of one partition
-}
-
-// mergeConfig returns the configuration for merging the partitions, starting at f.next.
-func (f *windowState) mergeConfig(info *source.Info) merged.Config {
-	s := *f.spec
-	if s.Stream.Follow != "" { // the spec's start offsets and backlog refer to the job's own topic, not to the one in stream.follow
-		s.Stream.Offsets, s.Train.Backlog = nil, nil
+// useSnapshot gives requests the aggregates of the job's newest snapshot, while the topic has never been readable.
+func (f *windowState) useSnapshot(ctx context.Context) error {
+	if f.pages != nil || !f.part.Own {
+		return nil
 	}
-	s.Train.Linger = 0 // rows should reach the aggregates without delay
-	return merged.Following(&s, info.Schema, f.next.Clone(), nil)
-}
-
-// checkPartitions returns errGrown if the topic has partitions that are not being read.
-func (f *windowState) checkPartitions(ctx context.Context, topic source.Topic) error {
-	now, err := topic.Info(ctx)
-	if err == nil && now.Partitions > len(f.next) {
-		return errGrown
+	past, err := follow.ReadPast(ctx, f.store, f.job, f.part.Plan, f.spec.Train.Lanes > 0, nil)
+	if past != nil {
+		f.setPages(past.Pages)
 	}
 	return err
 }
 
-// initOffsets sets the start offsets of the partitions that have no state yet. They start one longest window before the
-// present.
-func (f *windowState) initOffsets(ctx context.Context, topic source.Topic, info *source.Info) error {
+func (f *windowState) setPages(pages []*windowed.Pages) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for p := len(f.next); p < info.Partitions; p++ {
-		from, err := topic.OffsetAt(ctx, p, time.Now().Add(-f.plan.Longest()-f.spec.Time.MaxOutOfOrder))
+	f.pages = slices.Clone(pages)
+}
+
+// restore positions f.follower in a newly opened topic.
+func (f *windowState) restore(ctx context.Context, l *follow.Log) (err error) {
+	start := follow.Start{Store: f.store, Job: f.job, Live: true}
+	if f.follower != nil && f.identity == l.Info.Identity {
+		err = f.follower.Resume(ctx, l, start)
+	} else {
+		f.follower, err = l.Restore(ctx, f.part.Plan, start)
+	}
+	if err != nil {
+		return err
+	}
+	if f.follower.Incomplete {
+		f.log.Warn("rows that windowed aggregates may need are no longer in the topic", "topic", l.Info.Name)
+	}
+	f.identity, f.follower.Prompt, f.follower.Incomplete = l.Info.Identity, true, false
+	f.setPages(f.follower.Pages)
+	return f.findNewestAppend(ctx, l)
+}
+
+// read adds the topic's rows to the window state until an error occurs.
+func (f *windowState) read(ctx context.Context) error {
+	l, err := f.open(ctx)
+	if err != nil {
+		return errors.Join(err, f.useSnapshot(ctx))
+	}
+	defer l.Topic.Close()
+	if err := f.restore(ctx, l); err != nil {
+		return err
+	}
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	watching.Go(func() { stop(f.watchPartitions(ctx, l)) })
+
+	f.disconnected.Store(false)
+	noteProgress := func() {
+		if next := f.follower.Next; next.Max(l.Info.Next).Rows() == next.Rows() {
+			f.caughtUp()
+		}
+	}
+	noteProgress()
+	for piece, err := range f.follower.Read(ctx, nil, followRows) {
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		f.mu.Lock()
+		err = f.follower.Add(piece)
+		f.mu.Unlock()
 		if err != nil {
 			return err
 		}
-		from = max(min(from, info.First[p]), from-f.plan.RowsBack())
-		if f.next = append(f.next, from); p == 0 || !f.merges() {
-			f.pages = append(f.pages, f.plan.Pages(1<<26))
+		f.noteAppended(piece.Appended)
+		noteProgress()
+	}
+	return context.Cause(ctx)
+}
+
+// watchPartitions returns errGrown once the topic has partitions that l lacks.
+func (f *windowState) watchPartitions(ctx context.Context, l *follow.Log) error {
+	recheck := time.NewTicker(time.Minute)
+	defer recheck.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-recheck.C:
+		case <-f.grown:
+		}
+		now, err := l.Topic.Info(ctx)
+		if err != nil {
+			return err
+		}
+		if now.Partitions > l.Info.Partitions {
+			return errGrown
 		}
 	}
-	for p, first := range info.First {
-		if f.next[p] < first {
-			f.log.Warn("rows that windowed aggregates need are no longer in the topic", "partition", p, "from", f.next[p], "to", first)
-			f.next[p] = first
-		}
-	}
-	return nil
 }
 
 // findNewestAppend determines the append time of the newest row that the restored snapshot includes.
-func (f *windowState) findNewestAppend(ctx context.Context, topic source.Topic, info *source.Info) error {
+func (f *windowState) findNewestAppend(ctx context.Context, l *follow.Log) error {
 	if f.through.Load() > 0 {
 		return nil
 	}
-	for p, next := range f.next {
-		if next <= info.First[p] || next > info.Next[p] {
+	for p, next := range f.follower.Next {
+		if p >= l.Info.Partitions || next <= l.Info.First[p] || next > l.Info.Next[p] {
 			continue
 		}
-		r, err := topic.Reader(ctx, p, next-1)
-		if err != nil {
-			return err
+		for b, err := range source.Scan(ctx, l.Topic, p, tidemill.Range{First: next - 1, Next: next}, 1) {
+			if err != nil {
+				return err
+			}
+			f.noteAppended(b.Appended)
 		}
-		b, err := r.Next(ctx, 1)
-		r.Close()
-		if err != nil {
-			return err
-		}
-		b.Rows.Release()
-		f.noteAppended(b.Appended)
 	}
 	return nil
 }
@@ -387,21 +321,6 @@ func (f *windowState) noteAppended(appended time.Time) {
 	if !appended.IsZero() {
 		f.through.Store(max(f.through.Load(), appended.UnixMilli()))
 	}
-}
-
-// take adds rows to the window state.
-func (f *windowState) take(b piece) error {
-	f.mu.Lock()
-	err := f.plan.Note(f.features, f.pages[b.Partition], b.Batch)
-	f.mu.Unlock()
-	if err != nil {
-		return err
-	}
-	if f.next[b.Partition] = b.Range.Next; b.cut != nil {
-		f.next = b.cut
-	}
-	f.noteAppended(b.Appended)
-	return nil
 }
 
 // addAggregates returns a request's rows with the windowed aggregates that they lack. The caller releases both rows and
@@ -419,7 +338,7 @@ func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time) (arro
 	defer f.lookers.Put(l)
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.plan.Look(l, f.pages, rows, now.UnixMilli())
+	return f.part.Plan.Look(l, f.pages, rows, now.UnixMilli())
 }
 
 // newestAppend returns the append time of the newest row in the state, or zero if there is none.
@@ -428,4 +347,15 @@ func (f *windowState) newestAppend() time.Time {
 		return time.UnixMilli(ms)
 	}
 	return time.Time{}
+}
+
+// stale reports whether the state lacks rows of its topic, because the topic cannot be read or has not been read to its
+// end yet.
+func (f *windowState) stale() bool {
+	select {
+	case <-f.ready:
+		return f.disconnected.Load() || f.labels != nil && f.labels.stale()
+	default:
+		return true
+	}
 }

@@ -67,7 +67,7 @@ func (r *run) notice(ctx context.Context) {
 		seen, wait = next, max(sampleEvery, sampleShare*time.Since(began))
 		var found []wire.Notice
 		for _, f := range now.Findings(past) {
-			found = append(found, wire.Notice(f))
+			found = append(found, wire.Notice{Kind: f.Kind, Column: f.Column, What: f.What})
 		}
 		if !slices.ContainsFunc(found, func(n wire.Notice) bool { return n.Kind == columnstats.Column }) {
 			past.Add(now)

@@ -58,7 +58,7 @@ func (b *batcher) unpack() (err error) {
 	if b.m.Memory == nil {
 		b.drop(b.m.Plan.Check(b.rec, true))
 	} else {
-		b.drop(b.m.Plan.Excluded(b.rec))
+		b.drop(b.m.Memory.Excluded(b.rec))
 		b.drop(b.m.Memory.Check(b.rec))
 	}
 	return nil

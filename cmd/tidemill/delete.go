@@ -74,7 +74,12 @@ func newDeleteJobOrModel(a *app, kind, long string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.result(d, func(w io.Writer) { fmt.Fprintf(w, "deleted: %s\n", describeDeletion(d)) })
+			return a.result(d, func(w io.Writer) {
+				fmt.Fprintf(w, "deleted: %s\n", describeDeletion(d))
+				if d.Note != "" {
+					fmt.Fprintf(w, "note: %s\n", d.Note)
+				}
+			})
 		},
 	}
 	targetFlags(cmd, &p)

@@ -107,6 +107,16 @@ groups:
         expr: max by (model, column) (tidemill_judge_drift) == 1
         labels: {severity: warning}
         annotations: {summary: "{{ if $labels.column }}Column {{ $labels.column }} of model {{ $labels.model }} is unlike before{{ else }}Model {{ $labels.model }} predicts worse than before{{ end }}: tidemill job says what has changed."}
+      - alert: TidemillWindowsDiffer
+        expr: max by (model, column) (tidemill_windows_differing_ratio) >= 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Requests to model {{ $labels.model }} get another value of column {{ $labels.column }} than training, for {{ $value | humanizePercentage }} of the rows: tidemill job says which topic replicas read."}
+      - alert: TidemillRequestsLackColumn
+        expr: max by (model, column) (tidemill_requests_lacking_ratio) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Column {{ $labels.column }} is missing in {{ $value | humanizePercentage }} of the requests to model {{ $labels.model }}, far more often than in its topic."}
       - alert: TidemillMembersLost
         # This also finds a node that service discovery has dropped. Autoscalers remove workers and serving replicas, so fewer
         # of those count only if none is left, or if a node of the cluster was down.

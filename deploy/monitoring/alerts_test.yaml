@@ -72,3 +72,22 @@ tests:
             exp_annotations: {summary: "Job clicks has failed: tidemill job clicks shows the reason. The alert ends when the job is resumed, submitted again or deleted."}
           - exp_labels: {severity: critical, job: fraud}
             exp_annotations: {summary: "Job fraud has failed: tidemill job fraud shows the reason. The alert ends when the job is resumed, submitted again or deleted."}
+
+  - name: alerts on inputs name the column and the share, and ignore a few differences
+    interval: 1m
+    input_series:
+      - {series: 'tidemill_windows_differing_ratio{model="fraud", column="n"}', values: 0.4x10}
+      - {series: 'tidemill_windows_differing_ratio{model="clicks", column="n"}', values: 0.01x10}
+      - {series: 'tidemill_requests_lacking_ratio{model="fraud", column="shop"}', values: 1x10}
+      - {series: 'tidemill_requests_lacking_ratio', values: 0x10}
+    alert_rule_test:
+      - alertname: TidemillWindowsDiffer
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, model: fraud, column: "n"}
+            exp_annotations: {summary: "Requests to model fraud get another value of column n than training, for 40% of the rows: tidemill job says which topic replicas read."}
+      - alertname: TidemillRequestsLackColumn
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, model: fraud, column: shop}
+            exp_annotations: {summary: "Column shop is missing in 100% of the requests to model fraud, far more often than in its topic."}

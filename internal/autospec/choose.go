@@ -105,6 +105,9 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 		case f.Name == s.Dedup.Column && f.Name != s.Time.Column:
 			c.use(f.Name, tidemill.AsLeftOut, "it identifies the row (dedup.column)")
 			continue
+		case len(s.Updates.ID) == 1 && f.Name == s.Updates.ID[0]:
+			c.use(f.Name, tidemill.AsLeftOut, "it identifies the row (updates.id)")
+			continue
 		}
 		if feature.IsVector(f.Type) && edition.VectorFeatures.In(cmp.Or(s.Rules, tidemill.RulesNow)) {
 			c.vector(f.Name, parts)

@@ -114,7 +114,7 @@ func (r *replay) findJoin(context.Context) error {
 		case c.Join == nil:
 		case r.join == nil:
 			r.join, owner = c.Join, c.Name
-		case *r.join != *c.Join:
+		case !r.join.same(c.Join):
 			return tidemill.Invalid("%s and %s join rows and labels differently", "give both the same FROM and EXISTS, or backtest them separately", owner, c.Name)
 		}
 	}
@@ -178,7 +178,7 @@ func (r *replay) read(ctx context.Context) (err error) {
 	if r.join == nil {
 		return nil
 	}
-	if r.labels, err = readHistory(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time}}, true, progress); err != nil {
+	if r.labels, err = readHistory(ctx, cfg.Labels, tidemill.Spec{Time: tidemill.TimeSpec{Column: r.join.time, Zone: h.clock.Time.Zone}}, true, progress); err != nil {
 		return err
 	}
 	if r.labels.rows == 0 {
@@ -240,6 +240,9 @@ func (r *replay) leaveOutUnsettled() error {
 	}
 	lastLabel, err := r.labels.timeOf(r.labels.rows - 1)
 	if err != nil {
+		return err
+	}
+	if err := r.noteEarlyEnd(lastRow, lastLabel); err != nil {
 		return err
 	}
 	within := tidemill.Delay{Time: r.join.within}

@@ -46,10 +46,17 @@ func Job(name, file string, text []byte) (*Contender, error) {
 		return nil, err
 	}
 	if c.draft, c.Stream = draft, &draft.Stream; joined != nil {
-		c.Stream = &tidemill.StreamSpec{Topic: joined.Topic}
-		c.Join, err = joinOf(joined, file)
+		input, err := joined.Input()
+		if err != nil {
+			return nil, err
+		}
+		c.Stream = &tidemill.StreamSpec{Topic: joined.Topic, Kafka: input.Stream.Kafka}
+		if c.Join, err = joinOf(joined, file); err != nil {
+			return nil, err
+		}
+		c.Join.query.Rules = draft.Rules
 	}
-	return c, err
+	return c, nil
 }
 
 // Draft returns the job's spec before defaults and inferred settings are added, or nil for a model file. The caller

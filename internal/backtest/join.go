@@ -119,3 +119,32 @@ func (j *joiner) readLabels() error {
 	j.newest = times[len(times)-1]
 	return nil
 }
+
+// same reports whether two joins are written alike, whatever the editions of their jobs.
+func (j *Join) same(other *Join) bool {
+	o := *other
+	o.query.Rules = j.query.Rules
+	return *j == o
+}
+
+// minMissedLabels is the number of labels that the last rows must be expected to have, for their absence to be noted.
+// By chance they are all absent once in e^12 histories.
+const minMissedLabels = 12
+
+// noteEarlyEnd adds a note if the labels end so long before the rows that they seem to have been cut off. The
+// arguments are the times of the last row and the last label.
+func (r *replay) noteEarlyEnd(lastRow, lastLabel int64) error {
+	covered, err := r.history.before(lastLabel + 1)
+	if err != nil {
+		return err
+	}
+	settled, err := r.history.before(lastRow - r.join.within.Milliseconds() + 1)
+	if err != nil {
+		return err
+	}
+	if bare := min(settled, r.until) - covered; bare > 0 && float64(bare)*float64(r.labels.rows) >= minMissedLabels*float64(max(1, covered)) {
+		r.note("the labels end early, at %s: the %d later rows count as having none. If their labels are only missing from %s, end the backtest with --until %s",
+			utc(lastLabel).Format(time.RFC3339), bare, r.cfg.Labels.Name, utc(lastLabel-r.join.within.Milliseconds()).Format(time.RFC3339))
+	}
+	return nil
+}

@@ -74,8 +74,6 @@ const (
 )
 
 const (
-	// mostPages limits the state of windowed aggregates, in storage pages per table. A node's judge has the same limit.
-	mostPages = 1 << 26
 	// mostTakeovers limits how many changes of the serving predictor a result lists.
 	mostTakeovers = 200
 	// The gate ignores a model's answers if the model has learned less than 1/maxGrowth of the preceding rows. It
@@ -92,7 +90,7 @@ func newPlayer(ctx context.Context, r *replay, e *entry, store *blob.Bucket) (_ 
 	}
 	schema := r.schema
 	if p.windows != nil {
-		schema, p.pages = p.windows.Schema(), p.windows.Pages(mostPages)
+		schema, p.pages = p.windows.Schema(), p.windows.Pages()
 	}
 	if e.file != nil {
 		p.fixed, err = predict.Load(e.file)
@@ -170,7 +168,7 @@ func (p *player) add(c *chunk) (err error) {
 		rows, ranks = feature.Drop(rows, bad), slices.DeleteFunc(ranks, func(rank int64) bool { return rank < 0 })
 	}
 	if p.windows != nil { // As in a worker, unlabelled rows count in the windows, and rows that fail the job's condition do not.
-		drop(p.plan.Excluded(rows))
+		drop(p.windows.Excluded(rows))
 		drop(p.windows.Check(rows))
 		if rows, err = p.windows.Batch(p.pages, rows); err != nil {
 			return err

@@ -175,6 +175,9 @@ func (p *player) caveats() (notes []string) {
 	if skipped != nil {
 		notes = append(notes, "rows that it cannot use are not scored: "+strings.Join(skipped, ", "))
 	}
+	if p.pages != nil && p.pages.Forgotten > 0 {
+		notes = append(notes, fmt.Sprintf("%d windowed values are missing, because there were more keys than train.max_rows allows", p.pages.Forgotten))
+	}
 	if p.learner == nil {
 		return append(notes, "the result holds only if the file was not trained on the scored rows")
 	}

@@ -34,7 +34,7 @@ const pollInterval = 50 * time.Millisecond
 func newNewest(store *blob.Bucket, name string, memory *windowed.Plan) *newest {
 	n := &newest{store: store, model: name, windows: memory}
 	if memory != nil {
-		n.pages = memory.Pages(1 << 24)
+		n.pages = memory.Pages()
 	}
 	return n
 }

@@ -18,7 +18,7 @@ import (
 // Capability is a behaviour that one edition introduced and all later editions have. Its value is that edition's number.
 type Capability int
 
-// Capabilities of jobs and pipes. Edition 4 has the same capabilities as edition 3.
+// Capabilities of jobs and pipes.
 const (
 	BaselineStart   Capability = 1 // scores start at the constant baseline, and numbers and regression labels are standardized
 	EmptyIsMissing  Capability = 1 // an empty text is a missing value
@@ -53,6 +53,14 @@ const (
 	GPUChoice        Capability = 3 // device: auto keeps a small model on CPUs
 	KafkaColumns     Capability = 3 // Kafka records get nested columns, deletes are skipped, and an unusable sample is refused
 	ModelFileRules   Capability = 3 // model files of other libraries are read by the current rules; see foreign.Model.Former
+
+	EmptyIsNull   Capability = 4 // an empty text is also null in expressions, windows, ids and the keys of label joins
+	HiddenTies    Capability = 4 // a window over the label omits the rows with the current row's key and time
+	LabelSources  Capability = 4 // a window over a column that the label is computed from is a window over the label
+	UpdatedRows   Capability = 4 // updates.id: windows count a row once, at its first record
+	FollowedPipes Capability = 4 // submit refuses windows that replicas cannot compute from the input of the job's pipes
+	LocalTimes    Capability = 4 // time.zone also applies to Kafka records and to the times of a label join
+	QuotedNumbers Capability = 4 // a field of JSON records in Kafka whose texts are all numbers is a number, as in a file
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

@@ -100,7 +100,7 @@ func compile(s *tidemill.Spec, schema *arrow.Schema, report bool) (*Columns, []P
 		n, err := Parse(text, s.Stream.Topic)
 		var p *Program
 		if err == nil && schema != nil {
-			p, err = compileFor(n, schema, f, report)
+			p, err = compileFor(n, schema, s.Rules, f, report)
 		}
 		if e := (*Error)(nil); report && errors.As(err, &e) {
 			remedy := e.Remedy

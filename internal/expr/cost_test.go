@@ -8,6 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
@@ -20,7 +21,7 @@ func evaluatorOf(t *testing.T, text string) *expr.Evaluator {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := expr.Compile(n, schema)
+	p, err := expr.Compile(n, schema, tidemill.RulesLanes)
 	if err != nil {
 		t.Fatal(err)
 	}

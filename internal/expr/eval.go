@@ -10,6 +10,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // Bounds on the working memory of an Evaluator. It computes a batch in blocks of rows, so that this memory does not grow with the
@@ -60,7 +62,7 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 		if len(at) == 0 {
 			return nil, tidemill.Invalid("column %q is missing", "send every column that the model needs", in.name)
 		}
-		if col := rows.Column(at[0]); !e.inputs[i].load(col, in.typ) {
+		if col := rows.Column(at[0]); !e.load(i, col) {
 			if wider := e.p.wider(rows.Schema()); wider != nil && e.p.schema != wider.schema && !e.grown {
 				*e = *wider.evaluator(e.block)
 				e.grown = true
@@ -95,6 +97,16 @@ func (e *Evaluator) run(rows arrow.RecordBatch) (*vector, error) {
 		from = to
 	}
 	return &e.result, nil
+}
+
+// load reads a column as input i of the program. It reports false if the column has an incompatible type.
+func (e *Evaluator) load(i int, col arrow.Array) bool {
+	typ := e.p.inputs[i].typ
+	if typ == VarChar && edition.EmptyIsNull.In(e.p.rules) {
+		col = rows.EmptyAsNull(col)
+		defer col.Release()
+	}
+	return e.inputs[i].load(col, typ)
 }
 
 // runBlock computes all registers for rows [from, to) of the inputs. It returns false if these rows produce more than

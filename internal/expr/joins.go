@@ -74,7 +74,7 @@ func (f *files) join(s *tidemill.Spec, sample arrow.RecordBatch, file string, co
 	if err != nil {
 		return nil, err
 	}
-	p, err := compileFor(n, sample.Schema(), f, true)
+	p, err := compileFor(n, sample.Schema(), s.Rules, f, true)
 	if err == nil && sample.NumRows() > 0 {
 		_, err = p.NewEvaluator().run(sample)
 	}

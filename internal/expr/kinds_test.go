@@ -7,6 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 )
 
@@ -40,7 +41,7 @@ func TestKinds(t *testing.T) {
 			t.Errorf("%s: %v", text, err)
 			continue
 		}
-		p, err := expr.Compile(n, schema)
+		p, err := expr.Compile(n, schema, tidemill.RulesLanes)
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 func (b *builder) arithmetic(n *Node) value {
@@ -38,6 +40,9 @@ func noTimes(n *Node, x, y value) {
 // compare makes a comparison of two values.
 func (b *builder) compare(n *Node, x, y value, op string) value {
 	x, y = b.alike(n, x, y, true)
+	if op == "=" || op == "<>" {
+		x, y = b.againstEmpty(n, x, y), b.againstEmpty(n, y, x)
+	}
 	return b.step(n, Boolean, func(to int) step {
 		switch x.typ {
 		case Double:
@@ -49,6 +54,15 @@ func (b *builder) compare(n *Node, x, y value, op string) value {
 		}
 		return compareStep(x.reg, y.reg, to, op, intsOf)
 	})
+}
+
+// againstEmpty prepares v for a test of equality with other. In editions that read an empty text as null, the test
+// against the empty literal could never be true. A null then counts as empty, so the test finds the missing texts.
+func (b *builder) againstEmpty(n *Node, v, other value) value {
+	if !edition.EmptyIsNull.In(b.p.rules) || v.typ != VarChar || v.n.Op == OpNull || other.n.Op != OpText || other.n.Name != "" {
+		return v
+	}
+	return b.step(n, VarChar, func(to int) step { return coalesce(v.reg, other.reg, to, VarChar) })
 }
 
 // alike converts two values to a common type. comparing is set if they will be compared, rather than merged into one
@@ -119,6 +133,9 @@ func (b *builder) in(n *Node) value {
 		set := map[string]bool{}
 		for _, a := range n.Args[1:] {
 			set[a.Name] = true
+		}
+		if empty := slices.IndexFunc(n.Args[1:], func(a *Node) bool { return a.Name == "" }); empty >= 0 {
+			x = b.againstEmpty(n, x, b.compile(n.Args[1+empty]))
 		}
 		return b.step(n, Boolean, func(to int) step { return among(x.reg, to, set, textsOf) })
 	}

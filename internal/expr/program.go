@@ -14,6 +14,7 @@ type Program struct {
 	node     *Node
 	schema   *arrow.Schema
 	files    *files
+	rules    int  // edition of the job or pipe
 	slow     bool // true if the program evaluates a model with SCORE
 }
 
@@ -34,7 +35,7 @@ func (p *Program) wider(rows *arrow.Schema) *Program {
 		}
 		fields[i].Type = rows.Field(at[0]).Type
 	}
-	again, err := compileFor(p.node, arrow.NewSchema(fields, nil), p.files, false)
+	again, err := compileFor(p.node, arrow.NewSchema(fields, nil), p.rules, p.files, false)
 	if err != nil {
 		return nil
 	}
@@ -55,16 +56,17 @@ type input struct {
 func (p *Program) Columns() []string { return p.columns }
 
 // Compile type-checks an expression against the columns of a topic. The error is an *Error. If a column name in n
-// differs from the topic's only in case, Compile changes it to the topic's spelling.
-func Compile(n *Node, schema *arrow.Schema) (p *Program, err error) {
-	return compileFor(n, schema, nil, true)
+// differs from the topic's only in case, Compile changes it to the topic's spelling. rules is the edition of the job
+// or pipe.
+func Compile(n *Node, schema *arrow.Schema, rules int) (p *Program, err error) {
+	return compileFor(n, schema, rules, nil, true)
 }
 
 // compileFor is like Compile, but lets SCORE use the model files in f. If f is nil, SCORE is not allowed. Unless
 // suggest is set, the error for an unknown column has no remedy, which saves a search of the whole schema.
-func compileFor(n *Node, schema *arrow.Schema, f *files, suggest bool) (p *Program, err error) {
+func compileFor(n *Node, schema *arrow.Schema, rules int, f *files, suggest bool) (p *Program, err error) {
 	defer Catch(&err)
-	b := builder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f}}
+	b := builder{schema: schema, files: f, suggest: suggest, p: &Program{node: n, schema: schema, files: f, rules: rules}}
 	v := b.compile(n)
 	if v.typ == Null {
 		fail(n.At, "cast it: CAST(NULL AS DOUBLE)", "%s is always null", clip(n.String()))

@@ -7,6 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/zone"
 )
@@ -39,7 +40,7 @@ func NewClock(s *tidemill.Spec, schema *arrow.Schema) *Clock {
 		c.fields = append(c.fields, schema.Field(findColumn(schema, name, 0)))
 	}
 	all := c.computed.Schema(schema)
-	if f := all.Field(findColumn(all, s.Time.Column, 0)); classOf(f.Type) == classText || zone.Local(f) {
+	if holdsLocalTimes(all.Field(findColumn(all, s.Time.Column, 0))) {
 		c.zone, _ = zone.New(s.Time.Zone)
 	}
 	return c
@@ -50,15 +51,6 @@ func (c *Clock) Column() string { return c.column }
 
 // Fields returns the topic's columns from which the times are derived.
 func (c *Clock) Fields() []arrow.Field { return c.fields }
-
-// ClockOf returns the job's time zone if the named column of the topic holds local times, written without a zone.
-// Otherwise it returns nil, because the column holds absolute times.
-func (p *Plan) ClockOf(column string) *zone.Clock {
-	if at := p.topic.FieldIndices(column); len(at) > 0 && zone.Local(p.topic.Field(at[0])) {
-		return p.clock
-	}
-	return nil
-}
 
 // TimeIsLocal reports whether the job's event times may lack a time zone, judging by the type of their column.
 func (p *Plan) TimeIsLocal() bool {
@@ -84,4 +76,14 @@ func (c *Clock) Times(dst []int64, rows arrow.RecordBatch) []int64 {
 	}
 	defer col.Release()
 	return timesOf(dst, col, c.zone)
+}
+
+// TimesOf returns how a job's inputs are converted for a column of its topic. The editions without edition.LocalTimes
+// read a time without an offset as UTC if the column holds instants.
+func TimesOf(s *tidemill.Spec, f arrow.Field) zone.Column {
+	c := zone.Column{Local: zone.Local(f)}
+	if f.Type.ID() == arrow.TIMESTAMP && (c.Local || edition.LocalTimes.In(s.Rules)) {
+		c.Clock, _ = zone.New(s.Time.Zone) // submit has checked the zone
+	}
+	return c
 }

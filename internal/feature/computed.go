@@ -50,7 +50,12 @@ func (c *checker) readsLabel(column string) bool {
 
 // excluded appends to bad the rows that do not satisfy the job's condition.
 func (w *Workspace) excluded(bad []BadRow, rows arrow.RecordBatch) []BadRow {
-	out, err := w.maker.Excluded(rows)
+	return ExcludedBy(w.maker, bad, rows)
+}
+
+// ExcludedBy appends to bad the rows that do not satisfy the condition of m.
+func ExcludedBy(m *expr.Maker, bad []BadRow, rows arrow.RecordBatch) []BadRow {
+	out, err := m.Excluded(rows)
 	if err != nil {
 		return bad // the error is ignored here, because Plan.Labels reports it
 	}
@@ -169,7 +174,6 @@ func (r *Rows) Of(rows arrow.RecordBatch) (arrow.RecordBatch, error) {
 }
 
 // Excluded returns the rows that do not satisfy the job's condition, in ascending order. Check returns them too.
-// Windowed aggregates ignore these rows, just as SQL applies WHERE before window functions.
 func (p *Plan) Excluded(rows arrow.RecordBatch) []BadRow {
 	w := p.borrow()
 	defer p.pool.Put(w)

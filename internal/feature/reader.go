@@ -3,6 +3,8 @@ package feature
 import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // Reader reads single columns in the same way as transforms do, for callers that have no Plan. It is not safe for
@@ -60,6 +62,19 @@ func UTF8(t arrow.DataType) bool { return isUTF8(t) }
 // ColumnTimes returns the times in arr as Unix milliseconds, with NoTime for a null or unparsable value. Times without
 // a zone are taken as UTC.
 func ColumnTimes(dst []int64, arr arrow.Array) []int64 { return timesOf(dst, arr, nil) }
+
+// TimesIn returns the times in the named column of rows, as ColumnTimes does. If the column holds local times, they are
+// in the zone of clock.
+func TimesIn(rows arrow.RecordBatch, column string, clock *zone.Clock) []int64 {
+	at := rows.Schema().FieldIndices(column)[0]
+	if !holdsLocalTimes(rows.Schema().Field(at)) {
+		clock = nil
+	}
+	return timesOf(nil, rows.Column(at), clock)
+}
+
+// holdsLocalTimes reports whether the times in a column may lack a zone.
+func holdsLocalTimes(f arrow.Field) bool { return classOf(f.Type) == classText || zone.Local(f) }
 
 // FillNulls overwrites with v each element of dst whose row is null in arr.
 func FillNulls[T any](dst []T, arr arrow.Array, v T) { fillNulls(dst, arr, v) }

@@ -9,8 +9,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	sourcerows "github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // A Function is an aggregate that combines the labels in an event's window. Its string value is stored in the record of
@@ -43,6 +45,8 @@ func (f Function) Type() arrow.DataType {
 // A Query specifies which rows of the label topic count, and how the label is computed from them. The zero Query is a
 // plain EXISTS.
 type Query struct {
+	// Rules is the edition of the pipe or job. It decides whether an empty text is null.
+	Rules    int
 	Where    string // a condition on the label's columns; "" accepts all rows
 	Function Function
 	Value    string // an expression over the label's columns; "" for Exists and for a Count of rows
@@ -99,13 +103,14 @@ type Reader struct {
 	where, value *expr.Evaluator // the query's condition and value; each is nil if the query has none
 	numeric      bool            // whether the value itself is needed, rather than only whether it is null
 	columns      feature.Reader
+	rules        int
 }
 
 // NewReader checks a query against the columns of the label topic.
 func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
-	r := &Reader{numeric: q.Function != Count}
+	r := &Reader{numeric: q.Function != Count, rules: q.Rules}
 	if q.Where != "" {
-		p, err := compile(q.Where, schema)
+		p, err := compile(q.Where, schema, q.Rules)
 		if err != nil {
 			return nil, err
 		}
@@ -115,7 +120,7 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 		r.where = p.NewEvaluator()
 	}
 	if q.Value != "" {
-		p, err := compile(q.Value, schema)
+		p, err := compile(q.Value, schema, q.Rules)
 		if err != nil {
 			return nil, err
 		}
@@ -127,10 +132,10 @@ func NewReader(q *Query, schema *arrow.Schema) (*Reader, error) {
 	return r, nil
 }
 
-func compile(text string, schema *arrow.Schema) (p *expr.Program, err error) {
+func compile(text string, schema *arrow.Schema, rules int) (p *expr.Program, err error) {
 	n, err := expr.Parse(text)
 	if err == nil {
-		p, err = expr.Compile(n, schema)
+		p, err = expr.Compile(n, schema, rules)
 	}
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
 		return nil, &tidemill.InputError{What: "in the label topic, " + e.What, Remedy: e.Remedy}
@@ -140,6 +145,10 @@ func compile(text string, schema *arrow.Schema) (p *expr.Program, err error) {
 
 // Labels returns the labels in rows, given their key column and their times. Rows without a time are omitted.
 func (r *Reader) Labels(rows arrow.RecordBatch, key arrow.Array, times []int64) ([]Label, error) {
+	if edition.EmptyIsNull.In(r.rules) { // a label with a null key matches no row
+		key = sourcerows.EmptyAsNull(key)
+		defer key.Release()
+	}
 	keys := make([]uint64, len(times))
 	if err := r.columns.Keys(keys, 1, key); err != nil {
 		return nil, err

@@ -85,7 +85,7 @@ var ownLoops = map[string]string{
 }
 
 // followers lists the files that may open a reader because they follow a partition that is still growing.
-var followers = []string{"judge/internal/rows/follow.go", "pipe/lane.go", "serving/windows.go", "worker/reading.go"}
+var followers = []string{"judge/internal/rows/follow.go", "pipe/lane.go", "worker/reading.go"}
 
 // A loop that reads until a reader's position passes an offset overshoots where offsets have gaps. source.Scan clips the
 // last batch, so other code uses it. Tests and the drivers' conformance suite are exempt.

@@ -1,6 +1,12 @@
 package model
 
-import "github.com/apache/arrow-go/v18/arrow"
+import (
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/expr"
+)
 
 // Unread returns the names of the topic's columns whose values training never reads.
 func (m *Model) Unread() map[string]bool {
@@ -9,7 +15,9 @@ func (m *Model) Unread() map[string]bool {
 		read[name] = true
 	}
 	if m.Memory != nil {
-		read[m.Memory.IDColumn()] = true
+		for _, name := range slices.Concat(m.Memory.IDColumns(), m.Memory.LabelColumns(), expr.Names(m.Spec.Updates.Where)) {
+			read[name] = true
+		}
 		for _, f := range append(m.Memory.Needs(), m.Memory.TimeFields()...) {
 			read[f.Name] = true
 		}

@@ -162,7 +162,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 		events.Gap = func(model string) { n.metrics.gaps.WithLabelValues(model).Inc() }
 		events.Labelled = func(model string) { n.hintServing(tidemill.Champion{Model: model}) }
 		j := judge.New(judge.Config{
-			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Peer: n.judgeOf,
+			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Peer: n.judgeOf, WithPipes: n.withPipes,
 			Logger: n.log, Events: events, Isolator: n.isolators.trainer, Tables: &n.tables,
 		})
 		n.local.judge.Store(j)

@@ -420,7 +420,7 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 			g.Go(func() error { return l.run(ctx) })
 		}
 		s, err := serving.New(serving.Config{
-			Store: n.bucket, Source: n.source, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
+			Store: n.bucket, Source: n.source, WithPipes: n.withPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
 			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.mayUse(), QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
 		})
 		if err != nil {
@@ -433,6 +433,7 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 		}
 		g.Go(func() error { return n.runServing(ctx, s) })
 		g.Go(func() error { return n.watchChampions(ctx, s) })
+		g.Go(func() error { return n.reportRequests(ctx, s) })
 	}
 	return n.listenHTTP(sctx, servers, func(at net.Addr) http.Handler {
 		n.openAppends(at)

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/rpc"
 	natsource "github.com/tidemill/tidemill/internal/source/nats"
+	"github.com/tidemill/tidemill/internal/wire"
 )
 
 // checkCertificate refuses to start with a certificate that the other nodes would refuse.
@@ -56,6 +57,9 @@ func streamPermissions(state tls.ConnectionState) (broker.Permissions, error) {
 			p.Publish = append(p.Publish, readSubjects(recordsStream)...)
 			p.Publish = append(p.Publish, readSubjects(sessionsStream)...)
 			p.Publish = append(p.Publish, "$KV."+sessionsBucket+".members.>")
+			if r == RoleServing {
+				p.Publish = append(p.Publish, "$KV."+sessionsBucket+"."+wire.RequestsPrefix+">")
+			}
 		case rpc.RoleAdmin:
 			makesTopics = true
 			p.Publish = append(p.Publish, readSubjects("*")...)

@@ -260,7 +260,7 @@ func request(model, version string, columns []string, rows arrow.RecordBatch) (*
 		var datatype string
 		var raw []byte
 		if err == nil {
-			datatype, raw, err = tensor.Encode(col)
+			datatype, raw, err = tensor.EncodeField(rows.Schema().Field(at[0]), col)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", name, err)

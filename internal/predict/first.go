@@ -32,53 +32,64 @@ func FirstRows(ctx context.Context, stream source.Stream, m *model.Model, begin,
 		if cut[p] <= from[p] || p >= len(info.Next) {
 			continue
 		}
-		// The batch may extend beyond the cut, so that a job whose first version has few rows still gets a full sample.
-		batch, err := firstRows(ctx, topic, p, tidemill.Range{First: from[p], Next: info.Next[p]})
+		// The rows may extend beyond the cut, so that a job whose first version has few rows still gets a full sample.
+		good, err := firstRows(ctx, topic, m, p, tidemill.Range{First: from[p], Next: info.Next[p]})
 		if err != nil {
 			return nil, err
 		}
-		if batch.Rows == nil {
+		if good == nil {
 			continue
 		}
-		if memory := m.Memory; memory != nil {
-			if batch, err = memory.Alone(m.Plan, batch); err != nil {
+		var extra []arrow.Field // columns that a request needs in addition to the features
+		if memory := m.Memory; memory.Aggregates() {
+			extra = append(memory.Needs(), memory.TimeFields()...)
+		}
+		needed := m.Plan.Only(good, extra)
+		probes, err := EncodeRows(needed)
+		needed.Release()
+		good.Release()
+		return probes, err
+	}
+	return nil, nil
+}
+
+// searchRows is the number of rows that are read at a time if the first batch has no usable row.
+const searchRows = 4096
+
+// firstRows returns the usable rows of the first batch that has any, in a range of partition p. Their windowed
+// aggregates are computed as if no rows came before that batch. The result is nil if there are none; otherwise the
+// caller releases it.
+func firstRows(ctx context.Context, topic source.Topic, m *model.Model, p int, rng tidemill.Range) (arrow.RecordBatch, error) {
+	for _, size := range []int{probeRows, searchRows} {
+		for b, err := range source.Scan(ctx, topic, p, rng, size) {
+			if err != nil {
 				return nil, err
 			}
-		}
-		good := batch.Rows
-		if bad := m.Plan.Check(batch.Rows, false); len(bad) > 0 {
-			good = feature.Drop(batch.Rows, bad)
-			batch.Rows.Release()
-		}
-		var probes []byte
-		if good.NumRows() > 0 {
-			var extra []arrow.Field // columns that a request needs in addition to the features
-			if memory := m.Memory; memory.Aggregates() {
-				extra = append(memory.Needs(), memory.TimeFields()...)
+			rng.First = b.Range.Next
+			if good, err := usableRows(m, b); good != nil || err != nil {
+				return good, err
 			}
-			needed := m.Plan.Only(good, extra)
-			probes, err = EncodeRows(needed)
-			needed.Release()
-		}
-		good.Release()
-		if err != nil || probes != nil {
-			return probes, err
+			if size == probeRows && b.Rows.NumRows() > 0 {
+				break
+			}
 		}
 	}
 	return nil, nil
 }
 
-// firstRows returns the first non-empty batch in a range of partition p, which the caller releases. Its Rows is nil if
-// there is none.
-func firstRows(ctx context.Context, topic source.Topic, p int, rng tidemill.Range) (tidemill.Batch, error) {
-	for b, err := range source.Scan(ctx, topic, p, rng, probeRows) {
-		if err != nil {
-			return tidemill.Batch{}, err
-		}
-		if b.Rows.NumRows() > 0 {
-			b.Rows.Retain()
-			return b, nil
+// usableRows returns the first probeRows rows of b that the model can predict, or nil if there are none.
+func usableRows(m *model.Model, b tidemill.Batch) (_ arrow.RecordBatch, err error) {
+	b.Rows.Retain()
+	if m.Memory != nil {
+		if b, err = m.Memory.Follow(m.Memory.Pages(), b); err != nil {
+			return nil, err
 		}
 	}
-	return tidemill.Batch{}, nil
+	defer b.Rows.Release()
+	good := feature.Drop(b.Rows, m.Plan.Check(b.Rows, false))
+	defer good.Release()
+	if good.NumRows() == 0 {
+		return nil, nil
+	}
+	return good.NewSlice(0, min(good.NumRows(), probeRows)), nil
 }

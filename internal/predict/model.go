@@ -240,6 +240,9 @@ func (m *Model) Version() tidemill.Version { return m.version }
 // Spec returns the job's spec. The caller must not change it.
 func (m *Model) Spec() *tidemill.Spec { return m.compiled.Spec }
 
+// Schema returns the schema of the topic that the model was trained on.
+func (m *Model) Schema() *arrow.Schema { return m.compiled.Schema }
+
 // Columns returns the columns that a prediction needs.
 func (m *Model) Columns() []feature.Column { return m.compiled.Plan.Columns() }
 

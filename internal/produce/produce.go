@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // Run appends cfg's input to its topic, and returns when every row is durable or at the first error. The Result is
@@ -88,7 +89,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		return err
 	}
 	defer rs.Close()
-	for _, d := range file.Describe(rs).Warnings {
+	for _, d := range slices.Concat(file.Describe(rs).Warnings, r.zoneWarnings(rs)) {
 		if r.cfg.Warn != nil {
 			r.cfg.Warn(r.in.name, d)
 		}
@@ -397,4 +398,25 @@ func (r *runner) progress(rs file.Rows) {
 		p.Read = *r.in.read
 	}
 	r.cfg.Progress(p)
+}
+
+// zoneWarnings returns a warning for each column of a text file whose times have an offset from UTC while the topic's
+// have none, or the reverse. A topic does not know the zone, so it cannot convert them.
+func (r *runner) zoneWarnings(rs file.Rows) (all []string) {
+	if r.topic == nil {
+		return nil
+	}
+	for _, c := range file.Describe(rs).Columns {
+		own, _ := rs.Schema().FieldsByName(c.Name)
+		stored, _ := r.info.Schema.FieldsByName(c.Name)
+		if len(c.Samples) == 0 || len(own) == 0 || len(stored) == 0 || own[0].Type.ID() != arrow.TIMESTAMP || zone.Local(own[0]) == zone.Local(stored[0]) {
+			continue
+		}
+		what := "have an offset from UTC, and those of the topic have none"
+		if zone.Local(own[0]) {
+			what = "have no offset from UTC, and those of the topic have one"
+		}
+		all = append(all, fmt.Sprintf("the times in column %q %s. They are stored as in UTC, which is wrong for a job with time.zone; write them as the topic's first rows did", c.Name, what))
+	}
+	return all
 }

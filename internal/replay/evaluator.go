@@ -133,7 +133,7 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 	case !e.All && from.Rows() >= l.Info.Next.Rows():
 		return nil, tidemill.Invalid("version %d of %s has learned all rows of topic %s", "wait for new ones, or include the learned rows with --all", e.Version.Number, e.Version.Model, name)
 	}
-	return e.run(ctx, func(f Visitor) error { return e.Topic(ctx, l, l.Info.First, from, l.Info.Next, f) })
+	return e.run(ctx, func(f Visitor) error { return e.Topic(ctx, l, 0, from, l.Info.Next, f) })
 }
 
 // OnTable evaluates the version on the rows of a table.

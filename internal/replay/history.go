@@ -3,7 +3,7 @@ package replay
 import (
 	"context"
 	"encoding/binary"
-	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -42,7 +43,7 @@ func newHistory(r *Replay, l *Log, plan *windowed.Plan, table *arrow.Schema) *hi
 		return h
 	}
 	number := func(t arrow.DataType) bool { return arrow.IsInteger(t.ID()) || t.ID() == arrow.FLOAT64 }
-	for _, f := range l.Info.Schema.Fields() {
+	for _, f := range l.Schema().Fields() {
 		other, _ := table.FieldsByName(f.Name)
 		// the label does not identify a row, because it may have been corrected
 		if len(other) == 0 || f.Name == r.Spec.Label.Column || slices.Contains(timeColumns(r.Spec), f.Name) {
@@ -87,50 +88,63 @@ func (h *history) exclude(batch arrow.RecordBatch, i int, ms int64) {
 // table's first row.
 func (h *history) before(ctx context.Context, begin int64) (*windowed.Pages, error) {
 	r, l := h.r, h.log
+	pages := h.plan.Pages()
 	if l == nil {
-		return r.newPages(h.plan), nil
+		return pages, nil
 	}
 	// A window can reach back by its length plus one time bucket, and a bucket is no longer than the window.
 	since := begin - (2*h.plan.Longest() + r.Spec.Time.MaxOutOfOrder).Milliseconds()
-	start, err := h.seek(ctx, since)
+	start, err := h.seek(ctx, since-2*l.PipesReach().Milliseconds())
 	if err != nil {
 		return nil, err
 	}
-	var pages *windowed.Pages
 	if dropped := l.Info.First.Rows(); dropped > 0 && start.Rows() == dropped {
 		until, oldest, err := h.firstAt(ctx, begin)
 		if err != nil {
 			return nil, err
 		}
-		if oldest > begin-h.plan.Longest().Milliseconds() {
-			var at tidemill.Cut
-			if until.Rows() > dropped && r.Spec.Stream.Follow == "" {
-				pages, at = r.snapshot(ctx, l, h.plan, until)
+		if oldest > begin-h.plan.Longest().Milliseconds() { // a snapshot may hold the rows that the topic has dropped
+			f, err := r.restore(ctx, l, h.plan, until, 0)
+			if err != nil {
+				return nil, err
 			}
-			if pages != nil {
-				start = at
-			} else {
-				r.note("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
+			pages, start = f.Pages[0], f.Next
+		}
+	}
+	return pages, r.scan(ctx, l, start, l.Info.Next, func(batch arrow.RecordBatch) error {
+		return without(batch, h.plan.Ignored(batch), func(batch arrow.RecordBatch) error {
+			var bad []feature.BadRow
+			for i, ms := range h.plan.Times(nil, batch) {
+				if ms < since || ms > begin {
+					bad = append(bad, feature.BadRow{Row: i})
+				} else if id := h.fingerprint(batch, i, ms); h.inTable[id] > 0 {
+					h.inTable[id]--
+					bad = append(bad, feature.BadRow{Row: i})
+				}
+			}
+			return without(batch, bad, func(batch arrow.RecordBatch) error { return h.plan.Note(pages, batch) })
+		})
+	})
+}
+
+// eachTime calls f with the offset and event time of each row in a range of partition p, until f returns false.
+func (h *history) eachTime(ctx context.Context, p int, rng tidemill.Range, f func(offset, ms int64) bool) error {
+	clock := h.log.Clock(h.plan)
+	for b, err := range source.Scan(ctx, h.log.Topic, p, rng, batchRows) {
+		if err != nil {
+			return fmt.Errorf("read topic %s: %w", h.log.Info.Name, err)
+		}
+		if clock == nil { // the rows' times are not known, so any of them may be recent
+			f(rng.First, math.MaxInt64)
+			return nil
+		}
+		for i, ms := range clock.Times(nil, b.Rows) {
+			if !f(b.Offset(i), ms) {
+				return nil
 			}
 		}
 	}
-	if pages == nil {
-		pages = r.newPages(h.plan)
-	}
-	add := aggregate(h.plan, pages)
-	keep := r.newFilter("topic "+l.Info.Name, l.Info.Schema, h.plan)
-	return pages, r.scan(ctx, l, start, l.Info.Next, keep.then(new(Skipped), func(batch arrow.RecordBatch) error {
-		var bad []feature.BadRow
-		for i, ms := range h.plan.Times(nil, batch) {
-			if ms < since || ms > begin {
-				bad = append(bad, feature.BadRow{Row: i})
-			} else if id := h.fingerprint(batch, i, ms); h.inTable[id] > 0 {
-				h.inTable[id]--
-				bad = append(bad, feature.BadRow{Row: i})
-			}
-		}
-		return without(batch, bad, add)
-	}))
+	return nil
 }
 
 // seek returns a cut below which all rows are older than since. It assumes that rows are appended after their event
@@ -147,11 +161,11 @@ func (h *history) seek(ctx context.Context, since int64) (tidemill.Cut, error) {
 		}
 		offset = max(first, min(offset, l.Info.Next[p]))
 		start[p] = offset
-		err = l.scanPartition(ctx, p, tidemill.Range{First: max(first, offset-checked), Next: offset}, func(b tidemill.Batch) error {
-			if slices.ContainsFunc(h.plan.Times(nil, b.Rows), func(ms int64) bool { return ms >= since }) {
+		err = h.eachTime(ctx, p, tidemill.Range{First: max(first, offset-checked), Next: offset}, func(_, ms int64) bool {
+			if ms >= since {
 				start[p] = first
 			}
-			return nil
+			return true
 		})
 		if err != nil {
 			return nil, err
@@ -160,26 +174,20 @@ func (h *history) seek(ctx context.Context, since int64) (tidemill.Cut, error) {
 	return start, nil
 }
 
-var errFound = errors.New("found")
-
 // firstAt returns each partition's first offset with a time of begin or later, and the oldest time before these offsets.
 func (h *history) firstAt(ctx context.Context, begin int64) (cut tidemill.Cut, oldest int64, err error) {
 	l := h.log
 	cut, oldest = l.Info.Next.Clone(), math.MaxInt64
 	for p, first := range l.Info.First {
-		err := l.scanPartition(ctx, p, tidemill.Range{First: first, Next: cut[p]}, func(b tidemill.Batch) error {
-			for i, ms := range h.plan.Times(nil, b.Rows) {
-				if ms >= begin {
-					cut[p] = b.Offset(i)
-					return errFound
-				}
-				if ms != feature.NoTime {
-					oldest = min(oldest, ms)
-				}
+		err := h.eachTime(ctx, p, tidemill.Range{First: first, Next: cut[p]}, func(offset, ms int64) bool {
+			if ms >= begin {
+				cut[p] = offset
+			} else if ms != feature.NoTime {
+				oldest = min(oldest, ms)
 			}
-			return nil
+			return ms < begin
 		})
-		if err != nil && !errors.Is(err, errFound) {
+		if err != nil {
 			return nil, 0, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
@@ -50,7 +51,7 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 	if to.Rows()-l.Info.First.Rows() < SampleRows {
 		to = l.Info.Next
 	}
-	from := l.back(to, int64(min(recentRows, max(2048, recentValues/l.Info.Schema.NumFields()))))
+	from := follow.RowsBack(l.Info.First, to, int64(min(recentRows, max(2048, recentValues/l.Info.Schema.NumFields()))))
 	var (
 		kept   []arrow.RecordBatch
 		refs   []rows.Ref
@@ -59,7 +60,7 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 		share = min(1, 128*SampleRows/float64(max(1, to.Rows()-from.Rows())))
 	)
 	defer func() { releaseAll(kept) }()
-	err = r.Topic(ctx, l, l.back(from, warmUpRows), from, to, func(batch arrow.RecordBatch) error {
+	err = r.Topic(ctx, l, warmUpRows, from, to, func(batch arrow.RecordBatch) error {
 		return without(batch, features.Check(batch, false), func(good arrow.RecordBatch) error {
 			var chosen []rows.Ref
 			for i := range int32(good.NumRows()) { //nolint:gosec // a batch's row count fits an int32
@@ -93,18 +94,4 @@ func (r *Replay) Recent(ctx context.Context, features *feature.Plan, cut tidemil
 		}
 	}
 	return rows.Gather(kept, sample, nil)
-}
-
-// back returns the offsets that lie about n rows before the given ones. Each partition moves back by the same fraction
-// of its rows.
-func (l *Log) back(from tidemill.Cut, n int64) tidemill.Cut {
-	held := from.Rows() - l.Info.First.Rows()
-	if held <= n {
-		return l.Info.First
-	}
-	out := from.Clone()
-	for p := range out {
-		out[p] -= int64(float64(from[p]-l.Info.First[p]) * float64(n) / float64(held))
-	}
-	return out
 }

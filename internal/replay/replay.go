@@ -24,6 +24,8 @@ type Replay struct {
 	// the reason.
 	Stream   source.Stream
 	NoStream error
+	// Schema is the schema that the job was trained on. It is needed only if the topic cannot be read, and may be nil.
+	Schema *arrow.Schema
 
 	Skipped
 	// Notes tell the user where the replay differs from production.
@@ -44,17 +46,6 @@ func (r *Replay) note(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(r.Notes, text) {
 		r.Notes = append(r.Notes, text)
 	}
-}
-
-// defaultPages is the limit on pages, the blocks that store windowed aggregates, for a job without train.max_rows. It
-// allows about a gigabyte for each kind of page.
-const defaultPages = 4 << 20
-
-func (r *Replay) newPages(plan *windowed.Plan) *windowed.Pages {
-	if n := r.Spec.Train.MaxRows; n > 0 {
-		return plan.Pages(int(min(n, 1<<26)))
-	}
-	return plan.Pages(defaultPages)
 }
 
 // noteOverflow adds a note if some keys did not fit into the windowed aggregates.
@@ -82,14 +73,19 @@ type filter struct {
 	plan  *windowed.Plan // plan of the windowed aggregates; nil if rows need no event time
 }
 
-// newFilter returns the filter for rows of a schema. If the condition cannot be computed for them, it passes every row and adds a note.
+// newFilter returns the filter for rows of a schema. If plan is not nil, the filter finds the rows that its windows do
+// not read. If the condition cannot be computed for the rows, the filter passes every row and adds a note.
 func (r *Replay) newFilter(name string, schema *arrow.Schema, plan *windowed.Plan) filter {
-	where, err := expr.Of(&tidemill.Spec{Stream: r.Spec.Stream, Where: r.Spec.Where}, schema)
+	text := r.Spec.Where
+	if plan != nil {
+		text = windowed.Where(r.Spec)
+	}
+	where, err := expr.Of(&tidemill.Spec{Stream: r.Spec.Stream, Where: text, Rules: r.Spec.Rules}, schema)
 	if err != nil {
-		if at := slices.IndexFunc(expr.Names(r.Spec.Where), func(c string) bool { return !schema.HasField(c) }); at >= 0 {
-			err = fmt.Errorf("it has no column %q", expr.Names(r.Spec.Where)[at])
+		if at := slices.IndexFunc(expr.Names(text), func(c string) bool { return !schema.HasField(c) }); at >= 0 {
+			err = fmt.Errorf("it has no column %q", expr.Names(text)[at])
 		}
-		r.note("the job's condition (%s) was not applied to %s: %v", r.Spec.Where, name, err)
+		r.note("the job's condition (%s) was not applied to %s: %v", text, name, err)
 	}
 	return filter{where.NewMaker(), plan}
 }
@@ -125,13 +121,22 @@ func (f filter) then(counts *Skipped, next Visitor) Visitor {
 	}
 }
 
-// withoutRepeats returns a Visitor that drops repeated rows and passes the others to next. The rows must already have
-// their windowed columns.
-func (r *Replay) withoutRepeats(next Visitor) Visitor {
+// trained returns a Visitor that drops the rows which the job skips after its windows have read them, and passes the
+// others to next. The rows must already have their windowed columns. plan is nil if the replay has computed none.
+func (r *Replay) trained(plan *windowed.Plan, next Visitor) Visitor {
 	return func(rows arrow.RecordBatch) error {
-		repeats := feature.Repeats(rows)
-		r.Repeated += int64(len(repeats))
-		return without(rows, repeats, next)
+		skipped := feature.Repeats(rows)
+		if plan != nil {
+			skipped = plan.Untrained(rows)
+		}
+		for _, row := range skipped {
+			if row.Cause == tidemill.Repeated {
+				r.Repeated++
+			} else {
+				r.Excluded++
+			}
+		}
+		return without(rows, skipped, next)
 	}
 }
 

@@ -11,7 +11,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -47,7 +49,7 @@ func (t Table) Alias(column, name string) Table {
 // computed over the topic's earlier rows and then over the table. If the table has no times, the rows are passed on
 // without aggregates, and a note is added.
 func (r *Replay) Rows(ctx context.Context, t Table, f Visitor) error {
-	return r.table(ctx, t, false, r.withoutRepeats(f))
+	return r.table(ctx, t, false, f)
 }
 
 // AllRows replays every row of a table with its windowed aggregates, for predictions. Unlike Rows, it skips no row. A
@@ -58,7 +60,7 @@ func (r *Replay) AllRows(ctx context.Context, t Table, f Visitor) error {
 }
 
 func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error {
-	plan, own, err := r.tableWindows(ctx, t)
+	plan, own, err := r.tableWindows(ctx, &t)
 	if own != nil {
 		defer own.Topic.Close()
 	}
@@ -70,6 +72,9 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 	if plan == nil && all {
 		return t.Scan(ctx, f)
 	}
+	if !all {
+		f = r.trained(plan, f)
+	}
 	keep := r.newFilter(t.Name, t.Schema, plan)
 	if plan == nil {
 		return t.Scan(ctx, keep.then(&r.Skipped, f))
@@ -77,13 +82,15 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 	events := own
 	// Read earlier rows from the topic in stream.follow, because the job's own topic gets a row only once its label is
 	// known.
-	if follow := r.Spec.Stream.Follow; follow != "" && own != nil {
-		if events, err = r.OpenLog(ctx, follow); err != nil {
+	if follow.HasEvents(r.Spec) && own != nil {
+		l, err := follow.OpenEvents(ctx, r.Stream, r.Spec)
+		if err != nil {
 			return err
 		}
-		defer events.Topic.Close()
+		defer l.Topic.Close()
+		events = &Log{l}
 	}
-	if !plan.Timed() { // without times there is no way to find the topic rows that precede the table
+	if plan.Longest() == 0 { // without times there is no way to find the topic rows that precede the table
 		r.note("windows that are measured in rows start empty at the first row of %s", t.Name)
 		events, own = nil, nil
 	}
@@ -98,7 +105,7 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 	if w.sortIfShuffled(r.Spec.Time.MaxOutOfOrder.Milliseconds()) {
 		r.note("the rows of %s are not in time order, so their windows were computed after sorting them by time", t.Name)
 	}
-	pages := r.newPages(plan)
+	pages := plan.Pages()
 	if first := slices.IndexFunc(w.events, func(e event) bool { return !e.skipped }); first >= 0 {
 		if pages, err = w.before(ctx, w.events[first].time); err != nil {
 			return err
@@ -113,8 +120,9 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 
 var errNoTimes = errors.New("windows need the time of each row")
 
-// tableWindows compiles the windows that a table lacks; the plan is nil if it lacks none. It also returns the job's topic, if that can be read.
-func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan, own *Log, err error) {
+// tableWindows compiles the windows that a table lacks; the plan is nil if it lacks none. It also returns the job's topic,
+// if that can be read, and converts the table's times to those of the topic.
+func (r *Replay) tableWindows(ctx context.Context, t *Table) (plan *windowed.Plan, own *Log, err error) {
 	id := r.Spec.Dedup.Column
 	hasIDs := id != "" && t.Schema.HasField(id)
 	if id != "" && !hasIDs {
@@ -123,7 +131,7 @@ func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan
 	if !hasIDs && !slices.ContainsFunc(r.Spec.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && !t.Schema.HasField(m.Name) }) {
 		return nil, nil, nil
 	}
-	schema := t.Schema
+	schema := cmp.Or(r.Schema, t.Schema)
 	if err = r.NoStream; r.Stream != nil {
 		own, err = r.OpenLog(ctx, r.Spec.Stream.Topic)
 	}
@@ -134,6 +142,10 @@ func (r *Replay) tableWindows(ctx context.Context, t Table) (plan *windowed.Plan
 		return nil, nil, ctx.Err()
 	default:
 		r.note("windows start empty at the first row of %s, because topic %s cannot be read: %v", t.Name, r.Spec.Stream.Topic, err)
+	}
+	*t = t.conform(r.Spec, schema)
+	if own == nil {
+		schema = t.Schema
 	}
 	for _, name := range timeColumns(r.Spec) {
 		if !t.Schema.HasField(name) && windowed.Timed(r.Spec) {
@@ -201,8 +213,9 @@ func (w *tableWindows) collect(batch arrow.RecordBatch, keep filter, counts *Ski
 		return err
 	}
 	reads := slices.Concat(w.plan.Needs(), w.plan.TimeFields())
+	others := slices.Concat(w.plan.LabelColumns(), w.plan.IDColumns(), expr.Names(w.history.r.Spec.Where))
 	narrow := project(batch, func(name string) bool {
-		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(w.plan.LabelColumns(), name) || name == w.plan.IDColumn()
+		return slices.ContainsFunc(reads, func(f arrow.Field) bool { return f.Name == name }) || slices.Contains(others, name)
 	})
 	defer narrow.Release()
 	input, err := rows.Copy(narrow, nil) // copy, because the batch's columns may share one large buffer

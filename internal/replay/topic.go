@@ -2,16 +2,11 @@ package replay
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/order"
-	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/source/merged"
-	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -19,38 +14,21 @@ import (
 const batchRows = 4096
 
 // A Log is an open topic, with its bounds and schema at one moment.
-type Log struct {
-	Topic source.Topic
-	Info  source.Info
-}
+type Log struct{ *follow.Log }
 
 // OpenLog opens a topic by name: the job's own, which may be in Kafka, or another one of the stream. The caller closes Log.Topic.
 func (r *Replay) OpenLog(ctx context.Context, name string) (*Log, error) {
-	topic, err := source.OpenLog(ctx, r.Stream, &r.Spec.Stream, name)
+	l, err := follow.OpenNamed(ctx, r.Stream, r.Spec, name)
 	if err != nil {
 		return nil, err
 	}
-	info, err := topic.Info(ctx)
-	if err != nil {
-		topic.Close()
-		return nil, err
-	}
-	return &Log{topic, info}, nil
+	return &Log{l}, nil
 }
 
-// Clamp returns the cut nearest to c that lies within the rows that the topic holds.
-func (l *Log) Clamp(c tidemill.Cut) tidemill.Cut {
-	out := l.Info.First.Clone()
-	for p := range min(len(c), len(out)) {
-		out[p] = max(out[p], min(c[p], l.Info.Next[p]))
-	}
-	return out
-}
-
-// Topic replays the rows of the job's own topic in the range of cuts [from, to). Their windowed aggregates start from a
-// snapshot of the job. If no snapshot precedes that range, the rows in [warm, from) fill the aggregates. All three cuts
-// must lie within l.
-func (r *Replay) Topic(ctx context.Context, l *Log, warm, from, to tidemill.Cut, f Visitor) error {
+// Topic replays the rows of the job's own topic in the range of cuts [from, to), which must lie within l. Their windowed
+// aggregates start from a snapshot of the job. If no snapshot precedes that range, earlier rows fill the aggregates;
+// the argument warm limits their number unless it is 0.
+func (r *Replay) Topic(ctx context.Context, l *Log, warm int64, from, to tidemill.Cut, f Visitor) error {
 	plan, err := r.windows(l.Info.Schema)
 	if err != nil {
 		return err
@@ -59,53 +37,37 @@ func (r *Replay) Topic(ctx context.Context, l *Log, warm, from, to tidemill.Cut,
 	if plan == nil {
 		return r.scan(ctx, l, from, to, keep.then(&r.Skipped, f))
 	}
-	pages, start := r.snapshot(ctx, l, plan, from)
-	if pages == nil {
-		if pages, start = r.newPages(plan), warm; l.Info.First.Rows() > 0 {
-			r.note("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
-		}
+	follower, err := r.restore(ctx, l, plan, from, warm)
+	if err == nil {
+		err = follower.CatchUp(ctx, from)
 	}
-	if err := r.scan(ctx, l, start, from, keep.then(new(Skipped), aggregate(plan, pages))); err != nil {
+	if err != nil {
 		return err
 	}
+	pages := follower.Pages[0]
 	defer r.noteOverflow(pages)
-	return r.scan(ctx, l, from, to, keep.then(&r.Skipped, func(batch arrow.RecordBatch) error {
+	return visit(ctx, follower.Cursor, to, keep.then(&r.Skipped, func(batch arrow.RecordBatch) error {
 		out, err := plan.Batch(pages, batch)
 		if err != nil {
 			return err
 		}
 		defer out.Release()
-		return r.withoutRepeats(f)(out)
+		return r.trained(plan, f)(out)
 	}))
 }
 
-// aggregate returns a Visitor that adds rows to the windowed aggregates.
-func aggregate(plan *windowed.Plan, pages *windowed.Pages) Visitor {
-	return func(batch arrow.RecordBatch) error {
-		columns, err := plan.Columns(pages, batch)
-		rows.ReleaseAll(columns)
-		return err
+// restore returns a follower with one state for all partitions, whose windows become complete by the cut at.
+func (r *Replay) restore(ctx context.Context, l *Log, plan *windowed.Plan, at tidemill.Cut, warm int64) (*follow.Follower, error) {
+	start := follow.Start{Store: r.Store, Job: r.Job, At: at, Merge: true, MostRows: warm}
+	f, err := l.Restore(ctx, plan, start)
+	if err != nil && r.Store != nil { // the caller may not be allowed to read snapshots
+		start.Store = nil
+		f, err = l.Restore(ctx, plan, start)
 	}
-}
-
-// snapshot returns the windowed aggregates of the job's newest snapshot at or before a cut, and the cut at which to
-// continue reading. The aggregates are nil if there is no such snapshot, or if the caller may not read it.
-func (r *Replay) snapshot(ctx context.Context, l *Log, plan *windowed.Plan, until tidemill.Cut) (*windowed.Pages, tidemill.Cut) {
-	if r.Store == nil {
-		return nil, nil
+	if err == nil && f.Incomplete {
+		r.note("topic %s no longer holds its first rows, so windows that reach back to them are incomplete", l.Info.Name)
 	}
-	past, err := model.ReadPast(ctx, r.Store, r.Job, plan, r.Spec.Train.Lanes > 0, until)
-	if err != nil || past == nil || len(past.Pages) == 0 {
-		return nil, nil
-	}
-	start := l.Clamp(past.Cut)
-	if start.Rows() != past.Cut.Rows() { // the topic no longer holds all the rows that follow the snapshot
-		return nil, nil
-	}
-	for p, other := range past.Pages[1:] {
-		other.Export(p+1, past.Pages[0].Restore)
-	}
-	return past.Pages[0], start
+	return f, err
 }
 
 // Table returns a topic other than the job's own as a table.
@@ -117,41 +79,17 @@ func (r *Replay) Table(l *Log) Table {
 
 // scan calls f with the rows between two cuts. For a job with windowed aggregates it merges the partitions by time,
 // because a request sees the rows of all partitions. For other jobs the order of rows does not affect any prediction.
-func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visitor) (err error) {
-	if !windowed.Needed(r.Spec) || len(from) == 1 || from.Rows() == to.Rows() {
-		for p := range from {
-			if err := l.scanPartition(ctx, p, tidemill.Range{First: from[p], Next: to[p]}, func(b tidemill.Batch) error { return f(b.Rows) }); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	s := *r.Spec
-	if l.Info.Name != s.Stream.Topic || s.Train.Lanes == 0 { // the job has no merged log of this topic, so choose an order here
-		s.Stream.Offsets, s.Train.Backlog = nil, nil
-		if s.Train.OrderBy, err = merged.Column(ctx, &s, l.Topic, l.Info); err != nil {
-			return err
-		}
-	}
-	return merged.Scan(ctx, l.Topic, l.Info, &s, from, to, func(b tidemill.Batch, _ order.Span) (bool, error) {
-		defer b.Rows.Release()
-		if b.Rows.NumRows() == 0 {
-			return true, nil
-		}
-		return true, f(b.Rows)
-	})
+func (r *Replay) scan(ctx context.Context, l *Log, from, to tidemill.Cut, f Visitor) error {
+	return visit(ctx, l.Cursor(from, windowed.Needed(r.Spec)), to, f)
 }
 
-// scanPartition calls f with the non-empty batches in a range of offsets. f does not release them.
-func (l *Log) scanPartition(ctx context.Context, p int, rng tidemill.Range, f func(tidemill.Batch) error) error {
-	for b, err := range source.Scan(ctx, l.Topic, p, rng, batchRows) {
+// visit calls f with the rows that a cursor reads up to a cut.
+func visit(ctx context.Context, c *follow.Cursor, to tidemill.Cut, f Visitor) error {
+	for piece, err := range c.Read(ctx, to, batchRows) {
+		if err == nil && piece.Rows.NumRows() > 0 {
+			err = f(piece.Rows)
+		}
 		if err != nil {
-			return fmt.Errorf("read topic %s: %w", l.Info.Name, err)
-		}
-		if b.Rows.NumRows() == 0 {
-			continue
-		}
-		if err := f(b); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -19,12 +20,11 @@ func (l *Log) unseenFrom(v *tidemill.Version) tidemill.Cut {
 // OnUnseen evaluates the version on at most about limit rows of the job's topic l that it was not trained on. It takes the newest
 // such rows. For a job with windowed aggregates it takes the oldest ones, because newer rows need all rows before them to be replayed.
 func (e *Evaluator) OnUnseen(ctx context.Context, l *Log, limit int64) (*Evaluation, error) {
-	unseen := Log{Info: l.Info}
-	unseen.Info.First = l.unseenFrom(&e.Version)
-	from, to := unseen.back(l.Info.Next, limit), l.Info.Next
+	first := l.unseenFrom(&e.Version)
+	from, to := follow.RowsBack(first, l.Info.Next, limit), l.Info.Next
 	if windowed.Needed(e.Spec) {
-		from, to = unseen.Info.First, unseen.back(l.Info.Next, max(0, l.Unseen(&e.Version)-limit))
+		from, to = first, follow.RowsBack(first, l.Info.Next, max(0, l.Unseen(&e.Version)-limit))
 	}
 	e.lenient = true
-	return e.run(ctx, func(f Visitor) error { return e.Topic(ctx, l, l.back(from, warmUpRows), from, to, f) })
+	return e.run(ctx, func(f Visitor) error { return e.Topic(ctx, l, warmUpRows, from, to, f) })
 }

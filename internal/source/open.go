@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 // SpecOpener is a Stream that can also open external topics, such as a Kafka topic that a job's spec names.
@@ -40,6 +41,24 @@ func Complete(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.Kafk
 		return c.Complete(ctx, job)
 	}
 	return job.Stream.Kafka, nil, nil
+}
+
+// CompletePipe is like Complete, for the topic that a pipe reads. The columns and defaults are those of the first
+// edition. Only the zones of its times and the types of JSON fields follow the pipe's own edition.
+func CompletePipe(ctx context.Context, s Stream, pipe *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
+	job := tidemill.Spec{Stream: pipe.Stream, Time: pipe.Time, Columns: pipe.Columns, Where: pipe.Where}
+	k, notes, err := Complete(ctx, s, &job)
+	if k == nil || err != nil || !edition.LocalTimes.In(pipe.Rules) {
+		return k, notes, err
+	}
+	job.Rules = pipe.Rules
+	if k.Format != tidemill.KafkaJSON {
+		job.Stream.Kafka = k
+	}
+	if current, _, err := Complete(ctx, s, &job); err == nil { // an unusable sample shows no zones
+		k.Schema = current.Schema
+	}
+	return k, notes, ctx.Err()
 }
 
 // OpenLog opens one of a job's topics by name. The topic of the spec may be external. Any other topic, such as the

@@ -23,6 +23,12 @@ func (c *checker) eventTime(withTopic bool) {
 	needs("stream.from_event_time", s.Stream.FromEventTime, true)
 	needs("dedup.column", s.Dedup.Column, true)
 	needs("gate.history", s.Gate.History, false)
+	switch u := s.Updates; {
+	case len(u.ID) == 0 && u.Where != "":
+		c.add("updates.where", "add id: to updates", "updates.where needs the columns that identify a row")
+	case len(u.ID) > 0 && !edition.UpdatedRows.In(s.Rules):
+		c.needs("updates.id", edition.UpdatedRows)
+	}
 	if from := s.Stream.FromEventTime; from != "" {
 		if _, err := time.Parse(time.RFC3339, from); err != nil {
 			c.add("stream.from_event_time", "write a time with its zone, such as 2026-01-31T00:00:00Z", "%q is not an RFC 3339 time", from)

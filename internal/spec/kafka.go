@@ -9,7 +9,9 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // kafka validates the spec's Kafka settings, which say where and how a topic is read. The driver checks an Avro or
@@ -102,12 +104,21 @@ func (c *checker) columns(path string, columns []tidemill.ColumnSpec) {
 		case rows.UnitOf(col.Unit) == 0:
 			c.add(at+".unit", "use days, s, ms, us or ns", "unknown unit %q", col.Unit)
 		}
+		switch _, err := zone.New(col.Zone); {
+		case col.Zone == "":
+		case col.Type != "timestamp":
+			c.add(at+".zone", "leave it out", "zone has no meaning for type %s", col.Type)
+		case err != nil:
+			c.add(at+".zone", "write one such as Europe/Berlin, America/New_York or UTC", "there is no time zone %q", col.Zone)
+		case !edition.LocalTimes.In(c.s.Rules):
+			c.needs(at+".zone", edition.LocalTimes)
+		}
 	}
 }
 
 // CheckKafka checks Kafka settings that do not come from a spec file, as Check does for a whole spec.
 func CheckKafka(k *tidemill.KafkaSpec) error {
-	c := checker{s: &tidemill.Spec{}}
+	c := checker{s: &tidemill.Spec{Rules: tidemill.RulesNow}}
 	c.kafka("kafka", k)
 	var errs []*tidemill.InputError
 	for _, p := range c.problems {

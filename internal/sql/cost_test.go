@@ -13,6 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/spec"
@@ -132,7 +133,7 @@ func compute(text string, rows arrow.RecordBatch) error {
 		return err
 	}
 	_, _ = n.String(), n.Columns()
-	p, err := expr.Compile(n, rows.Schema())
+	p, err := expr.Compile(n, rows.Schema(), tidemill.RulesLanes)
 	if err == nil {
 		_, _, err = p.NewEvaluator().Column(rows)
 	}

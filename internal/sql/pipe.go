@@ -126,6 +126,9 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 		r.expression(root, "where", s.where)
 	}
 	for i := range reads {
+		if t := root.find("time"); t != nil && strings.Join(reads[i].path, ".") == "time.column" && t.find("column") != nil && strings.Trim(t.find("column").value, `"`) == strings.Trim(reads[i].value, `"`) {
+			continue // the option repeats the column that OVER or the label join has named
+		}
 		r.option(root, &reads[i])
 	}
 	return root
@@ -133,7 +136,7 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 
 // pipeOptions lists the job keys that a pipe accepts, which control how its input is read. An entry that ends in a dot
 // is a prefix.
-var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "columns.", "train.until_end", "train.max_rows"}
+var pipeOptions = []string{"stream.", "time.column", "time.max_out_of_order", "time.zone", "rules", "columns.", "train.until_end", "train.max_rows"}
 
 // own stores in p the options of the pipe itself, such as its output's key. It returns the remaining options, which
 // are keys of a job file.
@@ -169,7 +172,7 @@ func (r *reader) own(s *statement, p *Pipe) (reads []option) {
 		default:
 			if !slices.ContainsFunc(pipeOptions, func(k string) bool { return full == k || strings.HasSuffix(k, ".") && strings.HasPrefix(full, k) }) {
 				remedy := "there are name, key, partitions, dedup.column, stream.from, train.until_end and time.max_out_of_order"
-				if near := tidemill.Nearest(full, []string{AtName, AtKey, AtPartitions, AtSilence, AtDedup, AtDedupWithin, "time.column", "stream.from", "stream.offsets", "train.until_end", "train.max_rows", "time.max_out_of_order"}); near != "" {
+				if near := tidemill.Nearest(full, []string{AtName, AtKey, AtPartitions, AtSilence, AtDedup, AtDedupWithin, "time.column", "stream.from", "stream.offsets", "train.until_end", "train.max_rows", "time.max_out_of_order", "time.zone"}); near != "" {
 					remedy = "did you mean " + near + "?"
 				}
 				r.Fail(o.at, remedy, "a statement that fills a topic has no option %s", full)

@@ -7,13 +7,18 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/join"
+	"github.com/tidemill/tidemill/internal/spec"
 )
 
 // rowsEnd is appended to the name of a model with delayed labels, to name its training topic and the pipe that fills
 // it.
 const rowsEnd = ".rows"
+
+// RowsOf returns the name of the pipe that joins the labels of a model, and of the topic that it fills.
+func RowsOf(model string) string { return model + rowsEnd }
 
 // Rows describes the training topic of a model with delayed labels. A pipe fills it with the rows of Topic, joined with
 // their final labels.
@@ -61,10 +66,12 @@ func (r *reader) late(s *statement) *item {
 // job needs it too.
 func ofRows(o *option) bool {
 	path := strings.Join(o.path, ".")
-	return path == AtSilence || path == "stream.from" || path == "stream.offsets" || ofBoth(o)
+	return path == AtSilence || path == "stream.from" || path == "stream.offsets" || strings.HasPrefix(path+".", "stream.kafka.") || ofBoth(o)
 }
 
-func ofBoth(o *option) bool { return strings.Join(o.path, ".") == "time.max_out_of_order" }
+func ofBoth(o *option) bool {
+	return slices.Contains([]string{"time.max_out_of_order", "time.zone", "rules"}, strings.Join(o.path, "."))
+}
 
 // rowsOf generates the pipe for a model with a delayed label. It returns nil for other models.
 func (r *reader) rowsOf(s *statement) *Rows {
@@ -97,6 +104,19 @@ func (r *reader) rowsOf(s *statement) *Rows {
 	add(s.source[0], s.source[1])
 	rows.SQL = b.String()
 	return rows
+}
+
+// Input returns the part of the pipe's settings that describes how it reads the events.
+func (w *Rows) Input() (*tidemill.Spec, error) {
+	pipe, err := TranslatePipe([]byte(w.SQL), w.t.file)
+	if err != nil {
+		return nil, w.Located(err)
+	}
+	doc, err := spec.Parse(pipe.YAML, w.t.file)
+	if err != nil {
+		return nil, w.Located(pipe.Located(err))
+	}
+	return doc.Spec, nil
 }
 
 // Text rewrites the positions in a message about the pipe to positions in the original statement.

@@ -61,7 +61,7 @@ const maxTried = 100
 // features.
 func normal(s *tidemill.Spec) string {
 	c := *s
-	c.Choice, c.Ignore, c.Stream.Events, c.CPUReason = nil, nil, "", ""
+	c.Choice, c.Ignore, c.Stream.Events, c.Stream.Pipes, c.CPUReason = nil, nil, "", nil, ""
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}

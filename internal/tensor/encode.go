@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // Nulls returns the positions of a column's null elements as a comma-separated list.
@@ -70,16 +71,31 @@ func Encode(col arrow.Array) (datatype string, raw []byte, err error) {
 	if text == nil {
 		return "", nil, tidemill.Invalid("values of type %s cannot be sent", "send numbers, text or booleans", col.DataType())
 	}
-	var b []byte
+	return "BYTES", texts(col, text), nil
+}
+
+// EncodeField is like Encode, for a column that is described by f. It writes local times without a zone, so that the
+// receiver applies the model's.
+func EncodeField(f arrow.Field, col arrow.Array) (datatype string, raw []byte, err error) {
+	a, ok := col.(*array.Timestamp)
+	if !ok || !zone.Local(f) {
+		return Encode(col)
+	}
+	unit := a.DataType().(*arrow.TimestampType).Unit //nolint:forcetypeassert // the array has this type
+	return "BYTES", texts(col, func(i int) string { return a.Value(i).ToTime(unit).UTC().Format("2006-01-02T15:04:05.999999999") }), nil
+}
+
+// texts encodes the text of each element that is not null.
+func texts(col arrow.Array, text func(i int) string) (b []byte) {
 	for i := range col.Len() {
 		var s string
 		if col.IsValid(i) {
 			s = text(i)
 		}
-		b = binary.LittleEndian.AppendUint32(b, uint32(len(s)))
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(s))) //nolint:gosec // Arrow's offsets have 32 bits
 		b = append(b, s...)
 	}
-	return "BYTES", b, nil
+	return b
 }
 
 // int64s encodes integers as 64 bits each.
@@ -115,9 +131,9 @@ func textOf(col arrow.Array) func(i int) string {
 		unit := a.DataType().(*arrow.TimestampType).Unit
 		return func(i int) string { return when(a.Value(i).ToTime(unit)) }
 	case *array.Date32:
-		return func(i int) string { return when(a.Value(i).ToTime()) }
+		return func(i int) string { return a.Value(i).ToTime().Format(time.DateOnly) }
 	case *array.Date64:
-		return func(i int) string { return when(a.Value(i).ToTime()) }
+		return func(i int) string { return a.Value(i).ToTime().Format(time.DateOnly) }
 	case *array.Dictionary:
 		if word := textOf(a.Dictionary()); word != nil {
 			return func(i int) string { return word(a.GetValueIndex(i)) }

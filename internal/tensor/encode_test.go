@@ -39,7 +39,7 @@ func TestTimesAreText(t *testing.T) {
 // Encode accepts the various column types that input files can have.
 func TestTypes(t *testing.T) {
 	words := &arrow.DictionaryType{IndexType: arrow.PrimitiveTypes.Int8, ValueType: arrow.BinaryTypes.String}
-	i64, f32, text, day := []byte{7, 0, 0, 0, 0, 0, 0, 0}, []byte{0, 0, 0xe0, 0x40}, []byte("\x01\x00\x00\x007"), []byte("\x14\x00\x00\x001970-01-08T00:00:00Z")
+	i64, f32, text, day := []byte{7, 0, 0, 0, 0, 0, 0, 0}, []byte{0, 0, 0xe0, 0x40}, []byte("\x01\x00\x00\x007"), []byte("\x0a\x00\x00\x001970-01-08")
 	for _, c := range []struct {
 		of       arrow.DataType
 		value    string

@@ -46,13 +46,20 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 		p.group(a, &a.scratch[0], 0, pages[0])
 		next.Store(1)
 	}
+	var pageOf func(i int) []float32
+	if p.hasUpdates() {
+		pageOf = p.classifyPulled(a, pages[p.groups[len(p.groups)-1].table])
+	}
 	workers := a.Cores.Spread(min(len(a.scratch), len(p.groups)*len(a.times)/shareRows), func(hand int) {
 		w := &a.scratch[hand]
 		w.Counts = Counts{}
-		for k := int(next.Add(1)) - 1; k < len(p.groups); k = int(next.Add(1)) - 1 {
+		for k := int(next.Add(1)) - 1; k < p.windowGroups(); k = int(next.Add(1)) - 1 {
 			p.group(a, w, k, pages[p.groups[k].table])
 		}
 	})
+	if pageOf != nil {
+		p.recall(&a.batchState, pageOf)
+	}
 	a.Counts = Counts{Long: a.long()}
 	for i := range workers {
 		a.Counts.Add(a.scratch[i].Counts)

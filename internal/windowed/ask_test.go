@@ -92,7 +92,7 @@ func oneFunction(t *testing.T, rules int) {
 	logs := [][]payment{random(r, 600), random(r, 900)}
 	var want []arrow.RecordBatch
 	for _, log := range logs {
-		want = append(want, remembered(t, p, p.Pages(1<<20), r, log))
+		want = append(want, remembered(t, p, p.Pages(), r, log))
 	}
 	var first *fakeServer
 	for _, most := range []int{1, 7, 64, 1000} {
@@ -121,7 +121,7 @@ func oneFunction(t *testing.T, rules int) {
 	s := newFakeServer(p)
 	var a windowed.Asked
 	s.batch(t, &a, 0, record(logs[0][:cut]))
-	pages := p.Pages(1 << 20)
+	pages := p.Pages()
 	for k, rows := range s.rows {
 		for id, row := range rows {
 			if windowed.Owner(row) != 0 {
@@ -133,7 +133,7 @@ func oneFunction(t *testing.T, rules int) {
 	var l windowed.Looker
 	for i := cut; i < len(logs[0]); i++ {
 		row := record(logs[0][i : i+1])
-		looked, err := p.Look(&l, []*windowed.Pages{pages, p.Pages(10)}, row, 0)
+		looked, err := p.Look(&l, []*windowed.Pages{pages, p.PagesUpTo(10)}, row, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -162,11 +162,11 @@ func TestLookBrought(t *testing.T) {
 	p := compile(t, job(columns[0], columns[2]))
 	row := record([]payment{{card: "a", ms: 1, cents: 5}})
 	var l windowed.Looker
-	out, err := p.Look(&l, []*windowed.Pages{p.Pages(10)}, row, 0)
+	out, err := p.Look(&l, []*windowed.Pages{p.PagesUpTo(10)}, row, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := p.Look(&l, []*windowed.Pages{p.Pages(10)}, out, 0)
+	again, err := p.Look(&l, []*windowed.Pages{p.PagesUpTo(10)}, out, 0)
 	if err != nil || !again.Schema().Equal(out.Schema()) {
 		t.Errorf("%v, %v", again, err)
 	}

@@ -44,6 +44,7 @@ type batchState struct {
 	outputs []output
 	totals  []total // current row's total for each window of the current group
 	kepts   []kept
+	records records
 	spans   []span // cached page range of the most recent row, indexed by group
 	// readOnly is set if the rows are not added to any page, as for requests.
 	readOnly bool
@@ -82,6 +83,9 @@ type groupInput struct {
 	raws   []raws      // input values of each row for the measures that store values instead of sums, indexed by measure
 	labels []float64   // row labels, for a group over the label
 	copies *output     // how often each row's id has occurred; nil in the dedup group itself, and in jobs without dedup
+
+	omitted []bool    // whether the group omits each row because of updates.id; nil in a job without that key
+	scratch []float32 // a copy of a page, from group.withoutTies
 
 	history values
 	text    []byte // backing memory for the texts in groupInput.history
@@ -130,12 +134,17 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 		return err
 	}
 	m.Long += m.long()
+	updates := p.hasUpdates()
 	var pages [maxPages][]float32
 	for i, ms := range m.times {
-		if m.clock.observe(ms); m.clock.rows%expireIDsEvery == 0 && p.dedups() {
-			m.tables[0].expire(m.clock.now())
+		m.clock.observe(ms)
+		if m.clock.rows%expireIDsEvery == 0 {
+			p.expireIDs(m)
 		}
-		for k := range p.groups {
+		if updates {
+			p.classifyIn(m, i)
+		}
+		for k := range p.windowGroups() {
 			g := &p.groups[k]
 			if g.readsFirst() {
 				p.ingestLabel(m, k, i)
@@ -157,7 +166,28 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 			p.processRow(&m.batchState, k, i, pages[:last-first+1], first, tile)
 		}
 	}
+	if updates {
+		k := len(p.groups) - 1
+		p.recall(&m.batchState, func(i int) []float32 { return m.tables[p.groups[k].table].find(pageID(m.groups[k].keys[i], 0)) })
+	}
 	return nil
+}
+
+// expireIDs evicts the expired pages of the groups that recognize ids.
+func (p *Plan) expireIDs(m *Pages) {
+	for k := range p.groups {
+		if g := &p.groups[k]; !g.aggregates() {
+			m.tables[g.table].expire(m.clock.now())
+		}
+	}
+}
+
+// windowGroups returns the number of leading groups that compute columns.
+func (p *Plan) windowGroups() int {
+	if p.hasUpdates() {
+		return len(p.groups) - 1
+	}
+	return len(p.groups)
 }
 
 // read extracts the times, keys and values that the plan needs from rows.
@@ -185,6 +215,9 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 	n := int(rows.NumRows())
 	if m.outputs == nil {
 		m.outputs, m.groups, m.spans = make([]output, len(p.columns)), make([]groupInput, len(p.groups)), make([]span, len(p.groups))
+		for i := range m.groups {
+			m.groups[i].reader.rules = p.spec.Rules
+		}
 	}
 	var (
 		labels []float64
@@ -195,12 +228,22 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 			return err
 		}
 	}
-	for i := range p.groups {
+	if p.hasUpdates() {
+		if err := p.prepareUpdates(m, rows, labels); err != nil {
+			return err
+		}
+	}
+	for i := range p.windowGroups() {
 		g, r := &p.groups[i], &m.groups[i]
+		if g.label {
+			r.omitted = m.records.addsNoLabel
+		} else if !g.ids {
+			r.omitted = m.records.later
+		}
 		if r.wholeSums = m.WholeSums; i > 0 && p.dedups() {
 			r.copies = &m.outputs[0]
 		}
-		if g.ids && !rows.Schema().HasField(p.IDColumn()) {
+		if g.ids && !rows.Schema().HasField(g.by[0]) {
 			r.setNoIDs(n)
 			continue
 		}
@@ -214,20 +257,12 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 			continue
 		}
 		if g.label {
-			r.setLabels(g, labels)
-			continue
+			err = r.setLabels(g, m, rows, labels)
+		} else {
+			err = r.readMeasures(g, rows, m.times)
 		}
-		if r.values, err = r.reader.values(g.measures, rows); err != nil {
+		if err != nil {
 			return err
-		}
-		r.raws = resize(r.raws, len(g.measures))
-		for k := range g.measures {
-			if g.measures[k].keep == keepNone {
-				continue
-			}
-			if err := r.reader.raws(&r.raws[k], k, &g.measures[k], rows, m.times); err != nil {
-				return err
-			}
 		}
 	}
 	for i := range m.outputs {
@@ -239,6 +274,22 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 			c.whole = resize(c.whole, n)
 		} else {
 			c.real = resize(c.real, n)
+		}
+	}
+	return nil
+}
+
+// readMeasures reads each row's values for the measures of g, apart from those that aggregate the label itself.
+func (r *groupInput) readMeasures(g *group, rows arrow.RecordBatch, times []int64) (err error) {
+	if r.values, err = r.reader.values(g.measures, rows); err != nil {
+		return err
+	}
+	r.raws = resize(r.raws, len(g.measures))
+	for k := range g.measures {
+		if m := &g.measures[k]; m.keep != keepNone && !m.label {
+			if err := r.reader.raws(&r.raws[k], k, m, rows, times); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

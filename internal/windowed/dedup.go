@@ -3,6 +3,8 @@ package windowed
 import (
 	"slices"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
 )
@@ -26,9 +28,27 @@ func columnsOf(s *tidemill.Spec) []tidemill.MemorySpec {
 	return slices.Concat([]tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: id, By: []string{id}, Within: s.Dedup.Within}}, s.Columns)
 }
 
-// IDColumn returns the column by which the plan finds duplicate rows, or "". If rows lack the column, none of them is a
-// duplicate.
-func (p *Plan) IDColumn() string { return p.spec.Dedup.Column }
+// IDColumns returns the columns by which the plan finds duplicates and updates. If rows lack such a column, none of them
+// is a duplicate or an update.
+func (p *Plan) IDColumns() (names []string) {
+	for i := range p.groups {
+		if g := &p.groups[i]; !g.aggregates() {
+			names = append(names, g.by...)
+		}
+	}
+	return names
+}
+
+// aggregates reports whether the group computes aggregates for the model, and does not only recognize ids.
+func (g *group) aggregates() bool { return !g.ids && g.wait == 0 }
+
+// CompileIDs returns the plan by which a pipe finds repeats: it counts the values of the column d.Column within each
+// group of the further key columns. It counts all rows, whatever the condition of s.
+func CompileIDs(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schema, further ...string) (*Plan, error) {
+	s.Where = ""
+	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: d.Column, By: append([]string{d.Column}, further...), Within: d.Within}}
+	return Compile(&s, schema, nil)
+}
 
 // dedups reports whether the first group counts ids.
 func (p *Plan) dedups() bool { return len(p.groups) > 0 && p.groups[0].ids }
@@ -36,12 +56,17 @@ func (p *Plan) dedups() bool { return len(p.groups) > 0 && p.groups[0].ids }
 // Aggregates reports whether the plan computes aggregates for the model, as opposed to only finding duplicates. p may
 // be nil.
 func (p *Plan) Aggregates() bool {
-	return p != nil && slices.ContainsFunc(p.groups, func(g group) bool { return !g.ids })
+	return p != nil && slices.ContainsFunc(p.groups, func(g group) bool { return g.aggregates() })
 }
 
-// repeats reports whether row i is a duplicate. The count of its id must already be computed.
+// ReadsEvents reports whether the plan has aggregates that are not over the label.
+func (p *Plan) ReadsEvents() bool {
+	return slices.ContainsFunc(p.groups, func(g group) bool { return g.aggregates() && !g.label })
+}
+
+// repeats reports whether the group omits row i, as a duplicate or an update. The row's id must have been looked up.
 func (r *groupInput) repeats(i int) bool {
-	return r.copies != nil && r.copies.valid[i] && r.copies.whole[i] > 1
+	return r.copies != nil && r.copies.valid[i] && r.copies.whole[i] > 1 || r.omitted != nil && r.omitted[i]
 }
 
 // setNoIDs fills in the dedup group for n rows that lack the id column, treating their ids as null.

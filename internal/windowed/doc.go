@@ -7,8 +7,8 @@
 //
 // Compile builds a Plan from a job's columns and a topic's schema. A caller then reads each log in order:
 //
-//	pages := plan.Pages(limit)
-//	bad := plan.Check(rows)                  // find the rows without a time
+//	pages := plan.Pages()
+//	bad := plan.Ignored(rows)                // find the rows that windows do not read
 //	rows = feature.Drop(rows, bad)           // remove them
 //	rows, err = plan.Batch(pages, rows)      // add the aggregates, and update pages
 //
@@ -19,5 +19,6 @@
 //
 // Windows over the label hold only labels that have arrived (labels.go), and may be measured in rows instead of time
 // (ring.go). Histories, and the lag, first and last of a text column, store values with their times instead of tiles
-// (history.go). A job with dedup counts only the first row of each id (dedup.go).
+// (history.go). A job with dedup counts only the first row of each id (dedup.go). In a job with updates.id, a
+// later record of a row gets the aggregates of its first record (updates.go).
 package windowed

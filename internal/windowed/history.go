@@ -50,6 +50,7 @@ type history struct {
 	within int64
 	tile   int64 // a window starts at a multiple of this duration
 	age    int64 // minimum age of the values that a row may read
+	ties   int64 // the part of age that only hides rows with equal times, and does not move the window's start
 }
 
 // isText reports whether values of type t are text or bytes. t may be nil.
@@ -61,7 +62,7 @@ func historyType(s *tidemill.Spec, m *tidemill.MemorySpec, x tidemill.Measure, s
 	case keepRecent:
 		return arrow.ListOf(valueType(typeOf(x.Of, s.Stream.Topic, schema)))
 	case keepLag, keepFirst, keepLast:
-		if of := typeOf(x.Of, s.Stream.Topic, schema); isText(of) && !OverLabel(s, m) {
+		if of := typeOf(x.Of, s.Stream.Topic, schema); isText(of) && !ofLabel(s, m) {
 			return valueType(of)
 		}
 	}
@@ -74,7 +75,7 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 	h := &history{of: measure{column: x.Of, keep: keeps[x.Kind], nulls: !x.Known}, n: 1, slots: 1 + lateSlots, width: timeWords + 3, within: m.Within.Milliseconds(), tile: 1}
 	if n := Expression(x.Of, topic, schema); n != nil {
 		var err error
-		if h.of.of, err = expr.Compile(n, schema); err != nil {
+		if h.of.of, err = expr.Compile(n, schema, p.spec.Rules); err != nil {
 			return err
 		}
 		h.of.column = "(" + n.String() + ")"
@@ -85,12 +86,21 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 		h.width = timeWords + textWords(h.bytes)
 	}
 	if label {
-		h.age = p.labels.age
+		h.age, h.of.nulls = p.labels.age, false
+		if hidesTies(p.spec) {
+			h.age, h.ties = 1, 1
+		}
+		if h.of.keep == keepLast { // the current row's value is not known
+			h.of.keep = keepLag
+		}
 	}
 	switch {
 	case h.of.keep != keepRecent: // use the same tiled window as lag, first or last of a numeric column
 		tile, _ := Tile(m.Within)
 		h.tile = cmp.Or(m.Tile, tile).Milliseconds()
+		if h.age > 0 {
+			h.slots = 2 + waitingSlots
+		}
 	case h.age > 0:
 		h.n, h.slots = m.N, 2*m.N+waitingSlots
 	default:
@@ -113,8 +123,8 @@ func (h *history) meaning(name string, t arrow.DataType) string {
 
 // window returns the times of the oldest and the newest value that a row reads.
 func (h *history) window(ms int64) (from, to int64) {
-	tile := floor(ms-h.age, h.tile)
-	if h.of.keep == keepFirst { // each tile holds one value, from its first row in log order
+	tile := floor(ms-h.age+h.ties, h.tile)
+	if h.of.keep == keepFirst && h.age == 0 { // each tile holds one value, from its first row in log order
 		return tile*h.tile - h.within, (tile+1)*h.tile - 1
 	}
 	return tile*h.tile - h.within, ms - h.age
@@ -183,7 +193,7 @@ func (h *history) victim(page []float32, ms int64) int {
 // read computes the value of row i, which must not have been added yet, and reports whether it is non-null. pages
 // starts at page number first, and has nil for missing pages.
 func (h *history) read(g *group, to *listed, pages [][]float32, first, ms int64, v *values, i int) bool {
-	own := (h.of.keep == keepLast || h.of.keep == keepFirst) && (h.of.nulls || !v.null[i])
+	own := !g.label && (h.of.keep == keepLast || h.of.keep == keepFirst) && (h.of.nulls || !v.null[i])
 	if own && h.of.keep == keepLast {
 		return to.addOwn(v, i)
 	}
@@ -230,7 +240,7 @@ func (p *Plan) prepareHistory(m *batchState, k int, rows arrow.RecordBatch, labe
 	if !g.label {
 		labels = nil
 	}
-	if m.readOnly && g.history.of.keep.excludesCurrentRow() || g.label && !slices.ContainsFunc(labels, func(y float64) bool { return y == y }) {
+	if m.readOnly && (g.label || g.history.of.keep.excludesCurrentRow()) || g.label && !slices.ContainsFunc(labels, isNumber) {
 		r.history.setNull(len(m.times)) // these rows add no values, so they may lack the value columns
 		return nil
 	}
@@ -254,7 +264,7 @@ func (p *Plan) repeatHistory(m *batchState, k, i int) bool {
 	}
 	to := &m.outputs[g.columns[0]]
 	to.valid[i] = to.valid[i-1]
-	to.list.repeatRow()
+	to.list.copyRow(&to.list, i-1, g.history.bytes > 0)
 	return true
 }
 

@@ -82,7 +82,7 @@ func TestHistories(t *testing.T) {
 			tidemill.MemorySpec{Name: "liked", Recent: "CASE WHEN amount = 0 THEN 'no' ELSE card || CAST(shop AS VARCHAR) END", N: 3, By: by, Within: within})
 		s.Rules, s.Label = tidemill.RulesLanes, tidemill.LabelSpec{Column: "amount", Type: tidemill.Regression, Delay: delay}
 		p := compile(t, s)
-		table, pages, looker := remembered(t, p, p.Pages(1<<20), r, log), p.Pages(1<<20), windowed.Looker{Request: true}
+		table, pages, looker := remembered(t, p, p.Pages(), r, log), p.Pages(), windowed.Looker{Request: true}
 		same(t, "a worker", p, 0, newFakeServer(p).batch(t, &windowed.Asked{}, 0, record(log)), table, 0)
 		for i, row := range log {
 			seen := recent(log, i, 12, row.ms-within.Milliseconds(), row.ms, func(p payment) string { return strings.TrimPrefix(fmt.Sprint(p.cents), "-1") })
@@ -128,7 +128,7 @@ func TestHistoryOfABurst(t *testing.T) {
 	}
 	log[599].ms = 3600_000
 	p := compile(t, s)
-	table := remembered(t, p, p.Pages(1<<20), rand.New(rand.NewPCG(1, 0)), log)
+	table := remembered(t, p, p.Pages(), rand.New(rand.NewPCG(1, 0)), log)
 	lists := table.Column(schema.NumFields()).(*array.List)
 	for i := range 599 {
 		from, to := lists.ValueOffsets(i)
@@ -154,7 +154,7 @@ func TestTextLikeNumbers(t *testing.T) {
 		}
 		s.Rules = tidemill.RulesLanes
 		p := compile(t, s)
-		table := remembered(t, p, p.Pages(1<<20), r, log)
+		table := remembered(t, p, p.Pages(), r, log)
 		for k := range 2 {
 			number, text := table.Column(schema.NumFields()+k), table.Column(schema.NumFields()+k+2).(*array.String)
 			for i := range log {
@@ -166,7 +166,7 @@ func TestTextLikeNumbers(t *testing.T) {
 		}
 	}
 	p := compile(t, job(tidemill.MemorySpec{Name: "last", Last: "card", Within: time.Hour}, tidemill.MemorySpec{Name: "known", Last: "card IGNORE NULLS", Within: time.Hour}))
-	table := remembered(t, p, p.Pages(1<<20), r, []payment{{}, {card: "a"}, {ms: 1}, {ms: 7200_000}})
+	table := remembered(t, p, p.Pages(), r, []payment{{}, {card: "a"}, {ms: 1}, {ms: 7200_000}})
 	if got := fmt.Sprint(table.Columns()[schema.NumFields():]); got != `[[(null) "a" (null) (null)] [(null) "a" "a" (null)]]` {
 		t.Error(got)
 	}
@@ -195,7 +195,7 @@ func TestHistoryTypes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		made, err := p.Columns(p.Pages(10), rows)
+		made, err := p.Columns(p.PagesUpTo(10), rows)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -212,7 +212,7 @@ func TestLongTexts(t *testing.T) {
 	if err := p.CheckTexts(record(log)); !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "up to 4 bytes, and card has one of 5") {
 		t.Error(err)
 	}
-	pages := p.Pages(10)
+	pages := p.PagesUpTo(10)
 	table, err := p.Batch(pages, record(log))
 	if err != nil {
 		t.Fatal(err)
@@ -266,11 +266,11 @@ func BenchmarkHistory(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				rows, request, pages, looker := record(log), record(slices.Repeat(log[4095:], 500)), p.Pages(1024), windowed.Looker{}
+				rows, request, pages, looker := record(log), record(slices.Repeat(log[4095:], 500)), p.PagesUpTo(1024), windowed.Looker{}
 				_, err = p.Batch(pages, rows)
 				for b.Loop() && err == nil {
 					if name == "log" {
-						_, err = p.Batch(p.Pages(128), rows)
+						_, err = p.Batch(p.PagesUpTo(128), rows)
 					} else {
 						_, err = p.Look(&looker, []*windowed.Pages{pages}, request, 0)
 					}

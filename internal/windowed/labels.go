@@ -9,6 +9,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/colname"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 )
@@ -20,26 +22,60 @@ import (
 // A window in event time uses tiles, and ends with the newest tile that is entirely older than the delay. All windows
 // in rows share one page, a ring of the last labels (ring.go).
 //
+// Without a delay, a row must not read the labels of rows with its own time (ties.go).
+//
 // A history (history.go) is also read before the current row is added to it. All histories therefore use the functions
 // in this file, whether or not they read the label.
 
-// OverLabel reports whether a column of s is a window over the label.
+// OverLabel reports whether a column of s is a window over the label, or over a column that the label is computed
+// from. Such a window holds only rows whose labels have arrived.
 func OverLabel(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
 	if m.Recent != "" {
 		return readsLabel(s, m.Recent)
 	}
-	return s.Label.Column != "" && slices.ContainsFunc(m.Measures(), func(x tidemill.Measure) bool { return x.Of == s.Label.Column })
+	return ofLabel(s, m) || edition.LabelSources.In(s.Rules) && ReadsLabelSource(s, m)
+}
+
+// ofLabel reports whether a column of s aggregates the label itself. A history never does, because it keeps the
+// column's values as they are.
+func ofLabel(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
+	return m.Recent == "" && s.Label.Column != "" && slices.ContainsFunc(m.Measures(), func(x tidemill.Measure) bool { return x.Of == s.Label.Column })
+}
+
+// ReadsLabelSource reports whether a windowed column other than a history reads a column that the label is computed
+// from.
+func ReadsLabelSource(s *tidemill.Spec, m *tidemill.MemorySpec) bool {
+	return m.Recent == "" && !ofLabel(s, m) && slices.ContainsFunc(m.Measures(), func(x tidemill.Measure) bool { return x.Of != AllRows && readsLabel(s, x.Of) })
+}
+
+// LabelSources returns the label's column and, if the job computes the label, the columns that it is computed from.
+func LabelSources(s *tidemill.Spec) []string {
+	sources := []string{s.Label.Column}
+	for i := range s.Columns {
+		if m := &s.Columns[i]; m.Expr != "" && m.Name == s.Label.Column {
+			sources = append(sources, expr.Names(m.Expr)...)
+		}
+	}
+	return sources
+}
+
+// determinesLabel reports whether the label is computed from the named column alone.
+func determinesLabel(s *tidemill.Spec, column string) bool {
+	sources := LabelSources(s)
+	return len(sources) == 2 && strings.EqualFold(sources[1], column)
 }
 
 // readsLabel reports whether a column or an expression reads the label, or a column that the label is computed from.
 func readsLabel(s *tidemill.Spec, of string) bool {
-	names, sources := []string{of}, []string{s.Label.Column}
+	names := []string{of}
 	if n := Expression(of, s.Stream.Topic, nil); n != nil {
 		names = append(names, n.Columns()...)
 	}
-	for i := range s.Columns {
-		if m := &s.Columns[i]; m.Name == s.Label.Column && m.Expr != "" {
-			sources = append(sources, expr.Names(m.Expr)...)
+	sources := LabelSources(s)
+	if len(sources) > 1 && edition.LabelSources.In(s.Rules) { // an expression may spell a column in another case
+		columns := colname.NewSet(sources[1:]...)
+		if slices.ContainsFunc(names, func(name string) bool { _, found := columns.Find(name); return found }) {
+			return true
 		}
 	}
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(sources, name) })
@@ -66,6 +102,13 @@ func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labels, error) {
 	for _, m := range own.Columns {
 		l.sources, l.meaning = expr.Names(m.Expr), l.meaning+" "+m.Expr
 	}
+	if edition.LabelSources.In(s.Rules) {
+		for i, name := range l.sources {
+			if f, ok := colname.Field(schema, name); ok {
+				l.sources[i] = f.Name
+			}
+		}
+	}
 	if l.delay.Time > 0 { // add max_out_of_order, because a label join also waits that long for late rows
 		l.age = (l.delay.Time + s.Time.MaxOutOfOrder).Milliseconds()
 	}
@@ -84,21 +127,36 @@ func (l *labels) read(rows arrow.RecordBatch) ([]float64, error) {
 	return values, err
 }
 
-// setLabels uses the labels of a batch as the values of every measure in group g.
-func (r *groupInput) setLabels(g *group, values []float64) {
-	r.labels = values
+// setLabels reads the values of the measures in group g, which is over the label. A row without a label has no values.
+func (r *groupInput) setLabels(g *group, m *batchState, rows arrow.RecordBatch, labels []float64) error {
+	r.labels = labels
+	// Rows that add nothing may lack the measures' columns, as requests do.
+	known := !m.readOnly && slices.ContainsFunc(g.measures, func(x measure) bool { return !x.label }) && slices.ContainsFunc(labels, isNumber)
+	if known {
+		if err := r.readMeasures(g, rows, m.times); err != nil {
+			return err
+		}
+	}
 	r.values, r.raws = resize(r.values, len(g.measures)), resize(r.raws, len(g.measures))
 	for k := range g.measures {
 		raw := &r.raws[k]
-		r.values[k], raw.bits, raw.null = resize(r.values[k], len(values)), resize(raw.bits, len(values)), resize(raw.null, len(values))
-		for i, y := range values {
-			r.values[k][i], raw.bits[i], raw.null[i] = y*units, math.Float64bits(y), math.IsNaN(y)
+		r.values[k], raw.bits, raw.null = resize(r.values[k], len(labels)), resize(raw.bits, len(labels)), resize(raw.null, len(labels))
+		for i, y := range labels {
+			switch {
+			case g.measures[k].label:
+				r.values[k][i], raw.bits[i], raw.null[i] = y*units, math.Float64bits(y), math.IsNaN(y)
+			case !known || math.IsNaN(y):
+				r.values[k][i], raw.null[i] = missingValue, true
+			}
 		}
 	}
+	return nil
 }
 
+func isNumber(x float64) bool { return !math.IsNaN(x) }
+
 // labelSpan holds the pages that a row reads and writes in a group over the label, or in a history. It is zero for a
-// ring.
+// ring, and for the group of updates.id.
 type labelSpan struct {
 	// own is the number of the page that the row is added to. slot is the row's tile in that page or, in a history, the
 	// time since the page's start.
@@ -111,7 +169,7 @@ func (p *Plan) labelSpan(g *group, ms int64) (x labelSpan) {
 	if g.history != nil {
 		return g.history.span(g, ms)
 	}
-	if g.ring > 0 {
+	if g.ring > 0 || g.wait > 0 {
 		return x
 	}
 	tile := floor(ms, g.tile)
@@ -135,6 +193,9 @@ func (p *Plan) readLabels(m *batchState, k, i int, x labelSpan, pages [][]float3
 		p.readHistory(m, k, i, x, pages)
 		return
 	}
+	if own := len(pages) - 1; g.ties > 0 && pages[own] != nil {
+		pages[own] = g.withoutTies(pages[own], int(x.slot), m.times[i], &m.groups[k].scratch)
+	}
 	for _, c := range g.columns {
 		col, to := &p.columns[c], &m.outputs[c]
 		switch {
@@ -142,7 +203,7 @@ func (p *Plan) readLabels(m *batchState, k, i int, x labelSpan, pages [][]float3
 			readRing(to, i, col, pages[0], g.ring, skip)
 		case col.kind == kindKept:
 			of := &g.measures[col.measure]
-			to.keep(i, of, of.readWindow(&g.windows[col.window], pages, x.first, x.tile, 0), 0)
+			to.keep(i, of, of.readWindow(&g.windows[col.window], pages, x.first, x.tile, 0), m.times[i])
 		default:
 			to.set(i, col, g.total(&g.windows[col.window], pages, x.first, x.tile))
 		}
@@ -151,7 +212,10 @@ func (p *Plan) readLabels(m *batchState, k, i int, x labelSpan, pages [][]float3
 
 // addLabel adds row i to its own page. It returns the number of values that were left out because they would overflow
 // the tile.
-func (g *group) addLabel(page []float32, x labelSpan, r *groupInput, i int) int64 {
+func (g *group) addLabel(page []float32, x labelSpan, r *groupInput, i int, ms int64) int64 {
+	if g.ties > 0 && !r.repeats(i) {
+		g.noteTime(page, int(x.slot), ms)
+	}
 	if g.history != nil && !r.repeats(i) {
 		g.history.add(page, x.slot, &r.history, i)
 		return 0
@@ -182,7 +246,7 @@ func (p *Plan) ingestLabel(m *Pages, k, i int) {
 	}
 	p.readLabels(&m.batchState, k, i, x, pages[:x.last-x.first+1], p.delayRows())
 	if own := t.open(pageID(key, x.own), g.until(x.own), &m.clock); own != nil {
-		m.Beyond += g.addLabel(own, x, &m.groups[k], i)
+		m.Beyond += g.addLabel(own, x, &m.groups[k], i, m.times[i])
 	} else {
 		m.Forgotten += int64(len(g.columns))
 	}
@@ -251,7 +315,7 @@ func (p *Plan) answerLabels(a *Asked, w *answerScratch, k int, all []float32) {
 		if !begun(own) {
 			begin(own, g.until(x.own), a.partition)
 		}
-		w.Beyond += g.addLabel(own, x, &a.groups[k], i)
+		w.Beyond += g.addLabel(own, x, &a.groups[k], i, ms)
 	}
 }
 
@@ -262,8 +326,14 @@ func (p *Plan) LabelColumns() []string {
 	}
 	names := slices.Clone(p.labels.sources)
 	for i := range p.groups {
-		if g := &p.groups[i]; g.label && g.history != nil {
+		g := &p.groups[i]
+		if g.label && g.history != nil {
 			names = append(names, g.history.of.columns()...)
+		}
+		for _, m := range g.measures {
+			if g.label && !m.label {
+				names = append(names, m.columns()...)
+			}
 		}
 	}
 	slices.Sort(names)

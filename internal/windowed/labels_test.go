@@ -113,7 +113,7 @@ func TestWindowsOverTheLabel(t *testing.T) {
 		t.Run(fmt.Sprint(c.delay, c.window.By, c.window.Rows), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
 			log, p := random(r, 800), compile(t, labelJob(c.delay, c.window))
-			want := remembered(t, p, p.Pages(1<<20), r, log)
+			want := remembered(t, p, p.Pages(), r, log)
 			for i := range log {
 				checkLabels(t, want, i, arrived(log, i, c.delay, &c.window))
 			}
@@ -129,7 +129,7 @@ func TestWindowsOverTheLabel(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			pages, looker := overLabel.Pages(1<<20), windowed.Looker{Request: true}
+			pages, looker := overLabel.Pages(), windowed.Looker{Request: true}
 			for known := 0; known+int(c.delay.Rows) < len(log); known++ {
 				last := known + int(c.delay.Rows)
 				first := last - r.IntN(int(c.delay.Rows)+1)
@@ -155,7 +155,7 @@ func TestWindowInRowsOfABinaryLabel(t *testing.T) {
 	if len(p.Needs()) > 0 || len(p.TimeFields()) > 0 {
 		t.Errorf("requests need %v and %v", p.Needs(), p.TimeFields())
 	}
-	out, err := p.Batch(p.Pages(1), record([]payment{{card: "own"}, {card: "stolen"}, {}, {card: "stolen"}, {card: "own"}}))
+	out, err := p.Batch(p.PagesUpTo(1), record([]payment{{card: "own"}, {card: "stolen"}, {}, {card: "stolen"}, {card: "own"}}))
 	if err != nil {
 		t.Fatal(err)
 	}

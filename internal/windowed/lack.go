@@ -1,6 +1,11 @@
 package windowed
 
-import "slices"
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+)
 
 // Lacks returns the columns of p that cannot be computed from the pages of an earlier plan on the same log; the
 // argument is that plan. A column is listed if the earlier plan had no such group, kept its pages for a shorter window,
@@ -17,4 +22,16 @@ func (p *Plan) Lacks(was *Plan) (names []string, all bool) {
 		}
 	}
 	return names, all
+}
+
+// Key returns a text that is equal for two plans only if they compute the same columns from the same topic, so that
+// they can share their pages.
+func (p *Plan) Key() string {
+	s := p.spec
+	var label *tidemill.LabelSpec
+	if p.labels != nil {
+		label = &s.Label
+	}
+	key, _ := json.Marshal([]any{s.Columns, s.Where, s.Dedup, s.Updates, s.Time, s.Stream.Topic, s.Stream.Kafka, label, s.Rules, Limit(s)}) // a spec always marshals
+	return string(key)
 }

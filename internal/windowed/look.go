@@ -39,7 +39,7 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 	}
 	var pages [maxPages][]float32
 	for i, ms := range l.times {
-		for k := range p.groups {
+		for k := range p.windowGroups() {
 			g := &p.groups[k]
 			if g.ids { // a request is never a duplicate
 				l.outputs[0].valid[i] = false
@@ -105,7 +105,7 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 func (p *Plan) Needs() []arrow.Field {
 	var names []string
 	for i := range p.groups {
-		if p.groups[i].ids {
+		if !p.groups[i].aggregates() {
 			continue
 		}
 		if names = append(names, p.groups[i].by...); p.groups[i].label {

@@ -40,8 +40,8 @@ func Reads(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) []string 
 }
 
 // program compiles the argument expression of an aggregate, or returns its problem.
-func program(n *expr.Node, path, text string, schema *arrow.Schema) (*expr.Program, *feature.Problem) {
-	p, err := expr.Compile(n, schema)
+func program(n *expr.Node, path, text string, schema *arrow.Schema, rules int) (*expr.Program, *feature.Problem) {
+	p, err := expr.Compile(n, schema, rules)
 	if e := (*expr.Error)(nil); errors.As(err, &e) {
 		line, column := expr.Position(text, e.At)
 		return nil, &feature.Problem{Path: path, What: e.What, Remedy: e.Remedy, Line: line, Column: column}
@@ -54,7 +54,7 @@ func program(n *expr.Node, path, text string, schema *arrow.Schema) (*expr.Progr
 // typeOf returns the type of an aggregate's argument, or nil if the column is unknown or the expression is invalid.
 func typeOf(of, topic string, schema *arrow.Schema) arrow.DataType {
 	if n := Expression(of, topic, schema); n != nil {
-		if p, err := expr.Compile(n, schema); err == nil {
+		if p, err := expr.Compile(n, schema, tidemill.RulesNow); err == nil { // types do not depend on the edition
 			return p.Type.Arrow()
 		}
 		return nil

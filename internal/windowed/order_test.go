@@ -24,7 +24,7 @@ func TestLagByEventTime(t *testing.T) {
 	s := job(tidemill.MemorySpec{Name: "lag", Lag: "cents", By: []string{"card"}, Within: within}, tidemill.MemorySpec{Name: "gap", Since: "*", By: []string{"card"}, Within: within})
 	s.Rules = tidemill.RulesLanes
 	p := compile(t, s)
-	got, pages, looker := remembered(t, p, p.Pages(1<<20), r, log), p.Pages(1<<20), windowed.Looker{}
+	got, pages, looker := remembered(t, p, p.Pages(), r, log), p.Pages(), windowed.Looker{}
 	tileOf := func(ms int64) int64 { return (ms + 1000*tile) / tile }
 	for i, row := range log {
 		best, later, inTile := -1, 0, 0

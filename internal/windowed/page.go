@@ -29,9 +29,23 @@ type Pages struct {
 	clock  clock
 }
 
-// Pages returns the empty state before a log's first row. The argument most limits the number of pages in each table.
-// When a table is full, its expired pages are evicted.
-func (p *Plan) Pages(most int) *Pages {
+// mostPages is the number of pages in each table if the job sets no lower limit.
+const mostPages = 1 << 26
+
+// Limit returns the maximum number of pages in each of a job's tables.
+func Limit(s *tidemill.Spec) int {
+	if n := s.Train.MaxRows; n > 0 {
+		return int(min(n, mostPages))
+	}
+	return mostPages
+}
+
+// Pages returns the empty state before a log's first row, with the job's limit. When a table is full, its expired pages
+// are evicted.
+func (p *Plan) Pages() *Pages { return p.PagesUpTo(Limit(p.spec)) }
+
+// PagesUpTo is like Pages, but with another limit. The aggregates may then differ from the job's.
+func (p *Plan) PagesUpTo(most int) *Pages {
 	m := &Pages{}
 	for i := range p.tables {
 		limit := most

@@ -24,6 +24,8 @@ type Plan struct {
 	labels  *labels        // reads the labels; nil if no window is over the label
 	slack   time.Duration  // how late a row may arrive (time.max_out_of_order)
 	counts  string         // describes which rows are counted and by which time column, for comparing plans
+	counted *condition     // selects the rows that windows read
+	trained *condition     // selects the rows that the job trains on; it differs from counted only with updates.id
 	columns []column
 	groups  []group
 	tables  []Table
@@ -75,10 +77,12 @@ type group struct {
 	label    bool     // whether the group's windows aggregate the label
 	ring     int      // number of ring slots if the windows are in rows, in which case there are no tiles
 	history  *history // layout of a history group; nil for other groups
+	ties     int      // offset of the words that hide rows with equal times (ties.go); 0 if there are none
+	wait     int64    // how long a first record is remembered, in milliseconds (updates.go); 0 for other groups
 }
 
 // readsFirst reports whether a row reads the group's pages before it is added to one. labels.go has the steps for such groups.
-func (g *group) readsFirst() bool { return g.label || g.history != nil }
+func (g *group) readsFirst() bool { return g.label || g.history != nil || g.wait > 0 }
 
 // measure is the part of a page for one input column. For each tile it holds the number of values and, if a column
 // needs it, their sum.
@@ -89,6 +93,7 @@ type measure struct {
 	whole  bool
 	at     int // offset of the measure's first word in a page
 	keep   keep
+	label  bool // whether the input is the label itself
 	nulls  bool // whether null values are kept instead of skipped
 
 	ordered bool // whether the rows within a tile are ordered by event time (order.go)
@@ -115,6 +120,11 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if Needed(s) {
 		p.counts = fmt.Sprintf("%q %q %q %q %v", s.Time.Column, feature.Expressions(s)[s.Time.Column], s.Time.Zone, s.Where, s.Dedup)
 	}
+	p.trained = newCondition(s, s.Where, schema)
+	p.counted = p.trained
+	if HasUpdates(s) {
+		p.counted = newCondition(s, s.Updates.Where, schema)
+	}
 	found, columns := places{}, columnsOf(s)
 	for i := range columns {
 		if m := &columns[i]; m.Expr == "" && !schema.HasField(m.Name) {
@@ -138,12 +148,17 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	for i := range p.groups {
 		p.layOut(&p.groups[i])
 	}
+	if HasUpdates(s) && p.Aggregates() {
+		p.addUpdates()
+	}
 	p.assignTables()
 	return p, nil
 }
 
-// Timed reports whether s has a window in event time.
-func Timed(s *tidemill.Spec) bool { return timed(columnsOf(s)) }
+// Timed reports whether the windows of s need the rows' event time.
+func Timed(s *tidemill.Spec) bool {
+	return timed(columnsOf(s)) || s.Remembers() && hidesTies(s) || HasUpdates(s)
+}
 
 func timed(columns []tidemill.MemorySpec) bool {
 	return slices.ContainsFunc(columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && m.Rows == 0 })
@@ -171,6 +186,10 @@ func (p *Plan) assignTables() {
 		switch {
 		case g.ids:
 			name = idTable
+		case g.wait > 0:
+			name = fmt.Sprintf("%s%d", updatesTable, g.words)
+		case g.ring > 0 && g.ties > 0:
+			name, lasts = fmt.Sprintf("%sring.timed.%d", labelTable, g.ring), ringLasts
 		case g.ring > 0:
 			name, lasts = fmt.Sprintf("%sring.%d", labelTable, g.ring), ringLasts
 		case g.label && g.history != nil:
@@ -231,25 +250,27 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	}
 	c.tiles = int64(m.Within / tile)
 	var computed *expr.Program
-	if label {
-		x.Known = true // skip rows without a label
-	} else if n := Expression(of, topic, schema); n != nil {
+	x.Known = x.Known || label // skip rows without a label
+	itself := ofLabel(p.spec, m)
+	switch n := Expression(of, topic, schema); {
+	case itself:
+	case n != nil:
 		var err error
-		if computed, err = expr.Compile(n, schema); err != nil {
+		if computed, err = expr.Compile(n, schema, p.spec.Rules); err != nil {
 			return err
 		}
 		of = "(" + n.String() + ")" // name the expression canonically: the same for all spellings, and unlike any column name
 		c.whole = feature.Whole(computed.Type.Arrow())
-	} else {
+	default:
 		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
-	ids := m.Name == feature.CopiesColumn && p.IDColumn() != ""
+	ids := m.Name == feature.CopiesColumn && p.spec.Dedup.Column != ""
 	if c.group = found.indexOf(len(p.groups), "group %d %q %v %v", tile.Milliseconds(), m.By, label, ids); c.group == len(p.groups) {
 		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids})
 	}
 	g := &p.groups[c.group]
 	if c.measure = found.indexOf(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
-		g.measures = append(g.measures, measure{column: of, of: computed, whole: c.whole, keep: keeps, nulls: !x.Known})
+		g.measures = append(g.measures, measure{column: of, of: computed, whole: c.whole, keep: keeps, label: itself, nulls: !x.Known})
 	}
 	g.measures[c.measure].summed = g.measures[c.measure].summed || c.kind == kindSum || c.kind == kindMean
 	p.columns = append(p.columns, c)
@@ -289,6 +310,10 @@ func (p *Plan) layOut(g *group) {
 			what = append(what, " ordered"...)
 		}
 	}
+	if g.label && g.history == nil && hidesTies(p.spec) {
+		g.layOutTies()
+		what = append(what, " ties"...)
+	}
 	g.seed = xxh3.Hash(what)
 }
 
@@ -306,8 +331,11 @@ func (p *Plan) Made() []string {
 
 // reach returns how far a group looks back in event time, in milliseconds.
 func (p *Plan) reach(g *group) int64 {
+	if g.wait > 0 {
+		return g.wait
+	}
 	if h := g.history; h != nil {
-		return h.within + h.age
+		return h.within + h.age - h.ties
 	}
 	if g.label && g.ring == 0 && p.labels.age > 0 {
 		return (g.tiles+1)*g.tile + p.labels.age
@@ -317,11 +345,14 @@ func (p *Plan) reach(g *group) int64 {
 
 // Reach returns how far the plan looks back, as text such as "7d" or "50 rows".
 func (p *Plan) Reach() string {
-	if p.time == nil {
+	if p.Longest() == 0 {
 		return fmt.Sprintf("%d rows", p.RowsBack())
 	}
 	return Span(p.Longest())
 }
+
+// Clock returns the reader of the rows' event times, or nil if the plan needs none.
+func (p *Plan) Clock() *feature.Clock { return p.time }
 
 // Timed reports whether the plan needs the rows' event time. It does not if all windows are in rows.
 func (p *Plan) Timed() bool { return p.time != nil }

@@ -30,7 +30,9 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 		return nil
 	}
 	c := checker{s: s, schema: schema, first: map[string]int{}}
-	if c.dedup(); s.Time.Column == "" && timed(s.Columns) {
+	c.dedup()
+	c.updates()
+	if s.Time.Column == "" && timed(s.Columns) {
 		c.add("columns", "add time: {column: NAME}, the column with the event's time", "a window needs the rows' time, and the job names no time column")
 	}
 	for i := range s.Columns {
@@ -95,6 +97,8 @@ func (c *checker) column(i int) {
 		at := fmt.Sprintf("%s.by[%d]", path, k)
 		if slices.Contains(m.By[:k], name) {
 			c.add(at, "name it once", "column %q is in the key twice", name)
+		} else if edition.LabelSources.In(c.s.Rules) && determinesLabel(c.s, name) {
+			c.add(at, "leave it out: it would leak the label", "the label is computed from column %q, which is not known when predicting", name)
 		} else if t := c.inputType(at, name); t != nil && !feature.Keyed(t) {
 			c.add(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.Holds(t))
 		}
@@ -114,9 +118,12 @@ func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 		c.recent(path, m)
 		return
 	}
-	if OverLabel(c.s, m) {
+	if ofLabel(c.s, m) {
 		c.overLabel(path, m, x.Kind)
 		return
+	}
+	if OverLabel(c.s, m) && c.s.Label.Delay.Rows > 0 {
+		c.add(path+"."+x.Kind, "state label.delay as a duration", "column %q reads a column that the label is computed from in event time, and label.delay is in rows", m.Name)
 	}
 	switch x.Kind {
 	case tidemill.MeasureCount, tidemill.MeasureSince:
@@ -219,7 +226,7 @@ func (c *checker) value(path, of string) arrow.DataType {
 	if n == nil || c.schema == nil {
 		return c.field(path, of)
 	}
-	p, bad := program(n, path, of, c.schema)
+	p, bad := program(n, path, of, c.schema, c.s.Rules)
 	if bad != nil {
 		c.problems = append(c.problems, *bad)
 		return nil
@@ -236,7 +243,7 @@ func (c *checker) window(path string, m *tidemill.MemorySpec) {
 		c.add(path+".tile", "leave it out", "a history has no tiles: its window is exact")
 	case m.Rows < 0:
 		c.add(path+".rows", "write 1 or more", "a window of %d rows is invalid", m.Rows)
-	case m.Rows > 0 && (!OverLabel(c.s, m) || len(m.By) > 0):
+	case m.Rows > 0 && (!ofLabel(c.s, m) || len(m.By) > 0):
 		c.add(path+".rows", "replace rows with a duration, such as within: 1h", "a window in rows must be over the label and have no key")
 	case m.Rows > 0 && (m.Within != 0 || m.Tile != 0):
 		c.add(path+".rows", "leave out rows, or within and tile", "column %q has a window in rows and one in event time", m.Name)
@@ -317,7 +324,7 @@ func Extend(s *tidemill.Spec, schema *arrow.Schema) *arrow.Schema {
 			case tidemill.MeasureMean, tidemill.MeasureSince:
 				t = arrow.PrimitiveTypes.Float64
 			default:
-				if of := typeOf(x.Of, s.Stream.Topic, schema); OverLabel(s, m) || of != nil && !feature.Whole(of) {
+				if of := typeOf(x.Of, s.Stream.Topic, schema); ofLabel(s, m) || of != nil && !feature.Whole(of) {
 					t = arrow.PrimitiveTypes.Float64
 				}
 			}

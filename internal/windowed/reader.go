@@ -6,8 +6,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // missingValue marks a missing number.
@@ -16,6 +18,7 @@ var missingValue = math.NaN()
 // reader reads keys and numbers from rows. A returned slice is valid until the next call of the same method.
 type reader struct {
 	feature.Reader
+	rules     int // edition of the job
 	all, part []uint64
 	amounts   [][]float64
 	wholes    []int64
@@ -35,7 +38,10 @@ func (r *reader) keys(by []string, seed uint64, rows arrow.RecordBatch) ([]uint6
 		if len(at) == 0 {
 			return nil, missing(name)
 		}
-		if err := r.Keys(r.part, tidemill.Mix(seed+uint64(k)+1), rows.Column(at[0])); err != nil {
+		col := r.normal(rows.Column(at[0]))
+		err := r.Keys(r.part, tidemill.Mix(seed+uint64(k)+1), col)
+		col.Release()
+		if err != nil {
 			return nil, err
 		}
 		for i, id := range r.part {
@@ -43,6 +49,15 @@ func (r *reader) keys(by []string, seed uint64, rows arrow.RecordBatch) ([]uint6
 		}
 	}
 	return r.all, nil
+}
+
+// normal returns a column with the missing values that the job's edition sees in it. The caller releases the result.
+func (r *reader) normal(col arrow.Array) arrow.Array {
+	if edition.EmptyIsNull.In(r.rules) {
+		return rows.EmptyAsNull(col)
+	}
+	col.Retain()
+	return col
 }
 
 func missing(name string) error {
@@ -58,7 +73,7 @@ func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64
 	out := make([][]float64, len(measures))
 	for k := range measures {
 		m := &measures[k]
-		if m.column == AllRows || m.keep != keepNone {
+		if m.column == AllRows || m.keep != keepNone || m.label {
 			continue
 		}
 		col, err := r.column(k, m, rows)
@@ -103,15 +118,17 @@ func (r *reader) column(k int, m *measure, rows arrow.RecordBatch) (arrow.Array,
 			r.computing[k] = m.of.NewEvaluator()
 		}
 		col, _, err := r.computing[k].Column(rows)
-		return col, err
+		if err != nil {
+			return nil, err
+		}
+		defer col.Release()
+		return r.normal(col), nil
 	}
 	at := rows.Schema().FieldIndices(m.column)
 	if len(at) == 0 {
 		return nil, missing(m.column)
 	}
-	col := rows.Column(at[0])
-	col.Retain()
-	return col, nil
+	return r.normal(rows.Column(at[0])), nil
 }
 
 // amount writes a column's numbers to dst, scaled by units unless whole is set. NaN passes through, because some

@@ -37,11 +37,14 @@ type spreadSet struct {
 
 // Spread returns a Spread that has seen no rows.
 func (p *Plan) Spread(topic string) *Spread {
-	s := &Spread{topic: topic}
+	s := &Spread{topic: topic, reader: reader{rules: p.spec.Rules}}
 	for i := range p.groups {
-		g := &p.groups[i]
+		g, column := &p.groups[i], p.columns[0].name
+		if len(g.columns) > 0 {
+			column = p.columns[g.columns[0]].name
+		}
 		if !slices.ContainsFunc(s.sets, func(x *spreadSet) bool { return slices.Equal(x.by, g.by) }) {
-			s.sets = append(s.sets, &spreadSet{by: g.by, column: p.columns[g.columns[0]].name, home: map[uint64]int{}})
+			s.sets = append(s.sets, &spreadSet{by: g.by, column: column, home: map[uint64]int{}})
 		}
 	}
 	return s

@@ -96,10 +96,7 @@ func (p *Plan) KeepsText() bool {
 
 // CheckTexts returns an error if one of the job's rows has a text that is too long for the column that keeps it.
 func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
-	excluded, err := expr.Sound(p.spec, rows.Schema()).NewMaker().Excluded(rows)
-	if err != nil {
-		return err
-	}
+	excluded := p.Excluded(rows)
 	for k := range p.groups {
 		h := p.groups[k].history
 		if h == nil || h.bytes == 0 {
@@ -115,8 +112,8 @@ func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
 		if col.Release(); err != nil {
 			return err
 		}
-		for _, i := range excluded {
-			texts[i] = nil
+		for _, bad := range excluded {
+			texts[bad.Row] = nil
 		}
 		longest := 0
 		for _, text := range texts {
@@ -137,13 +134,19 @@ func (v *values) put(w []float32, i int) {
 		putKept(w, v.bits[i], false)
 		return
 	}
-	clear(w)
 	if v.null[i] {
+		clear(w)
 		w[0] = nullText
 		return
 	}
-	w[0] = float32(len(v.texts[i]))
-	for k, b := range v.texts[i] {
+	putText(w, v.texts[i])
+}
+
+// putText writes a text into the words of a slot.
+func putText(w []float32, text []byte) {
+	clear(w)
+	w[0] = float32(len(text))
+	for k, b := range text {
 		w[1+k/3] += float32(uint32(b) << (8 * (k % 3)))
 	}
 }
@@ -194,15 +197,15 @@ func (l *listed) addOwn(v *values, i int) bool {
 
 func (l *listed) endRow() { l.rows = append(l.rows, int32(len(l.bits)+len(l.ends)-1)) }
 
-// repeatRow appends a copy of the last row.
-func (l *listed) repeatRow() {
-	from, to := l.rows[len(l.rows)-2], l.rows[len(l.rows)-1]
-	if len(l.bits) > 0 {
-		l.bits = append(l.bits, l.bits[from:to]...)
+// copyRow appends a copy of row i of another column, which may be l itself.
+func (l *listed) copyRow(other *listed, i int, text bool) {
+	from, to := other.rows[i], other.rows[i+1]
+	if !text {
+		l.bits = append(l.bits, other.bits[from:to]...)
 	} else {
-		shift := l.ends[to] - l.ends[from]
-		l.text = append(l.text, l.text[l.ends[from]:]...)
-		for _, end := range l.ends[from+1 : to+1] {
+		shift := l.ends[len(l.ends)-1] - other.ends[from]
+		l.text = append(l.text, other.text[other.ends[from]:other.ends[to]]...)
+		for _, end := range other.ends[from+1 : to+1] {
 			l.ends = append(l.ends, end+shift)
 		}
 	}

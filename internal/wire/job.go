@@ -146,6 +146,16 @@ type Notice struct {
 	Kind   string `json:"kind"`
 	Column string `json:"column"`
 	What   string `json:"what"`
+	// Share is the share of the rows or requests that are affected. Only the kinds windows and requests have it.
+	Share float64 `json:"share,omitempty"`
+}
+
+// WindowCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
+// computes for the same rows.
+type WindowCheck struct {
+	Rows   int64   `json:"rows"`   // number of rows compared
+	Column string  `json:"column"` // the column that differs most often; "" if none differs
+	Share  float64 `json:"share"`  // share of the rows in which that column differs
 }
 
 // Kinds of Notice, in addition to those of package columnstats.
@@ -158,6 +168,10 @@ const (
 
 	NoticeRepeats  = "repeats"  // many rows are duplicates
 	NoticeUnusable = "unusable" // the job has read rows, but could not train on any of them
+
+	NoticeWindows  = "windows"  // requests get other windowed aggregates than training
+	NoticeRequests = "requests" // requests lack a column that the topic's rows have
+	NoticeEdition  = "edition"  // training and requests differ in a way that a newer edition corrects
 )
 
 // ShardRate is the latest measurement of one shard's size and traffic.
@@ -201,4 +215,17 @@ func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
 		return nil
 	}
 	return l.Offsets(s.Cut)
+}
+
+// OfInputs reports whether the notice says that requests get other inputs than training.
+func (n *Notice) OfInputs() bool {
+	return n.Kind == NoticeWindows || n.Kind == NoticeRequests || n.Kind == NoticeEdition
+}
+
+// String describes the result.
+func (c *WindowCheck) String() string {
+	if c.Column == "" {
+		return fmt.Sprintf("requests get the values of training, on the newest %d rows", c.Rows)
+	}
+	return fmt.Sprintf("requests get other values than training on %.1f %% of the newest %d rows, in column %s", 100*c.Share, c.Rows, c.Column)
 }

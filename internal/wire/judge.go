@@ -11,6 +11,8 @@ const (
 	MemberPrefix = "members." // key prefix of each process's lease, in the sessions store
 	LeaderKey    = "leader"   // key of the leading trainer's lease, in the sessions store; its value is a Leader
 	JudgePrefix  = "judges."  // key prefix of each model's judge lease, in the sessions store; its value is a Judging
+	// RequestsPrefix is the key prefix of the replicas' reports on requests, in the sessions store; see package skew.
+	RequestsPrefix = "requests."
 )
 
 // Leader is the value of the leading trainer's lease.
@@ -44,6 +46,8 @@ type Judging struct {
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Drift describes how the newest rows differ from earlier ones.
 	Drift []Notice `json:"drift,omitempty"`
+	// Awaited describes the columns that requests lack, and without which another model does not take over.
+	Awaited []Notice `json:"awaited,omitempty"`
 	// Distributions has the reference and recent distributions of the first alarms in Drift.
 	Distributions []Distribution `json:"distributions,omitempty"`
 	// Contenders lists what is being scored on the newest rows: imported and labelled versions, rival jobs that compete

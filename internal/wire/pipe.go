@@ -98,4 +98,9 @@ type PipeStatus struct {
 
 	Within     time.Duration // maximum delay between a row and its label; 0 if Labels is empty
 	TimeColumn string        // time column of the target topic from which the label delay counts; "" if the pipe does not write it
+
+	// Step describes the columns that the pipe computes from its input alone. Unknown lists its other columns, which
+	// come from a label or a model.
+	Step    tidemill.PipeStep
+	Unknown []string
 }

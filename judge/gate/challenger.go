@@ -23,6 +23,8 @@ type Challenger struct {
 	Lead  Margin     `json:"lead,omitzero"`
 	Prior Margin     `json:"prior,omitzero"`
 	Means meanLosses `json:"means,omitzero"`
+	// Lacks lists the columns that the challenger reads and requests lack. It does not take over while there are any.
+	Lacks string `json:"lacks,omitempty"`
 }
 
 // meanLosses holds the mean losses of a challenger (Own) and of the champion (Served), in the loss's own unit.
@@ -130,7 +132,7 @@ func (l *Line) compete(e *Answered, row int, served, constant, unit float64, nat
 // wins reports whether a challenger is proven better than the champion and the baseline, and may take over.
 func (l *Line) wins(c *Challenger) bool {
 	limit := l.leastLimit
-	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.minJudged() && !l.s.ByHand
+	return c.Lead.Proven(limit) > 0 && (c.Prior.Proven(limit) > 0 || l.s.Serves == byConstant) && c.Rows >= l.minJudged() && !l.s.ByHand && c.Lacks == ""
 }
 
 // loses reports whether a challenger is proven worse than the champion or the baseline.
@@ -144,7 +146,7 @@ func (l *Line) compare() {
 		if c := &l.s.Challengers[i]; c.Rival != "" && l.loses(c) {
 			// A rival keeps learning, so it is not rejected. Its comparison restarts, so that it need not make up for
 			// its early losses.
-			*c = Challenger{Rival: c.Rival, Version: c.Version}
+			*c = Challenger{Rival: c.Rival, Version: c.Version, Lacks: c.Lacks}
 		}
 	}
 	for _, c := range l.s.single() {
@@ -184,7 +186,7 @@ func (l *Line) restartChallengers() {
 // comparisonSummary describes a challenger's loss next to the champion's.
 func (l *Line) comparisonSummary(c *Challenger) string {
 	if c.Rows == 0 {
-		return "no new rows have been scored since the current comparison began"
+		return "no new rows have been scored since the current comparison began" + l.waitsFor(c)
 	}
 	who := "the constant baseline"
 	if v := l.version(); v != 0 {
@@ -193,7 +195,7 @@ func (l *Line) comparisonSummary(c *Challenger) string {
 			who = "the newest versions"
 		}
 	}
-	return fmt.Sprintf("on %s unseen rows its mean loss is %.4g; the champion (%s) has %.4g", number(c.Rows), c.Means.Own, who, c.Means.Served)
+	return fmt.Sprintf("on %s unseen rows its mean loss is %.4g; the champion (%s) has %.4g", number(c.Rows), c.Means.Own, who, c.Means.Served) + l.waitsFor(c)
 }
 
 func (c *Challenger) check(status string) tidemill.Check {

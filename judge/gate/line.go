@@ -94,7 +94,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	return l, nil
 }
 
-// Step implements Rule. A Line takes Offer, Answered, Delayed, History, Rivals, ByHand, Fallback, Release and End.
+// Step implements Rule. A Line takes Offer, Answered, Delayed, History, Rivals, Lacking, ByHand, Fallback, Release and End.
 func (l *Line) Step(e Event) ([]Outcome, error) {
 	l.out = nil
 	var err error
@@ -111,6 +111,8 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 		l.holdBack(e)
 	case Rivals:
 		l.setRivals(e.Names)
+	case Lacking:
+		l.setLacking(&e)
 	case ByHand:
 		err = l.choose(e, e.Kind+" by an operator: the gate's tests were skipped")
 	case Fallback:
@@ -292,7 +294,7 @@ func (l *Line) announcePending() {
 // that has learned the burst.
 func (l *Line) judgeWhole() {
 	s := &l.s
-	if l.reviewVeto(); s.ByHand || s.Serves == byNewest || s.vetoed(byNewest) || s.Judged < l.minJudged() || l.open == nil {
+	if l.reviewVeto(); s.ByHand || s.Serves == byNewest || s.vetoed(byNewest) || l.awaitsInputs(byNewest) || s.Judged < l.minJudged() || l.open == nil {
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false

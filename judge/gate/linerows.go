@@ -137,7 +137,7 @@ func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answe
 			continue
 		}
 		l.account(a, &loss, weight, unit)
-		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.leastLimit && lost.Owed() >= l.limit(a) && s.Judged >= l.minJudged() && !s.vetoed(a) {
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.leastLimit && lost.Owed() >= l.limit(a) && s.Judged >= l.minJudged() && !s.vetoed(a) && !l.awaitsInputs(a) {
 			next, most = a, lost.Sum
 		}
 	}

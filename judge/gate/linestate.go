@@ -55,6 +55,8 @@ type LineState struct {
 	Label   labels  `json:"label"`
 	// Challengers are the imports and rivals that are compared with the champion.
 	Challengers []Challenger `json:"challengers,omitempty"`
+	// Lacks lists the columns that the newest version reads, and that both the anchor and requests lack.
+	Lacks string `json:"lacks,omitempty"`
 	// Delayed is the state of scoring at the label delay. The registry also reads Delayed.Marks, and keeps the files of
 	// the versions listed there.
 	Delayed delayed `json:"delayed,omitzero"`

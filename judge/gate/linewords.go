@@ -108,6 +108,8 @@ func (l *Line) waitReason() string {
 		return fmt.Sprintf("version %d serves because an operator chose it; `tidemill promote %s --newest` returns to the newest version", s.Kept, l.cfg.Model)
 	case s.Label.Stands:
 		return l.stuckReason()
+	case l.awaitsInputs(byNewest):
+		return lackReason(s.Lacks, l.cfg.Model+" --newest")
 	case s.vetoed(byNewest):
 		return l.vetoReason()
 	case s.Serves == byKept && l.incomparable:

@@ -1,18 +1,17 @@
 package modelfile
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
-	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/source/file"
 	source "github.com/tidemill/tidemill/internal/source/rows"
 )
 
@@ -33,7 +32,7 @@ func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	}
 	defer batch.Release()
 	table := replay.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f replay.Visitor) error { return f(batch) }}
-	r := replay.Replay{Spec: m.spec}
+	r := replay.Replay{Spec: m.spec, Schema: m.schema}
 	err = r.AllRows(ctx, table, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
 			// The loop skips the columns that the caller supplied, which already have a value for every row.
@@ -49,42 +48,46 @@ func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	return m.predict(ctx, columns, len(rows))
 }
 
-// batch returns the given columns that the topic has, with the topic's types. The caller releases it.
+// batch returns the given columns that the topic has, with the topic's types. It reads the values as a topic reads
+// JSON records. The caller releases the result.
 func (m *Model) batch(columns map[string][]any, rows int) (arrow.RecordBatch, error) {
-	var (
-		fields []arrow.Field
-		arrays []arrow.Array
-	)
-	defer func() { source.ReleaseAll(arrays) }()
-	for _, f := range m.schema.Fields() {
-		if columns[f.Name] == nil {
-			continue
+	fields := slices.DeleteFunc(m.schema.Fields(), func(f arrow.Field) bool { return columns[f.Name] == nil })
+	for i := range fields {
+		fields[i].Nullable = true
+	}
+	records, err := file.NewRecords(file.JSONL, arrow.NewSchema(fields, nil), nil)
+	if err != nil {
+		return nil, err
+	}
+	defer records.Release()
+	for i, f := range fields {
+		records.SetZone(i, feature.TimesOf(m.spec, f))
+	}
+	for i := range rows {
+		row := map[string]any{}
+		for _, f := range fields {
+			row[f.Name] = inUnit(columns[f.Name][i], f.Type)
 		}
-		var a arrow.Array
-		text, err := json.Marshal(inUnit(columns[f.Name], f.Type))
+		text, err := json.Marshal(row)
 		if err == nil {
-			a, _, err = array.FromJSON(memory.DefaultAllocator, f.Type, bytes.NewReader(text))
+			err = records.Add(text)
 		}
 		if err != nil {
-			return nil, tidemill.Invalid("column %q: %v", "give values of type "+source.TypeName(f.Type), f.Name, err)
+			return nil, tidemill.Invalid("row %d: %v", "give values of the topic's types", i, err)
 		}
-		fields, arrays = append(fields, f), append(arrays, a)
 	}
-	return array.NewRecordBatch(arrow.NewSchema(fields, nil), arrays, int64(rows)), nil
+	return records.Take(), nil
 }
 
-// inUnit returns a copy of values with times truncated to the precision of type t. Arrow rejects more precise times.
-func inUnit(values []any, t arrow.DataType) []any {
-	out := slices.Clone(values)
-	for i, v := range out {
-		if at, ok := v.(time.Time); ok {
-			switch t := t.(type) {
-			case *arrow.TimestampType:
-				out[i] = at.UTC().Truncate(t.Unit.Multiplier())
-			case *arrow.Date32Type, *arrow.Date64Type:
-				out[i] = at.UTC().Format(time.DateOnly)
-			}
+// inUnit returns a value with the precision of type t, if it is a time.
+func inUnit(value any, t arrow.DataType) any {
+	if at, ok := value.(time.Time); ok {
+		switch t := t.(type) {
+		case *arrow.TimestampType:
+			return at.Truncate(t.Unit.Multiplier())
+		case *arrow.Date32Type, *arrow.Date64Type:
+			return at.UTC().Format(time.DateOnly)
 		}
 	}
-	return out
+	return value
 }

@@ -156,6 +156,7 @@ func noDatatype(input string) error {
 const (
 	paramTimeout  = "timeout" // request timeout in microseconds
 	paramPriority = "priority"
+	paramOthers   = "other_columns"  // comma-separated columns that the client has, but does not send
 	paramLengths  = "lengths"        // parameter of a list input: the length of each row
 	paramNulls    = "nulls"          // parameter of an input: the positions of its missing elements
 	paramClasses  = "classification" // parameter of an output: the number of most likely classes to return
@@ -184,6 +185,12 @@ func (r *request) take(name string, p parameter) error {
 			return nil
 		}
 		want = "a whole number"
+	case paramOthers:
+		if p.kind == 's' && strings.Count(p.s, ",") < maxInputs {
+			r.call.Others = strings.Split(p.s, ",")
+			return nil
+		}
+		want = "a text with up to 4096 names, as in shop,amount"
 	case "sequence_id":
 		if p.kind == 'i' || p.kind == 's' {
 			return nil

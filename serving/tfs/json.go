@@ -89,6 +89,7 @@ type grid struct {
 	lacks     []bool              // whether the column may be filled with nulls if all rows lack it, indexed by column
 	lists     []bool              // whether the column holds lists, indexed by column
 	values    [][]json.RawMessage // values indexed by column and row; nil for a column without values
+	given     []int               // number of rows with a value, for each name after the model's columns
 }
 
 func newGrid(d *serving.Description, rows int) *grid {
@@ -129,10 +130,14 @@ func (g *grid) set(row int, name string, v json.RawMessage) error {
 	case !ok && len(g.names) >= maxNames:
 		return manyNames()
 	case !ok:
-		g.at[name] = len(g.names)
-		g.names = append(g.names, name)
-		return nil
+		at = len(g.names)
+		g.at[name] = at
+		g.names, g.given = append(g.names, name), append(g.given, 0)
+		fallthrough
 	case at >= len(g.values):
+		if !empty(v) {
+			g.given[at-len(g.values)]++
+		}
 		return nil
 	case g.values[at] == nil:
 		g.values[at] = make([]json.RawMessage, g.rows)
@@ -176,7 +181,7 @@ func (g *grid) inputs() ([]serving.Input, error) {
 	for at, name := range g.names {
 		if at >= len(g.values) {
 			// pass on the unknown name: package serving ignores it, or suggests the intended column
-			inputs = append(inputs, serving.Input{Name: name})
+			inputs = append(inputs, serving.Input{Name: name, Missing: g.rows - g.given[at-len(g.values)]})
 			continue
 		}
 		if g.values[at] == nil {
@@ -320,7 +325,7 @@ func (b *body) columns(d *serving.Description) ([]serving.Input, error) {
 		at, ok := g.place(name)
 		if !ok {
 			// pass on the unknown name: package serving ignores it, or suggests the intended column
-			inputs = append(inputs, serving.Input{Name: name})
+			inputs = append(inputs, serving.Input{Name: name, Missing: len(values) - len(slices.DeleteFunc(values, empty))})
 			continue
 		}
 		in, err := column(name, values, g.lists[at])
@@ -439,6 +444,9 @@ func first(v []byte) byte {
 func object(v []byte) bool { return first(v) == '{' }
 func list(v []byte) bool   { return first(v) == '[' }
 func null(v []byte) bool   { c := first(v); return c == 'n' || c == 'N' } // NaN is treated like null
+
+// empty reports whether a value is null, an empty text or an empty list.
+func empty(v json.RawMessage) bool { return null(v) || string(v) == `""` || string(v) == "[]" }
 
 // isBase64 reports whether an object encodes bytes, that is, whether "b64" is its only key.
 func isBase64(v []byte) bool {

@@ -9,12 +9,11 @@
 package trainerpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -2346,6 +2345,7 @@ type Deletion struct {
 	Serves        int64                  `protobuf:"varint,7,opt,name=serves,proto3" json:"serves,omitempty"`
 	Bytes         int64                  `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Deleted       bool                   `protobuf:"varint,9,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Note          string                 `protobuf:"bytes,10,opt,name=note,proto3" json:"note,omitempty"` // what becomes of the pipe that joins the job's labels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2441,6 +2441,13 @@ func (x *Deletion) GetDeleted() bool {
 		return x.Deleted
 	}
 	return false
+}
+
+func (x *Deletion) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
 }
 
 type ReplayOrder struct {
@@ -3205,11 +3212,12 @@ type Job struct {
 	Gradients        string           `protobuf:"bytes,33,opt,name=gradients,proto3" json:"gradients,omitempty"`
 	Notices          []*Notice        `protobuf:"bytes,34,rep,name=notices,proto3" json:"notices,omitempty"`
 	// pipe is set if the job has no model and fills a topic. The field examples then counts the rows read.
-	Pipe          *Pipe       `protobuf:"bytes,35,opt,name=pipe,proto3" json:"pipe,omitempty"`
-	Blocked       []*Blocked  `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"` // pairs of nodes that cannot connect, and so do not share the job's work
-	Waits         string      `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`     // describes why the job is stalled; empty if it is not
-	Lanes         []string    `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`     // name of the worker for each lane; empty if each partition is trained separately
-	Served        *ServedLoss `protobuf:"bytes,39,opt,name=served,proto3" json:"served,omitempty"`   // the model's serving loss; absent until the gate has scored rows
+	Pipe          *Pipe        `protobuf:"bytes,35,opt,name=pipe,proto3" json:"pipe,omitempty"`
+	Blocked       []*Blocked   `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"` // pairs of nodes that cannot connect, and so do not share the job's work
+	Waits         string       `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`     // describes why the job is stalled; empty if it is not
+	Lanes         []string     `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`     // name of the worker for each lane; empty if each partition is trained separately
+	Served        *ServedLoss  `protobuf:"bytes,39,opt,name=served,proto3" json:"served,omitempty"`   // the model's serving loss; absent until the gate has scored rows
+	Windows       *WindowCheck `protobuf:"bytes,40,opt,name=windows,proto3" json:"windows,omitempty"` // absent if no windowed aggregates were compared
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3517,6 +3525,75 @@ func (x *Job) GetServed() *ServedLoss {
 	return nil
 }
 
+func (x *Job) GetWindows() *WindowCheck {
+	if x != nil {
+		return x.Windows
+	}
+	return nil
+}
+
+// WindowCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
+// computes for the same rows.
+type WindowCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          int64                  `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`    // number of rows compared
+	Column        string                 `protobuf:"bytes,2,opt,name=column,proto3" json:"column,omitempty"` // the column that differs most often; empty if none differs
+	Share         float64                `protobuf:"fixed64,3,opt,name=share,proto3" json:"share,omitempty"` // share of the rows in which that column differs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WindowCheck) Reset() {
+	*x = WindowCheck{}
+	mi := &file_trainer_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WindowCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WindowCheck) ProtoMessage() {}
+
+func (x *WindowCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WindowCheck.ProtoReflect.Descriptor instead.
+func (*WindowCheck) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *WindowCheck) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *WindowCheck) GetColumn() string {
+	if x != nil {
+		return x.Column
+	}
+	return ""
+}
+
+func (x *WindowCheck) GetShare() float64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
 // ServedLoss holds the mean loss of the served predictions on rows that the model was not trained on, and the constant
 // baseline's loss on the same rows.
 type ServedLoss struct {
@@ -3537,7 +3614,7 @@ type ServedLoss struct {
 
 func (x *ServedLoss) Reset() {
 	*x = ServedLoss{}
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3549,7 +3626,7 @@ func (x *ServedLoss) String() string {
 func (*ServedLoss) ProtoMessage() {}
 
 func (x *ServedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3562,7 +3639,7 @@ func (x *ServedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
 func (*ServedLoss) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{46}
+	return file_trainer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ServedLoss) GetLoss() float64 {
@@ -3634,7 +3711,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3723,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3736,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{47}
+	return file_trainer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -3712,7 +3789,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3724,7 +3801,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3737,7 +3814,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{48}
+	return file_trainer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Pipe) GetInto() string {
@@ -3809,7 +3886,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3821,7 +3898,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3834,7 +3911,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -3880,7 +3957,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +3969,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +3982,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -3974,7 +4051,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3986,7 +4063,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3999,7 +4076,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -4068,7 +4145,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4157,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4170,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -4125,7 +4202,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4137,7 +4214,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4150,7 +4227,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Origin) GetTopic() string {
@@ -4207,7 +4284,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4219,7 +4296,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4232,7 +4309,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -4277,7 +4354,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4366,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4379,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -4360,7 +4437,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4372,7 +4449,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4385,7 +4462,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -4428,7 +4505,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4440,7 +4517,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4453,7 +4530,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -4489,13 +4566,14 @@ type Notice struct {
 	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Column        string                 `protobuf:"bytes,2,opt,name=column,proto3" json:"column,omitempty"`
 	What          string                 `protobuf:"bytes,3,opt,name=what,proto3" json:"what,omitempty"`
+	Share         float64                `protobuf:"fixed64,4,opt,name=share,proto3" json:"share,omitempty"` // share of the rows or requests affected, for the kinds "windows" and "requests"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4507,7 +4585,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4520,7 +4598,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Notice) GetKind() string {
@@ -4542,6 +4620,13 @@ func (x *Notice) GetWhat() string {
 		return x.What
 	}
 	return ""
+}
+
+func (x *Notice) GetShare() float64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
 }
 
 var File_trainer_proto protoreflect.FileDescriptor
@@ -4732,7 +4817,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x10\n" +
-	"\x03dry\x18\x04 \x01(\bR\x03dry\"\xec\x01\n" +
+	"\x03dry\x18\x04 \x01(\bR\x03dry\"\x80\x02\n" +
 	"\bDeletion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -4744,7 +4829,9 @@ const file_trainer_proto_rawDesc = "" +
 	"\bversions\x18\x06 \x01(\x03R\bversions\x12\x16\n" +
 	"\x06serves\x18\a \x01(\x03R\x06serves\x12\x14\n" +
 	"\x05bytes\x18\b \x01(\x03R\x05bytes\x12\x18\n" +
-	"\adeleted\x18\t \x01(\bR\adeleted\"]\n" +
+	"\adeleted\x18\t \x01(\bR\adeleted\x12\x12\n" +
+	"\x04note\x18\n" +
+	" \x01(\tR\x04note\"]\n" +
 	"\vReplayOrder\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12\x16\n" +
@@ -4803,7 +4890,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\xd4\v\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\x90\f\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -4851,10 +4938,15 @@ const file_trainer_proto_rawDesc = "" +
 	"\ablocked\x18$ \x03(\v2\x1c.tidemill.trainer.v1.BlockedR\ablocked\x12\x14\n" +
 	"\x05waits\x18% \x01(\tR\x05waits\x12\x14\n" +
 	"\x05lanes\x18& \x03(\tR\x05lanes\x127\n" +
-	"\x06served\x18' \x01(\v2\x1f.tidemill.trainer.v1.ServedLossR\x06served\x1a9\n" +
+	"\x06served\x18' \x01(\v2\x1f.tidemill.trainer.v1.ServedLossR\x06served\x12:\n" +
+	"\awindows\x18( \x01(\v2 .tidemill.trainer.v1.WindowCheckR\awindows\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xd9\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"O\n" +
+	"\vWindowCheck\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
+	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\"\xd9\x01\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -4953,11 +5045,12 @@ const file_trainer_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02as\x18\x02 \x01(\tR\x02as\x12\x10\n" +
 	"\x03why\x18\x03 \x01(\tR\x03why\x12\x14\n" +
-	"\x05tells\x18\x04 \x01(\x01R\x05tells\"H\n" +
+	"\x05tells\x18\x04 \x01(\x01R\x05tells\"^\n" +
 	"\x06Notice\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x12\n" +
-	"\x04what\x18\x03 \x01(\tR\x04what2\x9c\x01\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\x12\x14\n" +
+	"\x05share\x18\x04 \x01(\x01R\x05share2\x9c\x01\n" +
 	"\aTrainer\x12>\n" +
 	"\x04Link\x12\x17.tidemill.trainer.v1.Up\x1a\x19.tidemill.trainer.v1.Down(\x010\x01\x12Q\n" +
 	"\aCommand\x12#.tidemill.trainer.v1.CommandRequest\x1a!.tidemill.trainer.v1.CommandReply2\xa4\v\n" +
@@ -4995,7 +5088,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -5043,27 +5136,28 @@ var file_trainer_proto_goTypes = []any{
 	(*Member)(nil),          // 43: tidemill.trainer.v1.Member
 	(*Protocols)(nil),       // 44: tidemill.trainer.v1.Protocols
 	(*Job)(nil),             // 45: tidemill.trainer.v1.Job
-	(*ServedLoss)(nil),      // 46: tidemill.trainer.v1.ServedLoss
-	(*Blocked)(nil),         // 47: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 48: tidemill.trainer.v1.Pipe
-	(*Reign)(nil),           // 49: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 50: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 51: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 52: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 53: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 54: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 55: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 56: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 57: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 58: tidemill.trainer.v1.Notice
-	nil,                     // 59: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 60: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 61: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 62: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 63: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 64: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 65: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 66: tidemill.trainer.v1.Bad.CountsEntry
+	(*WindowCheck)(nil),     // 46: tidemill.trainer.v1.WindowCheck
+	(*ServedLoss)(nil),      // 47: tidemill.trainer.v1.ServedLoss
+	(*Blocked)(nil),         // 48: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 49: tidemill.trainer.v1.Pipe
+	(*Reign)(nil),           // 50: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 51: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 52: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 53: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 54: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 55: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 56: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 57: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 58: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 59: tidemill.trainer.v1.Notice
+	nil,                     // 60: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 61: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 62: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 63: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 64: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 65: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 66: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 67: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -5072,9 +5166,9 @@ var file_trainer_proto_depIdxs = []int32{
 	5,  // 3: tidemill.trainer.v1.Down.grant:type_name -> tidemill.trainer.v1.Grant
 	6,  // 4: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	7,  // 5: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	59, // 6: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	60, // 6: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
 	45, // 7: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	60, // 8: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	61, // 8: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	17, // 9: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	17, // 10: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	45, // 11: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -5089,73 +5183,74 @@ var file_trainer_proto_depIdxs = []int32{
 	40, // 20: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	43, // 21: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	44, // 22: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	49, // 23: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	50, // 24: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	51, // 25: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	51, // 26: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	52, // 27: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	53, // 28: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	61, // 29: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	54, // 30: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	55, // 31: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	56, // 32: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	58, // 33: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	48, // 34: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	47, // 35: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	46, // 36: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
-	62, // 37: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	63, // 38: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	64, // 39: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	65, // 40: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	66, // 41: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	57, // 42: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 43: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	8,  // 44: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	13, // 45: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	23, // 46: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	25, // 47: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	11, // 48: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	10, // 49: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 50: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 51: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 52: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	30, // 53: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	31, // 54: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	32, // 55: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	33, // 56: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	35, // 57: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	37, // 58: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	10, // 59: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	37, // 60: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	14, // 61: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	14, // 62: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	41, // 63: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 64: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	9,  // 65: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	18, // 66: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	24, // 67: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	26, // 68: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	12, // 69: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	45, // 70: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	45, // 71: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	27, // 72: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	28, // 73: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	45, // 74: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	45, // 75: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	45, // 76: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	34, // 77: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	36, // 78: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	38, // 79: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	39, // 80: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	40, // 81: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	16, // 82: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	15, // 83: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	42, // 84: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	64, // [64:85] is the sub-list for method output_type
-	43, // [43:64] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	50, // 23: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	51, // 24: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	52, // 25: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	52, // 26: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	53, // 27: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	54, // 28: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	62, // 29: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	55, // 30: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	56, // 31: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	57, // 32: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	59, // 33: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	49, // 34: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	48, // 35: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	47, // 36: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	46, // 37: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
+	63, // 38: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	64, // 39: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	65, // 40: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	66, // 41: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	67, // 42: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	58, // 43: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 44: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	8,  // 45: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	13, // 46: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	23, // 47: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	25, // 48: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	11, // 49: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	10, // 50: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 51: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 52: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	10, // 53: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	30, // 54: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	31, // 55: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	32, // 56: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	33, // 57: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	35, // 58: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	37, // 59: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	10, // 60: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	37, // 61: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	14, // 62: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	14, // 63: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	41, // 64: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 65: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	9,  // 66: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	18, // 67: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	24, // 68: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	26, // 69: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	12, // 70: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	45, // 71: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	45, // 72: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	27, // 73: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	28, // 74: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	45, // 75: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	45, // 76: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	45, // 77: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	34, // 78: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	36, // 79: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	38, // 80: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	39, // 81: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	40, // 82: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	16, // 83: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	15, // 84: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	42, // 85: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	65, // [65:86] is the sub-list for method output_type
+	44, // [44:65] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -5168,15 +5263,15 @@ func file_trainer_proto_init() {
 		(*Up_Report)(nil),
 	}
 	file_trainer_proto_msgTypes[14].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[54].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[55].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[56].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

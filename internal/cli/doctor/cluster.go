@@ -73,6 +73,11 @@ func (e *exam) cluster(ctx context.Context) {
 			}
 		}
 		e.job(j, members)
+		for _, n := range j.Notices {
+			if n.OfInputs() {
+				e.note("job "+j.Job, Warn, "%s", "", n.What)
+			}
+		}
 	}
 }
 

@@ -13,19 +13,19 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/updates"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
-
-// defaultMaxPages limits the state of one key's windowed aggregates if train.max_rows is not set. It amounts to about a
-// gigabyte.
-const defaultMaxPages = 4 << 20
 
 // Options names a job, its input and the table to write.
 type Options struct {
@@ -96,7 +96,7 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	}
 	var l *rowLog
 	if _, err := file.FormatOf(o.Input); err == nil || o.Read.Format != "" || strings.ContainsAny(o.Input, `/\`) {
-		l, err = fileLog(o.Input, o.Output, doc.Spec, o.Read)
+		l, err = fileLog(ctx, o.Input, o.Output, doc.Spec, o.Read)
 		if err != nil {
 			return nil, err
 		}
@@ -104,7 +104,36 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 		return nil, err
 	}
 	defer l.close()
-	return write(ctx, &o, doc, l, to)
+	notes, err := infer(doc, l)
+	if err != nil {
+		return nil, err
+	}
+	out, err := write(ctx, &o, doc, l, to)
+	if err == nil {
+		out.Notes = append(notes, out.Notes...)
+	}
+	return out, err
+}
+
+// infer completes the settings that windowed aggregates depend on, as a submit does. It returns notes for the user.
+func infer(doc *spec.Document, l *rowLog) (notes []string, err error) {
+	overLabel := func(m tidemill.MemorySpec) bool { return windowed.OverLabel(doc.Spec, &m) }
+	if autospec.LabelIsOpen(doc) && slices.ContainsFunc(doc.Spec.Columns, overLabel) {
+		what, err := autospec.CompleteLabel(doc, l.schema, l.sample)
+		if err != nil {
+			return nil, err
+		}
+		if what != "" {
+			notes = append(notes, "the label is inferred to be "+what)
+		}
+	}
+	if s := doc.Spec; edition.UpdatedRows.In(s.Rules) && !doc.Says("updates") && s.Remembers() && s.Time.Column != "" {
+		var note string
+		if s.Updates, note, err = updates.Infer(s, l.schema, l.first); note != "" {
+			notes = append(notes, note)
+		}
+	}
+	return notes, err
 }
 
 // write writes the rows of l to o.Output. An existing file is replaced only once the new table is complete.
@@ -143,15 +172,12 @@ func write(ctx context.Context, o *Options, doc *spec.Document, l *rowLog, forma
 	if err != nil {
 		return nil, err
 	}
-	t := tableWriter{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, maxPages: defaultMaxPages, now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
+	t := tableWriter{plan: plan, made: made, maker: made.NewMaker(), w: w, log: l, maxPages: windowed.Limit(doc.Spec), now: time.Now(), out: Result{Output: output, Made: append(made.Names(), plan.Made()...)}}
 	t.out.Made = slices.DeleteFunc(t.out.Made, func(name string) bool { return name == feature.CopiesColumn })
-	if m := doc.Spec.Train.MaxRows; m > 0 {
-		t.maxPages = int(min(m, 1<<31))
-	}
 	bar := o.Console.NewBar()
 	defer bar.Done()
 	for p := range l.partitions {
-		pages := plan.Pages(t.maxPages)
+		pages := plan.Pages()
 		err := l.read(ctx, p, 1<<62, func(first int64, rows arrow.RecordBatch) error {
 			bar.Show(-1, fmt.Sprintf("%s rows", display.Count(t.out.Rows)))
 			if l.partitions > 1 {

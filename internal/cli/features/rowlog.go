@@ -21,6 +21,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/spec"
+	"github.com/tidemill/tidemill/internal/updates"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -33,13 +34,15 @@ type rowLog struct {
 	truncated  []bool // whether the oldest rows were deleted, indexed by partition
 	// read calls f with batches from the start of partition p, up to the given total number of rows. With each batch, f
 	// receives the offset of its first row.
-	read  func(ctx context.Context, p int, most int64, f func(first int64, rows arrow.RecordBatch) error) error
-	place func(p int, offset int64) string // describes a row's position for messages
-	close func()
+	read func(ctx context.Context, p int, most int64, f func(first int64, rows arrow.RecordBatch) error) error
+	// sample passes rows from several places to f, and first passes the first rows. most limits their number.
+	sample, first updates.Sample
+	place         func(p int, offset int64) string // describes a row's position for messages
+	close         func()
 }
 
 // fileLog opens a file as a log with one partition. It fails if output names the same file.
-func fileLog(name, output string, s *tidemill.Spec, opts file.Options) (*rowLog, error) {
+func fileLog(ctx context.Context, name, output string, s *tidemill.Spec, opts file.Options) (*rowLog, error) {
 	if err := input.Check([]string{name}); err != nil {
 		return nil, err
 	}
@@ -60,29 +63,54 @@ func fileLog(name, output string, s *tidemill.Spec, opts file.Options) (*rowLog,
 		f.Close()
 		return nil, err
 	}
+	head := func(most int64, give func(arrow.RecordBatch)) error {
+		if !in.Mode().IsRegular() {
+			return nil // a pipe can be read only once
+		}
+		again, err := os.Open(name)
+		if err != nil {
+			return input.FileError(name, err)
+		}
+		defer again.Close()
+		rs, err := file.OpenRows(name, again, opts)
+		if err != nil {
+			return err
+		}
+		defer rs.Close()
+		return readRows(ctx, rs, most, func(_ int64, rows arrow.RecordBatch) error {
+			give(rows)
+			return nil
+		})
+	}
 	return &rowLog{
-		name: name, schema: rs.Schema(), partitions: 1, truncated: make([]bool, 1),
+		name: name, schema: rs.Schema(), partitions: 1, truncated: make([]bool, 1), sample: head, first: head,
 		read: func(ctx context.Context, _ int, most int64, give func(int64, arrow.RecordBatch) error) error {
-			for most > 0 && ctx.Err() == nil {
-				c, err := rs.Next(int(min(most, input.ChunkRows)))
-				if errors.Is(err, io.EOF) {
-					return nil
-				}
-				if err != nil {
-					return err
-				}
-				most -= c.Rows.NumRows()
-				err = give(c.First, c.Rows)
-				c.Rows.Release()
-				if err != nil {
-					return err
-				}
-			}
-			return ctx.Err()
+			return readRows(ctx, rs, most, give)
 		},
 		place: func(_ int, offset int64) string { return fmt.Sprintf("row %d", offset+1) },
 		close: func() { rs.Close(); f.Close() },
 	}, nil
+}
+
+// readRows calls f with the next rows of a file, and the number of the first row in each batch. most limits their
+// number.
+func readRows(ctx context.Context, rs file.Rows, most int64, f func(int64, arrow.RecordBatch) error) error {
+	for most > 0 && ctx.Err() == nil {
+		c, err := rs.Next(int(min(most, input.ChunkRows)))
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		most -= c.Rows.NumRows()
+		err = f(c.First, c.Rows)
+		c.Rows.Release()
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
 }
 
 // topicLog opens the rows that a topic holds now. An empty name means the job's own topic, which may be in Kafka.
@@ -112,7 +140,10 @@ func topicLog(ctx context.Context, con display.Console, p *connect.Target, url, 
 		return nil, err
 	}
 	l := &rowLog{
-		name: name, schema: info.Schema, partitions: info.Partitions, grown: len(info.Former) > 0,
+		name: name, schema: info.Schema, partitions: info.Partitions, grown: len(info.Former) > 0, first: updates.OfTopic(ctx, t, info),
+		sample: func(most int64, f func(arrow.RecordBatch)) error {
+			return source.Sample(ctx, t, info, most, func(_ int, rows arrow.RecordBatch) { f(rows) })
+		},
 		read: func(ctx context.Context, p int, most int64, f func(int64, arrow.RecordBatch) error) error {
 			return readPartition(ctx, t, p, tidemill.Range{First: info.First[p], Next: info.Next[p]}, most, f)
 		},

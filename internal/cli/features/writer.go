@@ -8,6 +8,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 
+	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
@@ -32,19 +33,10 @@ type tableWriter struct {
 
 // add writes a batch of partition p whose first row has the offset first.
 func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.RecordBatch) error {
-	excluded, err := t.maker.Excluded(rows)
-	if err != nil {
-		return err
-	}
-	if len(excluded) > 0 {
-		t.out.Excluded += int64(len(excluded))
-		out := make([]feature.BadRow, len(excluded))
-		for i, row := range excluded {
-			out[i].Row = row
-		}
-		rows = feature.Drop(rows, out)
-		defer rows.Release()
-	}
+	excluded := t.plan.Excluded(rows)
+	t.out.Excluded += int64(len(excluded))
+	rows = feature.Drop(rows, excluded)
+	defer rows.Release()
 	t.times = t.plan.Times(t.times, rows)
 	soon, earliest := t.now.Add(time.Minute).UnixMilli(), int64(feature.NoTime)
 	for i, ms := range t.times {
@@ -79,7 +71,19 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 		return err
 	}
 	defer aggregated.Release()
-	columns, none, err := t.maker.Made(timed)
+	skipped := t.plan.Untrained(aggregated)
+	for _, row := range skipped {
+		if row.Cause == tidemill.Repeated {
+			t.out.Repeated++
+		} else {
+			t.out.Excluded++
+		}
+	}
+	trained := feature.Drop(aggregated, skipped)
+	defer trained.Release()
+	own := feature.Drop(timed, skipped)
+	defer own.Release()
+	columns, none, err := t.maker.Made(own)
 	if err != nil {
 		return err
 	}
@@ -91,20 +95,19 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 			t.out.NotNumbers[t.made.Names()[i]] += int64(n)
 		}
 	}
-	joined := t.made.Join(aggregated, columns)
+	joined := t.made.Join(trained, columns)
 	defer joined.Release()
 	out := feature.DropRepeats(joined)
 	defer out.Release()
-	t.out.Repeated += joined.NumRows() - out.NumRows()
 	t.out.Rows += out.NumRows()
 	return t.w.Write(out)
 }
 
 // originalIndex converts an index among the remaining rows to an index in the original batch. without lists the removed
 // rows in ascending order.
-func originalIndex(without []int, i int) int64 {
+func originalIndex(without []feature.BadRow, i int) int64 {
 	for _, row := range without {
-		if row > i {
+		if row.Row > i {
 			break
 		}
 		i++

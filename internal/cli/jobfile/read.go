@@ -71,7 +71,7 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 
 // Columns lists the input columns that a job reads. File readers use the list to match column names that differ in case.
 func Columns(s *tidemill.Spec) []string {
-	names := []string{s.Label.Column, s.Time.Column, s.Weight, s.Dedup.Column}
+	names := append([]string{s.Label.Column, s.Time.Column, s.Weight, s.Dedup.Column}, s.Updates.ID...)
 	for i := range s.Features {
 		names = append(names, s.Features[i].Column)
 	}

@@ -70,7 +70,7 @@ func resolveVersion(ctx context.Context, c *connect.Cluster, q *session) (int64,
 // openReplay returns the pinned version, a Replay for its job, and the function that closes the Replay's connections.
 func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.Version, r replay.Replay, disconnect func(), err error) {
 	if q.file != nil {
-		return q.file.Version, replay.Replay{Spec: &q.file.Spec, NoStream: errors.New("the model is an exported file")}, func() {}, nil
+		return q.file.Version, replay.Replay{Spec: &q.file.Spec, Schema: q.file.Schema, NoStream: errors.New("the model is an exported file")}, func() {}, nil
 	}
 	c, err := q.Target.Connect()
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/e2e"
-	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/testrun"
@@ -57,23 +57,22 @@ func warmStartWindows(t *testing.T, from, to string) {
 		}
 		s.Finish(name)
 		schema := e2e.Payments
-		features, plan, err := model.Plans(doc.Spec, schema)
+		_, plan, err := model.Plans(doc.Spec, schema)
 		if err != nil {
 			t.Fatal(err)
 		}
-		past, err := model.ReadPast(s.Ctx, s.Bucket(), name, plan, to == tidemill.OrderTime, nil)
+		past, err := follow.ReadPast(s.Ctx, s.Bucket(), name, plan, to == tidemill.OrderTime, nil)
 		if err != nil || past == nil {
 			t.Fatalf("%s: %v, %v", name, past, err)
 		}
 		for p, l := range logs {
-			pages := plan.Pages(1 << 20)
+			pages := plan.Pages()
 			for _, rows := range []arrow.RecordBatch{l.before, l.after} {
-				rows.Retain()
-				if err := plan.Note(features, pages, tidemill.Batch{Rows: rows}); err != nil {
+				if err := plan.Note(pages, rows); err != nil {
 					t.Fatal(err)
 				}
 			}
-			want, got := columnsOf(t, features, plan, pages, l.next), columnsOf(t, features, plan, past.Pages[p%len(past.Pages)], l.next)
+			want, got := columnsOf(t, plan, pages, l.next), columnsOf(t, plan, past.Pages[p%len(past.Pages)], l.next)
 			if !array.RecordEqual(want, got) {
 				t.Errorf("%s, partition %d, seed %d: the next rows have\n%v\nand had, with the columns from the first row on,\n%v", name, p, seed, got, want)
 			}
@@ -106,10 +105,10 @@ func warmStartWindows(t *testing.T, from, to string) {
 	})
 }
 
-func columnsOf(t *testing.T, features *feature.Plan, plan *windowed.Plan, pages *windowed.Pages, rows arrow.RecordBatch) arrow.RecordBatch {
+func columnsOf(t *testing.T, plan *windowed.Plan, pages *windowed.Pages, rows arrow.RecordBatch) arrow.RecordBatch {
 	t.Helper()
 	rows.Retain()
-	b, err := plan.Follow(features, pages, tidemill.Batch{Rows: rows})
+	b, err := plan.Follow(pages, tidemill.Batch{Rows: rows})
 	if err != nil {
 		t.Fatal(err)
 	}

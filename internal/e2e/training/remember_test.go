@@ -19,7 +19,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/e2e"
-	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/predict"
@@ -114,7 +114,7 @@ func TestRememberedAlike(t *testing.T) {
 	var pages []*windowed.Pages
 	for p := range 2 {
 		logs = append(logs, e2e.Paid(r, p, n))
-		pages = append(pages, plan.Pages(1<<20))
+		pages = append(pages, plan.Pages())
 		table, err := plan.Batch(pages[p], logs[p])
 		if err != nil {
 			t.Fatal(err)
@@ -300,7 +300,7 @@ func TestSamePages(t *testing.T) {
 		if len(got) < 100 || !reflect.DeepEqual(got, want[c.order]) {
 			t.Errorf("%+v: %d pages, want the %d of the first run", c, len(got), len(want[c.order]))
 		}
-		past, err := model.ReadPast(context.Background(), s.Bucket(), "fraud", compiledPlan(t), c.order != tidemill.OrderOff, nil)
+		past, err := follow.ReadPast(context.Background(), s.Bucket(), "fraud", compiledPlan(t), c.order != tidemill.OrderOff, nil)
 		if err != nil || past == nil || past.Cut.Rows() != 3*n {
 			t.Errorf("%+v: %+v, %v", c, past, err)
 		}
@@ -394,7 +394,7 @@ gate: {mode: "off"}
 	}
 	for p := range 2 {
 		logs = append(logs, e2e.Paid(r, p, 500))
-		table, err := plan.Batch(plan.Pages(1<<20), logs[p])
+		table, err := plan.Batch(plan.Pages(), logs[p])
 		if err != nil {
 			t.Fatal(err)
 		}

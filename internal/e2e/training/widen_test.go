@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/e2e"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/jobs"
@@ -64,15 +65,14 @@ func TestDecimalsLater(t *testing.T) {
 	s.Finish("fraud")
 
 	// The job's windowed aggregates must equal those of a plan that had the decimal type from the first row on.
-	features, plan, err := model.Plans(doc.Spec, wide)
+	_, plan, err := model.Plans(doc.Spec, wide)
 	if err != nil {
 		t.Fatal(err)
 	}
-	fresh, next := plan.Pages(1<<20), e2e.Paid(r, 0, 20)
+	fresh, next := plan.Pages(), e2e.Paid(r, 0, 20)
 	var sum, ten, three float64
 	s.Read("fraud", func(rec arrow.RecordBatch) {
-		rec.Retain()
-		if err := plan.Note(features, fresh, tidemill.Batch{Rows: rec}); err != nil {
+		if err := plan.Note(fresh, rec); err != nil {
 			t.Fatal(err)
 		}
 		for i := range int(rec.NumRows()) {
@@ -92,11 +92,11 @@ func TestDecimalsLater(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	past, err := model.ReadPast(s.Ctx, s.Bucket(), "fraud", was, false, nil)
+	past, err := follow.ReadPast(s.Ctx, s.Bucket(), "fraud", was, false, nil)
 	if err != nil || past == nil {
 		t.Fatalf("%v, %v", past, err)
 	}
-	old, wanted := columnsOf(t, features, was, past.Pages[0], next), columnsOf(t, features, plan, fresh, next)
+	old, wanted := columnsOf(t, was, past.Pages[0], next), columnsOf(t, plan, fresh, next)
 	for i := e2e.Payments.NumFields(); i < int(old.NumCols()); i++ {
 		for row := range next.Column(0).Len() {
 			if a, b := old.Column(i).ValueStr(row), wanted.Column(i).ValueStr(row); a != b {

@@ -81,6 +81,12 @@ func jobAlerts(j *jobs.Status, m *Model) []Trouble {
 			title, remedy = "Not learning", "Check the label, the features and the learning rate: tidemill job "+j.Job
 		case wire.NoticeMemory:
 			title, remedy = "Memory", "Add the limit to the job's file, and submit it with --from to keep the learned state."
+		case wire.NoticeWindows:
+			title, remedy = "Windows differ", "Correct stream.follow in the job's file, and submit it with --from to keep the learned state."
+		case wire.NoticeRequests:
+			title, remedy = "Missing inputs", "Check whether a client has changed."
+		case wire.NoticeEdition:
+			title, remedy = "Older edition", "Follow these steps; docs/cluster/upgrading.md explains them."
 		case wire.NoticeGap:
 			title, remedy = "Live updates", "Until live updates resume, replicas serve the stored version."
 		}

@@ -57,6 +57,8 @@ type Model struct {
 	// CatchesUp is the estimated number of seconds until the backlog is trained. It is 0 if unknown, and -1 if the backlog is growing.
 	CatchesUp float64  `json:"catches_up,omitempty"`
 	Waits     []string `json:"waits,omitempty"`
+	// Windows says how the windowed aggregates of requests compare with those of training. It is empty if none were compared.
+	Windows string `json:"windows,omitempty"`
 	// The field Made is the creation time of the version that this node serves. The field Knows is the event time up to
 	// which that version was trained on all events. Both are Unix milliseconds.
 	Made    int64  `json:"made,omitempty"`
@@ -238,6 +240,9 @@ func (p *Page) addServing(ctx context.Context, m *Model, rights Rights, withForm
 // modelOf converts the status of a job or pipe.
 func modelOf(j *jobs.Status) Model {
 	m := Model{Name: j.Model, Serves: "no version yet", State: j.State, Reason: j.Reason, Examples: j.Examples, Waits: j.Gate}
+	if j.Windows != nil {
+		m.Windows = j.Windows.String()
+	}
 	m.JobState, m.Topic, m.Version, m.Baseline, m.Provisional = j.State, j.Topic, j.Champion, len(j.Constant) > 0, j.Provisional
 	if !j.ChampionAt.IsZero() {
 		m.Since = j.ChampionAt.UnixMilli()

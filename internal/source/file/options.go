@@ -94,6 +94,9 @@ type Options struct {
 	// Columns lists the columns that the user has declared. They take precedence over Types. Each must exist in the
 	// file, except in JSON, where a column may first appear in later rows.
 	Columns []ColumnType
+	// MixedTimesAsText reads a column as text if some of its times state their offset from UTC and others do not. Only a
+	// reader that knows the zone can interpret them.
+	MixedTimesAsText bool
 	// Widen changes an integer column to float64 when a text file has a decimal in it, from that row on. The schema
 	// then changes between two chunks. Columns declared in Columns, and the column named by Key, are never widened.
 	Widen bool

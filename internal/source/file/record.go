@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // Records converts individual records, such as a broker's messages, to rows. A record is a CSV line whose fields are
@@ -21,6 +22,7 @@ type Records struct {
 	cs     *csvScanner  // scanner for the CSV format; nil otherwise
 	schema *arrow.Schema
 	units  []time.Duration // unit of numeric times in each column; 0 infers the unit from the magnitude
+	zones  []zone.Column   // how each column holds its times
 	cells  []cell
 	build  *array.RecordBuilder
 	add    []func(*cell)
@@ -36,6 +38,7 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 		return nil, err
 	}
 	d := &Records{schema: schema, cells: make([]cell, schema.NumFields()), units: make([]time.Duration, schema.NumFields())}
+	d.zones = make([]zone.Column, schema.NumFields())
 	cols := make([]column, schema.NumFields())
 	names := make([]string, schema.NumFields())
 	for i, f := range schema.Fields() {
@@ -50,10 +53,14 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 		if t, ok := f.Type.(*arrow.TimestampType); ok {
 			written := parse
 			parse = func(b []byte, c *cell) string {
-				if problem := written(b, c); problem == "" || !isPlainNumber(b) {
-					return problem
+				problem, unix := written(b, c), false
+				if problem != "" && isPlainNumber(b) {
+					problem, unix = parseUnix(b, d.units[i], t.Unit, c), true
 				}
-				return parseUnix(b, d.units[i], t.Unit, c)
+				if times := d.zones[i]; times.Clock != nil && problem == "" {
+					c.i = times.Convert(c.i, t.Unit, unix || HasOffset(b))
+				}
+				return problem
 			}
 		}
 		cols[i], names[i] = column{f.Name, f.Type, parse}, f.Name
@@ -80,6 +87,9 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 
 // SetUnit sets the unit of the numbers in a timestamp column.
 func (d *Records) SetUnit(column int, unit time.Duration) { d.units[column] = unit }
+
+// SetZone sets how a timestamp column holds its times. Unix times count as written with an offset from UTC.
+func (d *Records) SetZone(column int, times zone.Column) { d.zones[column] = times.Again() }
 
 // Add parses a record and adds its row. If the record is malformed, Add returns a *tidemill.InputError with the
 // position and adds nothing. If layers of a JSON record are given, only they are read, and each column takes its value

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // Value is a number, a boolean or a time that was parsed from text.
@@ -17,7 +19,10 @@ type Value struct {
 // ValueParser returns a function that parses one value of type t by the rules for files. It accepts surrounding spaces,
 // NA, 1,234.50 and 5 January 2026. Without other rows to resolve it, an ambiguous text such as 01/02/2026 is refused.
 // The function returns problem "" on success. ValueParser returns nil for text and list types.
-func ValueParser(t arrow.DataType) func(text []byte) (v Value, problem string) {
+//
+// Times are converted for the column that the argument times describes. If that has a zone, the function is not safe
+// for concurrent use.
+func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value, problem string) {
 	per := int64(1)
 	if t.ID() == arrow.DATE64 { // DATE64 counts milliseconds, so parse days and scale them
 		t, per = arrow.FixedWidthTypes.Date32, 24*60*60*1000
@@ -29,6 +34,7 @@ func ValueParser(t arrow.DataType) func(text []byte) (v Value, problem string) {
 	if parse == nil {
 		return nil
 	}
+	parse, other = inZone(parse, t, times), inZone(other, t, times)
 	return func(text []byte) (Value, string) {
 		text = trimSpaces(text)
 		if len(text) == 0 || noValue(text) {
@@ -47,4 +53,33 @@ func ValueParser(t arrow.DataType) func(text []byte) (v Value, problem string) {
 		}
 		return Value{Int: c.i * per, Uint: c.u, Float: c.f}, problem
 	}
+}
+
+// inZone returns a parser that converts each time for a column. If t is not a timestamp, it returns parse.
+func inZone(parse func([]byte, *cell) string, t arrow.DataType, times zone.Column) func([]byte, *cell) string {
+	stamp, ok := t.(*arrow.TimestampType)
+	if !ok || times.Clock == nil {
+		return parse
+	}
+	times = times.Again()
+	return func(text []byte, c *cell) string {
+		problem := parse(text, c)
+		if problem == "" {
+			c.i = times.Convert(c.i, stamp.Unit, HasOffset(text))
+		}
+		return problem
+	}
+}
+
+// Quoted infers the type of a JSON field whose values may be quoted, as for a column of a file. The zero value has seen
+// no values.
+type Quoted struct{ e evidence }
+
+// Add adds a value, without its quotes.
+func (q *Quoted) Add(text []byte) { q.e.text(text) }
+
+// Type returns the type that all values fit, or the type of texts.
+func (q *Quoted) Type() arrow.DataType {
+	t, _ := q.e.decideQuoted()
+	return t
 }

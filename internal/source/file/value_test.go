@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 func TestValueParser(t *testing.T) {
@@ -50,13 +52,13 @@ func TestValueParser(t *testing.T) {
 		{arrow.FixedWidthTypes.Date32, "2026-03-03", Value{Int: at.Unix() / 86400}, false},
 		{arrow.FixedWidthTypes.Date64, "2026-03-03", Value{Int: at.Unix() / 86400 * 86400000}, false},
 	} {
-		got, problem := ValueParser(c.t)([]byte(c.text))
+		got, problem := ValueParser(c.t, zone.Column{})([]byte(c.text))
 		if (problem != "") != c.problem || !c.problem && got != c.want {
 			t.Errorf("%s as %s: %+v, problem %q, want %+v", c.text, c.t, got, problem, c.want)
 		}
 	}
 	for _, none := range []arrow.DataType{arrow.BinaryTypes.String, arrow.ListOf(arrow.PrimitiveTypes.Int64), arrow.BinaryTypes.Binary} {
-		if ValueParser(none) != nil {
+		if ValueParser(none, zone.Column{}) != nil {
 			t.Errorf("%s has a parser", none)
 		}
 	}

@@ -260,7 +260,7 @@ func (t *avroType) describe() *shape {
 		t.shape = of[0].describe()
 		return t.shape
 	}
-	s := &shape{kind: avroKinds[t.kind], name: cmp.Or(t.logical, t.kind)}
+	s := &shape{kind: avroKinds[t.kind], name: cmp.Or(t.logical, t.kind), local: isLocalTime(t.logical) || isLocalTime(t.connect)}
 	t.shape = s
 	switch unit := cmp.Or(timeUnit(t.logical), timeUnit(t.connect)); {
 	case t.kind == "union":

@@ -55,6 +55,9 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 		if err != nil {
 			return nil, nil, err
 		}
+		if edition.QuotedNumbers.In(job.Rules) {
+			of.readQuoted()
+		}
 		if own, ok := f.own.(*avroSchema); ok && !current {
 			notes = leftOut(of.leaves(), own.flatColumns())
 		} else {
@@ -80,7 +83,19 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 		return nil, nil, tidemill.Invalid("none of the %d first and last records of topic %q is a usable row: %s",
 			"correct stream.kafka; or skip these records with stream.from", len(records), job.Stream.Topic, tr.reason(f, records))
 	}
-	return &k, append(notes, tr.notes(f, records)...), nil
+	notes = append(notes, tr.notes(f, records)...)
+	if edition.LocalTimes.In(job.Rules) {
+		if k.Schema, err = f.withZones(k.Schema, job.Time.Zone, records); err != nil {
+			return nil, nil, err
+		}
+	}
+	// The explicit setting tells package updates that these are change records.
+	if edition.UpdatedRows.In(job.Rules) && k.Updates == "" && (job.Remembers() || job.Features == nil) {
+		if of, _ := f.sampleShape(records); of != nil && (of.isChange() || of.member("__op") != nil) {
+			k.Updates = tidemill.ChangeKeep
+		}
+	}
+	return &k, notes, nil
 }
 
 // sample returns the first and the last records of a few partitions, without tombstones. It also fetches their schemas

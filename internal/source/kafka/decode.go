@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // A writerSchema is the Avro or Protobuf schema that records were written with. It is safe for concurrent use.
@@ -70,6 +72,7 @@ func (b *binding) share(values []value) {
 type layout struct {
 	root     binding
 	before   []int    // indexes of the columns that are read from "before" in a delete record
+	local    []int    // indexes of the columns whose fields are numbers that stand for local times
 	readsRow bool     // whether any column is a field of "after"
 	missing  []string // names of the columns that the record type lacks
 	err      error    // reason why records of this type cannot become rows; nil if they can
@@ -89,6 +92,9 @@ func (f *recordFormat) newLayout(s, reader *shape) *layout {
 			return l
 		}
 		l.root.add(path, i)
+		if found.local {
+			l.local = append(l.local, i)
+		}
 		l.readsRow = l.readsRow || inRow || s.isChange() && strings.HasPrefix(c.Name, "after.")
 		if inRow && f.changes.deletes == tidemill.ChangeKeep {
 			if path, old := s.find("before."+c.Name, reader); old != nil && old.fits(c.Type) {
@@ -151,14 +157,15 @@ type schemaDecoder struct {
 	f       *recordFormat
 	build   *array.RecordBuilder
 	types   []arrow.DataType // data type of each column
+	zones   []*zone.Clock    // time zone of each column that holds local times; nil for other columns
 	layouts map[recordType]*layout
 	values  []value // values of the current record, indexed by slot; see layout
 }
 
 func newSchemaDecoder(f *recordFormat, mem memory.Allocator) *schemaDecoder {
 	d := &schemaDecoder{f: f, build: array.NewRecordBuilder(mem, f.schema), layouts: map[recordType]*layout{}, values: make([]value, 2*f.schema.NumFields()+2)}
-	for _, c := range f.schema.Fields() {
-		d.types = append(d.types, c.Type)
+	for i, c := range f.schema.Fields() {
+		d.types, d.zones = append(d.types, c.Type), append(d.zones, f.zones[i].Again())
 	}
 	return d
 }
@@ -208,8 +215,12 @@ func (d *schemaDecoder) Add(r *kgo.Record) error {
 		}
 	}
 	for i, t := range d.types {
-		if err := d.values[i].convert(t, d.f.units[i]); err != nil {
+		v := &d.values[i]
+		if err := v.convert(t, d.f.units[i]); err != nil {
 			return fmt.Errorf("field %q: %w", d.f.schema.Field(i).Name, err)
+		}
+		if clock := d.zones[i]; clock != nil && v.kind != kindNone && !v.local && !slices.Contains(l.local, i) {
+			v.i = clock.Shows(v.i)
 		}
 	}
 	for i := range d.types {

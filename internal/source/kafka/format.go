@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // recordFormat describes how plain records are decoded into rows.
@@ -19,6 +20,7 @@ type recordFormat struct {
 	name    string          // format name, such as tidemill.KafkaJSON
 	schema  *arrow.Schema   // schema of the rows; nil until setColumns is called
 	units   []time.Duration // ColumnSpec.Unit of each column
+	zones   []*zone.Clock   // time zone of each column that holds local times; nil for other columns
 	changes changePolicy
 
 	// The following fields are used only for Avro and Protobuf.
@@ -76,13 +78,19 @@ func (f *recordFormat) setColumns(columns []tidemill.ColumnSpec) (err error) {
 		return tidemill.Invalid("records of format %s need a schema", "list name and type of each column under stream.kafka.schema", f.name)
 	}
 	fields := make([]arrow.Field, len(columns))
-	f.units = make([]time.Duration, len(columns))
+	f.units, f.zones = make([]time.Duration, len(columns)), make([]*zone.Clock, len(columns))
 	for i, c := range columns {
 		t := rows.RecordTypeOf(c.Type)
 		if t == nil {
 			return tidemill.Invalid("column %q has the unknown type %q", "use one of "+fmt.Sprint(rows.RecordTypeNames()), c.Name, c.Type)
 		}
 		fields[i], f.units[i] = arrow.Field{Name: c.Name, Type: t, Nullable: true}, rows.UnitOf(c.Unit)
+		if f.zones[i], err = zone.New(c.Zone); err != nil {
+			return err
+		}
+		if c.Zone != "" {
+			fields[i] = zone.Without(fields[i])
+		}
 	}
 	if f.schema, err = rows.Check(arrow.NewSchema(fields, nil)); err != nil || f.ownType == nil {
 		return err
@@ -119,6 +127,7 @@ func (f *recordFormat) decoder(mem memory.Allocator) (recordDecoder, error) {
 	}
 	for i, unit := range f.units {
 		records.SetUnit(i, unit)
+		records.SetZone(i, zone.Column{Clock: f.zones[i], Local: true})
 	}
 	if format == file.CSV {
 		return csvDecoder{records}, nil

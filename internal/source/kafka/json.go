@@ -217,5 +217,9 @@ func (s *shape) connectTime(text []byte) ([]byte, error) {
 		return text, nil
 	}
 	micros, err := file.UnixMicros(n, 0, s.unit)
-	return strconv.AppendQuote(nil, time.UnixMicro(micros).UTC().Format(time.RFC3339Nano)), err
+	layout := time.RFC3339Nano
+	if s.local {
+		layout = strings.TrimSuffix(layout, "Z07:00")
+	}
+	return strconv.AppendQuote(nil, time.UnixMicro(micros).UTC().Format(layout)), err
 }

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"strconv"
 
+	"github.com/apache/arrow-go/v18/arrow"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/source/file"
 )
@@ -32,7 +34,7 @@ func connectShape(text []byte) *shape {
 }
 
 func (c *connectSchema) shape() *shape {
-	s := &shape{name: c.Type, unit: timeUnit(c.Name), kind: map[string]kind{
+	s := &shape{name: c.Type, unit: timeUnit(c.Name), local: isLocalTime(c.Name), kind: map[string]kind{
 		"boolean": kindBool, "int8": kindInt32, "int16": kindInt32, "int32": kindInt32, "int64": kindInt64, "float": kindFloat32, "float32": kindFloat32,
 		"double": kindFloat64, "float64": kindFloat64, "string": kindText, "bytes": kindText, "struct": kindRecord,
 	}[c.Type]}
@@ -100,6 +102,10 @@ func (s *shape) observe(text []byte, depth int) {
 	default:
 		*s = shape{name: "values of different types"}
 	}
+	if seen != kindNone && seen <= kindTime {
+		s.values = cmp.Or(s.values, new(file.Quoted))
+		s.values.Add(bytes.Trim(text, `"`))
+	}
 	if s.kind != kindRecord || depth == maxAvroDepth {
 		return
 	}
@@ -113,6 +119,15 @@ func (s *shape) observe(text []byte, depth int) {
 			inner.observe(value, depth+1)
 		}
 	})
+}
+
+// readQuoted gives the inferred fields whose texts are all numbers, or all booleans, the kind that they have in a file.
+func (s *shape) readQuoted() {
+	for _, l := range s.leaves() {
+		if of := l.shape; of.values != nil && of.kind == kindText {
+			of.kind = cmp.Or(map[arrow.Type]kind{arrow.INT64: kindInt64, arrow.FLOAT64: kindFloat64, arrow.BOOL: kindBool}[of.values.Type().ID()], kindText)
+		}
+	}
 }
 
 // jsonKind returns the kind of a valid JSON value.

@@ -9,6 +9,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
@@ -39,7 +40,9 @@ type shape struct {
 	kind   kind
 	name   string        // the schema's own word for the type, for messages
 	unit   time.Duration // the unit of a time that is written as a number; 0 if it is written as text
+	local  bool          // whether a time that is written as a number is a local time without a zone
 	scale  int           // number of digits after the point in a decimal, or anyScale
+	values *file.Quoted  // the sampled values of an inferred JSON field; nil for other shapes
 	fields []field       // a record's fields, in the schema's order
 }
 
@@ -79,6 +82,11 @@ func timeUnit(logical string) time.Duration {
 		return time.Nanosecond
 	}
 	return 0
+}
+
+// isLocalTime reports whether a logical type of Avro or Debezium is a number that stands for a local time.
+func isLocalTime(logical string) bool {
+	return strings.HasPrefix(logical, "local-") || strings.HasPrefix(logical, "io.debezium.time.") && strings.HasSuffix(logical, "Timestamp") && !isTimeText(logical)
 }
 
 // isTimeText reports whether a logical type of Debezium is a time that is written as text.

@@ -24,6 +24,7 @@ type value struct {
 	b      []byte        // value of a text or bytes field, or a decimal's digits in big-endian two's complement
 	unit   time.Duration // unit of a time value; 0 if the time is held as text
 	scale  int           // number of digits after the point in a decimal
+	local  bool          // the time was written without an offset
 	ints   []int64
 	floats []float64
 	texts  [][]byte
@@ -105,11 +106,11 @@ func (v *value) toMicros(unit time.Duration) (err error) {
 			v.i, err = file.UnixMicros(n, 0, unit)
 			return err
 		}
-		t, err := tidemill.ParseTime(string(v.b))
+		t, zoned, err := tidemill.ParseClock(string(v.b))
 		if err != nil {
 			return fmt.Errorf("time as in 2006-01-02T15:04:05Z expected, found %.40q", v.b)
 		}
-		v.i = t.UnixMicro()
+		v.i, v.local = t.UnixMicro(), !zoned
 	}
 	return err
 }

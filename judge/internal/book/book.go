@@ -281,3 +281,6 @@ func (p *Policy) addLabels(s *predict.Scorer, b tidemill.Batch, e *gate.Rows) er
 	e.Prior = p.rows.BaselineLosses(b, labels, weights)
 	return nil
 }
+
+// Awaited returns nil, because a Book has no contenders.
+func (*Policy) Awaited() []wire.Notice { return nil }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/skew"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/judge/internal/models"
@@ -29,6 +30,9 @@ type Config struct {
 	Backlog func(ctx context.Context, job string) (int64, error)
 	// Rivals returns the lineage of each rival job, by its name.
 	Rivals func() map[string]string
+	// Requests returns the counts of the model's requests, or nil if it has none. Presence reads those of its topic.
+	Requests func(context.Context) *skew.Requests
+	Presence func(context.Context) (*skew.Presence, error)
 }
 
 // Policy feeds a gate.Line. It belongs to one goroutine.
@@ -47,9 +51,10 @@ type Policy struct {
 	hold        hold
 	delayed     delayed
 
-	rivals  []*rival                 // the model's rivals, sorted by name
-	windows map[string]*rows.Windows // window state of the rivals, by the hash of their spec
-	quality quality
+	rivals   []*rival                 // the model's rivals, sorted by name
+	windows  map[string]*rows.Windows // window state of the rivals, by the hash of their spec
+	quality  quality
+	requests requests
 }
 
 // head is a version that was once the job's newest. It scores the rows from the offsets in its field from up to the
@@ -69,6 +74,7 @@ func (p *Policy) Rule() gate.Rule { return p.line }
 
 // Step passes an event to the gate and stores the outcomes.
 func (p *Policy) Step(ctx context.Context, e gate.Event) ([]gate.Outcome, error) {
+	p.checkRequests(ctx)
 	outs, refused := p.line.Step(e)
 	switch e.(type) {
 	case gate.ByHand, gate.Fallback:
@@ -281,6 +287,7 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 	if err := p.resume(ctx); err != nil {
 		return false, err
 	}
+	p.checkRequests(ctx)
 	if stored, err := p.advanceRivals(ctx); stored || err != nil {
 		return stored, err
 	}
@@ -294,7 +301,7 @@ func (p *Policy) Advance(ctx context.Context) (stored bool, err error) {
 // the model was last judged.
 func (p *Policy) Demand(moreRows bool) rows.Demand {
 	r, counted := p.rows, p.line.Counted()
-	d := rows.Demand{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale}
+	d := rows.Demand{Retain: r.Floor.Clone(), Full: p.hold.batch != nil, Soon: p.hold.batch != nil || p.quality.stale || p.line.Lacks()}
 	if p.watches() {
 		d.Watched = p.line.Newest().Version
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -14,7 +15,7 @@ import (
 
 // New returns a policy that continues from the model's stored decisions.
 func New(ctx context.Context, cfg Config) (*Policy, error) {
-	p := &Policy{cfg: cfg, rows: cfg.Rows, models: cfg.Models, windows: map[string]*rows.Windows{}, quality: quality{stale: true}}
+	p := &Policy{cfg: cfg, rows: cfg.Rows, models: cfg.Models, windows: map[string]*rows.Windows{}, quality: quality{stale: true}, requests: requests{began: time.Now()}}
 	state, err := p.storedState(ctx)
 	if err != nil {
 		return nil, err

@@ -21,6 +21,9 @@ type rival struct {
 	scorer *predict.Scorer // the version that answers the next rows; nil if there is none yet
 	copied bool            // whether the loaded version has been copied into this model, or cannot be copied
 
+	record   int64 // number of the last champion record of the rival's model that was read
+	promoted bool  // whether an operator lets the rival take over although requests lack a column
+
 	next int64        // the rival's newest known champion
 	from tidemill.Cut // cut from which the rival's next version scores rows; nil once that version is loaded or skipped
 }
@@ -43,11 +46,6 @@ func (p *Policy) refreshRivals(ctx context.Context) error {
 	p.quality.stale = p.quality.stale || len(left) > 0
 	closeRivals(left)
 	for _, rv := range p.rivals {
-		// Keep the pending version. Otherwise a judge that is behind would never reach the rows of the rival's newest
-		// version.
-		if rv.from != nil {
-			continue
-		}
 		err := retry.Read(ctx, p.cfg.Logger, "read a rival's champion", func() error { return p.findChampion(ctx, rv, lineages[rv.name]) })
 		if err != nil && !retry.Lost(err) {
 			return err
@@ -60,8 +58,11 @@ func (p *Policy) refreshRivals(ctx context.Context) error {
 func (p *Policy) findChampion(ctx context.Context, rv *rival, lineage string) error {
 	b := p.cfg.Records.Bucket
 	rec, err := registry.Serving(ctx, b, rv.name)
-	if err != nil || rec == nil || len(rec.Constant) > 0 || rec.Version == rv.next {
+	if err != nil || rec == nil {
 		return err
+	}
+	if err := p.findPromotion(ctx, rv, rec); err != nil || rv.from != nil || len(rec.Constant) > 0 || rec.Version == rv.next {
+		return err // a pending version is kept, or a judge that is behind would never reach the rows of the rival's newest
 	}
 	m, err := snapshot.ReadVersionManifest(ctx, b, rv.name, rec.Version)
 	if err != nil {
@@ -84,6 +85,7 @@ func (p *Policy) advanceRivals(ctx context.Context) (copied bool, err error) {
 			if err := p.loadRival(ctx, rv); err != nil {
 				return false, err
 			}
+			p.checkRequests(ctx)
 		}
 		if !p.line.Due(rv.name) {
 			rv.copied = false

@@ -107,7 +107,14 @@ func (r *Reader) WatchLabels(b tidemill.Batch, losses []float32) {
 }
 
 // eventsTopic returns the topic that holds the job's rows before labels are joined to them, or "" if there is none.
-func (r *Reader) eventsTopic() string { return cmp.Or(r.Spec.Stream.Events, r.Spec.Stream.Follow) }
+func (r *Reader) eventsTopic() string {
+	s := &r.Spec.Stream
+	changesRows := func(p tidemill.PipeStep) bool { return p.Kafka != nil || p.Where != "" || len(p.Columns) > 0 }
+	if s.Follow == s.Topic || slices.ContainsFunc(s.Pipes, changesRows) {
+		return s.Events
+	}
+	return cmp.Or(s.Events, s.Follow)
+}
 
 // watchEvents starts a goroutine that monitors the topic of not yet labelled events for input drift, until ctx ends.
 func (r *Reader) watchEvents(ctx context.Context, readers *sync.WaitGroup) {

@@ -58,7 +58,7 @@ func (r *Reader) Follow(ctx context.Context, d Demand) error {
 		topic.Close()
 		err = r.followMerged(ctx, t)
 	} else {
-		err = r.followPartitions(ctx, t, topic, first)
+		err = r.followPartitions(ctx, t, topic, info)
 	}
 	if err != nil {
 		t.stop()
@@ -71,13 +71,13 @@ func (r *Reader) Follow(ctx context.Context, d Demand) error {
 }
 
 // followPartitions starts a goroutine for each partition. It closes topic when they have ended.
-func (r *Reader) followPartitions(ctx context.Context, t *tail, topic source.Topic, first tidemill.Cut) (err error) {
+func (r *Reader) followPartitions(ctx context.Context, t *tail, topic source.Topic, info source.Info) (err error) {
 	var partitions sync.WaitGroup
 	defer t.readers.Go(func() {
 		partitions.Wait()
 		topic.Close()
 	})
-	start, pages, err := r.ownWindows(ctx, t.begin, first)
+	start, pages, err := r.ownWindows(ctx, topic, info, t.begin)
 	if err != nil {
 		return err
 	}
@@ -99,13 +99,13 @@ func (r *Reader) followPartitions(ctx context.Context, t *tail, topic source.Top
 }
 
 func (r *Reader) followMerged(ctx context.Context, t *tail) error {
-	m, err := r.openMerged(ctx, r.Job, &r.Spec, r.plan, r.windows, t.begin.Clone(), false)
+	m, err := r.openMerged(ctx, r.Job, &r.Spec, r.windows, t.begin.Clone(), false)
 	if err != nil {
 		return err
 	}
 	t.readers.Go(func() {
 		defer m.close()
-		t.pump(ctx, "the merged partitions", func() ([]tidemill.Batch, error) { return m.next(ctx) })
+		t.pump(ctx, "the merged partitions", m.next)
 	})
 	return nil
 }
@@ -159,7 +159,7 @@ func (r *Reader) Take(b tidemill.Batch) (tidemill.Batch, error) {
 	if t.position[b.Partition] = b.Range.Next; t.pages == nil {
 		return b, nil
 	}
-	return r.windows.Follow(r.plan, t.pages[b.Partition], b)
+	return r.windows.Follow(t.pages[b.Partition], b)
 }
 
 // PastEnd reports whether partition p has been read up to Reader.End, the topic's end after the job's last version.

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -20,12 +21,12 @@ const mergedRows = 4096
 
 // mergedReader reads a topic as one log and adds a job's windowed columns. It belongs to one goroutine.
 type mergedReader struct {
-	topic   source.Topic
-	reader  *merged.Reader
-	plan    *feature.Plan
-	windows *windowed.Plan
-	pages   *windowed.Pages
-	from    tidemill.Cut // rows before this cut only fill the windows, and are not returned
+	topic    source.Topic
+	windows  *windowed.Plan
+	follower *follow.Follower
+	pull     func() (follow.Piece, error, bool) // returns the follower's next piece
+	stop     func()
+	from     tidemill.Cut // rows before this cut only fill the windows, and are not returned
 	// waiting holds, by partition, the rows that the method take has read but not yet returned.
 	waiting [][]tidemill.Batch
 }
@@ -37,9 +38,9 @@ func (r *Reader) merges(s *tidemill.Spec, windows *windowed.Plan) bool {
 }
 
 // openMerged starts to read the rows from a cut on, with the windowed aggregates of a job. If bounded is true, reading
-// stops at the topic's current end. The caller closes the result.
-func (r *Reader) openMerged(ctx context.Context, job string, s *tidemill.Spec, plan *feature.Plan, windows *windowed.Plan, from tidemill.Cut, bounded bool) (_ *mergedReader, err error) {
-	w := &mergedReader{plan: plan, windows: windows, from: from, waiting: make([][]tidemill.Batch, len(from))}
+// stops at the topic's current end, and otherwise when ctx ends. The caller closes the result.
+func (r *Reader) openMerged(ctx context.Context, job string, s *tidemill.Spec, windows *windowed.Plan, from tidemill.Cut, bounded bool) (_ *mergedReader, err error) {
+	w := &mergedReader{windows: windows, from: from, waiting: make([][]tidemill.Batch, len(from))}
 	var info source.Info
 	if w.topic, info, err = r.open(ctx); err != nil {
 		return nil, err
@@ -49,22 +50,19 @@ func (r *Reader) openMerged(ctx context.Context, job string, s *tidemill.Spec, p
 			w.topic.Close()
 		}
 	}()
-	start, pages, err := r.windowsOf(ctx, job, windows, true, from, r.Pad(info.First))
-	if err != nil {
+	if w.follower, err = r.restore(ctx, follow.Of(w.topic, info, s), job, windows, from); err != nil {
 		return nil, err
 	}
 	var end tidemill.Cut
-	if w.pages = pages[0]; bounded {
+	if bounded {
 		end = r.Pad(info.Next)
 	}
-	if w.reader, err = merged.NewReader(ctx, w.topic, info, merged.Following(s, info.Schema, start, end)); err != nil {
-		return nil, err
-	}
+	w.pull, w.stop = iter.Pull2(w.follower.Read(ctx, end, mergedRows))
 	return w, nil
 }
 
 func (w *mergedReader) close() {
-	w.reader.Close()
+	w.stop()
 	w.topic.Close()
 	for _, rows := range w.waiting {
 		Release(rows)
@@ -72,19 +70,24 @@ func (w *mergedReader) close() {
 }
 
 // next returns the next rows by partition; there may be none. The caller releases them.
-func (w *mergedReader) next(ctx context.Context) (out []tidemill.Batch, err error) {
-	b, span, err := w.reader.Next(ctx, mergedRows)
+func (w *mergedReader) next() (out []tidemill.Batch, err error) {
+	piece, err, more := w.pull()
+	if !more {
+		return nil, io.EOF
+	}
 	if err != nil {
 		return nil, err
 	}
-	if end := w.reader.Cut(); w.from.Max(end).Rows() == w.from.Rows() {
-		return nil, w.windows.Note(w.plan, w.pages, b)
+	if w.from.Max(w.follower.Next).Rows() == w.from.Rows() {
+		return nil, w.follower.Add(piece)
 	}
-	if b, err = w.windows.Follow(w.plan, w.pages, b); err != nil {
+	piece.Rows.Retain() // Follow releases the rows
+	b, err := w.windows.Follow(w.follower.Pages[0], piece.Batch)
+	if err != nil {
 		return nil, err
 	}
 	defer b.Rows.Release()
-	all, err := merged.Split(b, span)
+	all, err := merged.Split(b, *piece.Span)
 	for _, part := range all {
 		if rng := (tidemill.Range{First: max(part.Range.First, w.from[part.Partition]), Next: part.Range.Next}); !rng.Empty() {
 			out = append(out, part.Slice(rng))
@@ -96,9 +99,9 @@ func (w *mergedReader) next(ctx context.Context) (out []tidemill.Batch, err erro
 
 // take returns the rows in rng of a partition. The range must not lie before that of an earlier call. At the end of a
 // bounded log, take returns only the rows that exist. The caller releases them.
-func (w *mergedReader) take(ctx context.Context, p int, rng tidemill.Range) (out []tidemill.Batch, err error) {
-	for w.reader.Cut()[p] < rng.Next {
-		more, err := w.next(ctx)
+func (w *mergedReader) take(p int, rng tidemill.Range) (out []tidemill.Batch, err error) {
+	for w.follower.Next[p] < rng.Next {
+		more, err := w.next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
@@ -138,13 +141,13 @@ func (r *Reader) scanMerged(ctx context.Context, over []tidemill.Range, from tid
 	if to.Rows() == from.Rows() {
 		return nil
 	}
-	w, err := r.openMerged(ctx, r.Job, &r.Spec, r.plan, r.windows, from, true)
+	w, err := r.openMerged(ctx, r.Job, &r.Spec, r.windows, from, true)
 	if err != nil {
 		return err
 	}
 	defer w.close()
-	for passed := int64(0); passed < mostMerged && to.Max(w.reader.Cut()).Rows() > w.reader.Cut().Rows(); {
-		pieces, err := w.next(ctx)
+	for passed := int64(0); passed < mostMerged && to.Max(w.follower.Next).Rows() > w.follower.Next.Rows(); {
+		pieces, err := w.next()
 		if errors.Is(err, io.EOF) {
 			break
 		}

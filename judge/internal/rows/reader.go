@@ -249,7 +249,7 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 	if r.merges(&r.Spec, r.windows) {
 		return r.scanMerged(ctx, ranges, from, f)
 	}
-	start, pages, err := r.ownWindows(ctx, from, r.Pad(info.First))
+	start, pages, err := r.ownWindows(ctx, topic, info, from)
 	if err != nil {
 		return err
 	}
@@ -264,7 +264,7 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 				}
 				b.Rows.Retain() // Follow and f take ownership
 				if pages != nil {
-					if b, err = r.windows.Follow(r.plan, pages[p], b); err != nil {
+					if b, err = r.windows.Follow(pages[p], b); err != nil {
 						return err
 					}
 				}

@@ -7,7 +7,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
@@ -17,50 +17,32 @@ import (
 // The judge computes windowed columns as a worker does: from a job's snapshot and the rows after it. It does not use each version's own
 // windows, because a younger version would then win by its fresher windows alone.
 
-// warmUpRows is the number of rows per partition that fill the windows if no snapshot has them.
-const warmUpRows = 1 << 20
-
 // ownWindows returns the offsets at which reading must start, and the state of the windowed aggregates there, for the
-// model's own job (see windowsOf). The state is nil if the job has no windowed aggregates.
-func (r *Reader) ownWindows(ctx context.Context, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
+// model's own job. The state has one entry per partition, and is nil if the job has no windowed aggregates.
+func (r *Reader) ownWindows(ctx context.Context, topic source.Topic, info source.Info, from tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
 	if r.windows == nil {
 		return from, nil, nil
 	}
-	return r.windowsOf(ctx, r.Job, r.windows, false, from, first)
-}
-
-// windowsOf prepares to compute a job's windowed aggregates for the rows that start at the offsets in the argument
-// from. It returns the offsets at which reading must start, and the window state there. The argument first is the
-// beginning of the topic. If merged is true, the first element of the state covers all partitions.
-func (r *Reader) windowsOf(ctx context.Context, job string, plan *windowed.Plan, merged bool, from, first tidemill.Cut) (tidemill.Cut, []*windowed.Pages, error) {
-	start := from.Clone()
-	past, err := model.ReadPast(ctx, r.cfg.Bucket, job, plan, merged, from)
+	f, err := r.restore(ctx, follow.Of(topic, info, &r.Spec), r.Job, r.windows, from)
 	if err != nil {
 		return nil, nil, err
 	}
-	pages := make([]*windowed.Pages, len(start))
-	for p := range start {
-		if start[p] = max(0, from[p]-warmUpRows); past != nil && p < len(past.Cut) {
-			start[p] = past.Cut[p]
-		}
-		if past != nil && p < len(past.Pages) {
-			pages[p] = past.Pages[p]
-		} else if p == 0 || !merged {
-			pages[p] = plan.Pages(1 << 26)
-		}
-		if start[p] < first[p] {
-			r.cfg.Logger.Warn("retention has dropped rows that windowed aggregates need", "partition", p, "from", start[p], "to", first[p])
-			start[p] = first[p]
-		}
+	return f.Next, f.Pages, nil
+}
+
+// restore prepares to compute a job's windowed aggregates for the rows that start at the given offsets.
+func (r *Reader) restore(ctx context.Context, l *follow.Log, job string, plan *windowed.Plan, from tidemill.Cut) (*follow.Follower, error) {
+	f, err := l.Restore(ctx, plan, follow.Start{Store: r.cfg.Bucket, Job: job, At: from})
+	if err == nil && f.Incomplete {
+		r.cfg.Logger.Warn("retention has dropped rows that windowed aggregates may need", "topic", l.Info.Name)
 	}
-	return start, pages, nil
+	return f, err
 }
 
 // Windows computes the windowed columns of another job on the same topic. The zero value is ready to use.
 type Windows struct {
-	pages  []*windowed.Pages // window state, indexed by partition
-	next   tidemill.Cut      // the window state includes the rows before this cut
-	merged *mergedReader     // used instead of the per-partition state if the job reads the topic as one log
+	follower *follow.Follower // nil until the first batch
+	merged   *mergedReader    // used instead of the per-partition state if the job reads the topic as one log
 }
 
 // Close stops reading the topic and resets w.
@@ -79,12 +61,12 @@ func (w *Windows) Apply(ctx context.Context, r *Reader, m *predict.Model, from t
 	if r.merges(m.Spec(), m.Memory()) {
 		return w.applyMerged(ctx, r, m, from, b)
 	}
-	if w.next == nil || w.next[p] != b.Range.First {
+	if w.follower == nil || w.follower.Next[p] != b.Range.First {
 		if err := w.catchUp(ctx, r, m, from, p, b.Range.First); err != nil {
 			return b, err
 		}
 	}
-	w.next[p] = b.Range.Next
+	w.follower.Next[p] = b.Range.Next
 	var fields []arrow.Field
 	var columns []arrow.Array
 	for i, f := range b.Rows.Schema().Fields() {
@@ -93,7 +75,7 @@ func (w *Windows) Apply(ctx context.Context, r *Reader, m *predict.Model, from t
 		}
 	}
 	b.Rows = array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, b.Rows.NumRows())
-	return m.Memory().Follow(m.Features(), w.pages[p], b)
+	return m.Memory().Follow(w.follower.Pages[p], b)
 }
 
 func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, from tidemill.Cut, b tidemill.Batch) (_ tidemill.Batch, err error) {
@@ -101,11 +83,11 @@ func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, 
 		w.Close()
 		from = r.Pad(from)
 		from[b.Partition] = min(from[b.Partition], b.Range.First)
-		if w.merged, err = r.openMerged(ctx, m.Version().Job, m.Spec(), m.Features(), m.Memory(), from, false); err != nil {
+		if w.merged, err = r.openMerged(ctx, m.Version().Job, m.Spec(), m.Memory(), from, false); err != nil {
 			return b, err
 		}
 	}
-	pieces, err := w.merged.take(ctx, b.Partition, b.Range)
+	pieces, err := w.merged.take(b.Partition, b.Range)
 	if err != nil {
 		return b, err
 	}
@@ -136,19 +118,16 @@ func (w *Windows) catchUp(ctx context.Context, r *Reader, m *predict.Model, from
 		return err
 	}
 	defer topic.Close()
-	if w.next == nil || w.next[p] > to {
-		if w.next, w.pages, err = r.windowsOf(ctx, m.Version().Job, m.Memory(), false, r.Pad(from), r.Pad(info.First)); err != nil {
-			return err
-		}
+	l := follow.Of(topic, info, m.Spec())
+	if w.follower == nil || w.follower.Next[p] > to {
+		w.follower, err = r.restore(ctx, l, m.Version().Job, m.Memory(), r.Pad(from))
+	} else {
+		err = w.follower.Resume(ctx, l, follow.Start{At: r.Pad(from)})
 	}
-	for b, err := range source.Scan(ctx, topic, p, tidemill.Range{First: max(w.next[p], At(info.First, p)), Next: to}, r.cfg.Batch) {
-		if err != nil {
-			return err
-		}
-		b.Rows.Retain() // Note releases the rows
-		if err := m.Memory().Note(m.Features(), w.pages[p], b); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
-	return nil
+	end := w.follower.Next.Clone()
+	end[p] = to
+	return w.follower.CatchUp(ctx, end)
 }

@@ -26,6 +26,7 @@ from .errors import CorruptError, InvalidError, NotFoundError
 
 WHO = "serving node"
 KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
+MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 
@@ -85,6 +86,13 @@ class Predictions:
         return df
 
 
+def declare(req: inference_pb2.ModelInferRequest, columns: Sequence[object]) -> None:
+    """Names the columns that the rows have and the model does not read, so that a rival that reads them may take over."""
+    names = [c for c in columns if isinstance(c, str) and c.isprintable() and "," not in c][:MOST_DECLARED]
+    if names:
+        req.parameters["other_columns"].string_param = ",".join(names)
+
+
 class Question:
     """One call of `predict` with any number of rows. The rows are sent in chunks. The version that answers the first chunk
     answers all of them, even if another version takes over meanwhile."""
@@ -131,6 +139,7 @@ class Question:
             if missing:
                 tensor.parameters["nulls"].string_param = "0"
             req.raw_input_contents.append(data)
+        declare(req, [c for c in others if row[c] is not None])
         return req if req.inputs else None
 
     def requests(self, meta: inference_pb2.ModelMetadataResponse) -> list[inference_pb2.ModelInferRequest]:
@@ -158,9 +167,12 @@ class Question:
         if len(once) == len(inputs) and len(table) > 1:
             raise InvalidError("the context contains all of the model's columns (keep the candidates' columns in the rows)")
         tensors = [Tensor(i.name, i.datatype, column_of(shared if i.name in once else table, have[i.name], i)) for i in inputs]
+        sent = set(have.values())
+        others = [c for t in (table, shared) for c in t.column_names if c not in sent and t[c].null_count < len(t)]
         out = []
         for begin in range(0, len(table), self.batch_rows):
             req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted)
+            declare(req, others)
             for t in tensors:
                 at, n = (0, 1) if t.name in once else (begin, min(self.batch_rows, len(table) - begin))
                 data = t.rows(at, n)

@@ -317,6 +317,7 @@ class JobSpec:
     """A condition, such as `"country <> 'test'"`. Rows that do not meet it are skipped."""
     _: KW_ONLY
     dedup: Mapping[str, Any] | None = None
+    updates: Mapping[str, Any] | None = None
 
     def to_dict(self) -> dict[str, Any]:
         """Returns the spec as a dict with the keys of its YAML, omitting fields that are None."""

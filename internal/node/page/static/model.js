@@ -22,7 +22,7 @@ function showModelPage(page, m, state) {
   const part = (selector) => page.querySelector(selector);
   const alerts = state.wrong.filter((a) => a.model === m.name);
   showState(part(".state"), m);
-  setText(part(".source"), [m.topic && `Topic ${m.topic}`, m.state?.slice(m.job_state.length + 2), m.reason].filter(Boolean).join(" · "));
+  setText(part(".source"), [m.topic && `Topic ${m.topic}`, m.state?.slice(m.job_state.length + 2), m.reason, m.windows && `Windows: ${m.windows}`].filter(Boolean).join(" · "));
   showAlerts(part(".alerts"), alerts, false);
   showTiles(part(".tiles"), m);
   syncChildren(part(".waits"), m.waits ?? [], (s, i) => i, () => element("li"), (li, s) => setText(li, `Gate: ${s}`));

@@ -415,7 +415,7 @@ class DeleteOrder(_message.Message):
     def __init__(self, name: _Optional[str] = ..., by: _Optional[str] = ..., kind: _Optional[str] = ..., dry: bool = ...) -> None: ...
 
 class Deletion(_message.Message):
-    __slots__ = ("kind", "name", "snapshots", "savepoints", "topics", "versions", "serves", "bytes", "deleted")
+    __slots__ = ("kind", "name", "snapshots", "savepoints", "topics", "versions", "serves", "bytes", "deleted", "note")
     KIND_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
@@ -425,6 +425,7 @@ class Deletion(_message.Message):
     SERVES_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     DELETED_FIELD_NUMBER: _ClassVar[int]
+    NOTE_FIELD_NUMBER: _ClassVar[int]
     kind: str
     name: str
     snapshots: int
@@ -434,7 +435,8 @@ class Deletion(_message.Message):
     serves: int
     bytes: int
     deleted: bool
-    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., snapshots: _Optional[int] = ..., savepoints: _Optional[_Iterable[str]] = ..., topics: _Optional[_Iterable[str]] = ..., versions: _Optional[int] = ..., serves: _Optional[int] = ..., bytes: _Optional[int] = ..., deleted: bool = ...) -> None: ...
+    note: str
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., snapshots: _Optional[int] = ..., savepoints: _Optional[_Iterable[str]] = ..., topics: _Optional[_Iterable[str]] = ..., versions: _Optional[int] = ..., serves: _Optional[int] = ..., bytes: _Optional[int] = ..., deleted: bool = ..., note: _Optional[str] = ...) -> None: ...
 
 class ReplayOrder(_message.Message):
     __slots__ = ("job", "by", "reason", "limit")
@@ -567,7 +569,7 @@ class Protocols(_message.Message):
     def __init__(self, min: _Optional[int] = ..., max: _Optional[int] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes", "served")
+    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes", "served", "windows")
     class ShardsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -614,6 +616,7 @@ class Job(_message.Message):
     WAITS_FIELD_NUMBER: _ClassVar[int]
     LANES_FIELD_NUMBER: _ClassVar[int]
     SERVED_FIELD_NUMBER: _ClassVar[int]
+    WINDOWS_FIELD_NUMBER: _ClassVar[int]
     job: str
     model: str
     topic: str
@@ -653,7 +656,18 @@ class Job(_message.Message):
     waits: str
     lanes: _containers.RepeatedScalarFieldContainer[str]
     served: ServedLoss
-    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ...) -> None: ...
+    windows: WindowCheck
+    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., windows: _Optional[_Union[WindowCheck, _Mapping]] = ...) -> None: ...
+
+class WindowCheck(_message.Message):
+    __slots__ = ("rows", "column", "share")
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    COLUMN_FIELD_NUMBER: _ClassVar[int]
+    SHARE_FIELD_NUMBER: _ClassVar[int]
+    rows: int
+    column: str
+    share: float
+    def __init__(self, rows: _Optional[int] = ..., column: _Optional[str] = ..., share: _Optional[float] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
     __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay")
@@ -867,11 +881,13 @@ class ColumnUse(_message.Message):
     def __init__(self, name: _Optional[str] = ..., why: _Optional[str] = ..., tells: _Optional[float] = ..., **kwargs) -> None: ...
 
 class Notice(_message.Message):
-    __slots__ = ("kind", "column", "what")
+    __slots__ = ("kind", "column", "what", "share")
     KIND_FIELD_NUMBER: _ClassVar[int]
     COLUMN_FIELD_NUMBER: _ClassVar[int]
     WHAT_FIELD_NUMBER: _ClassVar[int]
+    SHARE_FIELD_NUMBER: _ClassVar[int]
     kind: str
     column: str
     what: str
-    def __init__(self, kind: _Optional[str] = ..., column: _Optional[str] = ..., what: _Optional[str] = ...) -> None: ...
+    share: float
+    def __init__(self, kind: _Optional[str] = ..., column: _Optional[str] = ..., what: _Optional[str] = ..., share: _Optional[float] = ...) -> None: ...

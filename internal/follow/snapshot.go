@@ -1,4 +1,4 @@
-package model
+package follow
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -17,10 +18,6 @@ type Past struct {
 	Cut   tidemill.Cut
 	Pages []*windowed.Pages // one set of pages per partition, or a single set if the job reads a merged log
 }
-
-// mostPages limits the memory of windowed aggregates if the job sets no limit. It is the maximum number of pages
-// (blocks of one key's state) of each length that are kept per partition.
-const mostPages = 1 << 26
 
 // ReadPast reads a job's windowed aggregates from a snapshot. It uses the newest snapshot that has all aggregates of
 // plan, since a resubmitted job may have different columns. If the argument until is not nil, snapshots beyond those
@@ -57,7 +54,7 @@ func ReadPast(ctx context.Context, b *blob.Bucket, job string, plan *windowed.Pl
 
 // hasAggregates reports whether a snapshot contains all windowed aggregates of plan.
 func hasAggregates(m *snapshot.Manifest, plan *windowed.Plan) bool {
-	schema, err := DecodeSchema(m.Schema)
+	schema, err := rows.DecodeSchema(m.Schema)
 	if err != nil {
 		return false
 	}
@@ -75,13 +72,9 @@ func gone(err error) bool {
 }
 
 func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidemill.Cut, plan *windowed.Plan) (*Past, error) {
-	most := mostPages
-	if n := m.Spec.Train.MaxRows; n > 0 {
-		most = int(min(n, mostPages))
-	}
 	r := pastReader{m: m, past: &Past{Cut: cut}}
 	for range cut {
-		pages := plan.Pages(most)
+		pages := plan.Pages()
 		pages.WholeSums = m.Format == snapshot.WholeSumsFormat
 		if r.past.Pages = append(r.past.Pages, pages); m.Spec.Train.Lanes > 0 {
 			break

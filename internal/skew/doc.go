@@ -1,0 +1,12 @@
+// Package skew detects differences between the inputs that a model is trained on and those that its requests get.
+//
+// There are three checks:
+//
+//   - Replicas count the columns that requests have ([Counter]), and publish the counts ([Publish]). [Requests.Lacking]
+//     compares them with the topic's newest rows ([ReadPresence]).
+//   - [CompareWindows] computes the windowed aggregates of the newest rows twice, as training does and as a replica does.
+//   - [Faults] lists the differences that a job keeps because of its edition.
+//
+// A [Monitor] runs them for a job's status. The judge runs the first before it lets another model take over.
+// docs/design/skew.md has the reasons for the thresholds.
+package skew
