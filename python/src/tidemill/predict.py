@@ -128,18 +128,20 @@ class Question:
         inputs = {i.name: i for i in (*meta.inputs, *meta.optional_inputs)}
         fills, others = {i.name for i in meta.optional_inputs}, [c for c in row if c not in inputs]
         req = inference_pb2.ModelInferRequest(model_name=self.model, model_version=self.wanted)
+        sent = set()
         for name, i in inputs.items():
             given = name if name in row else spelling(name, others, ())
             if given is None and name in fills:
                 continue
             if given is None or len(i.shape) != 1 or (encoded := _row.encode(row[given], i.datatype)) is None:
                 return None
+            sent.add(given)
             datatype, data, missing = encoded
             tensor = req.inputs.add(name=name, datatype=datatype, shape=(1,))
             if missing:
                 tensor.parameters["nulls"].string_param = "0"
             req.raw_input_contents.append(data)
-        declare(req, [c for c in others if row[c] is not None])
+        declare(req, [c for c in others if c not in sent and row[c] is not None])
         return req if req.inputs else None
 
     def requests(self, meta: inference_pb2.ModelMetadataResponse) -> list[inference_pb2.ModelInferRequest]:
