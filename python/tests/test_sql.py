@@ -167,7 +167,8 @@ class Grammar:
         return str(
             r.choice(
                 [
-                    f"COUNT({self.of(r.choice([INT, FLOAT, BOOL, TEXT, TIME]), 2)})",
+                    f"COUNT({self.of(r.choice([INT, FLOAT, BOOL, TIME]), 2)})",
+                    f"COUNT(NULLIF({self.of(TEXT, 2)}, ''))",  # unlike DuckDB, a window counts no empty text
                     f"SUM({r.choice(['amount * rate', 'amount-rate', 'ABS(n) + card', '-n', 'n * 2 - 1', 'ROUND(amount)'])})",
                     f"AVG({r.choice(['amount + rate', 'n % 7', 'COALESCE(amount, 0)', 'LENGTH(merchant)'])})",
                     f"SUM(CASE WHEN {when} THEN {r.choice(['n', 'amount', '1'])} END)",
@@ -228,6 +229,12 @@ def same(a: Any, b: Any) -> bool:
     return bool(a == b)
 
 
+def register(db: Any, rows: pa.Table) -> None:
+    """Gives DuckDB the table payments as Tidemill reads it, with null for an empty text."""
+    countries = pa.array([text or None for text in rows["country"].to_pylist()], pa.string())
+    db.register("payments", rows.set_column(rows.column_names.index("country"), "country", countries))
+
+
 class Both:
     """Runs statements in Tidemill and in DuckDB, on the same rows."""
 
@@ -236,7 +243,7 @@ class Both:
         pq.write_table(rows, folder / "payments.parquet")
         self.db = duckdb.connect()
         self.db.execute("SET TimeZone = 'UTC'")
-        self.db.register("payments", rows)
+        register(self.db, rows)
 
     def features(self, name: str, query: str) -> pa.Table:
         """Returns the table that `tidemill features` writes."""
@@ -324,7 +331,7 @@ def test_changed_jobs_and_duckdb_agree(client: tidemill.Client, topic: str) -> N
         job.savepoint("end")
         start_from, produced = f"{model}/end", after
 
-        db.register("payments", rows.slice(0, after + 1))
+        register(db, rows.slice(0, after + 1))
         want = dict(zip(columns, db.execute(in_log_order(query) + " ORDER BY id").fetchall()[-1][1:-1], strict=True))
         got = served_columns(client, model, rows.slice(after, 1), want)
         assert all(same(got[c], want[c]) for c in want), f"row {after} has {got}, in DuckDB {want}\n{sql}"
@@ -361,7 +368,7 @@ def test_histories_and_duckdb_agree(client: tidemill.Client, topic: str, binary:
     query = """
 SELECT id, MAX_BY(merchant, ts, 5) OVER e AS shops, MAX_BY(country, ts, 3) OVER e AS countries,
        ARG_MAX(n, ts, 50) OVER e AS numbers, MAX_BY(id + 9007199254740993, ts, 2) OVER e AS large,
-       MAX_BY(CASE WHEN fraud = 1 THEN merchant END, ts, 4) OVER e AS frauds,
+       MAX_BY(CASE WHEN flag THEN merchant END, ts, 4) OVER e AS flagged,
        LAG(country) OVER d AS before, LAG(country IGNORE NULLS) OVER d AS known, FIRST_VALUE(merchant) OVER d AS oldest,
        FIRST_VALUE(merchant IGNORE NULLS) OVER d AS oldest_known, LAST_VALUE(country IGNORE NULLS) OVER d AS newest,
        fraud AS label
@@ -377,6 +384,18 @@ WINDOW e AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '7' DAY PRECED
     pipe = client.submit(sql=f'INSERT INTO "{topic}-out"' + query.replace("FROM payments", f'FROM "{topic}"'), until_end=True)
     assert pipe.wait(timeout=60).examples == ROWS
     assert both.compare(in_order, client.read(f"{topic}-out").rename_columns({"label": "fraud"})) > 8 * ROWS
+
+
+def test_a_history_of_labels_and_duckdb_agree(binary: Path, tmp_path: Path) -> None:
+    """A history that reads the label omits the rows with the current row's time."""
+    query = """
+SELECT id, MAX_BY(CASE WHEN fraud = 1 THEN merchant END, ts, 4) OVER e AS frauds, fraud AS label
+FROM payments
+WINDOW e AS (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '7' DAY PRECEDING AND CURRENT ROW EXCLUDE CURRENT ROW)
+"""
+    both = Both(binary, tmp_path, payments(random.Random(chosen_seed())))
+    without_ties = query.replace(", ts, ", ", ts + to_microseconds(id), ").replace("ts RANGE", "ts ASC RANGE")
+    assert both.compare(without_ties.replace("EXCLUDE CURRENT ROW", "EXCLUDE GROUP"), both.features("job", query)) > 2 * ROWS
 
 
 def test_a_client_takes_statements(client: tidemill.Client, topic: str, tmp_path: Path) -> None:
