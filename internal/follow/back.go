@@ -53,11 +53,11 @@ func (l *Log) Seek(ctx context.Context, plan *windowed.Plan, ms int64) (tidemill
 	for p, end := range l.Info.Next {
 		for high := end; high-cut[p] > clockRows; {
 			middle := cut[p] + (high-cut[p])/2
-			then, known, err := l.TimeAt(ctx, clock, p, middle, end)
+			then, err := l.probe(ctx, clock, probe{p, middle})
 			if err != nil {
 				return nil, err
 			}
-			if known && then < ms {
+			if then != feature.NoTime && then < ms {
 				cut[p] = middle
 			} else {
 				high = middle
@@ -85,4 +85,27 @@ func (l *Log) TimeAt(ctx context.Context, clock *feature.Clock, p int, from, end
 	}
 	slices.Sort(times)
 	return times[len(times)/2], true, nil
+}
+
+// probe is a place in a topic.
+type probe struct {
+	partition int
+	offset    int64
+}
+
+// probe returns the event time at a place, or feature.NoTime. It remembers the result, because each read fetches whole
+// messages, and all searches begin at the same places.
+func (l *Log) probe(ctx context.Context, clock *feature.Clock, at probe) (int64, error) {
+	if ms, ok := l.probes[at]; ok {
+		return ms, nil
+	}
+	ms, known, err := l.TimeAt(ctx, clock, at.partition, at.offset, l.Info.Next[at.partition])
+	if !known {
+		return feature.NoTime, err
+	}
+	if l.probes == nil {
+		l.probes = map[probe]int64{}
+	}
+	l.probes[at] = ms
+	return ms, nil
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
-// A Log is an open topic as one job reads it, with its bounds and schema at one moment.
+// A Log is an open topic as one job reads it, with its bounds and schema at one moment. It is not safe for
+// concurrent use.
 type Log struct {
 	Topic source.Topic
 	Info  source.Info
@@ -22,6 +23,8 @@ type Log struct {
 	own   bool         // whether the topic is the one that the job trains on
 	kafka bool         // whether the topic is in Kafka
 	route *route.Route // the pipes between the topic and the job's own; nil if there are none
+
+	probes map[probe]int64 // the event times that Seek has read
 }
 
 // Of returns the Log of the open topic that a job trains on.

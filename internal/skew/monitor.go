@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -79,13 +80,20 @@ func (m *Monitor) watch(a *tidemill.Assignment) *watched {
 	return w
 }
 
+// comparesWindows reports whether a job's windows are compared now. The comparison reads many rows. It waits for the
+// first request if the spec gives no reason to expect a difference.
+func comparesWindows(s *tidemill.Spec, requested bool) bool {
+	direct := edition.FollowedPipes.In(s.Rules) && s.Stream.Follow == "" && len(s.Stream.Pipes) == 0 && s.Label.Delay.IsZero()
+	return s.Remembers() && windowed.Timed(s) && (requested || !direct)
+}
+
 // Check returns the findings for a job. It first repeats the checks that are due. If the caller lists many jobs, it
 // sets the argument listed, and the checks of all jobs together then take at most a tenth of the time.
 func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool) Result {
 	s := &a.Spec
 	requests := m.Reports.Of(ctx, s.Model)
 	incomplete := requests != nil && !requests.Complete(requests.Reads)
-	if !incomplete && !MayHaveFaults(s) && (!s.Remembers() || !windowed.Timed(s)) {
+	if !incomplete && !MayHaveFaults(s) && !comparesWindows(s, requests != nil) {
 		return Result{}
 	}
 	w := m.watch(a)

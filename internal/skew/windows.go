@@ -96,7 +96,9 @@ type sampled struct {
 
 func (c *comparison) close() {
 	for _, p := range c.parts {
-		p.log.Topic.Close()
+		if !p.log.Own() {
+			p.log.Topic.Close()
+		}
 	}
 	for _, s := range c.sample {
 		s.rows.Release()
@@ -114,6 +116,10 @@ func (c *comparison) openParts(ctx context.Context, stream source.Stream, pipes 
 		l, err := p.Open(ctx, stream)
 		if err != nil {
 			return err
+		}
+		if l.Own() {
+			l.Topic.Close()
+			l = c.own
 		}
 		opened := part{plan: p.Plan, log: l}
 		if !l.InKafka() {
