@@ -83,7 +83,7 @@ func (c *client) Pull(ctx context.Context, req *wire.PullRequest, into *wire.Pul
 
 // pullMessage converts req to a message that shares memory with req.
 func pullMessage(req *wire.PullRequest) *pspb.PullRequest {
-	m := &pspb.PullRequest{Header: headerMessage(&req.Header), Ids: make([][]byte, len(req.IDs)), Bare: req.Bare, Known: req.Known, Apart: req.Apart, After: req.After}
+	m := &pspb.PullRequest{Header: headerMessage(&req.Header), Ids: make([][]byte, len(req.IDs)), Bare: req.Bare, Known: req.Known, Apart: req.Apart, After: req.After, Pages: int32(req.Pages)}
 	for t, ids := range req.IDs {
 		m.Ids[t] = rawOf(ids)
 	}
@@ -93,7 +93,7 @@ func pullMessage(req *wire.PullRequest) *pspb.PullRequest {
 // pullReply validates the message m and copies it to the given wire.PullReply, whose buffers it reuses if they are
 // large enough.
 func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) error {
-	into.Home = bytes.Clone(m.Home)
+	into.Home, into.Packs = bytes.Clone(m.Home), m.GetPacks()
 	if req.Bare {
 		return nil
 	}
@@ -103,16 +103,14 @@ func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) e
 	if len(m.GetBlocks()) > maxBlocks {
 		return badReply("pull", "has %d blocks", len(m.GetBlocks()))
 	}
-	for len(into.Rows) < len(req.IDs) {
-		into.Rows = append(into.Rows, nil)
+	var err error
+	if into.Rows, err = decodeTables(into.Rows, m.GetRows(), m.GetPacked()); err != nil {
+		return badReply("pull", "is malformed (%v)", err)
 	}
-	into.Rows = into.Rows[:len(req.IDs)]
-	for t, b := range m.GetRows() {
-		n := len(req.IDs[t])
-		if !whole[float32](b) || n == 0 && len(b) > 0 || n > 0 && (len(b) == 0 || len(b)/4%n != 0) {
-			return badReply("pull", "has %d bytes for %d rows of table %d", len(b), n, t)
+	for t, values := range into.Rows {
+		if n := len(req.IDs[t]); n == 0 && len(values) > 0 || n > 0 && (len(values) == 0 || len(values)%n != 0) {
+			return badReply("pull", "has %d bytes for %d rows of table %d", 4*len(values), n, t)
 		}
-		into.Rows[t] = copyValues(into.Rows[t], b)
 	}
 	for len(into.Blocks) < len(m.GetBlocks()) {
 		into.Blocks = append(into.Blocks, wire.Block{})
@@ -131,7 +129,9 @@ func pullReply(m *pspb.PullReply, req *wire.PullRequest, into *wire.PullReply) e
 
 // Push implements wire.PS.
 func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
-	m, err := pushMessage(req)
+	buffer := packings.Get().(*[]byte)
+	defer packings.Put(buffer)
+	m, err := pushMessage(req, buffer)
 	if err != nil {
 		return err
 	}
@@ -146,11 +146,35 @@ func (c *client) Push(ctx context.Context, req *wire.PushRequest) error {
 	return nil
 }
 
-// pushMessage converts req to a message that shares memory with req.
-func pushMessage(req *wire.PushRequest) (*pspb.PushRequest, error) {
+// PushAll implements wire.GroupPusher.
+func (c *client) PushAll(ctx context.Context, all []*wire.PushRequest) error {
+	m := &pspb.PushAllRequest{Pushes: make([]*pspb.PushRequest, len(all))}
+	for i, req := range all {
+		buffer := packings.Get().(*[]byte)
+		defer packings.Put(buffer)
+		var err error
+		if m.Pushes[i], err = pushMessage(req, buffer); err != nil {
+			return err
+		}
+	}
+	if proto.Size(m) > c.maxMessage {
+		return errors.ErrUnsupported
+	}
+	_, err := c.ps.PushAll(ctx, m)
+	switch {
+	case err == nil:
+		return nil
+	case rpc.Unimplemented(err):
+		return errors.ErrUnsupported
+	}
+	return failed("push", err)
+}
+
+// pushMessage converts req to a message that shares memory with req and with *buffer.
+func pushMessage(req *wire.PushRequest, buffer *[]byte) (*pspb.PushRequest, error) {
 	m := &pspb.PushRequest{
 		Header: headerMessage(&req.Header), First: req.Range.First, Next: req.Range.Next, Floor: req.Floor, Examples: req.Examples, ClockMs: req.Clock,
-		Members: make([]int32, len(req.Members)), Ids: make([][]byte, len(req.IDs)), Grads: make([][]byte, len(req.Grads)),
+		Members: make([]int32, len(req.Members)), Ids: make([][]byte, len(req.IDs)),
 		Blocks: blockMessages(req.Blocks),
 	}
 	for i, p := range req.Members {
@@ -159,9 +183,7 @@ func pushMessage(req *wire.PushRequest) (*pspb.PushRequest, error) {
 	for t, ids := range req.IDs {
 		m.Ids[t] = rawOf(ids)
 	}
-	for t, grads := range req.Grads {
-		m.Grads[t] = rawOf(grads)
-	}
+	m.Grads, m.Packed = encodeTables(req.Grads, req.Pages, buffer)
 	if req.Tag == nil {
 		return m, nil
 	}

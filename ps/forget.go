@@ -1,8 +1,11 @@
 package ps
 
 import (
+	"cmp"
+
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/ps/core"
 )
 
 // This file holds the special handling of page tables. Their rows, called pages, store the state of windowed aggregates
@@ -25,6 +28,48 @@ const forgetEvery = 1 << 18
 // unusedMark flags a row of windowed aggregate state (a page) that an expiry scan found out of use. The next write to
 // the page clears it.
 const unusedMark = 1
+
+// pageScan is a range of a log for which the expiry scan of that log's pages is due.
+type pageScan struct {
+	owner int // the partition that the pages belong to
+	clock int64
+	rng   tidemill.Range
+}
+
+// scansOf returns the expiry scans that a round makes due. The lanes of a job share the pages of owner 0, which are
+// scanned by position in the merged log. The caller holds mu.
+func (j *job) scansOf(round []core.Effect) (due []pageScan) {
+	add := func(s pageScan) {
+		if s.clock != 0 && slicesScanned(forgetEvery, s.rng.First) < slicesScanned(forgetEvery, s.rng.Next) {
+			due = append(due, s)
+		}
+	}
+	lanes := len(j.assigned.Lanes)
+	var clock, rows int64
+	for i := range round {
+		if p := round[i].Payload.(*Pushed); lanes > 1 && p.Partition < lanes {
+			clock, rows = cmp.Or(p.Clock, clock), rows+p.Range.Next-p.Range.First
+		} else {
+			add(pageScan{p.Partition, p.Clock, p.Range})
+		}
+	}
+	if clock != 0 {
+		next := j.core.Cut()[:lanes].Rows()
+		add(pageScan{0, clock, tidemill.Range{First: next - rows, Next: next}})
+	}
+	return due
+}
+
+// forgetPages carries out expiry scans. The caller holds mu.
+func (j *job) forgetPages(due []pageScan) {
+	for _, s := range due {
+		parallel(&j.sharing, len(j.owned), func(i int) {
+			for _, t := range j.owned[i].tables {
+				t.forget(s.owner, s.clock, s.rng)
+			}
+		})
+	}
+}
 
 // forget scans a partition's windowed aggregate state (pages) and removes the pages that are out of use. The offset
 // range rng determines which pages are scanned. A page is out of use if it has expired, or if it expires so far in the

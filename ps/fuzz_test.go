@@ -56,7 +56,7 @@ func marshalled(t *testing.T, req any) string {
 	case *wire.PullRequest:
 		return string(marshal(t, pullMessage(req)))
 	case *wire.PushRequest:
-		m, err := pushMessage(req)
+		m, err := pushMessage(req, new([]byte))
 		must(t, err)
 		return string(marshal(t, m))
 	default:
@@ -101,7 +101,7 @@ func FuzzPush(f *testing.F) {
 			Tag: &wire.Tag{Transforms: []byte{1}, Outcomes: []byte{2}, EventMax: 3, Bad: []snapshot.BadRow{{Offset: 1, Reason: "x"}}},
 		},
 	} {
-		m, err := pushMessage(req)
+		m, err := pushMessage(req, new([]byte))
 		must(f, err)
 		f.Add(marshal(f, m))
 	}
@@ -114,7 +114,7 @@ func FuzzPush(f *testing.F) {
 		if err != nil {
 			return
 		}
-		encoded, err := pushMessage(req)
+		encoded, err := pushMessage(req, new([]byte))
 		must(t, err)
 		stable(t, new(pspb.PushRequest), encoded, newPush, req)
 		// A request that passes decoding must not break the job, whether it is refused or applied.

@@ -51,19 +51,20 @@ func (s *service) lendPull(ctx context.Context, m *pspb.PullRequest) (*rpc.Lent,
 	if err := s.ps.Pull(ctx, req, reply); err != nil {
 		return nil, err
 	}
-	return &rpc.Lent{Message: replyMessage(req, reply), Done: func() { pulls.Put(reply) }}, nil
+	buffer := packings.Get().(*[]byte)
+	return &rpc.Lent{Message: replyMessage(req, reply, buffer), Done: func() {
+		pulls.Put(reply)
+		packings.Put(buffer)
+	}}, nil
 }
 
-// replyMessage converts reply to a message that shares memory with reply.
-func replyMessage(req *wire.PullRequest, reply *wire.PullReply) *pspb.PullReply {
-	out := &pspb.PullReply{Home: reply.Home}
+// replyMessage converts reply to a message that shares memory with reply and with *buffer.
+func replyMessage(req *wire.PullRequest, reply *wire.PullReply, buffer *[]byte) *pspb.PullReply {
+	out := &pspb.PullReply{Home: reply.Home, Packs: req.Pages > 0}
 	if req.Bare {
 		return out
 	}
-	out.Rows = make([][]byte, len(reply.Rows))
-	for t, rows := range reply.Rows {
-		out.Rows[t] = rawOf(rows)
-	}
+	out.Rows, out.Packed = encodeTables(reply.Rows, req.Pages, buffer)
 	out.Blocks = blockMessages(reply.Blocks)
 	return out
 }
@@ -79,6 +80,16 @@ func (s *service) Push(ctx context.Context, m *pspb.PushRequest) (*pspb.PushRepl
 	}
 	if err := s.ps.Push(ctx, req); err != nil {
 		return nil, err
+	}
+	return &pspb.PushReply{}, nil
+}
+
+// PushAll implements pspb.PSServer.
+func (s *service) PushAll(ctx context.Context, m *pspb.PushAllRequest) (*pspb.PushReply, error) {
+	for _, push := range m.GetPushes() {
+		if _, err := s.Push(ctx, push); err != nil {
+			return nil, err
+		}
 	}
 	return &pspb.PushReply{}, nil
 }
@@ -192,7 +203,7 @@ func pullRequest(m *pspb.PullRequest) (*wire.PullRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &wire.PullRequest{Header: h, IDs: ids, Bare: m.GetBare(), Known: m.GetKnown(), Apart: m.GetApart(), After: m.GetAfter()}, nil
+	return &wire.PullRequest{Header: h, IDs: ids, Bare: m.GetBare(), Known: m.GetKnown(), Apart: m.GetApart(), After: m.GetAfter(), Pages: max(0, int(m.GetPages()))}, nil
 }
 
 // pushes is a pool of push requests, reused after they have been applied.
@@ -221,12 +232,8 @@ func pushRequest(req *wire.PushRequest, m *pspb.PushRequest) (err error) {
 	if len(m.GetGrads()) > maxTables {
 		return tidemill.Invalid("gradients for %d tables", "send at most 1024", len(m.GetGrads()))
 	}
-	req.Grads = resized(req.Grads, len(m.GetGrads()))
-	for t, b := range m.GetGrads() {
-		if !whole[float32](b) {
-			return tidemill.Invalid("table %d: gradients of %d bytes", "send 4 bytes for each value, little-endian", t, len(b))
-		}
-		req.Grads[t] = copyValues(req.Grads[t], b)
+	if req.Grads, err = decodeTables(req.Grads, m.GetGrads(), m.GetPacked()); err != nil {
+		return err
 	}
 	if len(m.GetBlocks()) > maxBlocks {
 		return tidemill.Invalid("%d blocks in one request", "send at most 65536", len(m.GetBlocks()))

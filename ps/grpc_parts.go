@@ -107,7 +107,7 @@ func (s *service) PullParts(stream grpc.BidiStreamingServer[pspb.Part, pspb.Part
 	if err := s.ps.Pull(stream.Context(), req, reply); err != nil {
 		return err
 	}
-	b, err := proto.Marshal(replyMessage(req, reply))
+	b, err := proto.Marshal(replyMessage(req, reply, new([]byte)))
 	if err != nil {
 		return err
 	}

@@ -22,12 +22,14 @@ func RegisterWithin(r grpc.ServiceRegistrar, p wire.PS, most int) {
 	desc := pspb.PS_ServiceDesc
 	desc.Methods = slices.Clone(desc.Methods)
 	for i := range desc.Methods {
-		// Pull and Push carry almost all the traffic, so their handlers reuse buffers.
+		// Pulls and pushes carry almost all the traffic, so their handlers reuse buffers.
 		switch m := &desc.Methods[i]; m.MethodName {
 		case "Pull":
 			m.Handler = unary(pspb.PS_Pull_FullMethodName, (*service).lendPull)
 		case "Push":
 			m.Handler = unary(pspb.PS_Push_FullMethodName, (*service).Push)
+		case "PushAll":
+			m.Handler = unary(pspb.PS_PushAll_FullMethodName, (*service).PushAll)
 		}
 	}
 	r.RegisterService(&desc, &service{ps: p, maxMessage: most})

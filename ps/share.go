@@ -46,7 +46,7 @@ func share(to []shares, tables [][]uint64, v int, written bool) []shares {
 func (s *shares) find(ids []uint64, v int, written bool) {
 	s.n, s.cuts[1] = 1, len(ids)
 	most := min(maxShares, len(ids)/shareRows, sharesEach*runtime.GOMAXPROCS(0))
-	if most < 2 {
+	if most < 2 || runtime.GOMAXPROCS(0) == 1 {
 		return
 	}
 	if written && !byShard(ids, v) {

@@ -196,7 +196,8 @@ func referenceSum(m *model.Model, round []*wire.PushRequest, mean bool) *wire.Pu
 // applyEach applies the pushes of a round one by one.
 func applyEach(j *job, before int64, round ...*wire.PushRequest) {
 	for _, e := range applyEffects(j, before, round) {
-		j.apply(e.Payload.(*Pushed), e.Before, false)
+		e.More = false
+		j.applyRound([]core.Effect{e})
 	}
 }
 

@@ -33,6 +33,8 @@ type PullRequest struct {
 	// After is an offset. The server delays its response until it has applied the partition's rows below that offset.
 	// It is used only if the staleness is not 0.
 	After int64
+	// Pages is the number of tables, counted from the last, that hold pages. Their zeros are not sent over the network.
+	Pages int
 }
 
 // PullReply receives parameters. The caller owns it and may pass it to another Pull, which reuses its slices.
@@ -42,6 +44,8 @@ type PullReply struct {
 	// Home is the state of the feature transforms that workers need. It is set only by the server that stores this
 	// state (the owner of the home shard), and only if the job learns transforms.
 	Home []byte
+	// Packs is set by a server in another process that accepts PushRequest.Pages.
+	Packs bool
 }
 
 // Block holds the values or gradients of one block of a dense tensor.
@@ -63,6 +67,7 @@ type PushRequest struct {
 	IDs      [][]uint64  // row ids for each table, the same as in the batch's PullRequest
 	Grads    [][]float32 // gradients for each table, with shape [len(ids) × dim]
 	Blocks   []Block
+	Pages    int // as in PullRequest; it must be 0 unless the last pull reported PullReply.Packs
 	// Tag holds the batch's updates to state other than parameters. It is sent only to the owner of the home shard.
 	Tag *Tag
 	// Done, if set, is called once the batch is applied, after which the request is no longer read. It is not called
@@ -194,4 +199,11 @@ type PS interface {
 	// bytes.
 	Counts(ctx context.Context, job string) (Status, error)
 	Handover
+}
+
+// A GroupPusher is a PS in another process that takes several pushes of a synchronous round in one call.
+type GroupPusher interface {
+	// PushAll has the effect of a Push for each request, up to the first that fails. It returns errors.ErrUnsupported
+	// if the requests are too large for one message, or if the server is of an earlier release.
+	PushAll(ctx context.Context, all []*PushRequest) error
 }

@@ -182,6 +182,7 @@ type PullRequest struct {
 	// after delays the reply until the partition's offsets below it are applied. It is used only if the staleness is not
 	// 0.
 	After         int64 `protobuf:"varint,6,opt,name=after,proto3" json:"after,omitempty"`
+	Pages         int32 `protobuf:"varint,7,opt,name=pages,proto3" json:"pages,omitempty"` // the number of tables, counted from the last, whose rows the reply may pack
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -258,11 +259,20 @@ func (x *PullRequest) GetAfter() int64 {
 	return 0
 }
 
+func (x *PullRequest) GetPages() int32 {
+	if x != nil {
+		return x.Pages
+	}
+	return 0
+}
+
 type PullReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Rows          [][]byte               `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"` // weights for each table, as little-endian float32 with shape [ids × dim]
 	Blocks        []*Block               `protobuf:"bytes,2,rep,name=blocks,proto3" json:"blocks,omitempty"`
 	Home          []byte                 `protobuf:"bytes,3,opt,name=home,proto3,oneof" json:"home,omitempty"`
+	Packed        int32                  `protobuf:"varint,4,opt,name=packed,proto3" json:"packed,omitempty"` // the number of tables, counted from the last, whose rows are packed (docs/format/rpc.md)
+	Packs         bool                   `protobuf:"varint,5,opt,name=packs,proto3" json:"packs,omitempty"`   // the server accepts PushRequest.packed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -318,6 +328,20 @@ func (x *PullReply) GetHome() []byte {
 	return nil
 }
 
+func (x *PullReply) GetPacked() int32 {
+	if x != nil {
+		return x.Packed
+	}
+	return 0
+}
+
+func (x *PullReply) GetPacks() bool {
+	if x != nil {
+		return x.Packs
+	}
+	return false
+}
+
 type PushRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Header        *Header                `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
@@ -331,6 +355,7 @@ type PushRequest struct {
 	Blocks        []*Block               `protobuf:"bytes,9,rep,name=blocks,proto3" json:"blocks,omitempty"`
 	Tag           *Tag                   `protobuf:"bytes,10,opt,name=tag,proto3" json:"tag,omitempty"`
 	ClockMs       int64                  `protobuf:"varint,11,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
+	Packed        int32                  `protobuf:"varint,12,opt,name=packed,proto3" json:"packed,omitempty"` // the number of tables, counted from the last, whose values are packed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -442,6 +467,57 @@ func (x *PushRequest) GetClockMs() int64 {
 	return 0
 }
 
+func (x *PushRequest) GetPacked() int32 {
+	if x != nil {
+		return x.Packed
+	}
+	return 0
+}
+
+type PushAllRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pushes        []*PushRequest         `protobuf:"bytes,1,rep,name=pushes,proto3" json:"pushes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushAllRequest) Reset() {
+	*x = PushAllRequest{}
+	mi := &file_ps_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushAllRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushAllRequest) ProtoMessage() {}
+
+func (x *PushAllRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ps_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushAllRequest.ProtoReflect.Descriptor instead.
+func (*PushAllRequest) Descriptor() ([]byte, []int) {
+	return file_ps_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PushAllRequest) GetPushes() []*PushRequest {
+	if x != nil {
+		return x.Pushes
+	}
+	return nil
+}
+
 type Tag struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Transforms    []byte                 `protobuf:"bytes,1,opt,name=transforms,proto3" json:"transforms,omitempty"`
@@ -455,7 +531,7 @@ type Tag struct {
 
 func (x *Tag) Reset() {
 	*x = Tag{}
-	mi := &file_ps_proto_msgTypes[5]
+	mi := &file_ps_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -467,7 +543,7 @@ func (x *Tag) String() string {
 func (*Tag) ProtoMessage() {}
 
 func (x *Tag) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[5]
+	mi := &file_ps_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -480,7 +556,7 @@ func (x *Tag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tag.ProtoReflect.Descriptor instead.
 func (*Tag) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{5}
+	return file_ps_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Tag) GetTransforms() []byte {
@@ -526,7 +602,7 @@ type PushReply struct {
 
 func (x *PushReply) Reset() {
 	*x = PushReply{}
-	mi := &file_ps_proto_msgTypes[6]
+	mi := &file_ps_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +614,7 @@ func (x *PushReply) String() string {
 func (*PushReply) ProtoMessage() {}
 
 func (x *PushReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[6]
+	mi := &file_ps_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +627,7 @@ func (x *PushReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushReply.ProtoReflect.Descriptor instead.
 func (*PushReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{6}
+	return file_ps_proto_rawDescGZIP(), []int{7}
 }
 
 // Part carries the next bytes of an encoded message. The first part has the message's total length in size.
@@ -565,7 +641,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_ps_proto_msgTypes[7]
+	mi := &file_ps_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +653,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[7]
+	mi := &file_ps_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +666,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{7}
+	return file_ps_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Part) GetOf() []byte {
@@ -620,7 +696,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_ps_proto_msgTypes[8]
+	mi := &file_ps_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +708,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[8]
+	mi := &file_ps_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +721,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{8}
+	return file_ps_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FenceRequest) GetJob() string {
@@ -695,7 +771,7 @@ type FenceReply struct {
 
 func (x *FenceReply) Reset() {
 	*x = FenceReply{}
-	mi := &file_ps_proto_msgTypes[9]
+	mi := &file_ps_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +783,7 @@ func (x *FenceReply) String() string {
 func (*FenceReply) ProtoMessage() {}
 
 func (x *FenceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[9]
+	mi := &file_ps_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +796,7 @@ func (x *FenceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceReply.ProtoReflect.Descriptor instead.
 func (*FenceReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{9}
+	return file_ps_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FenceReply) GetRound() int64 {
@@ -767,7 +843,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_ps_proto_msgTypes[10]
+	mi := &file_ps_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +855,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[10]
+	mi := &file_ps_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +868,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{10}
+	return file_ps_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SnapshotRequest) GetJob() string {
@@ -860,7 +936,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_ps_proto_msgTypes[11]
+	mi := &file_ps_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -872,7 +948,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[11]
+	mi := &file_ps_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -885,7 +961,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{11}
+	return file_ps_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SnapshotReply) GetWritten() []byte {
@@ -911,7 +987,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_ps_proto_msgTypes[12]
+	mi := &file_ps_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +999,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[12]
+	mi := &file_ps_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1012,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{12}
+	return file_ps_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChangesRequest) GetJob() string {
@@ -1007,7 +1083,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_ps_proto_msgTypes[13]
+	mi := &file_ps_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1095,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[13]
+	mi := &file_ps_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1108,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{13}
+	return file_ps_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *StatusRequest) GetJob() string {
@@ -1058,7 +1134,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_ps_proto_msgTypes[14]
+	mi := &file_ps_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1146,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[14]
+	mi := &file_ps_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1159,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{14}
+	return file_ps_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StatusReply) GetStatus() []byte {
@@ -1108,7 +1184,7 @@ type AdoptRequest struct {
 
 func (x *AdoptRequest) Reset() {
 	*x = AdoptRequest{}
-	mi := &file_ps_proto_msgTypes[15]
+	mi := &file_ps_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1196,7 @@ func (x *AdoptRequest) String() string {
 func (*AdoptRequest) ProtoMessage() {}
 
 func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[15]
+	mi := &file_ps_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1209,7 @@ func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptRequest.ProtoReflect.Descriptor instead.
 func (*AdoptRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{15}
+	return file_ps_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AdoptRequest) GetJob() string {
@@ -1193,7 +1269,7 @@ type AdoptReply struct {
 
 func (x *AdoptReply) Reset() {
 	*x = AdoptReply{}
-	mi := &file_ps_proto_msgTypes[16]
+	mi := &file_ps_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1281,7 @@ func (x *AdoptReply) String() string {
 func (*AdoptReply) ProtoMessage() {}
 
 func (x *AdoptReply) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[16]
+	mi := &file_ps_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1294,7 @@ func (x *AdoptReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptReply.ProtoReflect.Descriptor instead.
 func (*AdoptReply) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{16}
+	return file_ps_proto_rawDescGZIP(), []int{17}
 }
 
 type CopyRequest struct {
@@ -1237,7 +1313,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_ps_proto_msgTypes[17]
+	mi := &file_ps_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1325,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[17]
+	mi := &file_ps_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1338,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{17}
+	return file_ps_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CopyRequest) GetJob() string {
@@ -1340,7 +1416,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_ps_proto_msgTypes[18]
+	mi := &file_ps_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1428,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[18]
+	mi := &file_ps_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1441,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{18}
+	return file_ps_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Piece) GetCopy() uint64 {
@@ -1459,7 +1535,7 @@ type Since struct {
 
 func (x *Since) Reset() {
 	*x = Since{}
-	mi := &file_ps_proto_msgTypes[19]
+	mi := &file_ps_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1547,7 @@ func (x *Since) String() string {
 func (*Since) ProtoMessage() {}
 
 func (x *Since) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[19]
+	mi := &file_ps_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1560,7 @@ func (x *Since) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Since.ProtoReflect.Descriptor instead.
 func (*Since) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{19}
+	return file_ps_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Since) GetRows() []byte {
@@ -1537,7 +1613,7 @@ type BlockState struct {
 
 func (x *BlockState) Reset() {
 	*x = BlockState{}
-	mi := &file_ps_proto_msgTypes[20]
+	mi := &file_ps_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1625,7 @@ func (x *BlockState) String() string {
 func (*BlockState) ProtoMessage() {}
 
 func (x *BlockState) ProtoReflect() protoreflect.Message {
-	mi := &file_ps_proto_msgTypes[20]
+	mi := &file_ps_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1638,7 @@ func (x *BlockState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockState.ProtoReflect.Descriptor instead.
 func (*BlockState) Descriptor() ([]byte, []int) {
-	return file_ps_proto_rawDescGZIP(), []int{20}
+	return file_ps_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BlockState) GetTensor() int32 {
@@ -1624,19 +1700,22 @@ const file_ps_proto_rawDesc = "" +
 	"\x05Block\x12\x16\n" +
 	"\x06tensor\x18\x01 \x01(\x05R\x06tensor\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x05R\x05index\x12\x16\n" +
-	"\x06values\x18\x03 \x01(\fR\x06values\"\xa5\x01\n" +
+	"\x06values\x18\x03 \x01(\fR\x06values\"\xbb\x01\n" +
 	"\vPullRequest\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.tidemill.ps.v1.HeaderR\x06header\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\fR\x03ids\x12\x12\n" +
 	"\x04bare\x18\x03 \x01(\bR\x04bare\x12\x14\n" +
 	"\x05apart\x18\x04 \x01(\bR\x05apart\x12\x14\n" +
 	"\x05known\x18\x05 \x01(\x04R\x05known\x12\x14\n" +
-	"\x05after\x18\x06 \x01(\x03R\x05after\"p\n" +
+	"\x05after\x18\x06 \x01(\x03R\x05after\x12\x14\n" +
+	"\x05pages\x18\a \x01(\x05R\x05pages\"\x9e\x01\n" +
 	"\tPullReply\x12\x12\n" +
 	"\x04rows\x18\x01 \x03(\fR\x04rows\x12-\n" +
 	"\x06blocks\x18\x02 \x03(\v2\x15.tidemill.ps.v1.BlockR\x06blocks\x12\x17\n" +
-	"\x04home\x18\x03 \x01(\fH\x00R\x04home\x88\x01\x01B\a\n" +
-	"\x05_home\"\xcc\x02\n" +
+	"\x04home\x18\x03 \x01(\fH\x00R\x04home\x88\x01\x01\x12\x16\n" +
+	"\x06packed\x18\x04 \x01(\x05R\x06packed\x12\x14\n" +
+	"\x05packs\x18\x05 \x01(\bR\x05packsB\a\n" +
+	"\x05_home\"\xe4\x02\n" +
 	"\vPushRequest\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.tidemill.ps.v1.HeaderR\x06header\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\x03R\x05first\x12\x12\n" +
@@ -1649,7 +1728,10 @@ const file_ps_proto_rawDesc = "" +
 	"\x06blocks\x18\t \x03(\v2\x15.tidemill.ps.v1.BlockR\x06blocks\x12%\n" +
 	"\x03tag\x18\n" +
 	" \x01(\v2\x13.tidemill.ps.v1.TagR\x03tag\x12\x19\n" +
-	"\bclock_ms\x18\v \x01(\x03R\aclockMs\"\x8f\x01\n" +
+	"\bclock_ms\x18\v \x01(\x03R\aclockMs\x12\x16\n" +
+	"\x06packed\x18\f \x01(\x05R\x06packed\"E\n" +
+	"\x0ePushAllRequest\x123\n" +
+	"\x06pushes\x18\x01 \x03(\v2\x1b.tidemill.ps.v1.PushRequestR\x06pushes\"\x8f\x01\n" +
 	"\x03Tag\x12\x1e\n" +
 	"\n" +
 	"transforms\x18\x01 \x01(\fR\n" +
@@ -1760,10 +1842,11 @@ const file_ps_proto_rawDesc = "" +
 	"\x06weight\x18\x03 \x01(\fR\x06weight\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\fR\x05state\x12\x18\n" +
 	"\aaverage\x18\x05 \x01(\fR\aaverage\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at2\x9c\x05\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at2\xe2\x05\n" +
 	"\x02PS\x12>\n" +
 	"\x04Pull\x12\x1b.tidemill.ps.v1.PullRequest\x1a\x19.tidemill.ps.v1.PullReply\x12>\n" +
-	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12;\n" +
+	"\x04Push\x12\x1b.tidemill.ps.v1.PushRequest\x1a\x19.tidemill.ps.v1.PushReply\x12D\n" +
+	"\aPushAll\x12\x1e.tidemill.ps.v1.PushAllRequest\x1a\x19.tidemill.ps.v1.PushReply\x12;\n" +
 	"\tPullParts\x12\x14.tidemill.ps.v1.Part\x1a\x14.tidemill.ps.v1.Part(\x010\x01\x12>\n" +
 	"\tPushParts\x12\x14.tidemill.ps.v1.Part\x1a\x19.tidemill.ps.v1.PushReply(\x01\x12A\n" +
 	"\x05Fence\x12\x1c.tidemill.ps.v1.FenceRequest\x1a\x1a.tidemill.ps.v1.FenceReply\x12L\n" +
@@ -1785,65 +1868,69 @@ func file_ps_proto_rawDescGZIP() []byte {
 	return file_ps_proto_rawDescData
 }
 
-var file_ps_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_ps_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_ps_proto_goTypes = []any{
 	(*Header)(nil),          // 0: tidemill.ps.v1.Header
 	(*Block)(nil),           // 1: tidemill.ps.v1.Block
 	(*PullRequest)(nil),     // 2: tidemill.ps.v1.PullRequest
 	(*PullReply)(nil),       // 3: tidemill.ps.v1.PullReply
 	(*PushRequest)(nil),     // 4: tidemill.ps.v1.PushRequest
-	(*Tag)(nil),             // 5: tidemill.ps.v1.Tag
-	(*PushReply)(nil),       // 6: tidemill.ps.v1.PushReply
-	(*Part)(nil),            // 7: tidemill.ps.v1.Part
-	(*FenceRequest)(nil),    // 8: tidemill.ps.v1.FenceRequest
-	(*FenceReply)(nil),      // 9: tidemill.ps.v1.FenceReply
-	(*SnapshotRequest)(nil), // 10: tidemill.ps.v1.SnapshotRequest
-	(*SnapshotReply)(nil),   // 11: tidemill.ps.v1.SnapshotReply
-	(*ChangesRequest)(nil),  // 12: tidemill.ps.v1.ChangesRequest
-	(*StatusRequest)(nil),   // 13: tidemill.ps.v1.StatusRequest
-	(*StatusReply)(nil),     // 14: tidemill.ps.v1.StatusReply
-	(*AdoptRequest)(nil),    // 15: tidemill.ps.v1.AdoptRequest
-	(*AdoptReply)(nil),      // 16: tidemill.ps.v1.AdoptReply
-	(*CopyRequest)(nil),     // 17: tidemill.ps.v1.CopyRequest
-	(*Piece)(nil),           // 18: tidemill.ps.v1.Piece
-	(*Since)(nil),           // 19: tidemill.ps.v1.Since
-	(*BlockState)(nil),      // 20: tidemill.ps.v1.BlockState
-	nil,                     // 21: tidemill.ps.v1.Piece.AuxEntry
+	(*PushAllRequest)(nil),  // 5: tidemill.ps.v1.PushAllRequest
+	(*Tag)(nil),             // 6: tidemill.ps.v1.Tag
+	(*PushReply)(nil),       // 7: tidemill.ps.v1.PushReply
+	(*Part)(nil),            // 8: tidemill.ps.v1.Part
+	(*FenceRequest)(nil),    // 9: tidemill.ps.v1.FenceRequest
+	(*FenceReply)(nil),      // 10: tidemill.ps.v1.FenceReply
+	(*SnapshotRequest)(nil), // 11: tidemill.ps.v1.SnapshotRequest
+	(*SnapshotReply)(nil),   // 12: tidemill.ps.v1.SnapshotReply
+	(*ChangesRequest)(nil),  // 13: tidemill.ps.v1.ChangesRequest
+	(*StatusRequest)(nil),   // 14: tidemill.ps.v1.StatusRequest
+	(*StatusReply)(nil),     // 15: tidemill.ps.v1.StatusReply
+	(*AdoptRequest)(nil),    // 16: tidemill.ps.v1.AdoptRequest
+	(*AdoptReply)(nil),      // 17: tidemill.ps.v1.AdoptReply
+	(*CopyRequest)(nil),     // 18: tidemill.ps.v1.CopyRequest
+	(*Piece)(nil),           // 19: tidemill.ps.v1.Piece
+	(*Since)(nil),           // 20: tidemill.ps.v1.Since
+	(*BlockState)(nil),      // 21: tidemill.ps.v1.BlockState
+	nil,                     // 22: tidemill.ps.v1.Piece.AuxEntry
 }
 var file_ps_proto_depIdxs = []int32{
 	0,  // 0: tidemill.ps.v1.PullRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 1: tidemill.ps.v1.PullReply.blocks:type_name -> tidemill.ps.v1.Block
 	0,  // 2: tidemill.ps.v1.PushRequest.header:type_name -> tidemill.ps.v1.Header
 	1,  // 3: tidemill.ps.v1.PushRequest.blocks:type_name -> tidemill.ps.v1.Block
-	5,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
-	20, // 5: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
-	21, // 6: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
-	19, // 7: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
-	2,  // 8: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
-	4,  // 9: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
-	7,  // 10: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
-	7,  // 11: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
-	8,  // 12: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
-	10, // 13: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
-	13, // 14: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
-	15, // 15: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
-	17, // 16: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
-	12, // 17: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
-	3,  // 18: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
-	6,  // 19: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
-	7,  // 20: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
-	6,  // 21: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
-	9,  // 22: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
-	11, // 23: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
-	14, // 24: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
-	16, // 25: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
-	18, // 26: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
-	7,  // 27: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
-	18, // [18:28] is the sub-list for method output_type
-	8,  // [8:18] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	6,  // 4: tidemill.ps.v1.PushRequest.tag:type_name -> tidemill.ps.v1.Tag
+	4,  // 5: tidemill.ps.v1.PushAllRequest.pushes:type_name -> tidemill.ps.v1.PushRequest
+	21, // 6: tidemill.ps.v1.Piece.blocks:type_name -> tidemill.ps.v1.BlockState
+	22, // 7: tidemill.ps.v1.Piece.aux:type_name -> tidemill.ps.v1.Piece.AuxEntry
+	20, // 8: tidemill.ps.v1.Piece.since:type_name -> tidemill.ps.v1.Since
+	2,  // 9: tidemill.ps.v1.PS.Pull:input_type -> tidemill.ps.v1.PullRequest
+	4,  // 10: tidemill.ps.v1.PS.Push:input_type -> tidemill.ps.v1.PushRequest
+	5,  // 11: tidemill.ps.v1.PS.PushAll:input_type -> tidemill.ps.v1.PushAllRequest
+	8,  // 12: tidemill.ps.v1.PS.PullParts:input_type -> tidemill.ps.v1.Part
+	8,  // 13: tidemill.ps.v1.PS.PushParts:input_type -> tidemill.ps.v1.Part
+	9,  // 14: tidemill.ps.v1.PS.Fence:input_type -> tidemill.ps.v1.FenceRequest
+	11, // 15: tidemill.ps.v1.PS.Snapshot:input_type -> tidemill.ps.v1.SnapshotRequest
+	14, // 16: tidemill.ps.v1.PS.Status:input_type -> tidemill.ps.v1.StatusRequest
+	16, // 17: tidemill.ps.v1.PS.Adopt:input_type -> tidemill.ps.v1.AdoptRequest
+	18, // 18: tidemill.ps.v1.PS.Copy:input_type -> tidemill.ps.v1.CopyRequest
+	13, // 19: tidemill.ps.v1.PS.Changes:input_type -> tidemill.ps.v1.ChangesRequest
+	3,  // 20: tidemill.ps.v1.PS.Pull:output_type -> tidemill.ps.v1.PullReply
+	7,  // 21: tidemill.ps.v1.PS.Push:output_type -> tidemill.ps.v1.PushReply
+	7,  // 22: tidemill.ps.v1.PS.PushAll:output_type -> tidemill.ps.v1.PushReply
+	8,  // 23: tidemill.ps.v1.PS.PullParts:output_type -> tidemill.ps.v1.Part
+	7,  // 24: tidemill.ps.v1.PS.PushParts:output_type -> tidemill.ps.v1.PushReply
+	10, // 25: tidemill.ps.v1.PS.Fence:output_type -> tidemill.ps.v1.FenceReply
+	12, // 26: tidemill.ps.v1.PS.Snapshot:output_type -> tidemill.ps.v1.SnapshotReply
+	15, // 27: tidemill.ps.v1.PS.Status:output_type -> tidemill.ps.v1.StatusReply
+	17, // 28: tidemill.ps.v1.PS.Adopt:output_type -> tidemill.ps.v1.AdoptReply
+	19, // 29: tidemill.ps.v1.PS.Copy:output_type -> tidemill.ps.v1.Piece
+	8,  // 30: tidemill.ps.v1.PS.Changes:output_type -> tidemill.ps.v1.Part
+	20, // [20:31] is the sub-list for method output_type
+	9,  // [9:20] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_ps_proto_init() }
@@ -1858,7 +1945,7 @@ func file_ps_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ps_proto_rawDesc), len(file_ps_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
