@@ -24,10 +24,8 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 	}
 	switch {
 	case t.Lanes > 0:
-	case s.Architecture.Kind == tidemill.Auto, windowed.Needed(s), s.Optimizer.ClipNorm > 0:
-		// These jobs cannot be split among parallel workers (lanes). Architecture auto learns row by row within a
-		// batch. A row's windowed aggregates need the rows just before it. Gradient clipping uses the norm of a single
-		// push.
+	case s.Architecture.Kind == tidemill.Auto, windowed.NeedsOneLane(s), s.Optimizer.ClipNorm > 0:
+		// Architecture auto learns row by row within a batch. Gradient clipping uses the norm of a single push.
 		t.Lanes = 1
 	default:
 		t.Lanes = min(j.info.Partitions, defaultLanes)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/bound"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/progress"
@@ -94,6 +95,8 @@ type Status struct {
 	Blocked []wire.Blocked `json:"blocked,omitempty"`
 	// Waits describes why the job cannot proceed: a role has no node, or a response is several seconds overdue.
 	Waits string `json:"waits,omitempty"`
+	// Bounds describes what limits the rate of a running job.
+	Bounds []wire.Bound `json:"bounds,omitempty"`
 	// Pipe is set if the job is a pipe, which has no model and fills a topic. Examples is then the number of rows read.
 	Pipe *PipeStatus `json:"pipe,omitempty"`
 	// Validation is the state of progressive validation, for callers in this process.
@@ -241,6 +244,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 							return source.InfoOf(ctx, svc.cfg.Source, a, topic)
 						})
 					}
+					st.Bounds = bound.Of(a, now, s.Cut, st.Behind)
 					st.BadRows, st.Bad.Counts = 0, s.BadCounts
 					for cause, n := range s.BadCounts {
 						if !tidemill.PassedOver(cause) {

@@ -29,6 +29,9 @@ func (svc *Service) gateSummary(ctx context.Context, model string, serves *tidem
 	if s != nil && s.Watch != "" {
 		out = append(out, s.Watch)
 	}
+	if s != nil && s.Sampling != "" {
+		out = append(out, s.Sampling)
+	}
 	if s != nil && s.Last != 0 {
 		return append(out, fmt.Sprintf("version %d is under test: %s", s.Last, s.Waits[s.Last]))
 	}

@@ -3,6 +3,7 @@ package judge
 import (
 	"encoding/json"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -77,6 +79,34 @@ func TestTheVersionThatKnowsAllRowsServes(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Of a fast stream, the judge scores a sample and says so. It still passes every row, and sees that labels are stuck.
+func TestLineSamplesAFastStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, mem.Config{})
+		w.trainsLine(tidemill.JobRunning, 0)
+		j, stop := w.judges("a", nil)
+		defer stop()
+		truth, seed := opinion(t, 1), testrun.Seed(t)
+		must(t, snapshot.WriteVersion(t.Context(), w.b, lined(t, 1, tidemill.Cut{0}, tidemill.Cut{0})))
+		retry.Sleep(t.Context(), 10*time.Second)
+		const batches, each = 100, 2000
+		batch := labelled(t, predicttest.Rows(each, seed), truth)
+		defer batch.Release()
+		for range batches {
+			batch.Retain()
+			w.append(0, batch)
+			retry.Sleep(t.Context(), 20*time.Millisecond)
+		}
+		w.append(0, drawn(t, predicttest.Rows(300, seed), truth, func(b *array.Int64Builder, _ float32) { b.Append(0) }))
+		retry.Sleep(t.Context(), 45*time.Second)
+		s, err := jobrecord.Judging(t.Context(), j.cfg.Sessions, "m")
+		must(t, err)
+		if s.From.Rows() != batches*each+300 || !strings.Contains(s.Sampling, "sample") || !strings.Contains(s.Watch, "labels are all") {
+			t.Errorf("the judge is at %v, and says %q and %q", s.From, s.Sampling, s.Watch)
+		}
+	})
 }
 
 // Each row is counted once even if judges stop at any time, because each judge resumes where the previous one stopped.

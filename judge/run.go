@@ -355,7 +355,7 @@ func (r *run) caughtUp(d rows.Demand) bool {
 func (r *run) status(d rows.Demand) wire.Judging {
 	return wire.Judging{
 		Judge: r.j.cfg.Member, Seen: r.seen, Record: r.records.Last, From: d.Retain, Contenders: r.policy.Contenders(),
-		Awaited: r.policy.Awaited(), Drift: r.rows.Notices(), Distributions: r.rows.Distributions(),
+		Awaited: r.policy.Awaited(), Drift: r.rows.Notices(), Distributions: r.rows.Distributions(), Sampling: r.rows.Sampling(),
 	}
 }
 

@@ -53,6 +53,12 @@ func (l *localLink) Send(job string, r *wire.Report) error {
 	}
 	l.t.mu.Lock()
 	l.job = job
+	if run.spent == nil {
+		run.spent = map[int]wire.Spent{}
+	}
+	if r.Partition < len(run.asg.Partitions) {
+		run.spent[r.Partition] = r.Spent
+	}
 	l.t.mu.Unlock()
 	run.post(l.done, core.Event{Kind: core.ReportIn, Report: *r})
 	return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -124,7 +125,9 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	}
 	live = &wire.JobLive{Notices: r.notices, Lag: r.behind, Waits: cmp.Or(r.waits, r.overdue), Snapshot: r.summary, Offsets: r.offsets, OffsetsOf: r.offsetsOf}
 	links, load := r.links, r.load
+	live.Spent = slices.Collect(maps.Values(r.spent))
 	t.mu.Unlock()
+	live.Workers = len(t.members.pool(t.cfg.Member.ID, needOf(&r.spec)).workers)
 	live.Blocked = t.members.blocked(links)
 	live.DeadWaiting, live.DeadTrouble = r.dead.waiting()
 	if load != nil {

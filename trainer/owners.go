@@ -61,12 +61,6 @@ func (r *run) members(p *pool) *core.Event {
 	return ev
 }
 
-// onOneNode reports whether a job gets one server and one worker. That is the default for architecture auto, whose
-// rounds are too small to gain from more nodes. The spec can ask for more.
-func onOneNode(s *tidemill.Spec) bool {
-	return s.Architecture.Kind == tidemill.Auto && s.Train.PS <= 1 && s.Train.Parallelism <= 1 && s.Train.Lanes <= 1
-}
-
 // denseByShard returns the number of dense parameters in each of v shards.
 func denseByShard(tensors []snapshot.TensorLayout, v int) []int {
 	dense := make([]int, v)

@@ -15,9 +15,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
@@ -77,7 +79,9 @@ type run struct {
 
 	stopSequencer context.CancelFunc
 	sequenced     *merged.Cache // the rows that the sequencer has read; may be nil
-	sequencers    sync.WaitGroup
+	// Grants carry these columns of a lane's own rows, and of the earlier rows of its rounds.
+	ownColumns, earlierColumns rows.Columns
+	sequencers                 sync.WaitGroup
 
 	// These fields belong to the goroutine that runs the queued store operations. The main goroutine reads the fields
 	// about the job's lineage only after the event that announces them.
@@ -96,6 +100,7 @@ type run struct {
 
 	// These fields answer status queries, and are guarded by the trainer's mu.
 
+	spent       map[int]wire.Spent  // from the last report of each partition or lane
 	asg         tidemill.Assignment // the job's record as last written
 	asgRevision uint64              // revision of the job's record as last written; 0 if this run has written no record
 	load        *sample             // the last sample of the shards' load; nil before the first
@@ -248,7 +253,7 @@ func (r *run) lead(ctx context.Context) bool {
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows:        t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
 		CutBacklogs: cutsBacklogs(&r.asg), Existing: slices.Max(append([]int64{0}, r.asg.Proofs...)),
-		Dense: denseByShard(r.model.Load().Layout.Tensors, r.spec.Shards), OneNode: onOneNode(&r.spec),
+		Dense: denseByShard(r.model.Load().Layout.Tensors, r.spec.Shards), OneNode: order.OnOneNode(&r.spec),
 	})
 	defer r.sequencers.Wait()
 	defer func() { r.stopSequencer() }()

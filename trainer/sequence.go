@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
+	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
@@ -50,11 +51,42 @@ func (r *run) startSequencer(ctx context.Context, e *core.Effect) {
 	ctx, r.stopSequencer = context.WithCancel(ctx)
 	cache, remove := r.t.cfg.Sequenced.Open(r.line)
 	s.cache, r.sequenced = cache, cache
+	cache.Drop(s.at)
+	m := r.model.Load()
+	r.ownColumns = rows.Columns{Unread: m.Unread()}
+	if m.Memory != nil {
+		r.earlierColumns.Only = m.Memory.Sources()
+	}
 	r.sequencers.Go(func() {
 		defer remove()
 		s.run(ctx)
 		<-ctx.Done() // keep the cache until the last rows of a bounded job are trained
 	})
+}
+
+// packer returns the function that reads the rows of a grant from the sequencer's cache, or nil if the grant is not
+// for a lane. The goroutine of main calls packer, and any goroutine may call the result.
+func (r *run) packer(e *core.Effect, lanes int) func(yield func(wire.Parcel) bool) {
+	if e.Order.Rows == 0 {
+		return nil
+	}
+	cache, span, share := r.sequenced, e.Order, order.ShareOf(&e.Run, e.Partition, lanes)
+	own, earlier := r.ownColumns, r.earlierColumns
+	return func(yield func(wire.Parcel) bool) {
+		for b := range cache.Read(span, share, own) {
+			if !yield(wire.Parcel{Batch: b}) {
+				return
+			}
+		}
+		if earlier.Only == nil || share.Skip == 0 {
+			return
+		}
+		for b := range cache.Read(span, share.Earlier(), earlier) {
+			if !yield(wire.Parcel{Batch: b, Earlier: true}) {
+				return
+			}
+		}
+	}
 }
 
 // run orders rows until ctx ends or all rows of a bounded job are ordered. A permanent error fails the job.
@@ -106,6 +138,10 @@ func (s *sequencer) read(ctx context.Context) error {
 	// The first result is sent soon even without rows, so that the core learns that the topic has none.
 	until, lastRows := time.Now().Add(spec.Train.Linger), time.Now()
 	for {
+		// With wide rows or many lanes, the cache fills before the grants do. Two rounds keep the workers busy.
+		if err := s.cache.Await(ctx, s.at.Rows()-2*order.RoundRows(&spec.Train)); err != nil {
+			return err
+		}
 		next, err := seq.Next(ctx, spanRows, until)
 		if err != nil {
 			return err

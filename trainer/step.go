@@ -49,8 +49,8 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 	if slices.ContainsFunc(effects, func(e core.Effect) bool { return e.Kind == core.Sequence || e.Kind == core.Grant }) {
 		r.publishOffsets()
 	}
-	if r.sequenced != nil && ev.Kind == core.ReportIn {
-		r.sequenced.Drop(r.core.Trained())
+	if trained := r.core.Trained(); trained != nil {
+		r.sequenced.Drop(trained)
 	}
 	for _, e := range effects {
 		switch e.Kind {
@@ -67,6 +67,7 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 			r.t.grant(e.Member, wire.Grant{
 				Job: r.job, Generation: a.Generation, Partition: e.Partition,
 				Epoch: a.Partitions[e.Partition].Epoch, Routes: a.Routes(), Run: e.Run, Next: e.Next, Order: e.Order, Floor: e.Floor,
+				Pack: r.packer(&e, len(a.Lanes)),
 			})
 		case core.CopyShard, core.SettleShard:
 			go r.adopt(ctx, e, r.core.Assignment())

@@ -52,8 +52,8 @@ type Config struct {
 	// Tables caches the table files that successive versions of a large model share, so that the other roles of the
 	// process can use the same copy. It may be nil.
 	Tables *snapshot.Cache
-	// Sequenced caches the rows that sequencers read, for a worker in this process. It is nil if there is no such
-	// worker.
+	// Sequenced caches the rows that sequencers read, for a worker in this process and for the grants to others. It may
+	// be nil.
 	Sequenced *merged.Caches
 	// ReplayClasses makes a job train its dead letters whose label is now in label.Classes. If it is nil, these rows
 	// stay dead letters.

@@ -129,17 +129,16 @@ func (r *readAhead) logEnd() (int64, error) {
 	return r.end, r.err
 }
 
+// has reports whether the rows up to the end of rng are buffered.
+func (r *readAhead) has(rng tidemill.Range) bool {
+	n := len(r.have)
+	return n > 0 && r.have[n-1].Range.Next >= rng.Next
+}
+
 // next waits for the rows of rng and appends them to parts. rng must directly follow the previous range. The caller
 // must call drop for the block of each part.
 func (r *readAhead) next(ctx context.Context, parts []part, rng tidemill.Range) ([]part, error) {
-	for {
-		have := int64(-1)
-		if n := len(r.have); n > 0 {
-			have = r.have[n-1].Range.Next
-		}
-		if have >= rng.Next {
-			break
-		}
+	for !r.has(rng) {
 		select {
 		case p := <-r.pieces:
 			r.take(p)

@@ -166,13 +166,17 @@ func (p *prepared) release() {
 func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 	b.prepared.release()
 	b.from = b.o.in.rows
+	if !b.from.has(rng) {
+		b.o.turnTo(awaitsRows)
+	}
 	if b.parts, err = b.from.next(ctx, b.parts, rng); err != nil {
 		return err
 	}
+	b.o.turnTo(computes)
 	b.rng, b.bad, b.rowOf, b.sparse, b.guess, b.filled = rng, b.bad[:0], nil, false, false, false
 	b.arrived = b.parts[len(b.parts)-1].Appended
 	b.made = !slices.ContainsFunc(b.parts, func(p part) bool { return p.plan != b.m.Plan })
-	if b.m.Memory != nil && (b.hot != nil || rng.First < b.o.first) {
+	if b.m.Memory != nil && (b.hot != nil || b.warmsUp()) {
 		// precomputed inputs are unusable if the state of the windowed aggregates must be pulled separately from the
 		// weights, or if some rows only update the aggregates
 		b.made = false
@@ -194,10 +198,10 @@ func (b *batcher) prepare(ctx context.Context, rng tidemill.Range) (err error) {
 func (b *batcher) build(pulled bool) error {
 	if b.needsWindows() {
 		if !pulled {
-			if err := b.listPages(); err != nil || !b.made || b.deriver != nil {
+			if err := b.listPages(); err != nil || !b.idsPrecedeWindows() {
 				return err
 			}
-			if err := b.identify(); err != nil { // in this case the ids do not depend on the windowed aggregates
+			if err := b.identifyUsable(); err != nil {
 				return err
 			}
 			b.addPagesToPull()

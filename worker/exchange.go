@@ -60,7 +60,7 @@ func (b *batcher) pull(ctx context.Context, i int) error {
 	if b.needsWindows() && !b.sparse {
 		p.pull = b.pagePull(i)
 	}
-	p.pull.After = b.cur.Range.First
+	p.pull.After, p.pull.Pages = b.cur.Range.First, len(b.pages)
 	switch {
 	case i != b.home:
 	case b.deriver == nil:
@@ -68,8 +68,8 @@ func (b *batcher) pull(ctx context.Context, i int) error {
 	default:
 		p.pull.Known = b.deriver.Frozen()
 	}
-	if i < len(b.o.pulls) && b.o.pulls[i] != nil {
-		return b.o.pulls[i].pull(ctx, b.o.ps[i], b.cur.Members, &p.pull, &p.reply)
+	if i < len(b.o.shared) && b.o.shared[i] != nil {
+		return b.o.shared[i].pull(ctx, b.o.ps[i], b.cur.Members, &p.pull, &p.reply)
 	}
 	if b.hot == nil || p.pull.Bare || p.pull.Apart {
 		return b.o.ps[i].Pull(ctx, &p.pull, &p.reply)
@@ -89,6 +89,8 @@ func (b *batcher) pullAgain(ctx context.Context) error {
 		<-b.slots
 		defer func() { b.slots <- struct{}{} }()
 	}
+	b.o.turnTo(awaitsServers)
+	defer b.o.turnTo(computes)
 	var others errgroup.Group
 	for i := 1; i < len(b.peers); i++ {
 		others.Go(func() error { return b.pullRetrying(ctx, i) })
@@ -241,5 +243,8 @@ func (b *batcher) fillTag() error {
 
 // push sends server i its part of the gradient. It may be called concurrently for different servers.
 func (b *batcher) push(ctx context.Context, i int) error {
+	if i < len(b.o.shared) && b.o.shared[i] != nil {
+		return b.o.shared[i].push(ctx, b.o.ps[i], &b.peers[i].push)
+	}
 	return b.o.ps[i].Push(ctx, &b.peers[i].push)
 }

@@ -33,7 +33,7 @@ type loop struct {
 	identity   string       // identity of the topic that the loop reads; empty if unknown
 	end        atomic.Int64 // offset at which reading ends, or -1 if there is no end; any goroutine may set it
 	linger     time.Duration
-	first      int64 // offset at which the job begins
+	first      int64 // offset (for a lane, position in the merged log) at which the job begins
 	step       int64 // maximum number of rows per batch
 	partitions int   // number of the job's partitions on this worker
 
@@ -42,9 +42,12 @@ type loop struct {
 	peers  []tidemill.Member
 	ps     []wire.PS
 	remote bool           // at least one parameter server is in another process
-	pulls  []*sharedPulls // combined pulls, indexed by parameter server; an element is nil if pulls from that server are not shared
+	shared []*sharedCalls // combined calls, indexed by parameter server; an element is nil if calls to that server are not shared
 	m      *model.Model
 	batch  *batcher
+
+	watch    *stopwatch // shared by the job's loops; nil in an Inline worker
+	activity activity
 
 	grants   grants        // grants queued by the link's goroutine
 	relinked chan struct{} // signals that the link to the trainer was re-established; capacity 1
@@ -114,9 +117,7 @@ func (o *loop) setPartition(a *tidemill.Assignment) {
 
 // setLane configures the loop to read its share of the merged log.
 func (o *loop) setLane(a *tidemill.Assignment, log *mergedLog) {
-	if o.log = log; len(a.Lanes) == 1 { // a single lane's offsets equal the positions in the merged log; every job with windows has one lane
-		o.first = order.FirstRank(a)
-	}
+	o.log, o.first = log, order.FirstRank(a)
 	if a.Spec.Train.End != nil {
 		o.final = order.EndRank(a)
 	}
@@ -260,9 +261,8 @@ func (o *loop) run(ctx context.Context) error {
 	defer func() {
 		cancel()
 		o.calls.wait()
-		for _, s := range o.pulls {
-			s.leave(o.partition)
-		}
+		o.turnTo(awaitsRows)
+		o.leaveShared()
 	}()
 	if err := o.open(ctx); err != nil {
 		return o.fault(ctx, err)
@@ -286,6 +286,7 @@ func (o *loop) run(ctx context.Context) error {
 		}
 		o.reportChanges()
 		timer.Reset(wait)
+		o.turnTo(awaitsRows)
 		select {
 		case <-ctx.Done():
 			return nil
@@ -301,6 +302,13 @@ func (o *loop) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+	}
+}
+
+// leaveShared tells the job's other lanes on this worker not to wait for this one.
+func (o *loop) leaveShared() {
+	for _, s := range o.shared {
+		s.leave(o.partition)
 	}
 }
 
@@ -421,6 +429,9 @@ func (o *loop) report(joined bool) {
 	o.reported = o.core.Next()
 	r := &wire.Report{Joined: joined, Next: o.core.Next(), Acked: o.core.Next(), Offers: append([]wire.Offer(nil), o.offers...)}
 	r.AtEnd, r.End = o.gotGrant, o.upTo
+	if o.watch != nil {
+		r.Spent = o.watch.spent()
+	}
 	o.send(r)
 }
 
@@ -445,6 +456,8 @@ func (o *loop) fault(ctx context.Context, err error) error {
 // finalReport sends the loop's final report, and repeats it on every new link until an assignment ends the loop. A
 // report without Torn or Fault is not sent.
 func (o *loop) finalReport(ctx context.Context, r *wire.Report) error {
+	o.leaveShared()
+	o.turnTo(awaitsRows)
 	if r == nil {
 		r = &wire.Report{Torn: o.torn}
 	}

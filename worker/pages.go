@@ -16,7 +16,8 @@ import (
 // of the parameter rows depend on the aggregates, and the pages are pulled first.
 //
 // Only a partition's owner writes its pages, and a parameter server answers the owner's pull only after applying its
-// earlier pushes. The pages therefore reflect exactly the preceding rows of the partition, at any staleness.
+// earlier pushes. The pages therefore reflect exactly the preceding rows of the partition, at any staleness. The
+// lanes of a job share one set of pages, and each adds the earlier rows of its round itself (windowed.Asked.Earlier).
 
 // paged is the part of a prepared batch that concerns pages, the table rows that hold the state of windowed aggregates.
 type paged struct {
@@ -41,9 +42,19 @@ func (b *batcher) needsWindows() bool { return b.m.Memory != nil && !b.paged.fil
 
 // listPages determines which state rows of the windowed aggregates (pages) the batch needs. Every row of the batch must
 // have an event time.
-func (b *batcher) listPages() error {
-	b.asked.WholeSums = b.wholeSums
-	if err := b.m.Memory.Ask(&b.asked, b.o.partition, b.rec, len(b.shards)); err != nil {
+func (b *batcher) listPages() (err error) {
+	b.asked.WholeSums, b.asked.Earlier = b.wholeSums, nil
+	owner := b.o.partition
+	if b.o.log != nil {
+		owner = 0
+		if b.asked.Earlier, err = b.o.in.lane.earlier(b.rng.First); err != nil {
+			return err
+		}
+	}
+	if b.asked.Earlier != nil {
+		defer b.asked.Earlier.Release()
+	}
+	if err := b.m.Memory.Ask(&b.asked, owner, b.rec, len(b.shards)); err != nil {
 		return err
 	}
 	for k, ids := range b.asked.IDs {
@@ -53,6 +64,28 @@ func (b *batcher) listPages() error {
 		clear(b.prepared.requested[i].ids[b.tables:])
 	}
 	return nil
+}
+
+// idsPrecedeWindows reports whether the batch's ids can be computed before its pages are pulled.
+func (b *batcher) idsPrecedeWindows() bool {
+	if b.made {
+		return b.deriver == nil
+	}
+	return b.early.plan != nil && b.hot == nil && b.idsAreFixed() && !b.warmsUp()
+}
+
+// identifyUsable computes the ids of the rows that pass the feature checks. The other rows stay in the batch until the
+// windowed aggregates have counted them.
+func (b *batcher) identifyUsable() error {
+	if b.made {
+		return b.identify()
+	}
+	all := b.rec
+	b.rec = feature.Drop(all, b.m.Plan.Check(all, true))
+	err := b.identify()
+	b.rec.Release()
+	b.rec = all
+	return err
 }
 
 // addPagesToPull adds the state rows of the windowed aggregates (pages) to the pull of the parameter rows. The ids of
@@ -116,10 +149,11 @@ func (b *batcher) computeWindows() error {
 			b.peers[i].grads[t] = g
 		}
 	}
+	for i := range b.prepared.requested { // a repeated pull does not need the state of the windowed aggregates again
+		clear(b.prepared.requested[i].ids[b.tables:])
+	}
+	identified := b.sparse
 	if b.made {
-		for i := range b.prepared.requested { // a repeated pull does not need the state of the windowed aggregates again
-			clear(b.prepared.requested[i].ids[b.tables:])
-		}
 		if len(feature.Repeats(b.rec)) == 0 {
 			return b.fillLateNumbers()
 		}
@@ -129,6 +163,7 @@ func (b *batcher) computeWindows() error {
 	}
 	b.dropWarmUpRows()
 	b.drop(b.m.Plan.Check(b.rec, true))
+	b.sparse = identified && b.in.N == int(b.rec.NumRows()) // the ids hold if only the expected rows were dropped
 	return nil
 }
 
@@ -157,15 +192,19 @@ func (b *batcher) fillLateNumbers() error {
 	return errors.Join(errs...)
 }
 
+// warmsUp reports whether the batch has rows before the job's first offset.
+func (b *batcher) warmsUp() bool { return b.o.rank(b.rng.First) < b.o.first }
+
 // dropWarmUpRows removes the rows before the job's first offset. They are read only to fill the windowed aggregates.
 func (b *batcher) dropWarmUpRows() {
-	if b.rng.First >= b.o.first {
+	if !b.warmsUp() {
 		return
 	}
+	shift := b.o.rank(b.rng.First) - b.rng.First
 	b.fillOffsets()
 	var before []feature.BadRow
 	for i, off := range b.rowOf {
-		if off < b.o.first {
+		if off+shift < b.o.first {
 			before = append(before, feature.BadRow{Row: i})
 		}
 	}
@@ -186,4 +225,7 @@ func (b *batcher) addPagesToPush(i int, push *wire.PushRequest) {
 	}
 	copy(push.IDs[b.tables:], b.writes[i].ids[b.tables:])
 	push.Clock = b.asked.Clock
+	if b.peers[i].reply.Packs {
+		push.Pages = len(b.pages)
+	}
 }

@@ -52,7 +52,7 @@ func (o *loop) begin(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		in.lane, in.cancel = newLane(o.log, fetcher, o.partition, from, o.log.unreadBy(o.m)), func() {}
+		in.lane, in.cancel = newLane(o.log, fetcher, o.partition, from, o.m), func() {}
 		in.rows = newReadAhead(context.WithoutCancel(ctx), in.lane, o.batch.early, o.partitions, o.step, from, from)
 		return nil
 	}

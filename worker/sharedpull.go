@@ -10,23 +10,37 @@ import (
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
-// sharedPulls combines the pulls that this worker's lanes make of one parameter server in one round. At staleness 0 they all get the
-// same parameters, so the dense blocks and each id need to cross the network only once.
+// sharedCalls combines the calls that this worker's lanes make to one parameter server in one round. At staleness 0 they
+// all pull the same parameters, so the dense blocks and each id need to cross the network only once.
 //
-// The first lane to pull waits for those other lanes of the round that have already pulled an earlier round on this
-// worker. Such a lane is certain to pull this round too, or to leave. A lane that has just moved to this worker is not
-// waited for, since its former owner may have pushed the round.
-type sharedPulls struct {
+// A lane waits only for lanes that are certain to make the same call, or to leave. For a round's first pull, these are
+// the lanes that have pulled an earlier round on this worker. A lane that has just moved here is not waited for, since
+// its former owner may have pushed the round. For a second pull, they are the lanes whose first pull had no weights.
+type sharedCalls struct {
 	shards int
 
 	mu     sync.Mutex
-	newest map[int]int64        // round of each lane's newest pull
-	open   map[int64]*pullGroup // groups that are still waiting for lanes, by round
+	newest map[int]lanePull    // each lane's newest pull
+	open   map[turn]*pullGroup // groups that are still waiting for lanes
 	free   []*pullGroup
+	pushes map[int64]*pushGroup // groups that are still waiting for lanes, by round
+	single bool                 // the server does not take groups of pushes
+}
+
+// turn identifies the first or a later pull of a round.
+type turn struct {
+	round int64
+	again bool
+}
+
+type lanePull struct {
+	round   int64
+	partial bool // the pull asked for no weights, so another follows in the same round
 }
 
 // pullGroup is a set of pulls that are sent as one request.
 type pullGroup struct {
+	turn    turn
 	awaited []int         // lanes that have yet to join
 	users   int           // number of members that have not yet copied their rows
 	full    chan struct{} // closed when no more lanes can join
@@ -39,21 +53,21 @@ type pullGroup struct {
 	reply   wire.PullReply
 }
 
-// newSharedPulls returns a job's shared pulls, indexed by parameter server. An element is nil if the staleness is not
+// newSharedCalls returns a job's shared calls, indexed by parameter server. An element is nil if the staleness is not
 // 0, or if the server is in this process, where combining ids costs as much as it saves.
-func newSharedPulls(a *tidemill.Assignment, member string) []*sharedPulls {
+func newSharedCalls(a *tidemill.Assignment, member string) []*sharedCalls {
 	servers := a.PSes()
-	pulls := make([]*sharedPulls, len(servers))
+	pulls := make([]*sharedCalls, len(servers))
 	for i, id := range servers {
 		if a.Spec.Train.Staleness == 0 && id != member {
-			pulls[i] = &sharedPulls{shards: len(a.Shards), newest: map[int]int64{}, open: map[int64]*pullGroup{}}
+			pulls[i] = &sharedCalls{shards: len(a.Shards), newest: map[int]lanePull{}, open: map[turn]*pullGroup{}, pushes: map[int64]*pushGroup{}}
 		}
 	}
 	return pulls
 }
 
 // pull pulls parameters for one lane. If possible, it combines the request with those of the round's other lanes.
-func (s *sharedPulls) pull(ctx context.Context, ps wire.PS, lanes []int, req *wire.PullRequest, into *wire.PullReply) error {
+func (s *sharedCalls) pull(ctx context.Context, ps wire.PS, lanes []int, req *wire.PullRequest, into *wire.PullReply) error {
 	g, starts, leads := s.join(lanes, req)
 	if g == nil {
 		return ps.Pull(ctx, req, into)
@@ -81,21 +95,25 @@ func (s *sharedPulls) pull(ctx context.Context, ps wire.PS, lanes []int, req *wi
 // join adds a pull to the open group of its round. If there is none, it opens one, and the caller becomes the leader,
 // which sends the combined request. join also returns the position of the pull's first id in each of the group's
 // tables. The group is nil if there is no lane to wait for.
-func (s *sharedPulls) join(lanes []int, req *wire.PullRequest) (g *pullGroup, starts []int, leads bool) {
+func (s *sharedCalls) join(lanes []int, req *wire.PullRequest) (g *pullGroup, starts []int, leads bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.newest[req.Partition] = req.Round
-	if g = s.open[req.Round]; g == nil {
+	last, known := s.newest[req.Partition]
+	now := lanePull{req.Round, req.Bare || req.Apart}
+	at := turn{req.Round, known && last.round == req.Round && !now.partial}
+	s.newest[req.Partition] = now
+	s.expectPush(req.Round, req.Partition)
+	if g = s.open[at]; g == nil {
 		var awaited []int
 		for _, lane := range lanes {
-			if round, ok := s.newest[lane]; ok && round < req.Round {
+			if p, ok := s.newest[lane]; ok && (p.round < req.Round && !at.again || p.round == req.Round && at.again && p.partial) {
 				awaited = append(awaited, lane)
 			}
 		}
 		if len(awaited) == 0 {
 			return nil, nil, false
 		}
-		g, leads = s.newGroup(req, awaited), true
+		g, leads = s.newGroup(at, req, awaited), true
 	}
 	g.users++
 	all := &g.request
@@ -114,7 +132,7 @@ func (s *sharedPulls) join(lanes []int, req *wire.PullRequest) (g *pullGroup, st
 }
 
 // newGroup opens an empty group for the round of req. The caller holds mu.
-func (s *sharedPulls) newGroup(req *wire.PullRequest, awaited []int) (g *pullGroup) {
+func (s *sharedCalls) newGroup(at turn, req *wire.PullRequest, awaited []int) (g *pullGroup) {
 	if n := len(s.free); n > 0 {
 		g, s.free = s.free[n-1], s.free[:n-1]
 	} else {
@@ -125,24 +143,24 @@ func (s *sharedPulls) newGroup(req *wire.PullRequest, awaited []int) (g *pullGro
 		g.ids[t] = g.ids[t][:0]
 	}
 	g.awaited, g.full, g.done, g.served = awaited, make(chan struct{}), make(chan struct{}), false
-	g.request = wire.PullRequest{Header: req.Header, IDs: g.request.IDs, Bare: true, Apart: true, Known: req.Known}
-	s.open[req.Round] = g
+	g.request = wire.PullRequest{Header: req.Header, IDs: g.request.IDs, Bare: true, Apart: true, Known: req.Known, Pages: req.Pages}
+	g.turn, s.open[at] = at, g
 	return g
 }
 
 // stopAwaiting removes lane from the lanes that g waits for, and closes g if none are left. The caller holds mu.
-func (s *sharedPulls) stopAwaiting(g *pullGroup, lane int) {
+func (s *sharedCalls) stopAwaiting(g *pullGroup, lane int) {
 	if i := slices.Index(g.awaited, lane); i >= 0 {
 		g.awaited = slices.Delete(g.awaited, i, i+1)
 	}
 	if len(g.awaited) == 0 {
-		delete(s.open, g.request.Round)
+		delete(s.open, g.turn)
 		close(g.full)
 	}
 }
 
-// leave removes a lane that has stopped, and whose pulls have returned. s may be nil.
-func (s *sharedPulls) leave(lane int) {
+// leave removes a lane that will make no more calls. s may be nil.
+func (s *sharedCalls) leave(lane int) {
 	if s == nil {
 		return
 	}
@@ -152,10 +170,13 @@ func (s *sharedPulls) leave(lane int) {
 	for _, g := range s.open {
 		s.stopAwaiting(g, lane)
 	}
+	for round := range s.pushes {
+		s.pushArrived(round, lane)
+	}
 }
 
 // send waits for the lanes of a group and pulls their distinct ids.
-func (s *sharedPulls) send(ctx context.Context, ps wire.PS, g *pullGroup) {
+func (s *sharedCalls) send(ctx context.Context, ps wire.PS, g *pullGroup) {
 	defer close(g.done)
 	select {
 	case <-g.full:
@@ -175,7 +196,8 @@ func (s *sharedPulls) send(ctx context.Context, ps wire.PS, g *pullGroup) {
 // copyTo fills in the reply to a member's request.
 func (g *pullGroup) copyTo(into *wire.PullReply, req *wire.PullRequest, starts []int) {
 	// the members can share the learned state (Home): each pull returns a new slice, which is only read
-	if into.Home = g.reply.Home; req.Bare {
+	into.Home, into.Packs = g.reply.Home, g.reply.Packs
+	if req.Bare {
 		return
 	}
 	into.Rows = resized(into.Rows, len(req.IDs))

@@ -51,8 +51,8 @@ func (p *roundPS) Pull(_ context.Context, req *wire.PullRequest, into *wire.Pull
 	return nil
 }
 
-func newTestPulls() *sharedPulls {
-	return newSharedPulls(&tidemill.Assignment{Shards: slices.Repeat([]tidemill.Owner{{Member: "ps"}}, 4)}, "worker")[0]
+func newTestPulls() *sharedCalls {
+	return newSharedCalls(&tidemill.Assignment{Shards: slices.Repeat([]tidemill.Owner{{Member: "ps"}}, 4)}, "worker")[0]
 }
 
 // Each lane gets the rows that it would have pulled alone, and the server sees one pull per round, without duplicate
@@ -108,12 +108,12 @@ func TestSharedPullsOutliveALane(t *testing.T) {
 	lanes := []int{0, 1, 2}
 	for name, c := range map[string]struct {
 		fenced int
-		then   func(s *sharedPulls, pull func(int), cancelFirst func())
+		then   func(s *sharedCalls, pull func(int), cancelFirst func())
 		want   error // expected error of lane 0, the leader
 	}{
-		"an awaited lane leaves": {-1, func(s *sharedPulls, _ func(int), _ func()) { s.leave(2) }, nil},
-		"the leader stops":       {-1, func(_ *sharedPulls, _ func(int), cancel func()) { cancel() }, context.Canceled},
-		"the leader is fenced":   {0, func(_ *sharedPulls, pull func(int), _ func()) { pull(2) }, tidemill.ErrFenced},
+		"an awaited lane leaves": {-1, func(s *sharedCalls, _ func(int), _ func()) { s.leave(2) }, nil},
+		"the leader stops":       {-1, func(_ *sharedCalls, _ func(int), cancel func()) { cancel() }, context.Canceled},
+		"the leader is fenced":   {0, func(_ *sharedCalls, pull func(int), _ func()) { pull(2) }, tidemill.ErrFenced},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

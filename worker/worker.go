@@ -137,9 +137,10 @@ type job struct {
 	spec  string // hash of the spec from which the model was compiled
 	link  *link
 	log   *mergedLog // merged log that the lanes read; nil if the job has no lanes
-	// combined pulls, indexed by parameter server; the loops share them, since all have the same generation and shard
+	// combined calls, indexed by parameter server; the loops share them, since all have the same generation and shard
 	// map
-	pulls    []*sharedPulls
+	shared   []*sharedCalls
+	watch    stopwatch
 	loops    map[int]*running
 	warnedAt time.Time // time of the last warning that the job waits for a graph file
 }
@@ -253,7 +254,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		j.log = newMergedLog(j.w, &a)
 	}
 	if len(j.loops) == 0 {
-		j.pulls = newSharedPulls(&a, j.w.cfg.Member)
+		j.shared = newSharedCalls(&a, j.w.cfg.Member)
 	}
 	survey := newSurvey()
 	for p, o := range a.Partitions {
@@ -263,7 +264,7 @@ func (j *job) assign(ctx context.Context, a tidemill.Assignment) bool {
 		lctx, cancel := context.WithCancel(ctx)
 		r := &running{owner: o, generation: a.Generation, routes: routes, cancel: cancel, done: make(chan struct{})}
 		r.loop = newLoop(j.w, &a, p, j.model, j.link, survey, j.log)
-		r.loop.in, r.loop.pulls = kept[p], j.pulls
+		r.loop.in, r.loop.shared, r.loop.watch = kept[p], j.shared, &j.watch
 		delete(kept, p)
 		j.loops[p] = r
 		j.link.add(r.loop)

@@ -56,6 +56,9 @@ func showJob(w io.Writer, st jobs.Status) {
 	if rows, seconds := totalLag(st.Lag); rows > 0 {
 		row("behind", "%s rows; the oldest has waited %.0f s", display.Count(rows), seconds)
 	}
+	for _, b := range st.Bounds {
+		row("bound", "%s", b.What)
+	}
 	if st.Gradients != "" {
 		row("gradients", "%s", st.Gradients)
 	}

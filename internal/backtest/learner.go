@@ -21,7 +21,7 @@ import (
 // A learner trains a job with the real worker and parameter server, in the caller's goroutine. Its input rows already
 // contain the windowed aggregates. It implements evaluator, and predicts like a replica that has all live updates.
 type learner struct {
-	train  tidemill.TrainSpec // the job's training settings, before the backtest overrides some of them
+	job    tidemill.Spec // the job's settings, before the backtest overrides some of them
 	model  *model.Model
 	graph  []byte
 	server *ps.Inline
@@ -40,7 +40,7 @@ func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, s
 		Job: job.Model, Spec: *job, Seq: 1, Generation: 1, State: tidemill.JobRunning, Cut: tidemill.Cut{0}, Program: jobrecord.Program,
 		Partitions: owner, Shards: owner, Members: map[string]tidemill.Member{self: {ID: self}},
 	}
-	s, l := &a.Spec, &learner{train: job.Train, stale: true}
+	s, l := &a.Spec, &learner{job: *job, stale: true}
 	s.Device, s.Shards, s.Train.Staleness, s.Train.HotRows, s.Train.HotBatches = "", 1, 0, 0, 0
 	if a.Schema, err = model.EncodeSchema(schema); err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func newLearner(ctx context.Context, job *tidemill.Spec, schema *arrow.Schema, s
 // roundAt returns the size of the job's next round after it has trained on the given number of rows, assuming that
 // enough rows are waiting.
 func (l *learner) roundAt(rows int64) int64 {
-	size, _ := order.SizeAt(&l.train, rows)
+	size, _ := order.SizeAt(&l.job, rows)
 	return size
 }
 

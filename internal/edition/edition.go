@@ -61,6 +61,8 @@ const (
 	FollowedPipes Capability = 4 // submit refuses windows that replicas cannot compute from the input of the job's pipes
 	LocalTimes    Capability = 4 // time.zone also applies to Kafka records and to the times of a label join
 	QuotedNumbers Capability = 4 // a field of JSON records in Kafka whose texts are all numbers is a number, as in a file
+	SharedPages   Capability = 4 // a job with windows, histories or dedup may have several lanes
+	SteppedRounds Capability = 4 // rounds of several lanes grow by one lane at a time
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

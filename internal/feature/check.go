@@ -280,6 +280,11 @@ func Drop(rows arrow.RecordBatch, bad []BadRow) arrow.RecordBatch {
 			bad = bad[1:]
 		}
 	}
+	return Keep(rows, kept)
+}
+
+// Keep returns the rows with the given indexes. The caller releases the result, and still owns rows.
+func Keep(rows arrow.RecordBatch, kept []int) arrow.RecordBatch {
 	out, err := arrowrows.Take(rows, kept, nil)
 	if err != nil {
 		panic("feature: " + err.Error()) // taking rows of one batch fails only for a type that Arrow cannot copy

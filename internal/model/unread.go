@@ -1,12 +1,6 @@
 package model
 
-import (
-	"slices"
-
-	"github.com/apache/arrow-go/v18/arrow"
-
-	"github.com/tidemill/tidemill/internal/expr"
-)
+import "github.com/apache/arrow-go/v18/arrow"
 
 // Unread returns the names of the topic's columns whose values training never reads.
 func (m *Model) Unread() map[string]bool {
@@ -15,11 +9,8 @@ func (m *Model) Unread() map[string]bool {
 		read[name] = true
 	}
 	if m.Memory != nil {
-		for _, name := range slices.Concat(m.Memory.IDColumns(), m.Memory.LabelColumns(), expr.Names(m.Spec.Updates.Where)) {
+		for _, name := range m.Memory.Sources() {
 			read[name] = true
-		}
-		for _, f := range append(m.Memory.Needs(), m.Memory.TimeFields()...) {
-			read[f.Name] = true
 		}
 	}
 	var kept []arrow.Field

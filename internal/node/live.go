@@ -153,10 +153,7 @@ func (n *Node) roles(ctx context.Context, m tidemill.Member, s *lease.Session, s
 			return nil
 		})
 	}
-	var sequenced *merged.Caches
-	if n.cfg.has(RoleWorker) {
-		sequenced = new(merged.Caches)
-	}
+	sequenced := new(merged.Caches)
 	if n.cfg.has(RoleTrainer) {
 		events := n.metrics.judgeEvents(n.cfg.Judge, n.hintServing)
 		events.Gap = func(model string) { n.metrics.gaps.WithLabelValues(model).Inc() }

@@ -227,10 +227,10 @@ func TestRoundsAreTheBatchesOfOnePartition(t *testing.T) {
 		rows, available := rapid.Int64Range(0, 1<<22).Draw(t, "rows"), rapid.Int64Range(1, 1<<14).Draw(t, "available")
 		one := tidemill.TrainSpec{Batch: int(RoundRows(&spec)), FirstBatch: 1}
 		size, _ := BatchesAt(&one, rows)
-		if r := Next(&spec, rows, available, false); (r.Count > 0) != (available >= size) {
+		if r := Next(&tidemill.Spec{Train: spec}, rows, available, false); (r.Count > 0) != (available >= size) {
 			t.Fatalf("%+v with %d rows for rounds of %d", r, available, size)
 		}
-		r := Next(&spec, rows, available, true)
+		r := Next(&tidemill.Spec{Train: spec}, rows, available, true)
 		if last, _ := BatchesAt(&one, rows+(r.Count-1)*r.Rows); r.Count < 1 || r.Rows != min(size, available) || last != size || r.FirstLane+r.Lanes > spec.Lanes {
 			t.Fatalf("%+v for rounds of %d", r, size)
 		}
@@ -276,6 +276,37 @@ func FuzzDecodeSpan(f *testing.F) {
 		}
 		if cut := s.CutAt(s.End()); cut.Rows()-s.From.Rows() != s.Rows {
 			t.Fatalf("%d ranks lead from %v to %v", s.Rows, s.From, cut)
+		}
+	})
+}
+
+// From edition 4 on, rounds of several lanes grow by one lane at a time, and reach their full size at the same row as
+// before. Rounds follow each other without a gap, also after a short one.
+func TestRoundsGrowByLanes(t *testing.T) {
+	s := &tidemill.Spec{Rules: tidemill.RulesNow, Train: tidemill.TrainSpec{Batch: 512, FirstBatch: 1, Lanes: 8}}
+	old := &tidemill.Spec{Rules: tidemill.RulesLanes, Train: s.Train}
+	for rows, want := range map[int64][2]int{500_000: {1, 1}, 600_000: {2, 2}, 1_000_000: {3, 2}, 1_900_000: {7, 4}, 2_100_000: {8, 8}} {
+		if got := [2]int{LanesAt(s, rows), LanesAt(old, rows)}; got != want {
+			t.Errorf("after %d rows, editions 4 and 3 use %v lanes, want %v", rows, got, want)
+		}
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		lanes := rapid.IntRange(2, 9).Draw(t, "lanes")
+		s.Train = tidemill.TrainSpec{Batch: 6, Lanes: lanes, Round: rapid.IntRange(lanes, 6*lanes).Draw(t, "round")}
+		s.Train.FirstBatch = rapid.IntRange(1, s.Train.Round).Draw(t, "first")
+		last := int64(0)
+		for rows := int64(0); rows < int64(tidemill.BatchGrowth+2)*int64(s.Train.Round); {
+			size, count := SizeAt(s, rows)
+			if size < last || size > max(int64(s.Train.FirstBatch), rows/tidemill.BatchGrowth) || count < 1 {
+				t.Fatalf("after %d rows, %d rounds of %d follow rounds of %d", rows, count, size, last)
+			}
+			if rest, _ := SizeAt(s, rows+1); size > 1 && rest != size-1 {
+				t.Fatalf("a round of %d that is cut short after one row continues with %d", size, rest)
+			}
+			rows, last = rows+size, size
+		}
+		if last != int64(s.Train.Round) {
+			t.Fatalf("the rounds end with %d rows", last)
 		}
 	})
 }

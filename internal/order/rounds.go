@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 )
 
 // turnRows applies to training rounds that are too small to use all of a job's lanes. After this many rows, such rounds
@@ -33,22 +34,51 @@ func (r Rounds) Step(i int) int64 {
 }
 
 // SizeAt returns the size of a job's rounds after it has trained on the given number of rows, and how many rounds have
-// that size before it grows. The rounds equal the batches that a single-partition topic would have with a train.batch
-// of RoundRows. If the job's batches do not grow, the first round has the size of one batch.
-func SizeAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
-	whole := tidemill.TrainSpec{Batch: int(RoundRows(t)), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
-	return BatchesAt(&whole, rows)
+// that size before it grows. After a short round, the next has the rest of the interrupted one, as in BatchesAt.
+func SizeAt(s *tidemill.Spec, rows int64) (size, count int64) {
+	return aligned(rows, func(rows int64) (int64, int64) { return scheduledAt(s, rows) })
+}
+
+// scheduledAt is like SizeAt, for a job without short rounds. The rounds equal the batches that a single-partition topic
+// would have with a train.batch of RoundRows. If the job's batches do not grow, the first round has the size of one
+// batch. With edition.SteppedRounds, rounds of several lanes grow by one lane at a time instead of doubling.
+func scheduledAt(s *tidemill.Spec, rows int64) (size, count int64) {
+	t, most := &s.Train, RoundRows(&s.Train)
+	whole := tidemill.TrainSpec{Batch: int(most), FirstBatch: cmp.Or(t.FirstBatch, t.Batch), Growth: t.Growth, Rest: t.Rest}
+	size, count = whole.BatchesAt(rows)
+	if !edition.SteppedRounds.In(s.Rules) || t.Lanes < 2 || t.Growth > 0 || rows < 0 || size == most || size < shareRows(t) {
+		return size, count
+	}
+	share := shareRows(t)
+	size = min(most, max(size, rows/tidemill.BatchGrowth/share*share))
+	next := min(most, (size/share+1)*share)
+	return size, (tidemill.BatchGrowth*next - rows + size - 1) / size
+}
+
+// shareRows returns the maximum number of rows that one lane trains in a round.
+func shareRows(t *tidemill.TrainSpec) int64 {
+	return (RoundRows(t) + int64(t.Lanes) - 1) / int64(t.Lanes)
+}
+
+// lanesFor returns the number of lanes that share a round of the given size.
+func lanesFor(t *tidemill.TrainSpec, size int64) int {
+	return int((size + shareRows(t) - 1) / shareRows(t))
 }
 
 // BatchesAt returns the size of the next batches after the given number of rows, and how many have that size, for a job
 // with edition.AlignedBatches. Unlike TrainSpec.BatchesAt, after a short batch it returns the rest of the
 // batch that was interrupted. Later batches therefore have the same boundaries whether or not the stream paused.
 func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
+	return aligned(rows, t.BatchesAt)
+}
+
+// aligned returns the next batches of a schedule after the given number of rows, which may end within a batch.
+func aligned(rows int64, schedule func(rows int64) (size, count int64)) (size, count int64) {
 	if rows < 0 {
-		return t.BatchesAt(rows)
+		return schedule(rows)
 	}
 	for first := int64(0); ; first += size * count {
-		size, count = t.BatchesAt(first)
+		size, count = schedule(first)
 		switch whole, begun := (rows-first)/size, (rows-first)%size; {
 		case whole >= count:
 		case begun > 0:
@@ -65,14 +95,13 @@ func BatchesAt(t *tidemill.TrainSpec, rows int64) (size, count int64) {
 //
 // A round gets only as many lanes as it needs, because each push has a fixed cost. The lanes' shares of a round depend
 // only on its size.
-func Next(t *tidemill.TrainSpec, rows, available int64, short bool) Rounds {
-	size, count := SizeAt(t, rows)
+func Next(s *tidemill.Spec, rows, available int64, short bool) Rounds {
+	t := &s.Train
+	size, count := SizeAt(s, rows)
 	if available < size && available > 0 && short {
 		size = available
 	}
-	lanes := int64(t.Lanes)
-	share := (RoundRows(t) + lanes - 1) / lanes
-	r := Rounds{Rows: size, Count: min(count, available/size), Lanes: int((size + share - 1) / share)}
+	r := Rounds{Rows: size, Count: min(count, available/size), Lanes: lanesFor(t, size)}
 	if groups := int64(t.Lanes / r.Lanes); groups > 1 && rows >= 0 {
 		r.FirstLane = int(rows/turnRows%groups) * r.Lanes
 		r.Count = min(r.Count, (turnRows-rows%turnRows+size-1)/size)
@@ -100,5 +129,28 @@ func ShareOf(run *tidemill.Run, lane, lanes int) Share {
 	return s
 }
 
+// Earlier returns the positions of each round that precede the lane's.
+func (s Share) Earlier() Share { return Share{Rows: s.Skip, Every: s.Every} }
+
+// Of returns the number of positions that the share has in a span of whole rounds.
+func (s Share) Of(span Span) int64 { return span.Rows / s.Every * s.Rows }
+
 // Rank returns the position in the merged log of the lane's i-th row, counted from the beginning of the first round.
 func (s Share) Rank(i int64) int64 { return i/s.Rows*s.Every + s.Skip + i%s.Rows }
+
+// LanesAt returns the number of lanes that share a full round after the given number of rows.
+func LanesAt(s *tidemill.Spec, rows int64) int {
+	size, _ := scheduledAt(s, rows)
+	return lanesFor(&s.Train, size)
+}
+
+// AllLanesAt returns the number of rows after which a job's rounds are large enough to use all its lanes.
+func AllLanesAt(s *tidemill.Spec) (rows int64) {
+	for t := &s.Train; ; {
+		size, count := scheduledAt(s, rows)
+		if lanesFor(t, size) >= t.Lanes || size >= RoundRows(t) {
+			return rows
+		}
+		rows += size * count
+	}
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/ps/optim"
 )
 
@@ -104,11 +105,12 @@ func (c *checker) lanes() {
 			c.add(k.path, "leave it out", "%s has no meaning with train.order: off, where a round has a batch of each partition", k.path)
 		}
 	}
-	if t.Lanes > 1 && c.s.Dedup.Column != "" {
-		c.add("train.lanes", "leave it out, or remove the duplicates in a pipe", "a job with dedup has one lane")
-	} else if t.Lanes > 1 && c.s.Remembers() {
-		c.add("train.lanes", "leave it out; or, if the topic is partitioned by the windows' key, write train.order: off to train each partition by itself",
-			"a job with windowed columns has one lane, because each row's windows need the rows just before it")
+	switch {
+	case t.Lanes <= 1 || !windowed.NeedsOneLane(c.s):
+	case edition.SharedPages.In(c.s.Rules):
+		c.add("train.lanes", "leave it out, or leave train.staleness out", "a job with windowed columns or dedup has one lane unless train.staleness is 0")
+	default:
+		c.add("train.lanes", edition.SharedPages.Remedy(), "a job with windowed columns or dedup has one lane before edition %d", edition.SharedPages.Since())
 	}
 }
 

@@ -30,7 +30,7 @@ func write(s *tidemill.Spec, zeroDelay bool) []byte {
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}
-	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || c.Architecture.Kind == tidemill.Auto || windowed.Needed(c)) {
+	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || c.Architecture.Kind == tidemill.Auto || windowed.NeedsOneLane(c)) {
 		c.Train.Lanes = 0 // omit the default number of lanes
 	}
 	if c.Gate.Clip == gateClip {

@@ -41,6 +41,9 @@ func (p *Plan) Answer(a *Asked, pages [][]float32, rows arrow.RecordBatch) (arro
 	if a.scratch == nil {
 		a.scratch = make([]answerScratch, a.Cores.N())
 	}
+	if a.hasEarlier {
+		p.addEarlier(a, pages)
+	}
 	var next atomic.Int32
 	if p.dedups() { // the dedup group runs first, because the other groups need its result
 		p.group(a, &a.scratch[0], 0, pages[0])

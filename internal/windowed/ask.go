@@ -22,16 +22,22 @@ type Asked struct {
 	// pages for which the table has no space.
 	Written [][]int32
 	// Clock is the median event time of the rows in Unix milliseconds, or 0 if there are no rows.
-	Clock     int64
-	partition int
-	sets      []set
-	last      []int32 // index in Asked.IDs of the page that each row is added to, by group and row
-	before    []int32 // indexes in Asked.IDs of the earlier pages that each row reads, by group, row and page
-	begin     []int   // start of each group's entries in Asked.before
-	moved     [][]int32
-	ordered   []uint64
-	own       []int // for each table, the number of leading entries in IDs that rows are added to
-	sample    []int64
+	Clock int64
+	// Earlier is set by the caller before Ask. It holds the rows that precede the batch in its round, and that the pages
+	// do not include yet. It needs only the columns that Plan.Sources lists, and is nil if there are no such rows.
+	Earlier arrow.RecordBatch
+
+	earlier    earlier
+	hasEarlier bool // whether Earlier was set in the last call of Ask
+	partition  int
+	sets       []set
+	last       []int32 // index in Asked.IDs of the page that each row is added to, by group and row
+	before     []int32 // indexes in Asked.IDs of the earlier pages that each row reads, by group, row and page
+	begin      []int   // start of each group's entries in Asked.before
+	moved      [][]int32
+	ordered    []uint64
+	own        []int // for each table, the number of leading entries in IDs that rows are added to
+	sample     []int64
 	// known holds, for each page that rows are added to, 1 plus the position in Asked.before at which its earlier pages
 	// are listed. It is 0 if they are not listed yet.
 	known   []int32
@@ -58,13 +64,7 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 		g, keys := &p.groups[k], a.groups[k].keys
 		a.sets[k].reset(len(a.times))
 		for i, ms := range a.times {
-			var own int64
-			if g.readsFirst() {
-				own = p.labelSpan(g, ms).own
-			} else {
-				own = a.span(k, g, ms).last
-			}
-			a.last = append(a.last, a.sets[k].place(&a.IDs[g.table], pageID(keys[i], own)^mix))
+			a.last = append(a.last, a.sets[k].place(&a.IDs[g.table], pageID(keys[i], p.pagesAt(&a.batchState, k, ms).own)^mix))
 		}
 	}
 	for t := range a.own {
@@ -74,18 +74,24 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 		if a.begin[k] = len(a.before); p.groups[k].readsFirst() {
 			p.listLabelPages(a, k, mix)
 		} else {
-			p.listEarlierPages(a, k, mix)
+			p.listOlderPages(a, k, mix)
 		}
 	}
 	a.begin[len(p.groups)] = len(a.before)
+	a.hasEarlier = a.Earlier != nil
+	if a.hasEarlier {
+		if err := p.listEarlier(a, a.Earlier); err != nil {
+			return err
+		}
+	}
 	p.order(a, shards)
 	a.setClock()
 	return nil
 }
 
-// listEarlierPages lists, for each row, the pages of group k that the row's windows cover before the page that it is
+// listOlderPages lists, for each row, the pages of group k that the row's windows cover before the page that it is
 // added to. Rows that are added to the same tile of the same page share these pages.
-func (p *Plan) listEarlierPages(a *Asked, k int, mix uint64) {
+func (p *Plan) listOlderPages(a *Asked, k int, mix uint64) {
 	g, keys, own := &p.groups[k], a.groups[k].keys, a.last[k*len(a.times):]
 	a.known = resize(a.known, a.own[g.table])
 	clear(a.known)
@@ -124,6 +130,9 @@ func (p *Plan) order(a *Asked, shards int) {
 				places[i] = moved[place]
 			}
 		}
+	}
+	if a.hasEarlier {
+		a.earlier.reorder(p, a)
 	}
 }
 
@@ -200,6 +209,26 @@ func (s *set) place(ids *[]uint64, id uint64) int32 {
 			return int32(len(*ids) - 1)
 		case (*ids)[k-1] == id:
 			return k - 1
+		}
+	}
+}
+
+// find returns the index of id in ids, and whether the set has it.
+func (s *set) find(ids []uint64, id uint64) (int32, bool) {
+	mask := uint64(len(s.slots) - 1)
+	for i := id & mask; s.slots[i] != 0; i = (i + 1) & mask {
+		if k := s.slots[i] - 1; ids[k] == id {
+			return k, true
+		}
+	}
+	return 0, false
+}
+
+// reorder replaces each index in the set with its entry in moved.
+func (s *set) reorder(moved []int32) {
+	for i, k := range s.slots {
+		if k != 0 {
+			s.slots[i] = moved[k-1] + 1
 		}
 	}
 }

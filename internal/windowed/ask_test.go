@@ -34,6 +34,14 @@ func newFakeServer(p *windowed.Plan) *fakeServer {
 // batch processes rows as a worker does: Ask, pull the pages, Answer, and push them back.
 func (s *fakeServer) batch(t *testing.T, a *windowed.Asked, partition int, rows arrow.RecordBatch) arrow.RecordBatch {
 	t.Helper()
+	out, push := s.answer(t, a, partition, rows)
+	push()
+	return out
+}
+
+// answer is like batch, but leaves it to the caller to push the pages.
+func (s *fakeServer) answer(t *testing.T, a *windowed.Asked, partition int, rows arrow.RecordBatch) (out arrow.RecordBatch, push func()) {
+	t.Helper()
 	if err := s.plan.Ask(a, partition, rows, 7); err != nil {
 		t.Fatal(err)
 	}
@@ -54,13 +62,14 @@ func (s *fakeServer) batch(t *testing.T, a *windowed.Asked, partition int, rows 
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k, written := range a.Written {
-		dim := s.plan.Tables()[k].Dim
-		for _, at := range written {
-			s.rows[k][a.IDs[k][at]] = slices.Clone(pages[k][int(at)*dim:][:dim])
+	return out, func() {
+		for k, written := range a.Written {
+			dim := s.plan.Tables()[k].Dim
+			for _, at := range written {
+				s.rows[k][a.IDs[k][at]] = slices.Clone(pages[k][int(at)*dim:][:dim])
+			}
 		}
 	}
-	return out
 }
 
 // same checks that the aggregate columns of got and want are identical, bit for bit.

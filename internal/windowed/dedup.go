@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 )
 
@@ -18,6 +19,11 @@ const idTable = "dedup"
 
 // Needed reports whether a job keeps state per key, for windowed aggregates or for dedup.
 func Needed(s *tidemill.Spec) bool { return s.Remembers() || s.Dedup.Column != "" }
+
+// NeedsOneLane reports whether a job keeps state per key that several lanes cannot share.
+func NeedsOneLane(s *tidemill.Spec) bool {
+	return Needed(s) && (!edition.SharedPages.In(s.Rules) || s.Train.Staleness != 0)
+}
 
 // columnsOf returns the job's columns, preceded by the id count if the job has dedup.
 func columnsOf(s *tidemill.Spec) []tidemill.MemorySpec {

@@ -12,14 +12,25 @@ import (
 )
 
 // condition is a compiled condition on rows. A nil condition is true for all rows.
-type condition struct{ makers sync.Pool }
+type condition struct {
+	reads  []string
+	makers sync.Pool
+}
 
 func newCondition(s *tidemill.Spec, where string, schema *arrow.Schema) *condition {
 	compiled := expr.Sound(&tidemill.Spec{Stream: s.Stream, Where: where, Rules: s.Rules}, schema)
 	if compiled == nil {
 		return nil
 	}
-	return &condition{sync.Pool{New: func() any { return compiled.NewMaker() }}}
+	return &condition{compiled.Inputs(), sync.Pool{New: func() any { return compiled.NewMaker() }}}
+}
+
+// columns returns the topic's columns that the condition reads.
+func (c *condition) columns() []string {
+	if c == nil {
+		return nil
+	}
+	return c.reads
 }
 
 // excluded returns the rows for which the condition is not true, in ascending order. If rows lacks a column of the

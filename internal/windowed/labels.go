@@ -307,13 +307,10 @@ func (p *Plan) answerLabels(a *Asked, w *answerScratch, k int, all []float32) {
 		}
 		places = places[n:]
 		p.readLabels(&a.batchState, k, i, x, pages[:n], p.delayRows())
-		own := at(a.last[k*len(a.times)+i])
-		if own[dim-1] == NoRoom {
+		own := a.open(all, dim, a.last[k*len(a.times)+i], g.until(x.own))
+		if own == nil {
 			w.Forgotten += int64(len(g.columns))
 			continue
-		}
-		if !begun(own) {
-			begin(own, g.until(x.own), a.partition)
 		}
 		w.Beyond += g.addLabel(own, x, &a.groups[k], i, ms)
 	}

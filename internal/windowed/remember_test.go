@@ -420,7 +420,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-// The aggregates match DuckDB's result for the equivalent SQL query.
+// The aggregates of one reader and of eight lanes match DuckDB's result for the equivalent SQL query.
 func TestDuckDB(t *testing.T) {
 	if err := exec.Command("python3", "-c", "import duckdb").Run(); err != nil {
 		t.Skip("python3 has no duckdb: pip install duckdb")
@@ -429,7 +429,8 @@ func TestDuckDB(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 0))
 	log := random(r, 3000)
 	p := compile(t, job(columns...))
-	got := remembered(t, p, p.Pages(), r, log)
+	got := byLanes(t, p, r, log)
+	same(t, "eight lanes", p, 0, got, remembered(t, p, p.Pages(), r, log), 0)
 	var in bytes.Buffer
 	w := csv.NewWriter(&in)
 	_ = w.Write([]string{"pos", "card", "shop", "ms", "cents", "card_1h", "card_2h", "cents_1h", "known_1h", "mean_1d"})

@@ -156,20 +156,12 @@ func (p *Plan) classifyPulled(a *Asked, pages []float32) func(i int) []float32 {
 	k := len(p.groups) - 1
 	g := &p.groups[k]
 	dim := p.tables[g.table].Dim
-	pageOf := func(i int) []float32 {
-		if page := pages[int(a.last[k*len(a.times)+i])*dim:][:dim]; page[dim-1] != NoRoom {
-			return page
-		}
-		return nil
-	}
+	own := make([][]float32, len(a.times))
 	for i, ms := range a.times {
-		page := pageOf(i)
-		if page != nil && !begun(page) {
-			begin(page, ms+g.horizon, a.partition)
-		}
-		a.records.classify(i, page)
+		own[i] = a.open(pages, dim, a.last[k*len(a.times)+i], ms+g.horizon)
+		a.records.classify(i, own[i])
 	}
-	return pageOf
+	return func(i int) []float32 { return own[i] }
 }
 
 // recall stores the aggregates of the batch's first records, and gives later records those of their first. pageOf

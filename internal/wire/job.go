@@ -108,6 +108,9 @@ type JobLive struct {
 	Blocked []Blocked
 	// Waits describes why the job is stalled: a missing kind of node, or a response that is several seconds overdue.
 	Waits string
+	// Workers is the number of workers that could train the job. Spent has the last report of each partition or lane.
+	Workers int
+	Spent   []Spent
 	// Snapshot is the last snapshot that this leader has committed or rewound to, or nil if there is none yet.
 	Snapshot *SnapshotSummary
 	// DeadWaiting is the number of rows that are listed in a manifest but not yet in the dead-letter topic. DeadTrouble
@@ -148,6 +151,12 @@ type Notice struct {
 	What   string `json:"what"`
 	// Share is the share of the rows or requests that are affected. Only the kinds windows and requests have it.
 	Share float64 `json:"share,omitempty"`
+}
+
+// Bound names something that limits the rate at which a job trains.
+type Bound struct {
+	Kind string `json:"kind"` // see package bound
+	What string `json:"what"` // the cause, and the setting to change
 }
 
 // WindowCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica

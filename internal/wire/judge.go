@@ -42,6 +42,8 @@ type Judging struct {
 	// about it, or empty.
 	Live  *gate.Reign `json:"live,omitempty"`
 	Watch string      `json:"watch,omitempty"`
+	// Sampling is a sentence about the share of the rows that are scored, or empty if all are.
+	Sampling string `json:"sampling,omitempty"`
 	// Served is the summary of the model's serving loss. The judge also stores it with each decision.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
 	// Drift describes how the newest rows differ from earlier ones.

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/order"
@@ -34,7 +35,13 @@ type Report struct {
 	Torn bool `json:"torn,omitempty"`
 	// Fault describes a failure that a retry cannot fix. The job fails with this message.
 	Fault string `json:"fault,omitempty"`
+
+	// Spent describes the worker's last few seconds on the job. It affects only the job's status.
+	Spent Spent `json:"-"`
 }
+
+// Spent holds the time that a worker has spent computing, waiting for the parameter servers, and waiting for rows.
+type Spent struct{ Computing, OnServers, OnRows time.Duration }
 
 // Grant is the trainer's message to a partition's owner that permits it to train the consecutive batches in Run. The
 // trainer answers every Report that has Joined set with at least one Grant, whose Run is empty if nothing is granted.
@@ -53,6 +60,19 @@ type Grant struct {
 	// trained.
 	Order order.Span `json:"order,omitzero"`
 	Floor int64      `json:"floor,omitempty"`
+
+	// Pack, if set, reads the grant's rows from the trainer's memory. The link to a worker in another process calls it,
+	// and delivers the result in Rows and Earlier.
+	Pack func(yield func(Parcel) bool) `json:"-"`
+	// Rows holds the lane's rows of Run, and Earlier the rows that precede them in each round. Their offsets count
+	// from 0. They need no release. Either may be incomplete or empty, and the worker then reads the stream.
+	Rows, Earlier []tidemill.Batch `json:"-"`
+}
+
+// A Parcel is a batch for Grant.Rows or Grant.Earlier.
+type Parcel struct {
+	tidemill.Batch
+	Earlier bool
 }
 
 // Window returns the number of rows of a partition that the trainer grants ahead of the acknowledged offset. With small

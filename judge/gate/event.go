@@ -118,6 +118,9 @@ type Answered struct {
 	Rivals  map[string][]float32
 	Labels  []float32
 	Weights []float32 // row weights; nil means 1 for all rows
+	// Unscored is set if the losses are those of a sample. It holds the labels of the other rows, for the rule that needs
+	// consecutive labels. Entry i has those before scored row i, and the last entry has those after the last.
+	Unscored [][]float32
 }
 
 // Rivals is an event that replaces the list of jobs that compete with the model's own job.

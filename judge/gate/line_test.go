@@ -191,6 +191,31 @@ func TestLabelsThatStandStill(t *testing.T) {
 	}
 }
 
+// The rule for stuck labels goes by all rows, also if only a sample is scored.
+func TestStuckLabelsInASample(t *testing.T) {
+	for _, c := range []struct {
+		between []float32 // the labels between two scored rows, which all have the label 0
+		scored  int
+		stuck   bool
+	}{{[]float32{1, 0, 1}, 500, false}, {make([]float32, 50), 3, true}} {
+		l := newTestLine(t, Config{}, nil)
+		offered(t, l, 1)
+		rows(t, l, 200, 0.7, 0.4, 0.5)
+		for range c.scored {
+			at := l.Counted()[0]
+			if _, err := l.Step(Answered{
+				Range: tidemill.Range{First: at, Next: at + 1 + int64(len(c.between))}, By: 1, Live: true,
+				Prior: []float32{0.7}, Newest: []float32{0.4}, Labels: []float32{0}, Unscored: [][]float32{c.between, nil},
+			}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if l.Stuck() != c.stuck {
+			t.Errorf("with the labels %v between scored rows, stuck is %v", c.between, l.Stuck())
+		}
+	}
+}
+
 // sameLabels scores n live rows with the label 0, and returns the champion records that result.
 func sameLabels(t *testing.T, l *Line, n int) (records []tidemill.Champion) {
 	t.Helper()

@@ -8,7 +8,7 @@ import "github.com/tidemill/tidemill"
 func (l *Line) answered(e *Answered) error {
 	n := len(e.Labels)
 	if e.Partition < 0 || e.Partition >= l.cfg.Partitions || e.By == 0 || len(e.Prior) != n || len(e.Newest) != n ||
-		e.Weights != nil && len(e.Weights) != n || e.Kept != nil && len(e.Kept) != n {
+		e.Weights != nil && len(e.Weights) != n || e.Kept != nil && len(e.Kept) != n || e.Unscored != nil && len(e.Unscored) != n+1 {
 		return tidemill.Invalid("got %d rows of partition %d for version %d, but %d baseline losses, %d losses of that version and %d of the anchor", "give one per row",
 			n, e.Partition, e.By, len(e.Prior), len(e.Newest), len(e.Kept))
 	}
@@ -26,6 +26,7 @@ func (l *Line) answered(e *Answered) error {
 		l.s.selectAccounts(e.Updated)
 	}
 	for i := range n {
+		l.passOver(e, i)
 		weight, prior := weightOf(e.Weights, i), float64(e.Prior[i])
 		if !(weight > 0) || !finite(weight) || !finite(prior) {
 			continue
@@ -54,8 +55,19 @@ func (l *Line) answered(e *Answered) error {
 		}
 		l.count(loss, weight, unit, e)
 	}
+	l.passOver(e, n)
 	l.compare()
 	return nil
+}
+
+// passOver gives the rule for stuck labels the labels that precede scored row i and were not scored.
+func (l *Line) passOver(e *Answered, i int) {
+	if e.Unscored == nil {
+		return
+	}
+	for _, label := range e.Unscored[i] {
+		l.detectStuck(label, e.Live)
+	}
 }
 
 // weightOf returns the weight of a row, which is 1 if weights is nil.

@@ -86,7 +86,7 @@ func (c *Core) WantsOrder() bool {
 func (c *Core) nextRounds() order.Rounds {
 	q := c.log.queue
 	last := c.cfg.End != nil && q.Rank()+q.Rows() >= c.log.end
-	return order.Next(&c.asg.Spec.Train, q.Rank()-c.log.first, q.Rows(), last || q.Rank() < c.log.due)
+	return order.Next(&c.asg.Spec, q.Rank()-c.log.first, q.Rows(), last || q.Rank() < c.log.due)
 }
 
 // offerLanes sets the lanes' offers to their shares of the next rounds.

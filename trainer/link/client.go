@@ -42,7 +42,7 @@ func (c *remote) Connect(ctx context.Context, member string) (wire.Link, error) 
 		return nil, rpc.Failed("connect", err)
 	}
 	l := &remoteLink{stream: stream, cancel: cancel}
-	if err := l.up(&trainerpb.Up{Kind: &trainerpb.Up_Hello{Hello: &trainerpb.Hello{Member: member}}}); err != nil && !errors.Is(err, io.EOF) {
+	if err := l.up(&trainerpb.Up{Kind: &trainerpb.Up_Hello{Hello: &trainerpb.Hello{Member: member, TakesRows: true}}}); err != nil && !errors.Is(err, io.EOF) {
 		l.Close()
 		return nil, rpc.Failed("connect", err)
 	}
@@ -63,9 +63,10 @@ func (c *remote) Connect(ctx context.Context, member string) (wire.Link, error) 
 // remoteLink is a worker's end of a stream. Send may be called by several goroutines, Recv by one
 // at a time.
 type remoteLink struct {
-	stream grpc.BidiStreamingClient[trainerpb.Up, trainerpb.Down]
-	cancel context.CancelFunc
-	mu     sync.Mutex // held while sending
+	stream  grpc.BidiStreamingClient[trainerpb.Up, trainerpb.Down]
+	cancel  context.CancelFunc
+	mu      sync.Mutex // held while sending
+	parcels unpacker
 }
 
 func (l *remoteLink) up(m *trainerpb.Up) error {
@@ -88,18 +89,31 @@ func (l *remoteLink) Send(job string, r *wire.Report) error {
 
 // Recv implements wire.Link.
 func (l *remoteLink) Recv() (wire.Grant, error) {
-	m, err := l.stream.Recv()
-	if errors.Is(err, io.EOF) {
-		return wire.Grant{}, fmt.Errorf("trainer: the link has ended: %w", tidemill.ErrUnavailable)
+	var sent [2][]tidemill.Batch // the rows that have arrived for the next grant, by kindOf
+	for {
+		m, err := l.stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return wire.Grant{}, fmt.Errorf("trainer: the link has ended: %w", tidemill.ErrUnavailable)
+		}
+		if err != nil {
+			return wire.Grant{}, rpc.Failed("grant", err)
+		}
+		if m.GetParcel() == nil {
+			g, err := decodeGrant(m.GetGrant())
+			if err != nil {
+				l.cancel()
+			}
+			g.Rows, g.Earlier = sent[0], sent[1]
+			return g, err
+		}
+		b, err := l.parcels.decode(m.GetParcel())
+		if err != nil {
+			l.cancel()
+			return wire.Grant{}, err
+		}
+		kind := kindOf(m.GetParcel().GetEarlier())
+		sent[kind] = append(sent[kind], b)
 	}
-	if err != nil {
-		return wire.Grant{}, rpc.Failed("grant", err)
-	}
-	g, err := decodeGrant(m.GetGrant())
-	if err != nil {
-		l.cancel()
-	}
-	return g, err
 }
 
 // Close implements wire.Link.
@@ -110,6 +124,7 @@ func encodeReport(job string, r *wire.Report) *trainerpb.Report {
 		Job: job, Generation: r.Generation, Partition: int32(r.Partition), Epoch: r.Epoch, Routes: r.Routes,
 		Joined: r.Joined, Next: r.Next, Acked: r.Acked,
 		AtEnd: r.AtEnd, End: r.End, Torn: r.Torn,
+		ComputingNs: int64(r.Spent.Computing), OnServersNs: int64(r.Spent.OnServers), OnRowsNs: int64(r.Spent.OnRows),
 		// Truncate a long fault. The trainer would refuse the whole report, and the job would hang.
 		Fault: strings.ToValidUTF8(r.Fault[:min(len(r.Fault), maxFault)], ""),
 	}

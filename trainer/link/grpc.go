@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -82,8 +83,12 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 		ended <- takeReports(stream, link)
 		cancel() // closes the link, which ends link.Recv below
 	}()
+	var parcels packer
 	for {
 		g, err := link.Recv()
+		if err == nil && g.Pack != nil && up.GetHello().GetTakesRows() {
+			err = sendRows(stream, &parcels, &g)
+		}
 		if err == nil {
 			err = stream.Send(&trainerpb.Down{Grant: encodeGrant(&g)})
 		}
@@ -97,6 +102,20 @@ func (s *grpcService) Link(stream grpc.BidiStreamingServer[trainerpb.Up, trainer
 			return err
 		}
 	}
+}
+
+// sendRows sends the rows of a grant, up to the first parcel that cannot be sent.
+func sendRows(stream grpc.ServerStream, parcels *packer, g *wire.Grant) error {
+	for p := range g.Pack {
+		m := parcels.encode(p)
+		if m == nil {
+			return nil
+		}
+		if err := stream.SendMsg(m); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // takeReports forwards the worker's reports to link until the stream ends.
@@ -140,6 +159,7 @@ func decodeReport(m *trainerpb.Report) (job string, r *wire.Report, err error) {
 		Joined: m.GetJoined(), Next: m.GetNext(), Acked: m.GetAcked(),
 		AtEnd: m.GetAtEnd(), End: m.GetEnd(), Torn: m.GetTorn(), Fault: m.GetFault(),
 		Routes: m.GetRoutes(),
+		Spent:  wire.Spent{Computing: time.Duration(m.GetComputingNs()), OnServers: time.Duration(m.GetOnServersNs()), OnRows: time.Duration(m.GetOnRowsNs())},
 	}
 	for _, o := range m.GetOffers() {
 		f := wire.Offer{First: o.GetFirst(), Step: o.GetStep(), Count: o.GetCount()}

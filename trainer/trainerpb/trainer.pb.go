@@ -108,6 +108,7 @@ func (*Up_Report) isUp_Kind() {}
 type Hello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	TakesRows     bool                   `protobuf:"varint,2,opt,name=takes_rows,json=takesRows,proto3" json:"takes_rows,omitempty"` // the worker accepts parcels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,21 +150,33 @@ func (x *Hello) GetMember() string {
 	return ""
 }
 
+func (x *Hello) GetTakesRows() bool {
+	if x != nil {
+		return x.TakesRows
+	}
+	return false
+}
+
 type Report struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Generation    uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	Partition     int32                  `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Joined        bool                   `protobuf:"varint,5,opt,name=joined,proto3" json:"joined,omitempty"`
-	Next          int64                  `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
-	Acked         int64                  `protobuf:"varint,7,opt,name=acked,proto3" json:"acked,omitempty"`
-	Offers        []*Offer               `protobuf:"bytes,8,rep,name=offers,proto3" json:"offers,omitempty"`
-	AtEnd         bool                   `protobuf:"varint,9,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
-	End           int64                  `protobuf:"varint,10,opt,name=end,proto3" json:"end,omitempty"`
-	Torn          bool                   `protobuf:"varint,11,opt,name=torn,proto3" json:"torn,omitempty"`
-	Fault         string                 `protobuf:"bytes,12,opt,name=fault,proto3" json:"fault,omitempty"`
-	Routes        uint64                 `protobuf:"varint,13,opt,name=routes,proto3" json:"routes,omitempty"` // version of the shard map that the worker is using
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Job        string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	Partition  int32                  `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	Epoch      uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Joined     bool                   `protobuf:"varint,5,opt,name=joined,proto3" json:"joined,omitempty"`
+	Next       int64                  `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
+	Acked      int64                  `protobuf:"varint,7,opt,name=acked,proto3" json:"acked,omitempty"`
+	Offers     []*Offer               `protobuf:"bytes,8,rep,name=offers,proto3" json:"offers,omitempty"`
+	AtEnd      bool                   `protobuf:"varint,9,opt,name=at_end,json=atEnd,proto3" json:"at_end,omitempty"`
+	End        int64                  `protobuf:"varint,10,opt,name=end,proto3" json:"end,omitempty"`
+	Torn       bool                   `protobuf:"varint,11,opt,name=torn,proto3" json:"torn,omitempty"`
+	Fault      string                 `protobuf:"bytes,12,opt,name=fault,proto3" json:"fault,omitempty"`
+	Routes     uint64                 `protobuf:"varint,13,opt,name=routes,proto3" json:"routes,omitempty"` // version of the shard map that the worker is using
+	// The worker's last few seconds on the job, in nanoseconds: computing, waiting for the parameter servers, and waiting
+	// for rows.
+	ComputingNs   int64 `protobuf:"varint,14,opt,name=computing_ns,json=computingNs,proto3" json:"computing_ns,omitempty"`
+	OnServersNs   int64 `protobuf:"varint,15,opt,name=on_servers_ns,json=onServersNs,proto3" json:"on_servers_ns,omitempty"`
+	OnRowsNs      int64 `protobuf:"varint,16,opt,name=on_rows_ns,json=onRowsNs,proto3" json:"on_rows_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +302,27 @@ func (x *Report) GetRoutes() uint64 {
 	return 0
 }
 
+func (x *Report) GetComputingNs() int64 {
+	if x != nil {
+		return x.ComputingNs
+	}
+	return 0
+}
+
+func (x *Report) GetOnServersNs() int64 {
+	if x != nil {
+		return x.OnServersNs
+	}
+	return 0
+}
+
+func (x *Report) GetOnRowsNs() int64 {
+	if x != nil {
+		return x.OnRowsNs
+	}
+	return 0
+}
+
 // Offer describes count batches that a worker can train next. Batch k covers the offsets [first + k*step, first +
 // (k+1)*step).
 type Offer struct {
@@ -351,9 +385,11 @@ func (x *Offer) GetCount() int64 {
 	return 0
 }
 
+// Down holds either a grant or a parcel.
 type Down struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Grant         *Grant                 `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
+	Parcel        *Parcel                `protobuf:"bytes,2,opt,name=parcel,proto3" json:"parcel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -395,6 +431,177 @@ func (x *Down) GetGrant() *Grant {
 	return nil
 }
 
+func (x *Down) GetParcel() *Parcel {
+	if x != nil {
+		return x.Parcel
+	}
+	return nil
+}
+
+// Parcel holds rows for the next grant on the link. They are only a copy: a lane reads from the stream the rows that it
+// does not get this way.
+type Parcel struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If earlier is set, these are rows of the lanes before the granted one, with the columns that windows read.
+	Earlier bool `protobuf:"varint,1,opt,name=earlier,proto3" json:"earlier,omitempty"`
+	// The parcel holds the offsets [first, next). They count the grant's rows of the same kind, from 0.
+	First         int64            `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	Next          int64            `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
+	Schema        []byte           `protobuf:"bytes,4,opt,name=schema,proto3" json:"schema,omitempty"`                            // an Arrow IPC schema; empty if it is that of the link's last parcel of the same kind
+	Rows          []byte           `protobuf:"bytes,5,opt,name=rows,proto3" json:"rows,omitempty"`                                // an Arrow IPC record batch
+	Gaps          []int64          `protobuf:"varint,6,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`                        // the offsets without a row, ascending
+	Skipped       []*SkippedRecord `protobuf:"bytes,7,rep,name=skipped,proto3" json:"skipped,omitempty"`                          // those gaps that hold a record, ascending
+	AppendedNs    int64            `protobuf:"varint,8,opt,name=appended_ns,json=appendedNs,proto3" json:"appended_ns,omitempty"` // when the newest row was appended, in Unix nanoseconds; 0 if unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Parcel) Reset() {
+	*x = Parcel{}
+	mi := &file_trainer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Parcel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Parcel) ProtoMessage() {}
+
+func (x *Parcel) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Parcel.ProtoReflect.Descriptor instead.
+func (*Parcel) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Parcel) GetEarlier() bool {
+	if x != nil {
+		return x.Earlier
+	}
+	return false
+}
+
+func (x *Parcel) GetFirst() int64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *Parcel) GetNext() int64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *Parcel) GetSchema() []byte {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
+}
+
+func (x *Parcel) GetRows() []byte {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *Parcel) GetGaps() []int64 {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *Parcel) GetSkipped() []*SkippedRecord {
+	if x != nil {
+		return x.Skipped
+	}
+	return nil
+}
+
+func (x *Parcel) GetAppendedNs() int64 {
+	if x != nil {
+		return x.AppendedNs
+	}
+	return 0
+}
+
+type SkippedRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        int64                  `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Cause         string                 `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkippedRecord) Reset() {
+	*x = SkippedRecord{}
+	mi := &file_trainer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkippedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkippedRecord) ProtoMessage() {}
+
+func (x *SkippedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkippedRecord.ProtoReflect.Descriptor instead.
+func (*SkippedRecord) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SkippedRecord) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *SkippedRecord) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *SkippedRecord) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type Grant struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Job        string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -414,7 +621,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_trainer_proto_msgTypes[5]
+	mi := &file_trainer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +633,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[5]
+	mi := &file_trainer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +646,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{5}
+	return file_trainer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Grant) GetJob() string {
@@ -516,7 +723,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_trainer_proto_msgTypes[6]
+	mi := &file_trainer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -528,7 +735,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[6]
+	mi := &file_trainer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,7 +748,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{6}
+	return file_trainer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Run) GetRound() int64 {
@@ -576,7 +783,7 @@ type PartRun struct {
 
 func (x *PartRun) Reset() {
 	*x = PartRun{}
-	mi := &file_trainer_proto_msgTypes[7]
+	mi := &file_trainer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +795,7 @@ func (x *PartRun) String() string {
 func (*PartRun) ProtoMessage() {}
 
 func (x *PartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[7]
+	mi := &file_trainer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +808,7 @@ func (x *PartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartRun.ProtoReflect.Descriptor instead.
 func (*PartRun) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{7}
+	return file_trainer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PartRun) GetPartition() int32 {
@@ -637,7 +844,7 @@ type CommandRequest struct {
 
 func (x *CommandRequest) Reset() {
 	*x = CommandRequest{}
-	mi := &file_trainer_proto_msgTypes[8]
+	mi := &file_trainer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -649,7 +856,7 @@ func (x *CommandRequest) String() string {
 func (*CommandRequest) ProtoMessage() {}
 
 func (x *CommandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[8]
+	mi := &file_trainer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -662,7 +869,7 @@ func (x *CommandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandRequest.ProtoReflect.Descriptor instead.
 func (*CommandRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{8}
+	return file_trainer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CommandRequest) GetJob() string {
@@ -702,7 +909,7 @@ type CommandReply struct {
 
 func (x *CommandReply) Reset() {
 	*x = CommandReply{}
-	mi := &file_trainer_proto_msgTypes[9]
+	mi := &file_trainer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -714,7 +921,7 @@ func (x *CommandReply) String() string {
 func (*CommandReply) ProtoMessage() {}
 
 func (x *CommandReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[9]
+	mi := &file_trainer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -727,7 +934,7 @@ func (x *CommandReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandReply.ProtoReflect.Descriptor instead.
 func (*CommandReply) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{9}
+	return file_trainer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CommandReply) GetJson() []byte {
@@ -746,7 +953,7 @@ type JobRequest struct {
 
 func (x *JobRequest) Reset() {
 	*x = JobRequest{}
-	mi := &file_trainer_proto_msgTypes[10]
+	mi := &file_trainer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +965,7 @@ func (x *JobRequest) String() string {
 func (*JobRequest) ProtoMessage() {}
 
 func (x *JobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[10]
+	mi := &file_trainer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +978,7 @@ func (x *JobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequest.ProtoReflect.Descriptor instead.
 func (*JobRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{10}
+	return file_trainer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JobRequest) GetJob() string {
@@ -789,7 +996,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_trainer_proto_msgTypes[11]
+	mi := &file_trainer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +1008,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[11]
+	mi := &file_trainer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +1021,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{11}
+	return file_trainer_proto_rawDescGZIP(), []int{13}
 }
 
 type JobList struct {
@@ -826,7 +1033,7 @@ type JobList struct {
 
 func (x *JobList) Reset() {
 	*x = JobList{}
-	mi := &file_trainer_proto_msgTypes[12]
+	mi := &file_trainer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +1045,7 @@ func (x *JobList) String() string {
 func (*JobList) ProtoMessage() {}
 
 func (x *JobList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[12]
+	mi := &file_trainer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +1058,7 @@ func (x *JobList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobList.ProtoReflect.Descriptor instead.
 func (*JobList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{12}
+	return file_trainer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JobList) GetJobs() []*Job {
@@ -882,7 +1089,7 @@ type SubmitRequest struct {
 
 func (x *SubmitRequest) Reset() {
 	*x = SubmitRequest{}
-	mi := &file_trainer_proto_msgTypes[13]
+	mi := &file_trainer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1101,7 @@ func (x *SubmitRequest) String() string {
 func (*SubmitRequest) ProtoMessage() {}
 
 func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[13]
+	mi := &file_trainer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1114,7 @@ func (x *SubmitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitRequest.ProtoReflect.Descriptor instead.
 func (*SubmitRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{13}
+	return file_trainer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SubmitRequest) GetYaml() []byte {
@@ -1005,7 +1212,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_trainer_proto_msgTypes[14]
+	mi := &file_trainer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1224,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[14]
+	mi := &file_trainer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1237,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{14}
+	return file_trainer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ImportRequest) GetModel() string {
@@ -1163,7 +1370,7 @@ type ImportPreview struct {
 
 func (x *ImportPreview) Reset() {
 	*x = ImportPreview{}
-	mi := &file_trainer_proto_msgTypes[15]
+	mi := &file_trainer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1382,7 @@ func (x *ImportPreview) String() string {
 func (*ImportPreview) ProtoMessage() {}
 
 func (x *ImportPreview) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[15]
+	mi := &file_trainer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1395,7 @@ func (x *ImportPreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPreview.ProtoReflect.Descriptor instead.
 func (*ImportPreview) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{15}
+	return file_trainer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ImportPreview) GetTopic() string {
@@ -1226,7 +1433,7 @@ type Imported struct {
 
 func (x *Imported) Reset() {
 	*x = Imported{}
-	mi := &file_trainer_proto_msgTypes[16]
+	mi := &file_trainer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1238,7 +1445,7 @@ func (x *Imported) String() string {
 func (*Imported) ProtoMessage() {}
 
 func (x *Imported) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[16]
+	mi := &file_trainer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1251,7 +1458,7 @@ func (x *Imported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Imported.ProtoReflect.Descriptor instead.
 func (*Imported) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{16}
+	return file_trainer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Imported) GetModel() string {
@@ -1310,7 +1517,7 @@ type Join struct {
 
 func (x *Join) Reset() {
 	*x = Join{}
-	mi := &file_trainer_proto_msgTypes[17]
+	mi := &file_trainer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1322,7 +1529,7 @@ func (x *Join) String() string {
 func (*Join) ProtoMessage() {}
 
 func (x *Join) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[17]
+	mi := &file_trainer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1335,7 +1542,7 @@ func (x *Join) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Join.ProtoReflect.Descriptor instead.
 func (*Join) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{17}
+	return file_trainer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Join) GetInput() string {
@@ -1385,7 +1592,7 @@ type Submitted struct {
 
 func (x *Submitted) Reset() {
 	*x = Submitted{}
-	mi := &file_trainer_proto_msgTypes[18]
+	mi := &file_trainer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1604,7 @@ func (x *Submitted) String() string {
 func (*Submitted) ProtoMessage() {}
 
 func (x *Submitted) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[18]
+	mi := &file_trainer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1617,7 @@ func (x *Submitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Submitted.ProtoReflect.Descriptor instead.
 func (*Submitted) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{18}
+	return file_trainer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Submitted) GetJob() *Job {
@@ -1459,7 +1666,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_trainer_proto_msgTypes[19]
+	mi := &file_trainer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1678,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[19]
+	mi := &file_trainer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1691,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{19}
+	return file_trainer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Ancestor) GetJob() string {
@@ -1560,7 +1767,7 @@ type Retired struct {
 
 func (x *Retired) Reset() {
 	*x = Retired{}
-	mi := &file_trainer_proto_msgTypes[20]
+	mi := &file_trainer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1572,7 +1779,7 @@ func (x *Retired) String() string {
 func (*Retired) ProtoMessage() {}
 
 func (x *Retired) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[20]
+	mi := &file_trainer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1585,7 +1792,7 @@ func (x *Retired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retired.ProtoReflect.Descriptor instead.
 func (*Retired) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{20}
+	return file_trainer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Retired) GetName() string {
@@ -1613,7 +1820,7 @@ type Line struct {
 
 func (x *Line) Reset() {
 	*x = Line{}
-	mi := &file_trainer_proto_msgTypes[21]
+	mi := &file_trainer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1832,7 @@ func (x *Line) String() string {
 func (*Line) ProtoMessage() {}
 
 func (x *Line) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[21]
+	mi := &file_trainer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1845,7 @@ func (x *Line) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Line.ProtoReflect.Descriptor instead.
 func (*Line) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{21}
+	return file_trainer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Line) GetJob() string {
@@ -1674,7 +1881,7 @@ type Carried struct {
 
 func (x *Carried) Reset() {
 	*x = Carried{}
-	mi := &file_trainer_proto_msgTypes[22]
+	mi := &file_trainer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1893,7 @@ func (x *Carried) String() string {
 func (*Carried) ProtoMessage() {}
 
 func (x *Carried) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[22]
+	mi := &file_trainer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1906,7 @@ func (x *Carried) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Carried.ProtoReflect.Descriptor instead.
 func (*Carried) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{22}
+	return file_trainer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Carried) GetWhat() string {
@@ -1740,7 +1947,7 @@ type NeedsRequest struct {
 
 func (x *NeedsRequest) Reset() {
 	*x = NeedsRequest{}
-	mi := &file_trainer_proto_msgTypes[23]
+	mi := &file_trainer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1752,7 +1959,7 @@ func (x *NeedsRequest) String() string {
 func (*NeedsRequest) ProtoMessage() {}
 
 func (x *NeedsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[23]
+	mi := &file_trainer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +1972,7 @@ func (x *NeedsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NeedsRequest.ProtoReflect.Descriptor instead.
 func (*NeedsRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{23}
+	return file_trainer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NeedsRequest) GetYaml() []byte {
@@ -1792,7 +1999,7 @@ type Needed struct {
 
 func (x *Needed) Reset() {
 	*x = Needed{}
-	mi := &file_trainer_proto_msgTypes[24]
+	mi := &file_trainer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +2011,7 @@ func (x *Needed) String() string {
 func (*Needed) ProtoMessage() {}
 
 func (x *Needed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[24]
+	mi := &file_trainer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +2024,7 @@ func (x *Needed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Needed.ProtoReflect.Descriptor instead.
 func (*Needed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{24}
+	return file_trainer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Needed) GetGraph() string {
@@ -1846,7 +2053,7 @@ type GraphPiece struct {
 
 func (x *GraphPiece) Reset() {
 	*x = GraphPiece{}
-	mi := &file_trainer_proto_msgTypes[25]
+	mi := &file_trainer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +2065,7 @@ func (x *GraphPiece) String() string {
 func (*GraphPiece) ProtoMessage() {}
 
 func (x *GraphPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[25]
+	mi := &file_trainer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +2078,7 @@ func (x *GraphPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GraphPiece.ProtoReflect.Descriptor instead.
 func (*GraphPiece) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{25}
+	return file_trainer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GraphPiece) GetGraph() string {
@@ -1911,7 +2118,7 @@ type Uploaded struct {
 
 func (x *Uploaded) Reset() {
 	*x = Uploaded{}
-	mi := &file_trainer_proto_msgTypes[26]
+	mi := &file_trainer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1923,7 +2130,7 @@ func (x *Uploaded) String() string {
 func (*Uploaded) ProtoMessage() {}
 
 func (x *Uploaded) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[26]
+	mi := &file_trainer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1936,7 +2143,7 @@ func (x *Uploaded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uploaded.ProtoReflect.Descriptor instead.
 func (*Uploaded) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{26}
+	return file_trainer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Uploaded) GetGraph() string {
@@ -1955,7 +2162,7 @@ type JobSpec struct {
 
 func (x *JobSpec) Reset() {
 	*x = JobSpec{}
-	mi := &file_trainer_proto_msgTypes[27]
+	mi := &file_trainer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2174,7 @@ func (x *JobSpec) String() string {
 func (*JobSpec) ProtoMessage() {}
 
 func (x *JobSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[27]
+	mi := &file_trainer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2187,7 @@ func (x *JobSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpec.ProtoReflect.Descriptor instead.
 func (*JobSpec) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{27}
+	return file_trainer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JobSpec) GetYaml() string {
@@ -1999,7 +2206,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_trainer_proto_msgTypes[28]
+	mi := &file_trainer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2218,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[28]
+	mi := &file_trainer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2231,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{28}
+	return file_trainer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EventList) GetEvents() []*Happening {
@@ -2045,7 +2252,7 @@ type Happening struct {
 
 func (x *Happening) Reset() {
 	*x = Happening{}
-	mi := &file_trainer_proto_msgTypes[29]
+	mi := &file_trainer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2264,7 @@ func (x *Happening) String() string {
 func (*Happening) ProtoMessage() {}
 
 func (x *Happening) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[29]
+	mi := &file_trainer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,7 +2277,7 @@ func (x *Happening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Happening.ProtoReflect.Descriptor instead.
 func (*Happening) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{29}
+	return file_trainer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Happening) GetAt() string {
@@ -2104,7 +2311,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_trainer_proto_msgTypes[30]
+	mi := &file_trainer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2323,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[30]
+	mi := &file_trainer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2336,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{30}
+	return file_trainer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Order) GetJob() string {
@@ -2157,7 +2364,7 @@ type ResumeOrder struct {
 
 func (x *ResumeOrder) Reset() {
 	*x = ResumeOrder{}
-	mi := &file_trainer_proto_msgTypes[31]
+	mi := &file_trainer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2376,7 @@ func (x *ResumeOrder) String() string {
 func (*ResumeOrder) ProtoMessage() {}
 
 func (x *ResumeOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[31]
+	mi := &file_trainer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2389,7 @@ func (x *ResumeOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeOrder.ProtoReflect.Descriptor instead.
 func (*ResumeOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{31}
+	return file_trainer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ResumeOrder) GetJob() string {
@@ -2217,7 +2424,7 @@ type StopOrder struct {
 
 func (x *StopOrder) Reset() {
 	*x = StopOrder{}
-	mi := &file_trainer_proto_msgTypes[32]
+	mi := &file_trainer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2229,7 +2436,7 @@ func (x *StopOrder) String() string {
 func (*StopOrder) ProtoMessage() {}
 
 func (x *StopOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[32]
+	mi := &file_trainer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2242,7 +2449,7 @@ func (x *StopOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopOrder.ProtoReflect.Descriptor instead.
 func (*StopOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{32}
+	return file_trainer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StopOrder) GetJob() string {
@@ -2278,7 +2485,7 @@ type DeleteOrder struct {
 
 func (x *DeleteOrder) Reset() {
 	*x = DeleteOrder{}
-	mi := &file_trainer_proto_msgTypes[33]
+	mi := &file_trainer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2497,7 @@ func (x *DeleteOrder) String() string {
 func (*DeleteOrder) ProtoMessage() {}
 
 func (x *DeleteOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[33]
+	mi := &file_trainer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2510,7 @@ func (x *DeleteOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteOrder.ProtoReflect.Descriptor instead.
 func (*DeleteOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{33}
+	return file_trainer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeleteOrder) GetName() string {
@@ -2352,7 +2559,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_trainer_proto_msgTypes[34]
+	mi := &file_trainer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2364,7 +2571,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[34]
+	mi := &file_trainer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2377,7 +2584,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{34}
+	return file_trainer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Deletion) GetKind() string {
@@ -2464,7 +2671,7 @@ type ReplayOrder struct {
 
 func (x *ReplayOrder) Reset() {
 	*x = ReplayOrder{}
-	mi := &file_trainer_proto_msgTypes[35]
+	mi := &file_trainer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2683,7 @@ func (x *ReplayOrder) String() string {
 func (*ReplayOrder) ProtoMessage() {}
 
 func (x *ReplayOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[35]
+	mi := &file_trainer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2696,7 @@ func (x *ReplayOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayOrder.ProtoReflect.Descriptor instead.
 func (*ReplayOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{35}
+	return file_trainer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReplayOrder) GetJob() string {
@@ -2536,7 +2743,7 @@ type Replayed struct {
 
 func (x *Replayed) Reset() {
 	*x = Replayed{}
-	mi := &file_trainer_proto_msgTypes[36]
+	mi := &file_trainer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +2755,7 @@ func (x *Replayed) String() string {
 func (*Replayed) ProtoMessage() {}
 
 func (x *Replayed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[36]
+	mi := &file_trainer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +2768,7 @@ func (x *Replayed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replayed.ProtoReflect.Descriptor instead.
 func (*Replayed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{36}
+	return file_trainer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Replayed) GetJob() *Job {
@@ -2632,7 +2839,7 @@ type SavepointOrder struct {
 
 func (x *SavepointOrder) Reset() {
 	*x = SavepointOrder{}
-	mi := &file_trainer_proto_msgTypes[37]
+	mi := &file_trainer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2644,7 +2851,7 @@ func (x *SavepointOrder) String() string {
 func (*SavepointOrder) ProtoMessage() {}
 
 func (x *SavepointOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[37]
+	mi := &file_trainer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2657,7 +2864,7 @@ func (x *SavepointOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointOrder.ProtoReflect.Descriptor instead.
 func (*SavepointOrder) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{37}
+	return file_trainer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SavepointOrder) GetJob() string {
@@ -2698,7 +2905,7 @@ type Savepointed struct {
 
 func (x *Savepointed) Reset() {
 	*x = Savepointed{}
-	mi := &file_trainer_proto_msgTypes[38]
+	mi := &file_trainer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2710,7 +2917,7 @@ func (x *Savepointed) String() string {
 func (*Savepointed) ProtoMessage() {}
 
 func (x *Savepointed) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[38]
+	mi := &file_trainer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2723,7 +2930,7 @@ func (x *Savepointed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Savepointed.ProtoReflect.Descriptor instead.
 func (*Savepointed) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{38}
+	return file_trainer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Savepointed) GetJob() *Job {
@@ -2749,7 +2956,7 @@ type SavepointList struct {
 
 func (x *SavepointList) Reset() {
 	*x = SavepointList{}
-	mi := &file_trainer_proto_msgTypes[39]
+	mi := &file_trainer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2968,7 @@ func (x *SavepointList) String() string {
 func (*SavepointList) ProtoMessage() {}
 
 func (x *SavepointList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[39]
+	mi := &file_trainer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2981,7 @@ func (x *SavepointList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointList.ProtoReflect.Descriptor instead.
 func (*SavepointList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{39}
+	return file_trainer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SavepointList) GetSavepoints() []*SavepointRecord {
@@ -2806,7 +3013,7 @@ type SavepointRecord struct {
 
 func (x *SavepointRecord) Reset() {
 	*x = SavepointRecord{}
-	mi := &file_trainer_proto_msgTypes[40]
+	mi := &file_trainer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2818,7 +3025,7 @@ func (x *SavepointRecord) String() string {
 func (*SavepointRecord) ProtoMessage() {}
 
 func (x *SavepointRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[40]
+	mi := &file_trainer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2831,7 +3038,7 @@ func (x *SavepointRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavepointRecord.ProtoReflect.Descriptor instead.
 func (*SavepointRecord) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{40}
+	return file_trainer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SavepointRecord) GetFormat() int64 {
@@ -2940,7 +3147,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_trainer_proto_msgTypes[41]
+	mi := &file_trainer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2952,7 +3159,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[41]
+	mi := &file_trainer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2965,7 +3172,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{41}
+	return file_trainer_proto_rawDescGZIP(), []int{43}
 }
 
 type MemberList struct {
@@ -2977,7 +3184,7 @@ type MemberList struct {
 
 func (x *MemberList) Reset() {
 	*x = MemberList{}
-	mi := &file_trainer_proto_msgTypes[42]
+	mi := &file_trainer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2989,7 +3196,7 @@ func (x *MemberList) String() string {
 func (*MemberList) ProtoMessage() {}
 
 func (x *MemberList) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[42]
+	mi := &file_trainer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3002,7 +3209,7 @@ func (x *MemberList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberList.ProtoReflect.Descriptor instead.
 func (*MemberList) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{42}
+	return file_trainer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MemberList) GetMembers() []*Member {
@@ -3029,7 +3236,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_trainer_proto_msgTypes[43]
+	mi := &file_trainer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3041,7 +3248,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[43]
+	mi := &file_trainer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3054,7 +3261,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{43}
+	return file_trainer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Member) GetId() string {
@@ -3130,7 +3337,7 @@ type Protocols struct {
 
 func (x *Protocols) Reset() {
 	*x = Protocols{}
-	mi := &file_trainer_proto_msgTypes[44]
+	mi := &file_trainer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3349,7 @@ func (x *Protocols) String() string {
 func (*Protocols) ProtoMessage() {}
 
 func (x *Protocols) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[44]
+	mi := &file_trainer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3362,7 @@ func (x *Protocols) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protocols.ProtoReflect.Descriptor instead.
 func (*Protocols) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{44}
+	return file_trainer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Protocols) GetMin() int64 {
@@ -3218,13 +3425,14 @@ type Job struct {
 	Lanes         []string     `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`     // name of the worker for each lane; empty if each partition is trained separately
 	Served        *ServedLoss  `protobuf:"bytes,39,opt,name=served,proto3" json:"served,omitempty"`   // the model's serving loss; absent until the gate has scored rows
 	Windows       *WindowCheck `protobuf:"bytes,40,opt,name=windows,proto3" json:"windows,omitempty"` // absent if no windowed aggregates were compared
+	Bounds        []*Bound     `protobuf:"bytes,41,rep,name=bounds,proto3" json:"bounds,omitempty"`   // what limits the rate of a running job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_trainer_proto_msgTypes[45]
+	mi := &file_trainer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3444,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[45]
+	mi := &file_trainer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3457,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{45}
+	return file_trainer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Job) GetJob() string {
@@ -3532,6 +3740,66 @@ func (x *Job) GetWindows() *WindowCheck {
 	return nil
 }
 
+func (x *Job) GetBounds() []*Bound {
+	if x != nil {
+		return x.Bounds
+	}
+	return nil
+}
+
+// Bound names something that limits the rate at which a job trains.
+type Bound struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // "lanes", "one_node", "young", "workers", "servers" or "stream"
+	What          string                 `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"` // the cause, and the setting to change
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bound) Reset() {
+	*x = Bound{}
+	mi := &file_trainer_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bound) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bound) ProtoMessage() {}
+
+func (x *Bound) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bound.ProtoReflect.Descriptor instead.
+func (*Bound) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *Bound) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Bound) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
 // WindowCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
 // computes for the same rows.
 type WindowCheck struct {
@@ -3545,7 +3813,7 @@ type WindowCheck struct {
 
 func (x *WindowCheck) Reset() {
 	*x = WindowCheck{}
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3825,7 @@ func (x *WindowCheck) String() string {
 func (*WindowCheck) ProtoMessage() {}
 
 func (x *WindowCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[46]
+	mi := &file_trainer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3838,7 @@ func (x *WindowCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowCheck.ProtoReflect.Descriptor instead.
 func (*WindowCheck) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{46}
+	return file_trainer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *WindowCheck) GetRows() int64 {
@@ -3614,7 +3882,7 @@ type ServedLoss struct {
 
 func (x *ServedLoss) Reset() {
 	*x = ServedLoss{}
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +3894,7 @@ func (x *ServedLoss) String() string {
 func (*ServedLoss) ProtoMessage() {}
 
 func (x *ServedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[47]
+	mi := &file_trainer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3907,7 @@ func (x *ServedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
 func (*ServedLoss) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{47}
+	return file_trainer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ServedLoss) GetLoss() float64 {
@@ -3711,7 +3979,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3723,7 +3991,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3736,7 +4004,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{48}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -3789,7 +4057,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3801,7 +4069,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3814,7 +4082,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Pipe) GetInto() string {
@@ -3886,7 +4154,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3898,7 +4166,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3911,7 +4179,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -3957,7 +4225,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3969,7 +4237,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3982,7 +4250,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -4051,7 +4319,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4063,7 +4331,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4076,7 +4344,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -4145,7 +4413,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4157,7 +4425,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4170,7 +4438,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -4202,7 +4470,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4214,7 +4482,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4227,7 +4495,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Origin) GetTopic() string {
@@ -4284,7 +4552,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4296,7 +4564,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4309,7 +4577,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -4354,7 +4622,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4634,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4647,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -4437,7 +4705,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4717,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4730,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -4505,7 +4773,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4517,7 +4785,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4530,7 +4798,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -4573,7 +4841,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4585,7 +4853,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4598,7 +4866,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Notice) GetKind() string {
@@ -4637,9 +4905,11 @@ const file_trainer_proto_rawDesc = "" +
 	"\x02Up\x122\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1a.tidemill.trainer.v1.HelloH\x00R\x05hello\x125\n" +
 	"\x06report\x18\x02 \x01(\v2\x1b.tidemill.trainer.v1.ReportH\x00R\x06reportB\x06\n" +
-	"\x04kind\"\x1f\n" +
+	"\x04kind\">\n" +
 	"\x05Hello\x12\x16\n" +
-	"\x06member\x18\x01 \x01(\tR\x06member\"\xcf\x02\n" +
+	"\x06member\x18\x01 \x01(\tR\x06member\x12\x1d\n" +
+	"\n" +
+	"takes_rows\x18\x02 \x01(\bR\ttakesRows\"\xb4\x03\n" +
 	"\x06Report\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1e\n" +
 	"\n" +
@@ -4656,13 +4926,32 @@ const file_trainer_proto_rawDesc = "" +
 	" \x01(\x03R\x03end\x12\x12\n" +
 	"\x04torn\x18\v \x01(\bR\x04torn\x12\x14\n" +
 	"\x05fault\x18\f \x01(\tR\x05fault\x12\x16\n" +
-	"\x06routes\x18\r \x01(\x04R\x06routes\"G\n" +
+	"\x06routes\x18\r \x01(\x04R\x06routes\x12!\n" +
+	"\fcomputing_ns\x18\x0e \x01(\x03R\vcomputingNs\x12\"\n" +
+	"\ron_servers_ns\x18\x0f \x01(\x03R\vonServersNs\x12\x1c\n" +
+	"\n" +
+	"on_rows_ns\x18\x10 \x01(\x03R\bonRowsNs\"G\n" +
 	"\x05Offer\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x03R\x05first\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\x03R\x04step\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\x03R\x05count\"8\n" +
+	"\x05count\x18\x03 \x01(\x03R\x05count\"m\n" +
 	"\x04Down\x120\n" +
-	"\x05grant\x18\x01 \x01(\v2\x1a.tidemill.trainer.v1.GrantR\x05grant\"\xf1\x01\n" +
+	"\x05grant\x18\x01 \x01(\v2\x1a.tidemill.trainer.v1.GrantR\x05grant\x123\n" +
+	"\x06parcel\x18\x02 \x01(\v2\x1b.tidemill.trainer.v1.ParcelR\x06parcel\"\xeb\x01\n" +
+	"\x06Parcel\x12\x18\n" +
+	"\aearlier\x18\x01 \x01(\bR\aearlier\x12\x14\n" +
+	"\x05first\x18\x02 \x01(\x03R\x05first\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\x03R\x04next\x12\x16\n" +
+	"\x06schema\x18\x04 \x01(\fR\x06schema\x12\x12\n" +
+	"\x04rows\x18\x05 \x01(\fR\x04rows\x12\x12\n" +
+	"\x04gaps\x18\x06 \x03(\x03R\x04gaps\x12<\n" +
+	"\askipped\x18\a \x03(\v2\".tidemill.trainer.v1.SkippedRecordR\askipped\x12\x1f\n" +
+	"\vappended_ns\x18\b \x01(\x03R\n" +
+	"appendedNs\"U\n" +
+	"\rSkippedRecord\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xf1\x01\n" +
 	"\x05Grant\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1e\n" +
 	"\n" +
@@ -4890,7 +5179,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\x90\f\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\xc4\f\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -4939,10 +5228,14 @@ const file_trainer_proto_rawDesc = "" +
 	"\x05waits\x18% \x01(\tR\x05waits\x12\x14\n" +
 	"\x05lanes\x18& \x03(\tR\x05lanes\x127\n" +
 	"\x06served\x18' \x01(\v2\x1f.tidemill.trainer.v1.ServedLossR\x06served\x12:\n" +
-	"\awindows\x18( \x01(\v2 .tidemill.trainer.v1.WindowCheckR\awindows\x1a9\n" +
+	"\awindows\x18( \x01(\v2 .tidemill.trainer.v1.WindowCheckR\awindows\x122\n" +
+	"\x06bounds\x18) \x03(\v2\x1a.tidemill.trainer.v1.BoundR\x06bounds\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"O\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"/\n" +
+	"\x05Bound\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04what\x18\x02 \x01(\tR\x04what\"O\n" +
 	"\vWindowCheck\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
@@ -5088,169 +5381,175 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
 	(*Report)(nil),          // 2: tidemill.trainer.v1.Report
 	(*Offer)(nil),           // 3: tidemill.trainer.v1.Offer
 	(*Down)(nil),            // 4: tidemill.trainer.v1.Down
-	(*Grant)(nil),           // 5: tidemill.trainer.v1.Grant
-	(*Run)(nil),             // 6: tidemill.trainer.v1.Run
-	(*PartRun)(nil),         // 7: tidemill.trainer.v1.PartRun
-	(*CommandRequest)(nil),  // 8: tidemill.trainer.v1.CommandRequest
-	(*CommandReply)(nil),    // 9: tidemill.trainer.v1.CommandReply
-	(*JobRequest)(nil),      // 10: tidemill.trainer.v1.JobRequest
-	(*ListRequest)(nil),     // 11: tidemill.trainer.v1.ListRequest
-	(*JobList)(nil),         // 12: tidemill.trainer.v1.JobList
-	(*SubmitRequest)(nil),   // 13: tidemill.trainer.v1.SubmitRequest
-	(*ImportRequest)(nil),   // 14: tidemill.trainer.v1.ImportRequest
-	(*ImportPreview)(nil),   // 15: tidemill.trainer.v1.ImportPreview
-	(*Imported)(nil),        // 16: tidemill.trainer.v1.Imported
-	(*Join)(nil),            // 17: tidemill.trainer.v1.Join
-	(*Submitted)(nil),       // 18: tidemill.trainer.v1.Submitted
-	(*Ancestor)(nil),        // 19: tidemill.trainer.v1.Ancestor
-	(*Retired)(nil),         // 20: tidemill.trainer.v1.Retired
-	(*Line)(nil),            // 21: tidemill.trainer.v1.Line
-	(*Carried)(nil),         // 22: tidemill.trainer.v1.Carried
-	(*NeedsRequest)(nil),    // 23: tidemill.trainer.v1.NeedsRequest
-	(*Needed)(nil),          // 24: tidemill.trainer.v1.Needed
-	(*GraphPiece)(nil),      // 25: tidemill.trainer.v1.GraphPiece
-	(*Uploaded)(nil),        // 26: tidemill.trainer.v1.Uploaded
-	(*JobSpec)(nil),         // 27: tidemill.trainer.v1.JobSpec
-	(*EventList)(nil),       // 28: tidemill.trainer.v1.EventList
-	(*Happening)(nil),       // 29: tidemill.trainer.v1.Happening
-	(*Order)(nil),           // 30: tidemill.trainer.v1.Order
-	(*ResumeOrder)(nil),     // 31: tidemill.trainer.v1.ResumeOrder
-	(*StopOrder)(nil),       // 32: tidemill.trainer.v1.StopOrder
-	(*DeleteOrder)(nil),     // 33: tidemill.trainer.v1.DeleteOrder
-	(*Deletion)(nil),        // 34: tidemill.trainer.v1.Deletion
-	(*ReplayOrder)(nil),     // 35: tidemill.trainer.v1.ReplayOrder
-	(*Replayed)(nil),        // 36: tidemill.trainer.v1.Replayed
-	(*SavepointOrder)(nil),  // 37: tidemill.trainer.v1.SavepointOrder
-	(*Savepointed)(nil),     // 38: tidemill.trainer.v1.Savepointed
-	(*SavepointList)(nil),   // 39: tidemill.trainer.v1.SavepointList
-	(*SavepointRecord)(nil), // 40: tidemill.trainer.v1.SavepointRecord
-	(*MembersRequest)(nil),  // 41: tidemill.trainer.v1.MembersRequest
-	(*MemberList)(nil),      // 42: tidemill.trainer.v1.MemberList
-	(*Member)(nil),          // 43: tidemill.trainer.v1.Member
-	(*Protocols)(nil),       // 44: tidemill.trainer.v1.Protocols
-	(*Job)(nil),             // 45: tidemill.trainer.v1.Job
-	(*WindowCheck)(nil),     // 46: tidemill.trainer.v1.WindowCheck
-	(*ServedLoss)(nil),      // 47: tidemill.trainer.v1.ServedLoss
-	(*Blocked)(nil),         // 48: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 49: tidemill.trainer.v1.Pipe
-	(*Reign)(nil),           // 50: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 51: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 52: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 53: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 54: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 55: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 56: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 57: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 58: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 59: tidemill.trainer.v1.Notice
-	nil,                     // 60: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 61: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 62: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 63: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 64: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 65: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 66: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 67: tidemill.trainer.v1.Bad.CountsEntry
+	(*Parcel)(nil),          // 5: tidemill.trainer.v1.Parcel
+	(*SkippedRecord)(nil),   // 6: tidemill.trainer.v1.SkippedRecord
+	(*Grant)(nil),           // 7: tidemill.trainer.v1.Grant
+	(*Run)(nil),             // 8: tidemill.trainer.v1.Run
+	(*PartRun)(nil),         // 9: tidemill.trainer.v1.PartRun
+	(*CommandRequest)(nil),  // 10: tidemill.trainer.v1.CommandRequest
+	(*CommandReply)(nil),    // 11: tidemill.trainer.v1.CommandReply
+	(*JobRequest)(nil),      // 12: tidemill.trainer.v1.JobRequest
+	(*ListRequest)(nil),     // 13: tidemill.trainer.v1.ListRequest
+	(*JobList)(nil),         // 14: tidemill.trainer.v1.JobList
+	(*SubmitRequest)(nil),   // 15: tidemill.trainer.v1.SubmitRequest
+	(*ImportRequest)(nil),   // 16: tidemill.trainer.v1.ImportRequest
+	(*ImportPreview)(nil),   // 17: tidemill.trainer.v1.ImportPreview
+	(*Imported)(nil),        // 18: tidemill.trainer.v1.Imported
+	(*Join)(nil),            // 19: tidemill.trainer.v1.Join
+	(*Submitted)(nil),       // 20: tidemill.trainer.v1.Submitted
+	(*Ancestor)(nil),        // 21: tidemill.trainer.v1.Ancestor
+	(*Retired)(nil),         // 22: tidemill.trainer.v1.Retired
+	(*Line)(nil),            // 23: tidemill.trainer.v1.Line
+	(*Carried)(nil),         // 24: tidemill.trainer.v1.Carried
+	(*NeedsRequest)(nil),    // 25: tidemill.trainer.v1.NeedsRequest
+	(*Needed)(nil),          // 26: tidemill.trainer.v1.Needed
+	(*GraphPiece)(nil),      // 27: tidemill.trainer.v1.GraphPiece
+	(*Uploaded)(nil),        // 28: tidemill.trainer.v1.Uploaded
+	(*JobSpec)(nil),         // 29: tidemill.trainer.v1.JobSpec
+	(*EventList)(nil),       // 30: tidemill.trainer.v1.EventList
+	(*Happening)(nil),       // 31: tidemill.trainer.v1.Happening
+	(*Order)(nil),           // 32: tidemill.trainer.v1.Order
+	(*ResumeOrder)(nil),     // 33: tidemill.trainer.v1.ResumeOrder
+	(*StopOrder)(nil),       // 34: tidemill.trainer.v1.StopOrder
+	(*DeleteOrder)(nil),     // 35: tidemill.trainer.v1.DeleteOrder
+	(*Deletion)(nil),        // 36: tidemill.trainer.v1.Deletion
+	(*ReplayOrder)(nil),     // 37: tidemill.trainer.v1.ReplayOrder
+	(*Replayed)(nil),        // 38: tidemill.trainer.v1.Replayed
+	(*SavepointOrder)(nil),  // 39: tidemill.trainer.v1.SavepointOrder
+	(*Savepointed)(nil),     // 40: tidemill.trainer.v1.Savepointed
+	(*SavepointList)(nil),   // 41: tidemill.trainer.v1.SavepointList
+	(*SavepointRecord)(nil), // 42: tidemill.trainer.v1.SavepointRecord
+	(*MembersRequest)(nil),  // 43: tidemill.trainer.v1.MembersRequest
+	(*MemberList)(nil),      // 44: tidemill.trainer.v1.MemberList
+	(*Member)(nil),          // 45: tidemill.trainer.v1.Member
+	(*Protocols)(nil),       // 46: tidemill.trainer.v1.Protocols
+	(*Job)(nil),             // 47: tidemill.trainer.v1.Job
+	(*Bound)(nil),           // 48: tidemill.trainer.v1.Bound
+	(*WindowCheck)(nil),     // 49: tidemill.trainer.v1.WindowCheck
+	(*ServedLoss)(nil),      // 50: tidemill.trainer.v1.ServedLoss
+	(*Blocked)(nil),         // 51: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 52: tidemill.trainer.v1.Pipe
+	(*Reign)(nil),           // 53: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 54: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 55: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 56: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 57: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 58: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 59: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 60: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 61: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 62: tidemill.trainer.v1.Notice
+	nil,                     // 63: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 64: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 65: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 66: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 67: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 68: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 69: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 70: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
 	2,  // 1: tidemill.trainer.v1.Up.report:type_name -> tidemill.trainer.v1.Report
 	3,  // 2: tidemill.trainer.v1.Report.offers:type_name -> tidemill.trainer.v1.Offer
-	5,  // 3: tidemill.trainer.v1.Down.grant:type_name -> tidemill.trainer.v1.Grant
-	6,  // 4: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
-	7,  // 5: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	60, // 6: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
-	45, // 7: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	61, // 8: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
-	17, // 9: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
-	17, // 10: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
-	45, // 11: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
-	19, // 12: tidemill.trainer.v1.Submitted.from:type_name -> tidemill.trainer.v1.Ancestor
-	22, // 13: tidemill.trainer.v1.Submitted.carried:type_name -> tidemill.trainer.v1.Carried
-	20, // 14: tidemill.trainer.v1.Ancestor.retired:type_name -> tidemill.trainer.v1.Retired
-	21, // 15: tidemill.trainer.v1.Ancestor.lines:type_name -> tidemill.trainer.v1.Line
-	29, // 16: tidemill.trainer.v1.EventList.events:type_name -> tidemill.trainer.v1.Happening
-	45, // 17: tidemill.trainer.v1.Replayed.job:type_name -> tidemill.trainer.v1.Job
-	45, // 18: tidemill.trainer.v1.Savepointed.job:type_name -> tidemill.trainer.v1.Job
-	40, // 19: tidemill.trainer.v1.Savepointed.savepoint:type_name -> tidemill.trainer.v1.SavepointRecord
-	40, // 20: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
-	43, // 21: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
-	44, // 22: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	50, // 23: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	51, // 24: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	52, // 25: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	52, // 26: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	53, // 27: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	54, // 28: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	62, // 29: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	55, // 30: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	56, // 31: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	57, // 32: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	59, // 33: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	49, // 34: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	48, // 35: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	47, // 36: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
-	46, // 37: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
-	63, // 38: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	64, // 39: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	65, // 40: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	66, // 41: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	67, // 42: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	58, // 43: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 44: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	8,  // 45: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	13, // 46: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	23, // 47: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	25, // 48: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	11, // 49: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	10, // 50: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 51: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 52: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	10, // 53: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	30, // 54: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	31, // 55: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	32, // 56: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	33, // 57: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	35, // 58: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	37, // 59: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	10, // 60: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	37, // 61: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	14, // 62: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	14, // 63: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	41, // 64: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 65: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	9,  // 66: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	18, // 67: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	24, // 68: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	26, // 69: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	12, // 70: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	45, // 71: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	45, // 72: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	27, // 73: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	28, // 74: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	45, // 75: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	45, // 76: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	45, // 77: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	34, // 78: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	36, // 79: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	38, // 80: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	39, // 81: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	40, // 82: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	16, // 83: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	15, // 84: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	42, // 85: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	65, // [65:86] is the sub-list for method output_type
-	44, // [44:65] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	7,  // 3: tidemill.trainer.v1.Down.grant:type_name -> tidemill.trainer.v1.Grant
+	5,  // 4: tidemill.trainer.v1.Down.parcel:type_name -> tidemill.trainer.v1.Parcel
+	6,  // 5: tidemill.trainer.v1.Parcel.skipped:type_name -> tidemill.trainer.v1.SkippedRecord
+	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
+	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
+	63, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	47, // 9: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
+	64, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	19, // 11: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
+	19, // 12: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
+	47, // 13: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
+	21, // 14: tidemill.trainer.v1.Submitted.from:type_name -> tidemill.trainer.v1.Ancestor
+	24, // 15: tidemill.trainer.v1.Submitted.carried:type_name -> tidemill.trainer.v1.Carried
+	22, // 16: tidemill.trainer.v1.Ancestor.retired:type_name -> tidemill.trainer.v1.Retired
+	23, // 17: tidemill.trainer.v1.Ancestor.lines:type_name -> tidemill.trainer.v1.Line
+	31, // 18: tidemill.trainer.v1.EventList.events:type_name -> tidemill.trainer.v1.Happening
+	47, // 19: tidemill.trainer.v1.Replayed.job:type_name -> tidemill.trainer.v1.Job
+	47, // 20: tidemill.trainer.v1.Savepointed.job:type_name -> tidemill.trainer.v1.Job
+	42, // 21: tidemill.trainer.v1.Savepointed.savepoint:type_name -> tidemill.trainer.v1.SavepointRecord
+	42, // 22: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
+	45, // 23: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
+	46, // 24: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
+	53, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	54, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	55, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	55, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	56, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	57, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	65, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	58, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	59, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	60, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	62, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	52, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	51, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	50, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	49, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
+	48, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
+	66, // 41: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	67, // 42: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	68, // 43: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	69, // 44: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	70, // 45: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	61, // 46: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 47: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	10, // 48: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	15, // 49: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	25, // 50: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	27, // 51: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	13, // 52: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	12, // 53: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 54: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 55: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 56: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	32, // 57: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	33, // 58: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	34, // 59: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	35, // 60: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	37, // 61: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	39, // 62: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	12, // 63: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	39, // 64: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	16, // 65: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	16, // 66: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	43, // 67: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 68: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	11, // 69: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	20, // 70: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	26, // 71: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	28, // 72: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	14, // 73: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	47, // 74: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	47, // 75: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	29, // 76: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	30, // 77: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	47, // 78: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	47, // 79: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	47, // 80: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	36, // 81: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	38, // 82: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	40, // 83: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	41, // 84: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	42, // 85: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	18, // 86: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	17, // 87: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	44, // 88: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	68, // [68:89] is the sub-list for method output_type
+	47, // [47:68] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -5262,16 +5561,16 @@ func file_trainer_proto_init() {
 		(*Up_Hello)(nil),
 		(*Up_Report)(nil),
 	}
-	file_trainer_proto_msgTypes[14].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[55].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[56].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[58].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[59].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   68,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

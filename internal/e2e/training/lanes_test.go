@@ -90,7 +90,7 @@ func TestManyPartitionsGiveTheDigestOfOne(t *testing.T) {
 			t.Errorf("%s: cut %v, workers %v", name, many.Cut, many.Partitions)
 		}
 	}
-	if lanes := len(s.Status("logistic").Lanes); lanes != 8 || len(s.Status("auto").Lanes) != 1 || len(s.Status("windows").Lanes) != 1 {
+	if lanes := len(s.Status("logistic").Lanes); lanes != 8 || len(s.Status("auto").Lanes) != 1 || len(s.Status("windows").Lanes) != 8 {
 		t.Errorf("default lanes: %d, of auto %v, with windows %v", lanes, s.Status("auto").Lanes, s.Status("windows").Lanes)
 	}
 	s.Rebuilds("shared")
@@ -160,6 +160,39 @@ func TestWindowsOverAnotherKey(t *testing.T) {
 		}
 		if got, want := ask("served", map[string]any{"card": card, "amount": 5}), ask("served-table", map[string]any{"n": counts[card] + 1, "amount": 5}); got != want {
 			t.Errorf("card %s is served %v, and with its count of %d %v", card, got, counts[card]+1, want)
+		}
+	}
+}
+
+// Eight lanes that compute windows learn exactly what they learn from a table that has the counts already, also with bad
+// rows. They leave the pages of one lane, also if the job starts in the middle of the topic.
+func TestLanesShareWindows(t *testing.T) {
+	text := shopData(testrun.Seed(t), 1500, 37)
+	table, _ := withCounts(text)
+	s := e2e.Start(t, t.TempDir(), node.Config{})
+	byShop(s, "log", "0", 4, text)
+	byShop(s, "table", "0", 4, table)
+	s.Submit(shopJob(t, "one", "log", countsByCard+"train: {lanes: 1, max_bad_rows: 100}\n", e2e.FewVersions))
+	s.Finish("one")
+	const train = "train: {lanes: 8, round: 64, first_batch: 64, max_bad_rows: 100}\n"
+	for name, offsets := range map[string][]int64{"whole": nil, "middle": {60, 20, 20, 20}} {
+		from := func(spec *tidemill.Spec) {
+			e2e.FewVersions(spec)
+			if offsets != nil {
+				spec.Stream.From, spec.Stream.Offsets = "", offsets
+			}
+		}
+		s.Submit(shopJob(t, name, "log", countsByCard+train, from))
+		st := s.Finish(name)
+		if got, want := pagesOf(t, s, name), pagesOf(t, s, "one"); len(want) < 100 || !maps.Equal(got, want) {
+			t.Errorf("%s: %d pages, which differ from the %d of one lane", name, len(got), len(want))
+		}
+		if offsets != nil {
+			continue
+		}
+		s.Submit(shopJob(t, name+"-table", "table", countedFeatures+train, from))
+		if want := s.Finish(name + "-table"); st.Progress != want.Progress {
+			t.Errorf("%s: trained on windows: %+v; on the table: %+v", name, st.Progress, want.Progress)
 		}
 	}
 }
@@ -246,13 +279,14 @@ func TestLaneKeysAreChecked(t *testing.T) {
 	byShop(s, "t", "0", 4, shopData(1, 200, 0))
 	logistic := shopFeatures + "architecture: {kind: logistic}\n"
 	for rest, want := range map[string]string{
-		logistic + "train: {round: 100, batch: 10}": "4 lanes with a train.batch of 10 hold only 40 rows",
-		logistic + "rules: 2\ntrain: {lanes: 2}":    "train.lanes needs rules: 3",
-		logistic + "train: {order: off, lanes: 2}":  "no meaning with train.order: off",
-		logistic + "train: {order: tmie}":           `unknown order "tmie"`,
-		logistic + "train: {lanes: 0}":              "train.lanes cannot be 0",
-		shopWindows + "train: {lanes: 2}":           "has one lane",
-		shopWindows + "train: {order: off}":         "rows of one key in several partitions",
+		logistic + "train: {round: 100, batch: 10}":     "4 lanes with a train.batch of 10 hold only 40 rows",
+		logistic + "rules: 2\ntrain: {lanes: 2}":        "train.lanes needs rules: 3",
+		logistic + "train: {order: off, lanes: 2}":      "no meaning with train.order: off",
+		logistic + "train: {order: tmie}":               `unknown order "tmie"`,
+		logistic + "train: {lanes: 0}":                  "train.lanes cannot be 0",
+		shopWindows + "rules: 3\ntrain: {lanes: 2}":     "has one lane before edition 4",
+		shopWindows + "train: {lanes: 2, staleness: 1}": "has one lane unless train.staleness is 0",
+		shopWindows + "train: {order: off}":             "rows of one key in several partitions",
 	} {
 		doc, err := spec.Parse([]byte("model: m\nstream: {topic: t}\nlabel: {column: fraud}\n"+rest), "job.yaml")
 		if err == nil {

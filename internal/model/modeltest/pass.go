@@ -59,7 +59,7 @@ func (p *Pass) Learn(rows arrow.RecordBatch) {
 	at := p.worker.Added()
 	p.worker.Add(rows)
 	for at < p.worker.Added() {
-		size, _ := order.SizeAt(&p.Model.Spec.Train, at)
+		size, _ := order.SizeAt(p.Model.Spec, at)
 		size = min(size, p.worker.Added()-at)
 		_, err := p.worker.Train(p.tb.Context(), size, false)
 		p.must(err)

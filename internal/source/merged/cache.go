@@ -1,26 +1,70 @@
 package merged
 
 import (
+	"context"
+	"iter"
 	"slices"
 	"sync"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
-// A Cache holds the rows that a job's Sequencer has read until they are trained, so that a Fetcher in the same process
-// need not read them again. A row that is missing here costs only that second read. A nil Cache holds nothing.
-// It is safe for concurrent use.
+// A Cache holds the rows that a job's Sequencer has read until they are trained, so that workers need not read them
+// again. A row that is missing here costs only that second read. A nil Cache holds nothing. It is safe for concurrent
+// use.
 type Cache struct {
-	mu    sync.Mutex
-	parts [][]tidemill.Batch // cached batches, indexed by partition, in offset order
-	sizes [][]int            // size in bytes of each cached batch
-	bytes int
+	mu      sync.Mutex
+	parts   [][]tidemill.Batch // cached batches, indexed by partition, in offset order
+	sizes   [][]int            // size in bytes of each cached batch
+	bytes   int
+	trained int64         // the sum of the offsets that were last passed to Drop
+	dropped chan struct{} // closed by the next call of Drop; nil if no goroutine waits
 }
 
-// A Cache holds at most cacheBytes plus cacheBytesEach per partition, because the merge needs a message from every
-// partition at once.
-const cacheBytes, cacheBytesEach = 128 << 20, 2 << 20
+// A Cache is full at cacheBytes plus cacheBytesEach per partition, because the merge needs a message from every
+// partition at once. Its Sequencer then reads only the rows that training needs next. The Cache takes these too, up to
+// cacheExcess times that size.
+const (
+	cacheBytes, cacheBytesEach = 128 << 20, 2 << 20
+	cacheExcess                = 2
+)
+
+// capacity returns the size in bytes at which the cache is full. The caller holds mu.
+func (c *Cache) capacity() int { return cacheBytes + cacheBytesEach*len(c.parts) }
+
+// full reports whether the cache has reached its capacity.
+func (c *Cache) full() bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.bytes >= c.capacity()
+}
+
+// Await blocks while the cache is full and the rows that Drop has released end before the given sum of offsets.
+func (c *Cache) Await(ctx context.Context, trained int64) error {
+	for c.full() {
+		c.mu.Lock()
+		if c.trained >= trained || c.bytes < c.capacity() {
+			c.mu.Unlock()
+			break
+		}
+		if c.dropped == nil {
+			c.dropped = make(chan struct{})
+		}
+		dropped := c.dropped
+		c.mu.Unlock()
+		select {
+		case <-dropped:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
 
 // add takes ownership of a batch and caches it if it fits.
 func (c *Cache) add(b tidemill.Batch) {
@@ -34,8 +78,8 @@ func (c *Cache) add(b tidemill.Batch) {
 	for len(c.parts) <= p {
 		c.parts, c.sizes = append(c.parts, nil), append(c.sizes, nil)
 	}
-	// Discard the batch if the cache is full, or if a restarted Sequencer has read the same rows again.
-	if n := len(c.parts[p]); c.bytes+size > cacheBytes+cacheBytesEach*len(c.parts) || n > 0 && c.parts[p][n-1].Range.Next > b.Range.First {
+	// Discard the batch if there is no space, or if a restarted Sequencer has read the same rows again.
+	if n := len(c.parts[p]); c.bytes+size > cacheExcess*c.capacity() || n > 0 && c.parts[p][n-1].Range.Next > b.Range.First {
 		b.Rows.Release()
 		return
 	}
@@ -53,6 +97,43 @@ func (c *Cache) get(p int, rng tidemill.Range) []tidemill.Batch {
 		return nil
 	}
 	return covering(c.parts[p], rng)
+}
+
+// parcelBytes is the desired size of a batch from Cache.Read.
+const parcelBytes = 1 << 20
+
+// Read yields the rows that share selects from a span, at offsets that count from 0. A batch is valid until the next
+// one is requested. Read ends early if the cache lacks a row of the span.
+func (c *Cache) Read(span order.Span, share order.Share, want rows.Columns) iter.Seq[tidemill.Batch] {
+	return func(yield func(tidemill.Batch) bool) {
+		v := newView(span, share)
+		defer v.Close()
+		for p, next := range span.CutAt(span.End()) {
+			if rng := (tidemill.Range{First: span.From[p], Next: next}); !rng.Empty() {
+				if v.parts[p].batches = c.get(p, rng); v.parts[p].batches == nil {
+					return
+				}
+			}
+		}
+		v.Columns = want
+		// Whole rounds save the worker from joining batches. The first batch measures the size of a row.
+		for at, most := int64(0), min(max(share.Rows, sliceRows), readRows); v.Left() > 0; {
+			if most > share.Rows {
+				most -= (at + most) % share.Rows
+			}
+			b, err := v.Next(at, most, rows.Reused)
+			if err != nil {
+				return
+			}
+			at, most = b.Range.Next, max(1, (b.Range.Next-at)*parcelBytes/int64(rows.Size(b.Rows)))
+			most = min(most, 8*readRows)
+			more := yield(b)
+			b.Rows.Release()
+			if !more {
+				return
+			}
+		}
+	}
 }
 
 // covering returns the batches that hold the offsets rng, or nil if some offsets are missing. batches must be in offset
@@ -81,6 +162,11 @@ func (c *Cache) Drop(below tidemill.Cut) {
 	defer c.mu.Unlock()
 	for p := range min(len(below), len(c.parts)) {
 		c.drop(p, below[p])
+	}
+	c.trained = below.Rows()
+	if c.dropped != nil {
+		close(c.dropped)
+		c.dropped = nil
 	}
 }
 

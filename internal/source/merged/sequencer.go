@@ -266,7 +266,7 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Orde
 		if out.Rows > 0 {
 			wake = earlier(wake, s.last.Add(pause))
 		}
-		if out.Rows >= most || s.merge.Done() || out.Rows > 0 && now.Sub(s.last) >= pause || !until.IsZero() && !now.Before(until) {
+		if out.Rows >= most || s.merge.Done() || out.Rows > 0 && (now.Sub(s.last) >= pause || s.cfg.Cache.full()) || !until.IsZero() && !now.Before(until) {
 			if out.Arrived = earlier(s.oldest, now); out.Rows > 0 {
 				s.last, s.oldest = now, time.Time{}
 			}
@@ -372,7 +372,7 @@ func (s *Sequencer) release(now time.Time) (next time.Time) {
 // giveTurns lets waiting partitions read their next batch. If the read-ahead buffer is full, only partitions that the
 // merge is about to need may read.
 func (s *Sequencer) giveTurns() {
-	hasCapacity := s.merge.Buffered() < aheadRows || len(s.held) > 0 && !s.merge.Owes() && s.merge.Buffered() < maxAheadRows
+	hasCapacity := s.merge.Buffered() < aheadRows && !s.cfg.Cache.full() || len(s.held) > 0 && !s.merge.Owes() && s.merge.Buffered() < maxAheadRows
 	s.waiting = slices.DeleteFunc(s.waiting, func(p int) bool {
 		if !hasCapacity && !s.merge.Low(p) {
 			return false

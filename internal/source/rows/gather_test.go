@@ -90,7 +90,7 @@ func TestGatherLargeTextsAndUnreadColumns(t *testing.T) {
 	rec := parse(`[{"large":"a","unread":["x"],"required":1},{"unread":[],"required":2},{"large":"","required":3},{"large":"long text","unread":["y"],"required":4}]`)
 	want := parse(`[{"large":"long text","required":4},{"large":"a","required":1},{"required":2},{"large":"","required":3}]`)
 	for _, mem := range []memory.Allocator{nil, Reused, Reused} { // the second use of the pool gets memory that is not cleared
-		got, err := GatherExcept([]arrow.RecordBatch{rec, rec.NewSlice(1, 4)}, []Ref{{1, 2}, {0, 0}, {1, 0}, {0, 2}}, map[string]bool{"unread": true, "required": true}, mem)
+		got, err := GatherColumns([]arrow.RecordBatch{rec, rec.NewSlice(1, 4)}, []Ref{{1, 2}, {0, 0}, {1, 0}, {0, 2}}, Columns{Unread: map[string]bool{"unread": true, "required": true}}, mem)
 		if err != nil || !array.RecordEqual(got, want) || Validate(got) != nil {
 			t.Fatalf("got %v, want %v: %v", got, want, err)
 		}

@@ -239,8 +239,10 @@ func sameWant(a, b gate.Want) bool { return a.Version == b.Version && slices.Equ
 
 // scoreBatch scores a batch with every version for which the gate wants it, and releases the batch.
 func (p *Policy) scoreBatch(ctx context.Context, b tidemill.Batch, wants []gate.Want) error {
-	p.rows.WatchInputs(b)
-	b = p.rows.Usable(b)
+	sample := rows.Sample(b, p.rows.Share(b))
+	b.Rows.Release()
+	p.rows.WatchInputs(sample)
+	b = p.rows.Usable(sample)
 	defer b.Rows.Release()
 	e := gate.Rows{Partition: b.Partition, Range: b.Range, Offsets: make([]int64, b.Rows.NumRows()), Losses: map[int64][]float32{}}
 	for i := range e.Offsets {

@@ -234,7 +234,7 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 	var failed error // holds a scoring error, to tell it apart from a read error
 	err := p.rows.Scan(ctx, ranges, func(b tidemill.Batch) error {
 		defer b.Rows.Release()
-		sample := p.rows.Usable(rows.Select(b, func(i int) bool { return sampled(b.Offset(i), rate) }))
+		sample := p.rows.Usable(rows.Sample(b, rate))
 		defer sample.Rows.Release()
 		r, fallback := whole[b.Partition], d.tenth.Version
 		if s := p.line.Served(); s != nil && s.AtDelay && !delay.Forever {
@@ -250,13 +250,6 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 		return failed
 	})
 	return cmp.Or(failed, p.unlessTransient(ctx, err, "rows from before the job cannot be scored at the label delay"))
-}
-
-// sampled reports whether the row at an offset belongs to a sample of a given share of the rows. Multiples of the golden ratio are spread
-// evenly, and unlike every n-th row they are not in step with any period of the data.
-func sampled(offset int64, share float64) bool {
-	const golden = 0x9e3779b97f4a7c15
-	return float64(uint64(offset)*golden>>11) < share*(1<<53)
 }
 
 // unlessTransient returns err if a retry may succeed. It logs any other error with the message, and returns nil.

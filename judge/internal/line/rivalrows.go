@@ -22,12 +22,10 @@ type inputs struct {
 	reader *rows.Reader
 }
 
-// inputsOf returns the inputs for a batch, and takes ownership of its rows. The caller releases the result, also after
-// an error.
-func (p *Policy) inputsOf(ctx context.Context, b tidemill.Batch, live bool) (*inputs, error) {
-	b.Rows.Retain() // keep all rows, because windowed aggregates also count the unusable ones
-	defer b.Rows.Release()
-	in := &inputs{Batch: p.rows.Usable(b), rivals: map[string]arrow.RecordBatch{}, reader: p.rows}
+// inputsOf returns the inputs for a sample of the batch b, and takes ownership of the sample's rows. The rivals' windows
+// count all rows of b. The caller releases the result, also after an error.
+func (p *Policy) inputsOf(ctx context.Context, b, sample tidemill.Batch, live bool) (*inputs, error) {
+	in := &inputs{Batch: p.rows.Usable(sample), rivals: map[string]arrow.RecordBatch{}, reader: p.rows}
 	for _, m := range p.windowedRivals() {
 		hash := m.Version().SpecHash
 		if _, done := in.rivals[hash]; done {

@@ -140,15 +140,24 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 // count scores a batch, passes the losses to the gate, and releases the batch.
 func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool) error {
 	newest := p.line.Newest().Version
+	defer b.Rows.Release()
+	share := 1.0
 	if live {
-		p.rows.WatchInputs(b)
+		share = p.rows.Share(b)
 	}
-	in, err := p.inputsOf(ctx, b, live)
+	sample := rows.Sample(b, share)
+	if live {
+		p.rows.WatchInputs(sample)
+	}
+	in, err := p.inputsOf(ctx, b, sample, live)
 	defer in.release()
 	if err != nil {
 		return err
 	}
 	e, err := p.score(in, by, live)
+	if err == nil && share < 1 && len(e.Labels) == int(in.Rows.NumRows()) {
+		e.Unscored, err = p.rows.Unscored(b, in.Batch)
+	}
 	if err != nil {
 		return err
 	}

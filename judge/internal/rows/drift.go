@@ -150,11 +150,14 @@ func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, pl
 	}
 	defer reader.Close()
 	columns = slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !info.Schema.HasField(name) })
+	var sampler sampler
 	for {
-		b, _, err := reader.Next(ctx, mergedRows)
+		all, _, err := reader.Next(ctx, mergedRows)
 		if err != nil {
 			return err
 		}
+		b := Sample(all, sampler.share(all.Rows.NumRows(), time.Now()))
+		all.Rows.Release()
 		rows := feature.Drop(b.Rows, plan.Excluded(b.Rows))
 		r.drift.events.add(&r.cfg, columns, "", info.Partitions, rows, nil)
 		rows.Release()

@@ -59,6 +59,7 @@ type Reader struct {
 	clock   *feature.Clock // reads the job's time column, named or inferred; nil if the job has none
 	drift   drift
 	history history
+	sampler sampler
 }
 
 // New returns a reader that is not open yet.
@@ -206,15 +207,13 @@ func (r *Reader) Usable(b tidemill.Batch) tidemill.Batch {
 func Select(b tidemill.Batch, keep func(row int) bool) tidemill.Batch {
 	out := b
 	out.Offsets = []int64{}
-	var others []feature.BadRow
+	var kept []int
 	for i := range int(b.Rows.NumRows()) {
 		if keep(i) {
-			out.Offsets = append(out.Offsets, b.Offset(i))
-		} else {
-			others = append(others, feature.BadRow{Row: i})
+			out.Offsets, kept = append(out.Offsets, b.Offset(i)), append(kept, i)
 		}
 	}
-	out.Rows = feature.Drop(b.Rows, others)
+	out.Rows = feature.Keep(b.Rows, kept)
 	return out
 }
 

@@ -15,13 +15,15 @@ class Up(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., report: _Optional[_Union[Report, _Mapping]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("member",)
+    __slots__ = ("member", "takes_rows")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
+    TAKES_ROWS_FIELD_NUMBER: _ClassVar[int]
     member: str
-    def __init__(self, member: _Optional[str] = ...) -> None: ...
+    takes_rows: bool
+    def __init__(self, member: _Optional[str] = ..., takes_rows: bool = ...) -> None: ...
 
 class Report(_message.Message):
-    __slots__ = ("job", "generation", "partition", "epoch", "joined", "next", "acked", "offers", "at_end", "end", "torn", "fault", "routes")
+    __slots__ = ("job", "generation", "partition", "epoch", "joined", "next", "acked", "offers", "at_end", "end", "torn", "fault", "routes", "computing_ns", "on_servers_ns", "on_rows_ns")
     JOB_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -35,6 +37,9 @@ class Report(_message.Message):
     TORN_FIELD_NUMBER: _ClassVar[int]
     FAULT_FIELD_NUMBER: _ClassVar[int]
     ROUTES_FIELD_NUMBER: _ClassVar[int]
+    COMPUTING_NS_FIELD_NUMBER: _ClassVar[int]
+    ON_SERVERS_NS_FIELD_NUMBER: _ClassVar[int]
+    ON_ROWS_NS_FIELD_NUMBER: _ClassVar[int]
     job: str
     generation: int
     partition: int
@@ -48,7 +53,10 @@ class Report(_message.Message):
     torn: bool
     fault: str
     routes: int
-    def __init__(self, job: _Optional[str] = ..., generation: _Optional[int] = ..., partition: _Optional[int] = ..., epoch: _Optional[int] = ..., joined: bool = ..., next: _Optional[int] = ..., acked: _Optional[int] = ..., offers: _Optional[_Iterable[_Union[Offer, _Mapping]]] = ..., at_end: bool = ..., end: _Optional[int] = ..., torn: bool = ..., fault: _Optional[str] = ..., routes: _Optional[int] = ...) -> None: ...
+    computing_ns: int
+    on_servers_ns: int
+    on_rows_ns: int
+    def __init__(self, job: _Optional[str] = ..., generation: _Optional[int] = ..., partition: _Optional[int] = ..., epoch: _Optional[int] = ..., joined: bool = ..., next: _Optional[int] = ..., acked: _Optional[int] = ..., offers: _Optional[_Iterable[_Union[Offer, _Mapping]]] = ..., at_end: bool = ..., end: _Optional[int] = ..., torn: bool = ..., fault: _Optional[str] = ..., routes: _Optional[int] = ..., computing_ns: _Optional[int] = ..., on_servers_ns: _Optional[int] = ..., on_rows_ns: _Optional[int] = ...) -> None: ...
 
 class Offer(_message.Message):
     __slots__ = ("first", "step", "count")
@@ -61,10 +69,42 @@ class Offer(_message.Message):
     def __init__(self, first: _Optional[int] = ..., step: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...
 
 class Down(_message.Message):
-    __slots__ = ("grant",)
+    __slots__ = ("grant", "parcel")
     GRANT_FIELD_NUMBER: _ClassVar[int]
+    PARCEL_FIELD_NUMBER: _ClassVar[int]
     grant: Grant
-    def __init__(self, grant: _Optional[_Union[Grant, _Mapping]] = ...) -> None: ...
+    parcel: Parcel
+    def __init__(self, grant: _Optional[_Union[Grant, _Mapping]] = ..., parcel: _Optional[_Union[Parcel, _Mapping]] = ...) -> None: ...
+
+class Parcel(_message.Message):
+    __slots__ = ("earlier", "first", "next", "schema", "rows", "gaps", "skipped", "appended_ns")
+    EARLIER_FIELD_NUMBER: _ClassVar[int]
+    FIRST_FIELD_NUMBER: _ClassVar[int]
+    NEXT_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    GAPS_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    APPENDED_NS_FIELD_NUMBER: _ClassVar[int]
+    earlier: bool
+    first: int
+    next: int
+    schema: bytes
+    rows: bytes
+    gaps: _containers.RepeatedScalarFieldContainer[int]
+    skipped: _containers.RepeatedCompositeFieldContainer[SkippedRecord]
+    appended_ns: int
+    def __init__(self, earlier: bool = ..., first: _Optional[int] = ..., next: _Optional[int] = ..., schema: _Optional[bytes] = ..., rows: _Optional[bytes] = ..., gaps: _Optional[_Iterable[int]] = ..., skipped: _Optional[_Iterable[_Union[SkippedRecord, _Mapping]]] = ..., appended_ns: _Optional[int] = ...) -> None: ...
+
+class SkippedRecord(_message.Message):
+    __slots__ = ("offset", "cause", "reason")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    cause: str
+    reason: str
+    def __init__(self, offset: _Optional[int] = ..., cause: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class Grant(_message.Message):
     __slots__ = ("job", "generation", "partition", "epoch", "run", "next", "routes", "order", "floor")
@@ -569,7 +609,7 @@ class Protocols(_message.Message):
     def __init__(self, min: _Optional[int] = ..., max: _Optional[int] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes", "served", "windows")
+    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes", "served", "windows", "bounds")
     class ShardsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -617,6 +657,7 @@ class Job(_message.Message):
     LANES_FIELD_NUMBER: _ClassVar[int]
     SERVED_FIELD_NUMBER: _ClassVar[int]
     WINDOWS_FIELD_NUMBER: _ClassVar[int]
+    BOUNDS_FIELD_NUMBER: _ClassVar[int]
     job: str
     model: str
     topic: str
@@ -657,7 +698,16 @@ class Job(_message.Message):
     lanes: _containers.RepeatedScalarFieldContainer[str]
     served: ServedLoss
     windows: WindowCheck
-    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., windows: _Optional[_Union[WindowCheck, _Mapping]] = ...) -> None: ...
+    bounds: _containers.RepeatedCompositeFieldContainer[Bound]
+    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., windows: _Optional[_Union[WindowCheck, _Mapping]] = ..., bounds: _Optional[_Iterable[_Union[Bound, _Mapping]]] = ...) -> None: ...
+
+class Bound(_message.Message):
+    __slots__ = ("kind", "what")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    WHAT_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    what: str
+    def __init__(self, kind: _Optional[str] = ..., what: _Optional[str] = ...) -> None: ...
 
 class WindowCheck(_message.Message):
     __slots__ = ("rows", "column", "share")

@@ -1,0 +1,156 @@
+// Package bound explains what limits the rate at which a job trains, and which setting lifts the limit.
+package bound
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/wire"
+)
+
+// Kinds of wire.Bound. The first three follow from the job and the cluster. The others are measured.
+const (
+	OneNode = "one_node" // architecture auto stays on one node
+	Lanes   = "lanes"    // some workers have no lane or partition
+	Young   = "young"    // the job's rounds are still too small for its lanes
+	Workers = "workers"
+	Servers = "servers"
+	Stream  = "stream"
+)
+
+// keepsUpRounds is the number of full rounds by which a job may be behind its topic, and still count as keeping up.
+const keepsUpRounds = 4
+
+// Of returns the bounds of a running job. trained has the offset of each lane or partition, and behind the untrained
+// rows of each partition, or nil if they are unknown. live may be nil.
+func Of(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind []int64) (all []wire.Bound) {
+	if a.State != tidemill.JobRunning || live == nil {
+		return nil
+	}
+	add := func(kind, what string) {
+		if what != "" {
+			all = append(all, wire.Bound{Kind: kind, What: what})
+		}
+	}
+	lags := tidemill.Cut(behind).Rows() > keepsUpRounds*order.RoundRows(&a.Spec.Train)
+	switch {
+	case !lags && live.Workers <= 1:
+	case order.OnOneNode(&a.Spec):
+		add(OneNode, "one node: architecture auto has rounds too small to share, so more workers do not make it faster. "+
+			"To use them, choose another architecture.kind")
+	default:
+		add(Lanes, idleWorkers(a, live.Workers))
+		add(Young, young(a, trained))
+	}
+	switch {
+	case lags:
+		add(slowest(a, live))
+	case behind != nil:
+		add(Stream, "the stream: the job trains the rows as fast as they arrive")
+	}
+	return all
+}
+
+// owners returns the number of workers that own a lane or partition of the job.
+func owners(a *tidemill.Assignment) int {
+	members := map[string]bool{}
+	for _, o := range a.Partitions {
+		members[o.Member] = true
+	}
+	return len(members)
+}
+
+// idleWorkers describes the workers for which a job has no work, or returns "" if there are none.
+func idleWorkers(a *tidemill.Assignment, workers int) string {
+	t, parts := &a.Spec.Train, len(a.Partitions)
+	switch {
+	case t.Parallelism > 0 && t.Parallelism < min(workers, parts):
+		return fmt.Sprintf("train.parallelism: it keeps the job on %d of %d workers. Raise it, or leave it out", t.Parallelism, workers)
+	case parts >= workers:
+		return ""
+	case t.Lanes == 0:
+		return fmt.Sprintf("partitions: %d of %d workers have none. %s", workers-parts, workers, moreLanes(a, workers))
+	}
+	return fmt.Sprintf("lanes: %d of %d workers have no lane, because the job has %d. %s", workers-parts, workers, t.Lanes, moreLanes(a, workers))
+}
+
+// moreLanes returns the advice for a job that is to use a number of workers.
+func moreLanes(a *tidemill.Assignment, workers int) string {
+	s := &a.Spec
+	lanes := fmt.Sprintf("train.lanes: %d", workers)
+	switch {
+	case s.Train.Order == tidemill.OrderOff:
+		return "Add partitions to the topic, or submit the job without train.order and with " + lanes
+	case !edition.TimeOrder.In(s.Rules), windowed.Needed(s) && !edition.SharedPages.In(s.Rules):
+		lanes = fmt.Sprintf("rules: %d and %s", edition.SharedPages.Since(), lanes)
+	}
+	if windowed.Needed(s) && s.Train.Staleness != 0 {
+		lanes += ", and without train.staleness"
+	}
+	return "Submit it with " + lanes
+}
+
+// young describes a job whose rounds do not use all its lanes yet, and returns "" for any other.
+func young(a *tidemill.Assignment, trained tidemill.Cut) string {
+	lanes := len(a.Lanes)
+	if lanes < 2 || len(trained) < lanes {
+		return ""
+	}
+	rows, grown := max(0, trained[:lanes].Rows()-order.FirstRank(a)), order.AllLanesAt(&a.Spec)
+	if rows >= grown {
+		return ""
+	}
+	return fmt.Sprintf("its age: the job is too young for its lanes. A round uses %d of %d, and all of them after %d more rows. "+
+		"A larger train.first_batch skips the smallest rounds, but the young model then learns more slowly",
+		order.LanesAt(&a.Spec, rows), lanes, grown-rows)
+}
+
+// slowest names the part of the cluster that takes the most time, for a job that is behind its topic. It goes by the
+// worker that computes the most, because the others also wait for that one.
+func slowest(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) {
+	var busiest wire.Spent
+	for _, s := range live.Spent {
+		if percent(s, s.Computing) > percent(busiest, busiest.Computing) || total(busiest) == 0 {
+			busiest = s
+		}
+	}
+	switch s := busiest; {
+	case total(s) == 0:
+		return "", ""
+	case s.OnRows > s.Computing+s.OnServers:
+		return Stream, fmt.Sprintf("the stream: the workers wait for rows %d %% of the time. "+
+			"Give the nodes with the roles stream and trainer more cores or a faster network", percent(s, s.OnRows))
+	case s.OnServers > s.Computing:
+		return Servers, fmt.Sprintf("the servers: the workers wait for them %d %% of the time. %s", percent(s, s.OnServers), moreServers(a))
+	}
+	return Workers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percent(busiest, busiest.Computing), moreWorkers(a))
+}
+
+func moreServers(a *tidemill.Assignment) string {
+	switch n := a.Spec.Train.PS; {
+	case order.OnOneNode(&a.Spec):
+		return "Run the roles worker and ps in one process, on a faster machine"
+	case n > 0:
+		return fmt.Sprintf("Raise train.batch, or train.ps (now %d)", n)
+	}
+	return "Raise train.batch, or add nodes with the role ps"
+}
+
+func moreWorkers(a *tidemill.Assignment) string {
+	switch n := owners(a); {
+	case order.OnOneNode(&a.Spec):
+		return "Use a faster machine"
+	case n < len(a.Partitions):
+		return "Add workers, or give them more cores (--slots)"
+	default:
+		return moreLanes(a, 2*n) + ", and give each lane a core"
+	}
+}
+
+func total(s wire.Spent) time.Duration { return s.Computing + s.OnServers + s.OnRows }
+
+func percent(s wire.Spent, part time.Duration) int { return int(100 * part / max(1, total(s))) }

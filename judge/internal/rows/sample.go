@@ -1,0 +1,106 @@
+package rows
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+)
+
+// Scoring a row costs more than training on it, so the judge scores only a sample of a fast stream. Windows, the
+// detector of old events and the rule for stuck labels need consecutive rows, and still get all of them.
+
+const (
+	// SampleAbove is the number of rows per second above which the judge scores a sample.
+	SampleAbove = 5000
+	// burstRows is the number of rows that are all scored after a pause, however fast they arrive.
+	burstRows = 50_000
+	// taperRows is the allowance below which rows are sampled, in proportion to it. The share then changes slowly, and
+	// is about the same in all partitions.
+	taperRows = 10_000
+	// reportSampleFor is how long sampling is reported after it has ended.
+	reportSampleFor = time.Minute
+)
+
+// sampler limits the rate of scored rows. Its zero value has the full allowance.
+type sampler struct {
+	used         float64 // the part of the allowance that time has not restored yet, in rows
+	at           time.Time
+	last         time.Time // when rows were last sampled
+	seen, scored float64   // rows since sampling began; older ones count less
+}
+
+// share returns the share of the next n rows to score.
+func (s *sampler) share(n int64, now time.Time) float64 {
+	s.used = max(0, s.used-SampleAbove*now.Sub(s.at).Seconds())
+	s.at = now
+	share := min(1, max(0, burstRows+taperRows-s.used)/taperRows)
+	s.used += share * float64(n)
+	if share == 1 {
+		return 1
+	}
+	if now.Sub(s.last) > reportSampleFor {
+		s.seen, s.scored = 0, 0
+	}
+	if s.scored > burstRows {
+		s.seen, s.scored = s.seen/2, s.scored/2
+	}
+	s.last, s.seen, s.scored = now, s.seen+float64(n), s.scored+share*float64(n)
+	return share
+}
+
+// describe returns a sentence about recent sampling, or "" if all rows were scored.
+func (s *sampler) describe(now time.Time) string {
+	if s.seen == 0 || now.Sub(s.last) > reportSampleFor {
+		return ""
+	}
+	return fmt.Sprintf("the judge scores a sample of %.0f %% of the rows, because more than %d arrive per second", min(99, max(1, 100*s.scored/s.seen)), SampleAbove)
+}
+
+// Sampled reports whether the row at an offset belongs to a sample of a given share of the rows. Multiples of the golden
+// ratio are spread evenly, and unlike every n-th row they are not in step with any period of the data.
+func Sampled(offset int64, share float64) bool {
+	const golden = 0x9e3779b97f4a7c15
+	return float64(uint64(offset)*golden>>11) < share*(1<<53)
+}
+
+// Share returns the share of a batch of new rows that the judge is to score. Call it once for each batch.
+func (r *Reader) Share(b tidemill.Batch) float64 {
+	return r.sampler.share(b.Rows.NumRows(), time.Now())
+}
+
+// Sampling returns a sentence about the judge's sample, or "" if it has recently scored all rows.
+func (r *Reader) Sampling() string { return r.sampler.describe(time.Now()) }
+
+// Sample returns the given share of the rows of b. The caller releases the result, and still owns b.
+func Sample(b tidemill.Batch, share float64) tidemill.Batch {
+	if share >= 1 {
+		b.Rows.Retain()
+		return b
+	}
+	return Select(b, func(i int) bool { return Sampled(b.Offset(i), share) })
+}
+
+// Unscored returns the labels of those usable rows of b that are not in its sample, grouped by the number of sampled
+// rows that precede them.
+func (r *Reader) Unscored(b, sample tidemill.Batch) ([][]float32, error) {
+	b.Rows.Retain()
+	b = r.Usable(b)
+	defer b.Rows.Release()
+	var in engine.Inputs
+	if err := r.plan.Labels(&in, b.Rows); err != nil {
+		return nil, err
+	}
+	n := int(sample.Rows.NumRows())
+	groups, labels, first := make([][]float32, 0, n+1), make([]float32, 0, b.Rows.NumRows()), 0
+	for i, label := range in.Labels[:b.Rows.NumRows()] {
+		switch {
+		case len(groups) < n && b.Offset(i) == sample.Offset(len(groups)):
+			groups, first = append(groups, labels[first:]), len(labels)
+		case len(in.Weights) == 0 || in.Weights[i] > 0:
+			labels = append(labels, label)
+		}
+	}
+	return append(groups, labels[first:]), nil
+}
