@@ -634,6 +634,12 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 			c.problem("no round had more than one push")
 		}
 	}
+	if len(c.companions) > 0 {
+		if err := c.checkSharedPages(ctx, bucket); err != nil {
+			exact = false
+			c.problem("job %s: %v", sharedJob, err)
+		}
+	}
 	c.res.LedgerExact = exact
 	c.logf("%d snapshots compared, row by row, with %d acknowledged rows: exact %v", c.res.SnapshotsChecked, c.rows, exact)
 	champions, err := champions(ctx, bucket, c.queries.model)

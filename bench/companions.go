@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 // companion is an additional job on the counting job's topic.
 type companion struct {
 	name      string
+	file      string // name of the file that is submitted; name.sql by default
 	statement string
 	flags     []string // extra flags for tidemill submit
 }
@@ -62,6 +64,7 @@ WINDOW h AS (PARTITION BY key ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECED
 		{name: "auto", statement: "CREATE MODEL auto AS SELECT key, CAST(key % 7 AS VARCHAR) AS shelf, liked AS label FROM " + countsTopic},
 		{name: "windows", statement: windows("windows", "")},
 		{name: "rival", statement: windows("rival", ", MAX(id) OVER h AS latest"), flags: []string{"--rival-of", "windows"}},
+		{name: sharedJob, file: sharedJob + ".yaml", statement: sharedYAML},
 		{name: "scored", statement: fmt.Sprintf("CREATE MODEL scored %s AS SELECT SCORE('%s') AS base, liked AS label FROM %s", logistic, scoreFile, countsTopic)},
 		{name: copiedTopic, statement: fmt.Sprintf("INSERT INTO %s SELECT * FROM %s", copiedTopic, countsTopic)},
 	}
@@ -73,7 +76,7 @@ func (c *chaos) submitCompanions(ctx context.Context) error {
 		return err
 	}
 	for _, job := range c.companions {
-		if err := c.submit(ctx, filepath.Join(c.cfg.Dir, job.name+".sql"), job.statement, job.flags...); err != nil {
+		if err := c.submit(ctx, filepath.Join(c.cfg.Dir, cmp.Or(job.file, job.name+".sql")), job.statement, job.flags...); err != nil {
 			return err
 		}
 	}
@@ -103,7 +106,7 @@ func (c *chaos) jobTrained(ctx context.Context, job string) error {
 		if err == nil && (st.State == tidemill.JobFailed || st.Examples > int64(c.rows)) {
 			err = tidemill.ErrCorrupt
 		}
-		if err == nil && st.Examples == int64(c.rows) {
+		if err == nil && st.Examples == int64(c.rows) && (job != sharedJob || st.SnapshotExamples == st.Examples) {
 			return nil
 		}
 		if err != nil || !retry.Sleep(ctx, 300*time.Millisecond) {

@@ -211,7 +211,9 @@ func (c *checks) ledger(w *World, m *snapshot.Manifest, shards []shard) {
 			if tidemill.ShardOf(id, w.cfg.Shards) != i {
 				_ = w.fail("id %d lies in shard %d", id, i)
 			}
-			got[id] += n
+			if !isPage(id) {
+				got[id] += n
+			}
 		}
 	}
 	if maps.Equal(got, want) {
@@ -263,6 +265,13 @@ func (c *checks) serial(w *World, m *snapshot.Manifest, merged mergedRows, shard
 				for _, id := range ids {
 					pulled += of(id).pull(id)
 				}
+				if w.cfg.hasPages() && parts.Partition(s.Partition) < 0 { // each lane sees the pages that the one before it has left
+					own := pagesIn(ids, func(id uint64) (shard, bool) { return of(id), true })
+					pulled += own.add(ids)
+					for id, value := range own {
+						of(id).store(id, value)
+					}
+				}
 				if i == 0 || !edition.SummedRounds.In(m.Spec.Rules) {
 					updates = append(updates, update{})
 				}
@@ -306,7 +315,9 @@ func (c *checks) version(w *World, n int64) {
 	}
 	got := map[uint64]float32{}
 	for i, id := range files.Tables[0].IDs {
-		got[id] = files.Tables[0].Weights[i]
+		if !isPage(id) {
+			got[id] = files.Tables[0].Weights[i]
+		}
 	}
 	if !maps.Equal(got, want) {
 		_ = w.fail("version %d at %v does not count the rows below its cut", n, files.Version.Cut)

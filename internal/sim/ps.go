@@ -54,6 +54,13 @@ type gradient struct {
 	ids        []uint64
 	grad       uint64
 	generation uint64
+	pages      pages
+}
+
+// pullReply holds a hash of the pulled parameters, and the pages of the pulled rows.
+type pullReply struct {
+	sum   uint64
+	pages pages
 }
 
 func newPSNode(w *World, n *node) *psNode {
@@ -106,6 +113,9 @@ func (p *psNode) step(ev *pscore.Event) {
 			g := e.Payload.(gradient)
 			p.watch.applied(p, &e, g)
 			p.sum.add(g.ids, g.grad)
+			for id, value := range g.pages {
+				p.change(id, func(s shard) { s.store(id, value) })
+			}
 			if !e.More || !edition.SummedRounds.In(p.asg.Spec.Rules) {
 				p.optimize()
 			}
@@ -136,11 +146,11 @@ func (p *psNode) step(ev *pscore.Event) {
 				p.watch.served(p, &c.ev)
 				var sum uint64
 				for _, id := range c.ids {
-					if s, ok := p.shards[tidemill.ShardOf(id, p.w.cfg.Shards)]; ok {
+					if s, ok := p.shardOf(id); ok {
 						sum += s.pull(id)
 					}
 				}
-				c.answer(sum, nil)
+				c.answer(pullReply{sum, pagesIn(c.ids, p.shardOf)}, nil)
 			case pscore.Accept:
 				if c.ev.Kind == pscore.Push {
 					p.watch.accepted(p, &c.ev)
@@ -171,22 +181,33 @@ func (p *psNode) step(ev *pscore.Event) {
 	}
 }
 
+// shardOf returns the shard of an id, if this server has it.
+func (p *psNode) shardOf(id uint64) (shard, bool) {
+	s, ok := p.shards[tidemill.ShardOf(id, p.w.cfg.Shards)]
+	return s, ok
+}
+
 // optimize takes one optimizer step on the summed pushes.
 func (p *psNode) optimize() {
 	for id, u := range p.sum {
-		k := tidemill.ShardOf(id, p.w.cfg.Shards)
-		if s, ok := p.shards[k]; ok {
-			s.step(id, u)
-			p.since[k].rows[id] = true
-			if p.deltaRows[k] != nil {
-				p.deltaRows[k][id] = true
-			}
-		}
-		if t := p.touched[k]; t != nil {
-			t[id] = true
-		}
+		p.change(id, func(s shard) { s.step(id, u) })
 	}
 	clear(p.sum)
+}
+
+// change calls f with the shard of an id, if this server has it, and records that the id's row has changed.
+func (p *psNode) change(id uint64, f func(shard)) {
+	k := tidemill.ShardOf(id, p.w.cfg.Shards)
+	if s, ok := p.shards[k]; ok {
+		f(s)
+		p.since[k].rows[id] = true
+		if p.deltaRows[k] != nil {
+			p.deltaRows[k][id] = true
+		}
+	}
+	if t := p.touched[k]; t != nil {
+		t[id] = true
+	}
 }
 
 // restore loads this member's shards from the assignment's snapshot, unless a newer generation begins in the meantime.

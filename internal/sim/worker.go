@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/tidemill/tidemill"
@@ -39,6 +40,8 @@ type loop struct {
 	waiting []workercore.Effect // requests to parameter servers that wait until the batch's rows have been read
 	pulled  uint64
 	grad    uint64
+	pages   pages // the pages that were pulled for rows
+	written pages // the pages that the batch that was computed last pushes
 
 	joined  bool
 	welcome bool // true once the trainer has sent the loop its position
@@ -142,6 +145,11 @@ func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
 			k.w.checks.acked(k.w, l, p, e.Next)
 			k.report(p, l, true)
 		case workercore.Compute:
+			l.written, l.pages = l.pages, nil
+			if l.written != nil {
+				l.written.add(k.w.earlier(l.lane, e.Batch.Range))
+				l.pulled += l.written.add(l.rows)
+			}
 			if first := e.Batch.Range.First; l.lane != nil {
 				l.grad = gradientOf(l.pulled, l.lane.rank(first), 0)
 			} else {
@@ -202,7 +210,7 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 		hdr.Kind, kind, name = pscore.Push, workercore.Pushed, "push"
 		hdr.Range, hdr.Members = e.Batch.Range, slices.Clone(e.Batch.Members)
 		hdr.Floor, hdr.Examples = e.Batch.Range.First, e.Batch.Range.Next-e.Batch.Range.First
-		hdr.Payload = gradient{slices.Clone(l.pushed), l.grad, l.generation}
+		hdr.Payload = gradient{slices.Clone(l.pushed), l.grad, l.generation, l.written}
 	}
 	if !k.n.alive() {
 		k.step(p, l, &workercore.Event{Kind: kind, PS: e.PS, Err: fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced)})
@@ -219,8 +227,14 @@ func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
 		switch x := v.(type) {
 		case wire.Held:
 			ev.Held = x
-		case uint64:
-			l.pulled += x
+		case pullReply:
+			l.pulled += x.sum
+			if l.lane != nil && k.w.cfg.hasPages() {
+				if l.pages == nil {
+					l.pages = pages{}
+				}
+				maps.Copy(l.pages, x.pages)
+			}
 		}
 		k.step(p, l, &ev)
 	})

@@ -177,6 +177,11 @@ var mutants = []mutant{
 `, ``}}, nil, false},
 	{"short rounds in a backlog", []edit{{"trainer/core/lanes.go",
 		`last || q.Rank() < c.log.due)`, `last || q.Rows() > 0)`}}, []string{"-staleness", "0"}, false},
+	{"pages stored in descending order of lanes", []edit{{"ps/core/core.go",
+		`		for i, e := range c.gathered {`, `		slices.Reverse(c.gathered)
+		for i, e := range c.gathered {`}}, nil, false},
+	{"a lane misses the round's first row", []edit{{"internal/order/rounds.go",
+		`Share{Rows: s.Skip, Every: s.Every}`, `Share{Skip: 1, Rows: max(0, s.Skip-1), Every: s.Every}`}}, nil, false},
 	{"lanes one round too stale", []edit{{"trainer/core/lanes.go",
 		`int64(c.cfg.Staleness)+1-c.unfinishedRounds()`, `int64(c.cfg.Staleness)+2-c.unfinishedRounds()`}}, []string{"-staleness", "2"}, false},
 	{"lanes keep their epochs when the topic grows", []edit{{"trainer/core/lanes.go",
