@@ -32,8 +32,10 @@ type fleetJob struct {
 
 // prepareJob starts the fleet's processes and fills the topic. The caller closes the job.
 func (f *fleet) prepareJob(ctx context.Context, seed uint64, rows int64, partitions int) (*fleetJob, error) {
-	if err := f.start(ctx, f.nodes[0]); err != nil {
-		return nil, err
+	if _, _, up := f.nodes[0].process(); !up {
+		if err := f.start(ctx, f.nodes[0]); err != nil {
+			return nil, err
+		}
 	}
 	if err := f.startAll(ctx); err != nil {
 		return nil, err

@@ -22,39 +22,58 @@ type ScaleConfig struct {
 	Dir    string
 	Seed   uint64
 	Model  string // architecture, one of ClicksModels; default deepfm
-	Hidden []int  // widths of the hidden layers; default 1024 and 512, at which computation far outweighs traffic
-	Batch  int    // rows per batch; default 8192
+	Hidden []int  // widths of the hidden layers; default 1024 and 512 for measurements, and those of a job for projections
+	Batch  int    // rows per batch; default 8192 for measurements, and 512 for projections
 	Rows   int64  // rows per pass; default 200,000
 	// Staleness is the job's train.staleness. At 0 every run must end with the same digest.
 	Staleness int
-	// Workers lists the numbers of worker processes to measure; default 1, 2, 4. Each cluster has as many parameter
-	// server processes as workers.
+	// Workers lists the numbers of workers, up to 32. By default, 1, 2 and 4 are measured, and 1 to 32 are projected. A
+	// measured cluster has as many parameter servers as workers, and a projected one half as many.
 	Workers []int
 	Runs    int // repetitions of each measurement; default 3
 	Events  func(Event)
 }
 
-// Scale measures training by several processes over gRPC on this machine. Each cluster has a stream node, a trainer,
-// and equally many workers and parameter servers. The first results are for a single process with all roles and one
-// slot per core.
+// Scale measures training by several processes over gRPC on this machine, and projects the rates of default jobs on as
+// many machines. Each cluster has a stream node, a trainer, workers and parameter servers. The first results are for a
+// single process with all roles and one slot per core.
 func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	if cfg.Binary == "" || cfg.Dir == "" {
 		return nil, tidemill.Invalid("the program or the directory is missing", "set Binary and Dir")
 	}
 	or(&cfg.Model, tidemill.DeepFM)
+	or(&cfg.Rows, 200_000)
+	cfg.Runs = orRuns(cfg.Runs)
+	for _, n := range cfg.Workers {
+		if n < 1 || n > 32 {
+			return nil, tidemill.Invalid("%d workers", "give 1 to 32", n)
+		}
+	}
+	r, err := measureScale(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := addProjections(ctx, &cfg, r); err != nil {
+		return nil, err
+	}
+	return r.Done(), nil
+}
+
+// log reports the rate of a run.
+func (cfg *ScaleConfig) log(r *report.Report, name string, rate float64) {
+	if cfg.Events != nil {
+		cfg.Events(Event{time.Since(r.Began), fmt.Sprintf("scale %s: %.0f rows/s", name, rate)})
+	}
+}
+
+// measureScale measures the rates on this machine. Its default model is so large that computation far outweighs traffic.
+func measureScale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 	if cfg.Hidden == nil {
 		cfg.Hidden = []int{1024, 512}
 	}
 	or(&cfg.Batch, 8192)
-	or(&cfg.Rows, 200_000)
-	cfg.Runs = orRuns(cfg.Runs)
 	if len(cfg.Workers) == 0 {
 		cfg.Workers = []int{1, 2, 4}
-	}
-	for _, n := range cfg.Workers {
-		if n < 1 || n > 16 {
-			return nil, tidemill.Invalid("%d workers", "give 1 to 16", n)
-		}
 	}
 	// Take only a final snapshot, because a slower pass would take more periodic ones. Every round has a batch for each
 	// worker of the largest cluster.
@@ -68,11 +87,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 		model += fmt.Sprintf(" with layers of %v", cfg.Hidden)
 	}
 	r := report.New("scale", fmt.Sprintf("%s over %d rows of clicks in batches of %d: one process, and workers and parameter servers as processes, all on this machine.", model, cfg.Rows, cfg.Batch))
-	logf := func(name string, speed float64) {
-		if cfg.Events != nil {
-			cfg.Events(Event{time.Since(r.Began), fmt.Sprintf("scale %s: %.0f rows/s", name, speed)})
-		}
-	}
+
 	for run := range cfg.Runs {
 		res, err := Train(ctx, TrainConfig{Dir: filepath.Join(cfg.Dir, "one"), Rows: cfg.Rows, Seed: cfg.Seed, Partitions: most, Slots: r.Machine.Cores, Job: job})
 		if err != nil {
@@ -81,7 +96,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 		r.Add("processes=one", res.Rows, map[string]float64{
 			"ns/op": 1e9 * res.Seconds / float64(res.Rows), "rows/s": res.RowsPerSecond, "cpu-ns/row": 1e9 * res.CPUSeconds / float64(res.Rows),
 		})
-		logf("processes=one", res.RowsPerSecond)
+		cfg.log(r, "processes=one", res.RowsPerSecond)
 		for _, n := range cfg.Workers {
 			dir := filepath.Join(cfg.Dir, fmt.Sprintf("scale-%d-%d", n, run))
 			name := fmt.Sprintf("workers=%d/ps=%d", n, n)
@@ -94,7 +109,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 			}
 			m["of-one-process"] = m["rows/s"] / res.RowsPerSecond
 			r.Add(name, cfg.Rows, m)
-			logf(name, m["rows/s"])
+			cfg.log(r, name, m["rows/s"])
 			if err := os.RemoveAll(dir); err != nil {
 				return nil, err
 			}
@@ -112,7 +127,7 @@ func Scale(ctx context.Context, cfg ScaleConfig) (*report.Report, error) {
 		same = fmt.Sprintf("trained each row once, at staleness %d", cfg.Staleness)
 	}
 	r.Note(fmt.Sprintf("In every run the topic has %d partitions and the job has as many lanes; the runs %s. The processes share this machine's cores, so the results show the cost of gRPC, not the gain from more machines. loopback-B/row is all loopback traffic during training, including the stream and leases. cpu-ns/row is the CPU time of all processes.", most, same))
-	return r.Done(), nil
+	return r, nil
 }
 
 // fleet runs one pass with n workers and n parameter servers. It returns the measurements and the final digest.

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"strconv"
 	"time"
@@ -22,6 +23,15 @@ func cpuSecondsOf(pid int) float64 {
 	user, _ := strconv.ParseFloat(string(f[11]), 64)
 	system, _ := strconv.ParseFloat(string(f[12]), 64)
 	return (user + system) / 100
+}
+
+// bytesOfProcess returns the bytes that a process has read and written, on sockets and in files.
+func bytesOfProcess(pid int) (in, out int64, known bool) {
+	data, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/io")
+	if err == nil {
+		_, err = fmt.Sscanf(string(data), "rchar: %d\nwchar: %d", &in, &out)
+	}
+	return in, out, err == nil
 }
 
 // busy reports whether a thread of the process is running, or is waiting for a processor or a disk.

@@ -7,6 +7,9 @@ import "time"
 // cpuSecondsOf returns 0, because CPU time is measured only on Linux.
 func cpuSecondsOf(int) float64 { return 0 }
 
+// bytesOfProcess returns false, because the bytes of a process are read only on Linux.
+func bytesOfProcess(int) (in, out int64, known bool) { return 0, 0, false }
+
 // busy returns false, because thread states are read only on Linux.
 func busy(int) bool { return false }
 

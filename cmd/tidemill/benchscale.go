@@ -18,10 +18,13 @@ func newBenchScale(a *app) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "scale",
-		Short: "Compare distributed training with training in one process",
+		Short: "Measure distributed training here, and project it for more machines",
 		Long: `Train a job in one process, then with equal numbers of workers and parameter servers, each in its
 own process, plus a stream and a trainer. All processes run on this machine, so the result shows the
-overhead of gRPC.` + suiteOutput,
+overhead of gRPC.
+
+Then project the rates of three default jobs on 1 to 32 machines, from the CPU time and the bytes of
+each process, and name what bounds each rate. The jobs are plain, with windows, and with a history.` + suiteOutput,
 		Example: `  tidemill bench scale
   tidemill bench scale --workers 2 --runs 5
   tidemill bench scale --workers 2 --hidden 256,128 --batch 2048`,
@@ -39,10 +42,10 @@ overhead of gRPC.` + suiteOutput,
 	suiteFlags(cmd, &f)
 	fl := cmd.Flags()
 	fl.StringVar(&cfg.Model, "model", tidemill.DeepFM, strings.Join(bench.ClicksModels(), " or "))
-	fl.IntSliceVar(&cfg.Hidden, "hidden", []int{1024, 512}, "widths of deepfm's layers")
-	fl.IntVar(&cfg.Batch, "batch", 8192, "rows per batch")
+	fl.IntSliceVar(&cfg.Hidden, "hidden", nil, "widths of deepfm's layers (default 1024,512, and a job's in projections)")
+	fl.IntVar(&cfg.Batch, "batch", 0, "rows per batch (default 8192, and 512 in projections)")
 	fl.Int64Var(&cfg.Rows, "rows", 200_000, "rows of the stream")
 	fl.IntVar(&cfg.Staleness, "staleness", 0, "value of train.staleness")
-	fl.IntSliceVar(&cfg.Workers, "workers", []int{1, 2, 4}, "numbers of workers, each with as many parameter servers")
+	fl.IntSliceVar(&cfg.Workers, "workers", nil, "numbers of workers (default 1,2,4, and 1 to 32 in projections)")
 	return cmd
 }
