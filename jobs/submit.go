@@ -155,6 +155,7 @@ type newJob struct {
 	from From
 	out  SubmitStatus
 
+	created      time.Time          // a time just before the record was created, and thus before any event of the trainer
 	writtenLabel tidemill.LabelSpec // label settings as written in the job file
 	updatesNote  string             // describes the inferred updates settings
 
@@ -355,7 +356,10 @@ func (j *newJob) seedSnapshot(ctx context.Context) error {
 	return err
 }
 
-func (j *newJob) create(ctx context.Context) error { return j.svc.create(ctx, j.a) }
+func (j *newJob) create(ctx context.Context) error {
+	j.created = time.Now()
+	return j.svc.create(ctx, j.a)
+}
 
 // keepFiles writes the job's graph and model files again. They may have been garbage-collected before the job record
 // referred to them (see snapshot.CollectGraphs).
@@ -370,7 +374,8 @@ func (j *newJob) keepFiles(ctx context.Context) error {
 		}
 	}
 	a := &j.a
-	j.svc.logEvent(ctx, a.Job, "submitted", fmt.Sprintf("reads topic %s from %v", a.Spec.Stream.Topic, a.Cut))
+	what := fmt.Sprintf("reads topic %s from %v", a.Spec.Stream.Topic, a.Cut)
+	jobrecord.LogEvent(ctx, j.svc.log, j.svc.cfg.Bucket, a.Job, jobrecord.Event{At: j.created, Kind: "submitted", What: what})
 	j.out.Status = Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: tidemill.JobSubmitted,
 		Snapshot: a.Snapshot, Cut: a.Cut, Examples: a.Examples, SnapshotExamples: a.Examples, Choice: a.Spec.Choice,

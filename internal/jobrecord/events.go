@@ -34,11 +34,16 @@ func events(b *blob.Bucket, job string) (*snapshot.Chain, error) {
 
 // Note appends an event to a job's history.
 func Note(ctx context.Context, b *blob.Bucket, job, kind, what string) error {
+	return note(ctx, b, job, Event{time.Now(), kind, what})
+}
+
+func note(ctx context.Context, b *blob.Bucket, job string, e Event) error {
 	chain, err := events(b, job)
 	if err != nil {
 		return err
 	}
-	record, err := snapshot.Seal(&Event{time.Now().Round(0).UTC(), kind, what})
+	e.At = e.At.Round(0).UTC()
+	record, err := snapshot.Seal(&e)
 	if err != nil {
 		return err
 	}
@@ -59,8 +64,13 @@ func Note(ctx context.Context, b *blob.Bucket, job, kind, what string) error {
 
 // Log logs an event of a job, and appends it to the job's history on a best-effort basis.
 func Log(ctx context.Context, log *slog.Logger, b *blob.Bucket, job, kind, what string) {
-	log.Info("job: "+kind, "job", job, "what", what)
-	if err := Note(ctx, b, job, kind, what); err != nil && ctx.Err() == nil {
+	LogEvent(ctx, log, b, job, Event{time.Now(), kind, what})
+}
+
+// LogEvent is like Log, for an event with its own time.
+func LogEvent(ctx context.Context, log *slog.Logger, b *blob.Bucket, job string, e Event) {
+	log.Info("job: "+e.Kind, "job", job, "what", e.What)
+	if err := note(ctx, b, job, e); err != nil && ctx.Err() == nil {
 		log.Debug("an event of a job was not stored", "job", job, "err", err)
 	}
 }
