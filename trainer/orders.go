@@ -128,6 +128,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	live.Spent = slices.Collect(maps.Values(r.spent))
 	t.mu.Unlock()
 	live.Workers = len(t.members.pool(t.cfg.Member.ID, needOf(&r.spec)).workers)
+	nodeLimits(&r.spec, live)
 	live.Blocked = t.members.blocked(links)
 	live.DeadWaiting, live.DeadTrouble = r.dead.waiting()
 	if load != nil {

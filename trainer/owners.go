@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -59,6 +60,17 @@ func (r *run) members(p *pool) *core.Event {
 		}
 	}
 	return ev
+}
+
+// onOneNode reports whether a job gets one server and one worker. That is the default for architecture auto, whose
+// rounds are too small to gain from more nodes. The spec can ask for more.
+func onOneNode(s *tidemill.Spec) bool {
+	return s.Architecture.Kind == tidemill.Auto && s.Train.PS <= 1 && s.Train.Parallelism <= 1 && s.Train.Lanes <= 1
+}
+
+// nodeLimits fills in the limits that a job's spec puts on its nodes.
+func nodeLimits(s *tidemill.Spec, live *wire.JobLive) {
+	live.OneNode, live.MostWorkers = onOneNode(s), s.Train.Parallelism
 }
 
 // denseByShard returns the number of dense parameters in each of v shards.

@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/merged"
@@ -253,7 +252,7 @@ func (r *run) lead(ctx context.Context) bool {
 		Partitions: len(r.asg.Cut), Shards: r.spec.Shards, End: t.End, MaxBadRows: t.MaxBadRows,
 		Rows:        t.End.Rows() - tidemill.Cut(r.spec.Stream.Offsets).Rows(),
 		CutBacklogs: cutsBacklogs(&r.asg), Existing: slices.Max(append([]int64{0}, r.asg.Proofs...)),
-		Dense: denseByShard(r.model.Load().Layout.Tensors, r.spec.Shards), OneNode: order.OnOneNode(&r.spec),
+		Dense: denseByShard(r.model.Load().Layout.Tensors, r.spec.Shards), OneNode: onOneNode(&r.spec),
 	})
 	defer r.sequencers.Wait()
 	defer func() { r.stopSequencer() }()

@@ -39,11 +39,11 @@ func Of(a *tidemill.Assignment, live *wire.JobLive, trained tidemill.Cut, behind
 	lags := tidemill.Cut(behind).Rows() > keepsUpRounds*order.RoundRows(&a.Spec.Train)
 	switch {
 	case !lags && live.Workers <= 1:
-	case order.OnOneNode(&a.Spec):
+	case live.OneNode:
 		add(OneNode, "one node: architecture auto has rounds too small to share, so more workers do not make it faster. "+
 			"To use them, choose another architecture.kind")
 	default:
-		add(Lanes, idleWorkers(a, live.Workers))
+		add(Lanes, idleWorkers(a, live.Workers, live.MostWorkers))
 		add(Young, young(a, trained))
 	}
 	switch {
@@ -64,12 +64,13 @@ func owners(a *tidemill.Assignment) int {
 	return len(members)
 }
 
-// idleWorkers describes the workers for which a job has no work, or returns "" if there are none.
-func idleWorkers(a *tidemill.Assignment, workers int) string {
+// idleWorkers describes the workers for which a job has no work, or returns "" if there are none. most is the
+// number of workers that the job may have, or 0.
+func idleWorkers(a *tidemill.Assignment, workers, most int) string {
 	t, parts := &a.Spec.Train, len(a.Partitions)
 	switch {
-	case t.Parallelism > 0 && t.Parallelism < min(workers, parts):
-		return fmt.Sprintf("train.parallelism: it keeps the job on %d of %d workers. Raise it, or leave it out", t.Parallelism, workers)
+	case most > 0 && most < min(workers, parts):
+		return fmt.Sprintf("train.parallelism: it keeps the job on %d of %d workers. Raise it, or leave it out", most, workers)
 	case parts >= workers:
 		return ""
 	case t.Lanes == 0:
@@ -125,14 +126,14 @@ func slowest(a *tidemill.Assignment, live *wire.JobLive) (kind, what string) {
 		return Stream, fmt.Sprintf("the stream: the workers wait for rows %d %% of the time. "+
 			"Give the nodes with the roles stream and trainer more cores or a faster network", percent(s, s.OnRows))
 	case s.OnServers > s.Computing:
-		return Servers, fmt.Sprintf("the servers: the workers wait for them %d %% of the time. %s", percent(s, s.OnServers), moreServers(a))
+		return Servers, fmt.Sprintf("the servers: the workers wait for them %d %% of the time. %s", percent(s, s.OnServers), moreServers(a, live))
 	}
-	return Workers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percent(busiest, busiest.Computing), moreWorkers(a))
+	return Workers, fmt.Sprintf("the workers: the busiest computes %d %% of the time. %s", percent(busiest, busiest.Computing), moreWorkers(a, live))
 }
 
-func moreServers(a *tidemill.Assignment) string {
+func moreServers(a *tidemill.Assignment, live *wire.JobLive) string {
 	switch n := a.Spec.Train.PS; {
-	case order.OnOneNode(&a.Spec):
+	case live.OneNode:
 		return "Run the roles worker and ps in one process, on a faster machine"
 	case n > 0:
 		return fmt.Sprintf("Raise train.batch, or train.ps (now %d)", n)
@@ -140,9 +141,9 @@ func moreServers(a *tidemill.Assignment) string {
 	return "Raise train.batch, or add nodes with the role ps"
 }
 
-func moreWorkers(a *tidemill.Assignment) string {
+func moreWorkers(a *tidemill.Assignment, live *wire.JobLive) string {
 	switch n := owners(a); {
-	case order.OnOneNode(&a.Spec):
+	case live.OneNode:
 		return "Use a faster machine"
 	case n < len(a.Partitions):
 		return "Add workers, or give them more cores (--slots)"

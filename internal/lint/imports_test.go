@@ -183,7 +183,8 @@ var pure = []struct {
 	// Each role keeps its protocol state in a state machine, its core package, which only Step changes. The fields are
 	// unexported, so other packages cannot modify that state.
 	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/order", "internal/wire"}},
-	{"internal/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", "."}},
+	{"internal/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", ".", "internal/edition"}},
+	{"internal/edition", []string{"fmt", "."}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/wire"}},
 	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/wire"}},
 	{"pipe/core", []string{"fmt", "slices", "."}},
@@ -218,7 +219,7 @@ func TestPureCodeIsPure(t *testing.T) {
 }
 
 // edges lists the only file names that may use generated protobuf messages.
-var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "grpc_parts.go", "grpc_delta.go", "grpc_append.go", "grpc_rights.go", "register.go"}
+var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "grpc_parts.go", "grpc_delta.go", "grpc_parcel.go", "grpc_append.go", "grpc_rights.go", "register.go"}
 
 // elsewhere lists the other files that may use generated messages, each with its reason.
 var elsewhere = map[string]string{

@@ -113,9 +113,3 @@ func MergeOf(a *tidemill.Assignment, from tidemill.Cut) MergeConfig {
 	}
 	return cfg
 }
-
-// OnOneNode reports whether a job gets one server and one worker. That is the default for architecture auto, whose
-// rounds are too small to gain from more nodes. The spec can ask for more.
-func OnOneNode(s *tidemill.Spec) bool {
-	return s.Architecture.Kind == tidemill.Auto && s.Train.PS <= 1 && s.Train.Parallelism <= 1 && s.Train.Lanes <= 1
-}

@@ -111,6 +111,9 @@ type JobLive struct {
 	// Workers is the number of workers that could train the job. Spent has the last report of each partition or lane.
 	Workers int
 	Spent   []Spent
+	// OneNode is true if the job gets one server and one worker. MostWorkers is train.parallelism.
+	OneNode     bool
+	MostWorkers int
 	// Snapshot is the last snapshot that this leader has committed or rewound to, or nil if there is none yet.
 	Snapshot *SnapshotSummary
 	// DeadWaiting is the number of rows that are listed in a manifest but not yet in the dead-letter topic. DeadTrouble

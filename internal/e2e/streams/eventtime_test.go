@@ -189,7 +189,7 @@ columns: [{name: n, count: "*", by: [card], within: 10m}, {name: last, lag: x, w
 features: [{column: x}, {column: n}, {column: last}, {column: rate}, {column: own}]
 architecture: {kind: logistic}
 optimizer: {dense: {sgd: {lr: 0.05}}} # the empty step of a repeat changes nothing
-train: {until_end: true, batch: 1}
+train: {until_end: true, batch: 1, lanes: 1}
 `
 	submitText(s, "model: clean\nstream: {topic: clean}\ngate: {every: 1h}\n"+windows)
 	keys := map[string]string{
