@@ -11,6 +11,7 @@
 //
 //	judge.go    follows jobs and members, and starts runs; scan.go finds models without a judge
 //	run.go      the loop for one model, and the interface of the two policies
+//	behind.go   skips versions if too many wait
 //	recover.go  restores a run's state from the store
 //	hand.go     promote and rollback; label.go has version labels
 //	status.go   lists and explains versions; report.go publishes a run's status

@@ -20,7 +20,7 @@ import (
 type Order struct {
 	Kind  string // gate.KindPromote or gate.KindRollback
 	Model string
-	// Version is the version that is to serve. In a rollback, 0 means the previous champion. In a promote, 0 means the
+	// Version is the version that is to serve. In a rollback, 0 means the last good one. In a promote, 0 means the
 	// newest version, and returns control to the gate.
 	Version int64
 	By, Why string
@@ -37,15 +37,12 @@ func (j *Judge) ByHand(ctx context.Context, o Order) (tidemill.Champion, error) 
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return tidemill.Champion{}, err
 	}
-	switch {
-	case o.Version == 0 && o.Kind == gate.KindPromote: // promoting version 0 returns control to the gate (gate.Release)
-	case o.Version == 0:
-		var err error
-		if o.Version, err = j.predecessor(ctx, o.Model); err != nil {
+	if o.Version != 0 {
+		if _, err := registry.ReadVersionRecord(ctx, j.cfg.Bucket, o.Model, o.Version); err != nil {
 			return tidemill.Champion{}, err
 		}
-	default:
-		if _, err := registry.ReadVersionRecord(ctx, j.cfg.Bucket, o.Model, o.Version); err != nil {
+	} else if o.Kind != gate.KindPromote { // fail at once if there is none; the model's judge chooses again
+		if _, err := j.lastGood(ctx, o.Model); err != nil {
 			return tidemill.Champion{}, err
 		}
 	}
@@ -117,8 +114,14 @@ func (j *Judge) order(ctx context.Context, o Order) (tidemill.Champion, error) {
 
 // byHand carries out an operator's promote or rollback, and returns the new champion record.
 func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
-	if o.Version == 0 {
+	if o.Version == 0 && o.Kind == gate.KindPromote {
 		return r.release(ctx, o)
+	}
+	if o.Version == 0 {
+		var err error
+		if o.Version, err = r.j.lastGood(ctx, r.model); err != nil {
+			return tidemill.Champion{}, err
+		}
 	}
 	cut, mech, err := r.admit(ctx, o.Version, o.By)
 	if err != nil {
@@ -170,8 +173,8 @@ func (j *Judge) readVerified(ctx context.Context, model string, version int64) (
 	return j.cfg.Tables.Read(ctx, j.cfg.Bucket, model, version)
 }
 
-// predecessor returns the most recent former champion whose files are intact.
-func (j *Judge) predecessor(ctx context.Context, model string) (int64, error) {
+// lastGood returns the most recent former champion that was not replaced as bad, and whose files are intact.
+func (j *Judge) lastGood(ctx context.Context, model string) (int64, error) {
 	chain, err := registry.Champions(j.cfg.Bucket, model)
 	if err != nil {
 		return 0, err
@@ -180,20 +183,16 @@ func (j *Judge) predecessor(ctx context.Context, model string) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	var now int64
-	passed := map[int64]bool{0: true} // versions to skip; fence records and damaged records have version 0
-	var damage error
+	var (
+		search goodSearch
+		damage error
+	)
 	for _, n := range slices.Backward(numbers) {
 		c, err := registry.ReadChampion(ctx, chain, n)
 		if err != nil && !retry.Lost(err) {
 			return 0, err
 		}
-		if passed[c.Version] {
-			continue
-		}
-		passed[c.Version] = true
-		if now == 0 {
-			now = c.Version
+		if !search.next(&c) {
 			continue
 		}
 		if err = snapshot.CheckVersion(ctx, j.cfg.Bucket, model, c.Version); err == nil {
@@ -204,8 +203,42 @@ func (j *Judge) predecessor(ctx context.Context, model string) (int64, error) {
 		}
 		damage = cmp.Or(damage, err)
 	}
-	if damage != nil {
+	switch {
+	case damage != nil:
 		return 0, fmt.Errorf("model %q has no earlier champion that is intact: %w", model, damage)
+	case search.bad > 0:
+		return 0, fmt.Errorf("model %q has no earlier champion to roll back to, apart from %d that were replaced as bad; to serve one anyway, give its number: %w", model, search.bad, tidemill.ErrNotFound)
 	}
 	return 0, fmt.Errorf("model %q has no earlier champion to roll back to: %w", model, tidemill.ErrNotFound)
+}
+
+// goodSearch goes through a model's champion records, newest first.
+type goodSearch struct {
+	seen     map[int64]bool
+	returned bool  // the last record went back to an earlier version
+	ceiling  int64 // the lowest version that a record went back to; 0 if none did
+	bad      int   // number of versions that were passed over as bad
+}
+
+// next reports whether a record names a good version that does not serve now, and that no later record has named.
+//
+// A version is bad if it was withdrawn, or if a rollback has replaced it. A rollback also counts against all versions
+// after the one that it returned to, because it is not known when the damage began.
+func (s *goodSearch) next(c *tidemill.Champion) bool {
+	if c.Version == 0 { // a fence, or a damaged record
+		return false
+	}
+	known := s.seen == nil || s.seen[c.Version] // the first record names the serving version
+	bad := s.returned || c.Kind == gate.KindWithdraw || s.ceiling > 0 && c.Version > s.ceiling
+	if s.seen == nil {
+		s.seen = map[int64]bool{}
+	}
+	s.seen[c.Version], s.returned = true, c.Kind == gate.KindRollback || c.Frozen
+	if s.returned && (s.ceiling == 0 || c.Version < s.ceiling) {
+		s.ceiling = c.Version
+	}
+	if bad && !known {
+		s.bad++
+	}
+	return !bad && !known
 }

@@ -100,8 +100,9 @@ type task struct {
 type job struct {
 	name, lineage string
 	over          bool
-	rivalOf       string // the model that the job competes with; empty if it is no rival, was cancelled or has failed
-	backlog       int64  // the sum of the topic's end offsets when the job was submitted
+	rivalOf       string  // the model that the job competes with; empty if it is no rival, was cancelled or has failed
+	backlog       int64   // the sum of the topic's end offsets when the job was submitted
+	proofs        []int64 // the positions of the versions that the job makes in its initial backlog
 }
 
 // accepts reports whether a version is a candidate. Versions of an earlier job with the same name are not.
@@ -278,7 +279,7 @@ func (j *Judge) setJob(e lease.Entry) {
 		return // ignore an invalid record; the trainer logs it
 	}
 	over := tidemill.JobOver(a.State)
-	now := job{name: a.Job, lineage: a.Lineage, over: over, backlog: backlog(&a)}
+	now := job{name: a.Job, lineage: a.Lineage, over: over, backlog: initialBacklog(&a), proofs: a.Proofs}
 	if a.Competes() {
 		now.rivalOf = a.RivalOf
 	}
@@ -298,8 +299,8 @@ func (j *Judge) setJob(e lease.Entry) {
 	}
 }
 
-// backlog returns the sum of the offsets up to which the job's topic had rows when it was submitted.
-func backlog(a *tidemill.Assignment) int64 {
+// initialBacklog returns the sum of the offsets up to which the job's topic had rows when it was submitted.
+func initialBacklog(a *tidemill.Assignment) int64 {
 	if n := len(a.Proofs); n > 0 {
 		return a.Proofs[n-1]
 	}
@@ -339,7 +340,7 @@ func (j *Judge) backlogOf(ctx context.Context, model, job string) (int64, error)
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
 		return 0, nil
 	}
-	return backlog(&a), err
+	return initialBacklog(&a), err
 }
 
 // rivalsOf returns the lineage of each rival of a model, by the rival's name.

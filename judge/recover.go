@@ -51,7 +51,7 @@ func (r *run) recover(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, n := range numbers {
+	for i, n := range numbers {
 		if r.seen = n; n == champion || n < champion-2*gate.MaxUnderTest {
 			continue
 		}
@@ -62,7 +62,7 @@ func (r *run) recover(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := r.offerAgain(ctx, n); err != nil {
+		if err := r.takeUp(ctx, n, len(numbers)-i, r.offerAgain); err != nil {
 			return err
 		}
 	}
@@ -99,7 +99,7 @@ func (r *run) loadChampion(ctx context.Context, rec *tidemill.Champion, cfg *gat
 		cfg.Withdrawn = rec.Version
 		return nil
 	}
-	cfg.Provisional, cfg.ByHand = rec.Provisional, rec.Kind != gate.KindGate && rec.By != "gate"
+	cfg.Provisional, cfg.ByHand = rec.Provisional, registry.ByHand(rec)
 	if cfg.Champion, err = r.load(ctx, rec.Version); err != nil || rec.Anchor == 0 || rec.Anchor == rec.Version {
 		return err
 	}

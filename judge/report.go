@@ -55,12 +55,28 @@ func (r *report) update(s wire.Judging, rule gate.Rule) {
 	}
 	if line, ok := rule.(*gate.Line); ok {
 		s.Pending, s.Lacks = line.Pending()
+		s.Stuck = line.Stuck()
 	}
 	maps.DeleteFunc(r.logged, func(version, _ int64) bool { _, waits := s.Waits[version]; return !waits })
 	if s.Watch != "" && r.warning == "" {
 		r.log.Warn("the gate has a warning about the serving version", "why", s.Watch)
 	}
 	r.warning = s.Watch
+	r.send(s)
+}
+
+// amend changes the status that was published last.
+func (r *report) amend(change func(*wire.Judging)) {
+	s := r.sent
+	change(&s)
+	if s.Trouble != r.sent.Trouble {
+		r.sentAt = time.Time{} // no further call may come
+	}
+	r.send(s)
+}
+
+// send writes a status to the lease, unless it is unchanged or the last write was too recent.
+func (r *report) send(s wire.Judging) {
 	r.unsent = r.lease != nil && !reflect.DeepEqual(s, r.sent)
 	if !r.unsent || time.Since(r.sentAt) < reportEvery {
 		return

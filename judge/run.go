@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/errtext"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -70,6 +71,9 @@ type run struct {
 	ended bool  // the gate has received End; only the quality of rivals, imports and labelled versions is still measured
 	polls int   // number of times that the store was polled for versions
 
+	offering bool // a version is being offered, and no task is running
+	backlog  backlog
+
 	lastPoll   time.Time
 	lastActive time.Time // when rows or versions last arrived
 }
@@ -108,7 +112,7 @@ func newRun(j *Judge, model string) *run {
 		models: models.New(cfg.Bucket, cfg.Tables, model, cfg.Isolator, log),
 		report: report{log: log, logged: map[int64]int64{}},
 	}
-	r.rows = rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch, Alarmed: r.signal})
+	r.rows = rows.New(rows.Config{Source: cfg.Source, Bucket: cfg.Bucket, Logger: log, Batch: cfg.ScoreBatch, Alarmed: r.signal, Yield: r.yield})
 	r.records = &record.Log{Bucket: cfg.Bucket, Model: model, Member: cfg.Member.ID, Logger: log, Decided: cfg.Events.Decided, Crowned: r.onChampion}
 	return r
 }
@@ -216,12 +220,21 @@ func (r *run) judge(ctx context.Context) {
 			r.log.Info("restarting the evaluation of the model", "why", err)
 		default:
 			r.log.Error("restarting the evaluation of the model", "err", err)
+			r.fail(err)
 		}
 		if time.Since(began) > restartMost {
 			wait.Reset()
 		}
 		wait.Wait(ctx)
 	}
+}
+
+// fail publishes an error that keeps the run from judging, and returns it. The next status replaces it. err may be nil.
+func (r *run) fail(err error) error {
+	if err != nil && !errors.Is(err, errNone) && !errors.Is(err, context.Canceled) {
+		r.report.amend(func(s *wire.Judging) { s.Trouble = errtext.WithoutKind(err.Error()) })
+	}
+	return err
 }
 
 // close stops reading, and frees the models and rows.
@@ -238,7 +251,7 @@ func (r *run) close() {
 // main judges until every version has its decision and no more will be made, ctx ends, or an error occurs.
 func (r *run) main(ctx context.Context) error {
 	r.takeWoken() // clear earlier wake-ups, so that the run ends if the model has no version
-	if err := retry.Do(ctx, r.log, "read the model's versions", func() error { return r.recover(ctx) }); err != nil {
+	if err := retry.Do(ctx, r.log, "read the model's versions", func() error { return r.fail(r.recover(ctx)) }); err != nil {
 		return err
 	}
 	r.wake()
@@ -288,11 +301,8 @@ func (r *run) main(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// work offers new versions, carries out the queued tasks, and lets the policy advance.
-func (r *run) work(ctx context.Context) error {
-	if err := r.poll(ctx); err != nil {
-		return err
-	}
+// obey carries out the queued tasks, which are operators' orders. They go before all other work.
+func (r *run) obey(ctx context.Context) error {
 	r.mu.Lock()
 	queue := r.queue
 	r.queue = nil
@@ -304,6 +314,27 @@ func (r *run) work(ctx context.Context) error {
 			r.mu.Unlock()
 			return err
 		}
+	}
+	return nil
+}
+
+// yield carries out the queued tasks while rows are read for a version, which can take long.
+func (r *run) yield(ctx context.Context) error {
+	if !r.offering {
+		return nil
+	}
+	r.offering = false
+	defer func() { r.offering = true }()
+	return r.obey(ctx)
+}
+
+// work carries out the queued tasks, offers new versions, and lets the policy advance.
+func (r *run) work(ctx context.Context) error {
+	if err := r.obey(ctx); err != nil {
+		return err
+	}
+	if err := r.poll(ctx); err != nil {
+		return err
 	}
 	for {
 		if stored, err := r.policy.Advance(ctx); !stored || err != nil {
@@ -325,6 +356,7 @@ func (r *run) follow(ctx context.Context, d rows.Demand) error {
 	if err == nil || ctx.Err() != nil || errors.Is(err, rows.ErrDropped) {
 		return err
 	}
+	r.fail(err)
 	r.log.Error("cannot read the topic to evaluate versions", "err", err)
 	retry.Sleep(ctx, time.Second)
 	r.wake()
@@ -336,7 +368,7 @@ func (r *run) pause(d rows.Demand) time.Duration {
 	switch {
 	case r.report.unsent:
 		return reportEvery
-	case time.Since(r.lastActive) < idleAfter, d.Soon:
+	case time.Since(r.lastActive) < idleAfter, d.Soon, r.report.sent.Behind != "":
 		return pollEvery
 	}
 	return idleEvery
@@ -353,7 +385,12 @@ func (r *run) caughtUp(d rows.Demand) bool {
 
 // status returns the judging status that is published in the model's lease. The caller adds the gate's state.
 func (r *run) status(d rows.Demand) wire.Judging {
+	trouble := ""
+	if err := r.rows.Unreadable; err != nil {
+		trouble = errtext.WithoutKind(err.Error())
+	}
 	return wire.Judging{
+		Trouble: trouble, Behind: r.backlog.describe(time.Now()),
 		Judge: r.j.cfg.Member, Seen: r.seen, Record: r.records.Last, From: d.Retain, Contenders: r.policy.Contenders(),
 		Awaited: r.policy.Awaited(), Drift: r.rows.Notices(), Distributions: r.rows.Distributions(), Sampling: r.rows.Sampling(),
 	}
@@ -413,11 +450,11 @@ func (r *run) poll(ctx context.Context) error {
 
 // offerAll offers the given versions to the gate, except those that the run has already seen.
 func (r *run) offerAll(ctx context.Context, numbers []int64) error {
-	for _, n := range numbers {
+	for i, n := range numbers {
 		if n <= r.seen {
 			continue
 		}
-		if err := r.offer(ctx, n); err != nil {
+		if err := r.takeUp(ctx, n, len(numbers)-i, r.offer); err != nil {
 			return err
 		}
 		// Imports and rivals' copies keep adding versions, and no job is running to delete the old ones, so delete them

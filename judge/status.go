@@ -262,7 +262,7 @@ const (
 	VerbExplain  = "explain"  // arguments: model, version ("" or "champion" for the serving version)
 	VerbRivals   = "rivals"   // argument: model ("" for all models)
 	VerbPromote  = "promote"  // arguments: model, version, why
-	VerbRollback = "rollback" // arguments: model, version ("" for the previous champion), why
+	VerbRollback = "rollback" // arguments: model, version ("" for the last good one), why
 	VerbLabel    = "label"    // arguments: model, name, version ("" removes the label), why
 )
 

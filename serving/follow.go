@@ -36,15 +36,10 @@ type arrival struct {
 	done         chan error // receives the result of applying the delta; capacity 1
 }
 
-// takesUpdates reports whether a champion record lets live updates serve on top of its version.
-func takesUpdates(rec *tidemill.Champion) bool {
-	return rec.Kind == registry.ChampionGate && !rec.Frozen
-}
-
 // updateSubscription starts or stops the subscription to deltas, as the current champion record rec requires.
 func (s *Server) updateSubscription(ctx context.Context, m *served, rec *tidemill.Champion) {
 	v := m.champion.Load()
-	wanted := s.cfg.Deltas != nil && rec != nil && takesUpdates(rec) && v != nil && v.constant == nil &&
+	wanted := s.cfg.Deltas != nil && rec != nil && registry.TakesUpdates(rec) && v != nil && v.constant == nil &&
 		delta.Wanted(&v.model.Spec().Gate) && v.model.TakesDeltas()
 	if wanted == (m.unfollow != nil) {
 		return

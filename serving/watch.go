@@ -218,7 +218,7 @@ func (s *Server) catchUp(ctx context.Context, m *served, chain *snapshot.Chain, 
 				return err
 			}
 		}
-		if takesUpdates(rec) && m.isAheadOf(v) {
+		if registry.TakesUpdates(rec) && m.isAheadOf(v) {
 			before := m.advance(v)
 			s.log.Info("version is live, with newer live updates", "model", m.name, "version", v.number, "before", before, "took", s.cfg.Now().Sub(start))
 		} else {

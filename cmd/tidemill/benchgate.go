@@ -31,11 +31,12 @@ The first table is for the test of single versions (gate.prove: not_worse). FALS
 number of candidates published out of 1,000 that are worse than the champion by exactly the margin.
 MEDIAN-ROWS is the number of rows needed to publish a candidate that is 20 % better.
 
-The other two tables are for the default gate. On streams that never change, it should withdraw no
+The other tables are for the default gate. On streams that never change, it should withdraw no
 version and let the newest one serve. INVERTED is the number of rows that it needs to notice
 inverted labels afterwards. On streams that do change, SERVED is the loss of the answers divided by
 that of a constant baseline, as the geometric mean over eight paces of versions. WORST-NATS is the
-largest loss against the baseline in any stretch of rows.
+largest loss against the baseline in any stretch of rows. The last table has jobs with live updates,
+label delays, backlogs, a backfill, new classes, a weekend and outages of labels.
 
 --line prints only the default gate's results. --json, --streams and --candidates without --line
 print only the first table.`,
@@ -93,16 +94,20 @@ func (a *app) benchProof(ctx context.Context, cfg bench.GateConfig) error {
 // benchLine measures the default gate, which evaluates a job's sequence of versions as a whole.
 func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, data string) (err error) {
 	var out struct {
-		Steady    []gatebench.SteadyResult `json:"steady"`
-		Cases     []gatebench.Case         `json:"cases"`
-		Served    float64                  `json:"served"`
-		Ungated   float64                  `json:"ungated"`
-		WorstNats float64                  `json:"worst_nats"`
+		Steady     []gatebench.SteadyResult    `json:"steady"`
+		Cases      []gatebench.Case            `json:"cases"`
+		Situations []gatebench.SituationResult `json:"situations"`
+		Served     float64                     `json:"served"`
+		Ungated    float64                     `json:"ungated"`
+		WorstNats  float64                     `json:"worst_nats"`
 	}
 	if data != "" {
 		data = filepath.Join(data, "ml-100k-events.csv")
 	}
-	if out.Cases, err = gatebench.Replay(ctx, cfg.Gate, data); err != nil {
+	if out.Cases, err = gatebench.Replay(ctx, cfg.Gate, data, ""); err != nil {
+		return err
+	}
+	if out.Situations, err = gatebench.Situations(ctx, cfg.Gate, ""); err != nil {
 		return err
 	}
 	if out.Steady, err = gatebench.Steady(ctx, cfg.Gate, rows, cfg.Seed); err != nil {
@@ -110,7 +115,12 @@ func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, dat
 	}
 	out.Served, out.Ungated, out.WorstNats = gatebench.Summary(out.Cases)
 	return a.result(out, func(w io.Writer) {
-		var steady, replayed [][]string
+		var steady, replayed, situations [][]string
+		for _, r := range out.Situations {
+			situations = append(situations, []string{
+				r.Name, fmt.Sprintf("%.4f", r.Served), fmt.Sprintf("%.4f", r.Ungated), fmt.Sprintf("%.0f", r.WorstNats), display.Count(int64(r.Switches)), display.Count(int64(r.Stuck)),
+			})
+		}
 		for _, r := range out.Steady {
 			steady = append(steady, []string{
 				r.Stream, display.Count(int64(r.Rows)), display.Count(int64(r.Withdrawals)), display.Count(int64(r.Rollbacks)), fmt.Sprintf("%.2f %%", 100*r.Newest),
@@ -129,5 +139,7 @@ func (a *app) benchLine(ctx context.Context, cfg bench.GateConfig, rows int, dat
 		display.Table(w, "STEADY-STREAM ROWS WITHDRAWALS ROLLBACKS NEWEST-SERVES INVERTED WORST-NATS", steady)
 		fmt.Fprintln(w)
 		display.Table(w, "STREAM CASES SERVED WITHOUT-GATE WORST-NATS", replayed)
+		fmt.Fprintln(w)
+		display.Table(w, "SITUATION SERVED WITHOUT-GATE WORST-NATS SWITCHES STUCK", situations)
 	})
 }

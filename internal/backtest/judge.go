@@ -146,15 +146,33 @@ func (j *judge) compare(e *gate.Offer, v, predecessor *version, first, next int6
 // count passes the labels and losses of the rows [first, next) to the gate. The argument live is false for rows of the
 // backlog. The argument losses holds the losses of the newest accepted model, and updated is true if that model
 // includes live updates. If losses is nil, count computes them with the newest accepted version.
-func (j *judge) count(first, next int64, live bool, losses []float32, updated bool) (err error) {
+func (j *judge) count(first, next int64, live bool, losses []float32, updated bool) error {
 	q := j.q
 	prior := j.constant.Losses(q.span(q.labels, first, next), q.span(q.weights, first, next), 0)
-	if !live {
-		next = min(next, j.cut+backlogRows)
-	}
-	if j.line == nil || j.newest() == 0 || next <= first {
+	if j.line == nil {
 		return nil
 	}
+	end := next
+	if !live {
+		next = max(first, min(next, j.cut+backlogRows))
+	}
+	if j.newest() == 0 {
+		return nil
+	}
+	if next > first {
+		if err := j.countScored(first, next, live, prior, losses, updated); err != nil {
+			return err
+		}
+	}
+	if next == end {
+		return nil
+	}
+	return j.step(gate.Answered{By: j.newest(), Unscored: [][]float32{q.span(q.labels, next, end)}})
+}
+
+// countScored does the work of count for the rows that the gate scores. prior begins with the baseline's losses on them.
+func (j *judge) countScored(first, next int64, live bool, prior, losses []float32, updated bool) (err error) {
+	q := j.q
 	e := gate.Answered{
 		Range: tidemill.Range{First: first, Next: next}, By: j.newest(), Live: live, Updated: updated, Newest: losses,
 		Prior: prior[:next-first], Labels: q.span(q.labels, first, next), Weights: q.span(q.weights, first, next),
@@ -168,6 +186,11 @@ func (j *judge) count(first, next int64, live bool, losses []float32, updated bo
 		if anchor.Model() == j.versions[e.By].Model() && !updated {
 			e.Kept = e.Newest
 		} else if e.Kept, err = anchor.losses(q, first, next); err != nil {
+			return err
+		}
+	}
+	if before := j.versions[j.line.BeforeRun()]; before != nil {
+		if e.Before, err = before.losses(q, first, next); err != nil {
 			return err
 		}
 	}

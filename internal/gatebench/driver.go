@@ -13,12 +13,13 @@ type driver struct {
 	// withdrawals counts how often the baseline replaced the champion. rollbacks counts how often the anchor, the older
 	// version to which the gate rolls back, replaced it.
 	withdrawals, rollbacks int
+	frozen                 bool  // whether the newest champion record allows no live updates
 	err                    error // first error that the gate returned
 }
 
-func newDriver(spec tidemill.GateSpec, logLoss bool) *driver {
+func newDriver(spec tidemill.GateSpec, delay tidemill.Delay, logLoss bool) *driver {
 	d := &driver{}
-	d.Line, d.err = gate.NewLine(gate.Config{Model: "bench", Partitions: 1, Gate: spec}, logLoss, nil)
+	d.Line, d.err = gate.NewLine(gate.Config{Model: "bench", Partitions: 1, Gate: spec, Delay: delay}, logLoss, nil)
 	return d
 }
 
@@ -28,6 +29,9 @@ func (d *driver) step(e gate.Event) {
 		d.err = err
 	}
 	for _, o := range outs {
+		if o.Champion != nil {
+			d.frozen = o.Champion.Frozen
+		}
 		switch {
 		case o.Champion == nil:
 		case o.Champion.Kind == gate.KindWithdraw:
@@ -38,11 +42,14 @@ func (d *driver) step(e gate.Event) {
 	}
 }
 
-// offer submits a version to the gate, with all integrity checks marked as passed. The last argument holds the
-// version's excess loss over its predecessor on each of the newest rows.
-func (d *driver) offer(version int64, worse []float64) {
+// offer submits a version to the gate, with all integrity checks marked as passed. Its cut is 0 unless e has one.
+func (d *driver) offer(e gate.Offer) {
 	fine := gate.FindingOf(nil)
-	d.step(gate.Offer{Version: version, Cut: tidemill.Cut{0}, Last: true, Worse: worse, Mechanics: gate.Mechanics{Integrity: fine, Finite: fine, Loads: fine, ParityRows: 1}})
+	e.Mechanics = gate.Mechanics{Integrity: fine, Finite: fine, Loads: fine, ParityRows: 1}
+	if e.Cut == nil {
+		e.Cut = tidemill.Cut{0}
+	}
+	d.step(e)
 }
 
 // add buffers a row's label and its losses. The loss of the anchor, the gate's rollback target, is ignored while there
@@ -62,7 +69,7 @@ func (d *driver) flush() {
 	}
 	d.step(e)
 	r := &d.rows
-	r.Labels, r.Prior, r.Newest, r.Kept = r.Labels[:0], r.Prior[:0], r.Newest[:0], r.Kept[:0]
+	*r = gate.Answered{Labels: r.Labels[:0], Prior: r.Prior[:0], Newest: r.Newest[:0], Kept: r.Kept[:0]}
 }
 
 // excess tracks the largest sum of any consecutive run of values in a sequence.

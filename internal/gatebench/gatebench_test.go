@@ -26,7 +26,7 @@ func TestReplay(t *testing.T) {
 		t.Skip("the MovieLens ratings are not in ../shared/data")
 	}
 	testrun.Slow(t, "it replays 88 cases")
-	cases, err := Replay(t.Context(), tidemill.GateSpec{}, ratings)
+	cases, err := Replay(t.Context(), tidemill.GateSpec{}, ratings, "")
 	if served, ungated, worst := Summary(cases); err != nil || len(cases) != 88 || served > 0.716 || served >= ungated || worst > 250 {
 		t.Errorf("%d cases: served %.4f, without a gate %.4f, worst stretch %.0f nats: %v", len(cases), served, ungated, worst, err)
 	}

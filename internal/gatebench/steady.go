@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/judge/gate"
 )
 
 // SteadyResult describes the gate's behaviour on one stationary stream.
@@ -229,7 +230,7 @@ func (s *steadyStream) loss(p *table, kind int, label float64) float64 {
 const maxRowNats = 50
 
 func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int, rng *rand.Rand) (SteadyResult, error) {
-	d, errors := newDriver(spec, s.shares != nil), new(table).redraw(0, rng)
+	d, errors := newDriver(spec, tidemill.Delay{}, s.shares != nil), new(table).redraw(0, rng)
 	versions := map[int64]*table{0: &s.baseline}
 	var harm excess
 	batch := func(n int, inverted bool) {
@@ -246,7 +247,7 @@ func (s *steadyStream) run(ctx context.Context, spec tidemill.GateSpec, rows int
 	for at := 0; at < rows && d.err == nil && ctx.Err() == nil; at += steadyBatch {
 		if at%steadyEvery == 0 && (at == 0 || !s.frozen) {
 			next := map[int64]*table{0: &s.baseline, int64(at/steadyEvery + 1): s.predictor(errors.redraw(0.7, rng))}
-			d.offer(int64(at/steadyEvery+1), nil)
+			d.offer(gate.Offer{Version: int64(at/steadyEvery + 1), Last: true})
 			for _, v := range d.Answering() {
 				if next[v] == nil {
 					next[v] = versions[v]

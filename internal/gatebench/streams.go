@@ -22,6 +22,7 @@ import (
 type stream struct {
 	name             string
 	regression, fast bool
+	classes          int // number of classes if there are more than two, and otherwise 0
 	inputs           []input
 	ends             []int // for each row, the index at which its entries in the inputs slice end
 	labels           []float64

@@ -170,3 +170,11 @@ func Crowned(ctx context.Context, b *blob.Bucket, model string, version int64) (
 	}
 	return nil, nil
 }
+
+// TakesUpdates reports whether a champion record lets live updates serve on top of its version.
+func TakesUpdates(rec *tidemill.Champion) bool {
+	return rec.Kind == ChampionGate && !rec.Frozen && len(rec.Constant) == 0
+}
+
+// ByHand reports whether a champion record holds an operator's choice, which the gate does not override.
+func ByHand(rec *tidemill.Champion) bool { return rec.Kind != ChampionGate && rec.By != "gate" }

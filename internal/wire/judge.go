@@ -42,6 +42,12 @@ type Judging struct {
 	// about it, or empty.
 	Live  *gate.Reign `json:"live,omitempty"`
 	Watch string      `json:"watch,omitempty"`
+	// Stuck is true if Watch says that the labels look stuck.
+	Stuck bool `json:"stuck,omitempty"`
+	// Trouble is the error that keeps the judge from its work, or empty.
+	Trouble string `json:"trouble,omitempty"`
+	// Behind is a sentence about the versions that the judge has recently skipped, or empty.
+	Behind string `json:"behind,omitempty"`
 	// Sampling is a sentence about the share of the rows that are scored, or empty if all are.
 	Sampling string `json:"sampling,omitempty"`
 	// Served is the summary of the model's serving loss. The judge also stores it with each decision.

@@ -121,6 +121,10 @@ type Answered struct {
 	// Unscored is set if the losses are those of a sample. It holds the labels of the other rows, for the rule that needs
 	// consecutive labels. Entry i has those before scored row i, and the last entry has those after the last.
 	Unscored [][]float32
+	// Gap is true if some rows before these, or some in Range, were neither scored nor listed in Unscored.
+	Gap bool
+	// Before holds the losses of the version that Line.BeforeRun names, if it names one.
+	Before []float32
 }
 
 // Rivals is an event that replaces the list of jobs that compete with the model's own job.

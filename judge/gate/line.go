@@ -26,11 +26,9 @@ const (
 	debtShare    = 0.25  // share of their past excess loss (LineState.Debt) that the versions must also regain to replace the baseline
 	deepDebt     = 25    // if LineState.Debt is this many times Line.baseLimit, replacing the baseline takes one more confirming row
 	trailLimit   = 30    // nats by which a version may trail its predecessor on the newest rows
-	mostTrailing = 2     // maximum number of consecutive versions rejected for trailing their predecessor; the next one is accepted
-	leastJudged  = 100   // minimum number of scored rows before a version serves
-	leastChanges = 40    // minimum number of label changes before stuck labels are detected
-	leastRun     = 50    // shortest run of equal labels that can count as stuck
-	runFactor    = 3     // labels are stuck once a run is this many times as long as the longest earlier run
+
+	leastJudged = 100 // minimum number of scored rows before a version serves
+
 )
 
 // Line is the gate that evaluates a job's successive versions together. Each version is scored on the rows that it
@@ -94,7 +92,8 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	return l, nil
 }
 
-// Step implements Rule. A Line takes Offer, Answered, Delayed, History, Rivals, Lacking, ByHand, Fallback, Release and End.
+// Step implements Rule. A Line takes Offer, Answered, Delayed, LabelRuns, History, Rivals, Lacking, ByHand, Fallback,
+// Release and End.
 func (l *Line) Step(e Event) ([]Outcome, error) {
 	l.out = nil
 	var err error
@@ -107,6 +106,8 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 		err = l.answered(&e)
 	case Delayed:
 		err = l.delayed(&e)
+	case LabelRuns:
+		l.setRuns(e)
 	case History:
 		l.holdBack(e)
 	case Rivals:
@@ -226,6 +227,9 @@ func (l *Line) offer(e *Offer) error {
 	switch {
 	case v.Decision != tidemill.Published:
 		l.decide(e.Version, v.Decision, reason, checks)
+		if !e.Elsewhere && e.Version > l.s.Newest {
+			l.stopUpdates(e.Version)
+		}
 		return nil
 	case e.Elsewhere && e.Rival != "":
 		l.copied(e, checks)
@@ -245,10 +249,9 @@ func (l *Line) offer(e *Offer) error {
 			l.decide(e.Version, tidemill.Rejected, l.stuckReason(), checks)
 			return nil
 		}
-		worse := trailing(e.Worse)
-		if l.s.Newest != 0 && worse >= trailLimit && l.s.Held < mostTrailing {
-			l.s.Held++
-			l.decide(e.Version, tidemill.Rejected, l.trailingReason(e, worse), append(checks, l.predecessorCheck(e, Failed)))
+		if l.Trails(e) {
+			l.decide(e.Version, tidemill.Rejected, l.trailingReason(e), append(checks, l.predecessorCheck(e, Failed)))
+			l.stopUpdates(e.Version)
 			return nil
 		}
 		if l.open != nil {
@@ -270,6 +273,26 @@ func (l *Line) offer(e *Offer) error {
 		l.out[len(l.out)-1].Routine = routine
 	}
 	return nil
+}
+
+// Trails reports whether a version fails the check against its predecessor. On the newest rows it must be far behind
+// the predecessor, and no better than the baseline.
+func (l *Line) Trails(e *Offer) bool {
+	return l.s.Newest != 0 && trailing(e.Worse) >= trailLimit && !(e.Loss < e.Baseline)
+}
+
+// updatable reports whether the newest champion record names the job's newest version, so that it may have live updates.
+func (l *Line) updatable() bool {
+	s := &l.s
+	return s.Serves == byNewest && !s.ByHand && l.open == nil && l.last != 0 && l.last == s.Newest
+}
+
+// stopUpdates removes the champion's live updates, because they lead to a version that was rejected.
+func (l *Line) stopUpdates(rejected int64) {
+	l.s.Held++
+	if l.s.Held == 1 && l.s.Caught && !l.s.Label.Stands && l.updatable() {
+		l.publish("version " + number(rejected) + " was rejected, so this one serves without live updates until a newer one is accepted")
+	}
 }
 
 // announcePending records a takeover that happened while the initial backlog was scored. No client was served during
@@ -353,7 +376,7 @@ func (l *Line) publish(why string) {
 // addChampionRecord attaches a champion record to the last decision.
 func (l *Line) addChampionRecord(kind string, version, anchor int64, why string) {
 	l.out[len(l.out)-1].Champion = &tidemill.Champion{
-		Model: l.cfg.Model, Version: version, Anchor: anchor, Kind: kind, By: byGate, Why: why, Frozen: kind == KindGate && l.s.Label.Stands,
+		Model: l.cfg.Model, Version: version, Anchor: anchor, Kind: kind, By: byGate, Why: why, Frozen: kind == KindGate && (l.s.Label.Stands || l.s.Held > 0),
 	}
 	l.last = l.version()
 }
@@ -430,6 +453,9 @@ func (l *Line) release(e Release) error {
 	}
 	s.ByHand = false
 	s.Delayed.setVeto(false)
+	if s.Label.Stands { // the operator knows that the run is no outage
+		s.Label.Stands, s.Label.Longest = false, s.Label.Run
+	}
 	l.restartChallengers()
 	if s.Newest == 0 {
 		why := e.Why + " (the gate decides again; this version serves until the job makes a better one)"
@@ -487,9 +513,6 @@ func (l *Line) Pending() (version int64, reason string) {
 	}
 	return l.s.Newest, l.waitReason()
 }
-
-// Stuck reports whether the labels seem stuck at one value, as in an outage of their source.
-func (l *Line) Stuck() bool { return l.s.Label.Stands }
 
 // Watch implements Rule.
 func (l *Line) Watch() string {

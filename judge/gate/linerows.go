@@ -8,11 +8,13 @@ import "github.com/tidemill/tidemill"
 func (l *Line) answered(e *Answered) error {
 	n := len(e.Labels)
 	if e.Partition < 0 || e.Partition >= l.cfg.Partitions || e.By == 0 || len(e.Prior) != n || len(e.Newest) != n ||
-		e.Weights != nil && len(e.Weights) != n || e.Kept != nil && len(e.Kept) != n || e.Unscored != nil && len(e.Unscored) != n+1 {
+		e.Weights != nil && len(e.Weights) != n || e.Kept != nil && len(e.Kept) != n || e.Before != nil && len(e.Before) != n ||
+		e.Unscored != nil && len(e.Unscored) != n+1 {
 		return tidemill.Invalid("got %d rows of partition %d for version %d, but %d baseline losses, %d losses of that version and %d of the anchor", "give one per row",
 			n, e.Partition, e.By, len(e.Prior), len(e.Newest), len(e.Kept))
 	}
 	l.incomparable = e.Incomparable
+	l.s.Label.Gaps = l.s.Label.Gaps || e.Gap
 	if e.Live {
 		if len(l.s.Counted) <= e.Partition {
 			l.s.Counted = append(l.s.Counted, make(tidemill.Cut, e.Partition+1-len(l.s.Counted))...)
@@ -38,7 +40,7 @@ func (l *Line) answered(e *Answered) error {
 		if e.Kept != nil {
 			loss[byKept] = nats(e.Kept[i])
 		}
-		if l.detectStuck(e.Labels[i], e.Live) {
+		if l.watchLabel(e, i) {
 			continue
 		}
 		if l.report(e, i, weight, prior, unit); unit > 0 {
@@ -58,16 +60,6 @@ func (l *Line) answered(e *Answered) error {
 	l.passOver(e, n)
 	l.compare()
 	return nil
-}
-
-// passOver gives the rule for stuck labels the labels that precede scored row i and were not scored.
-func (l *Line) passOver(e *Answered, i int) {
-	if e.Unscored == nil {
-		return
-	}
-	for _, label := range e.Unscored[i] {
-		l.detectStuck(label, e.Live)
-	}
 }
 
 // weightOf returns the weight of a row, which is 1 if weights is nil.
@@ -236,47 +228,9 @@ func (l *Line) serve(who int) {
 	for a := range numPredictors {
 		s.clearLost(a)
 	}
+	s.Held = 0
 	s.Serves, s.High, s.Parked.High, s.Ahead, s.Means = who, s.Record, s.Record, 0, means{}
 	l.now, l.past = means{}, means{}
-}
-
-// detectStuck adds a label to the detector, and reports whether the labels are stuck at one value. When they become
-// stuck, the gate returns to the version from before the run of equal labels, because an outage of labels misleads both
-// the learner and the gate.
-func (l *Line) detectStuck(label float32, live bool) bool {
-	s, b := &l.s, &l.s.Label
-	if label != b.Last || b.Changes == 0 {
-		if b.Stands {
-			b.Run /= 2 // halve the stuck run, so that another run of the same length also counts as stuck
-		}
-		b.Longest = max(b.Longest, b.Run)
-		b.Last, b.Run, b.Before, b.Stands = label, 0, s.Newest, false
-		b.Changes++
-	}
-	b.Run++
-	if b.Stands || b.Changes < leastChanges || b.Run < leastRun || b.Run <= runFactor*b.Longest {
-		return b.Stands
-	}
-	b.Stands = true
-	was := l.version()
-	if b.Before != 0 && b.Before != s.Newest {
-		if l.open != nil {
-			l.decide(l.open.Version, tidemill.Rejected, l.stuckReason(), l.evidence(Missing))
-			l.open = nil
-		}
-		s.Newest = b.Before
-		s.Delayed.unmarkAfter(s.Newest)
-	}
-	if s.Kept > s.Newest && !s.ByHand {
-		l.setAnchor(s.Newest)
-	}
-	s.Lost, s.Stretch, s.Saved, s.Parked, s.High = [numPredictors]Account{}, [numPredictors]stretch{}, Account{}, accounts{}, s.Record
-	// If the same version keeps serving, it still needs a new champion record, which removes its live updates.
-	updated := live && s.Serves == byNewest && !s.ByHand && l.open == nil && l.last == was
-	if now := l.version(); now != 0 && (now != was || updated) {
-		l.publish(l.stuckReason())
-	}
-	return true
 }
 
 // addRecent adds a row to the champion's recent loss.

@@ -17,7 +17,7 @@ type LineState struct {
 	Counted tidemill.Cut `json:"counted"`
 	// Caught is true once the job has made a version from all rows that were in the topic at its start.
 	Caught bool  `json:"caught,omitempty"`
-	Held   int   `json:"held,omitempty"`  // number of versions since Newest that were rejected as worse than their predecessor
+	Held   int   `json:"held,omitempty"`  // number of versions that were rejected since Newest last began to serve
 	Judged int64 `json:"judged"`          // number of rows whose losses the gate has counted
 	Steps  int64 `json:"steps,omitempty"` // number of steps that have produced decisions
 
@@ -139,16 +139,6 @@ func (m *means) add(weight, newest, constant float64) {
 	m.Weight += weight
 	m.Newest += weight / m.Weight * (newest - m.Newest)
 	m.Constant += weight / m.Weight * (constant - m.Constant)
-}
-
-// labels is the state of the detector of stuck labels.
-type labels struct {
-	Last    float32 `json:"last"`
-	Run     int64   `json:"run"`
-	Longest int64   `json:"longest"`
-	Changes int64   `json:"changes"`
-	Before  int64   `json:"before"` // the job's newest version at the time the label last changed
-	Stands  bool    `json:"stands,omitempty"`
 }
 
 // Newer reports whether s is later than another stored gate state of the same job.

@@ -132,19 +132,10 @@ func (l *Line) waitReason() string {
 	return why + " (" + l.lossSummary() + ")"
 }
 
-// trailingReason returns the reason for rejecting a version that trails its predecessor by the given number of nats.
-func (l *Line) trailingReason(e *Offer, nats float64) string {
-	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its mean loss is %.4g, while version %d has %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
-		number(int64(len(e.Worse))), e.Loss, l.s.Newest, e.Before, nats, trailLimit)
-}
-
-func (l *Line) stuckReason() string {
-	b := &l.s.Label
-	who := "the constant baseline"
-	if v := l.version(); v != 0 {
-		who = "version " + number(v)
-	}
-	return fmt.Sprintf("the labels look stuck: the last %s labels are all %g, and the longest earlier run of equal labels was %s. Until they change, %s keeps serving", number(b.Run), b.Last, number(b.Longest), who)
+// trailingReason returns the reason for rejecting a version that trails its predecessor.
+func (l *Line) trailingReason(e *Offer) string {
+	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its mean loss is %.4g, while version %d has %.4g and the baseline %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
+		number(int64(len(e.Worse))), e.Loss, l.s.Newest, e.Before, e.Baseline, trailing(e.Worse), trailLimit)
 }
 
 // lineCheck returns the losses of the job's versions since the last takeover, as evidence.

@@ -1,6 +1,7 @@
 package line
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -119,7 +120,14 @@ func (p *Policy) countExisting(ctx context.Context, by gate.Serving, next tidemi
 		// Rows that arrived after the first version count as they are read.
 		ranges[i] = tidemill.Range{First: by.Cut[i], Next: min(next[i], by.Cut[i]+int64(max(1, existingRows/len(ranges))), rows.At(p.line.Began(), i))}
 	}
-	return p.read(ctx, ranges, func(b tidemill.Batch) error { return p.count(ctx, b, head{version: by.Version}, false) })
+	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.count(ctx, b, head{version: by.Version}, false) }); err != nil {
+		return err
+	}
+	end := p.rows.Pad(by.Cut)
+	for i, r := range ranges {
+		end[i] = max(end[i], r.Next)
+	}
+	return p.measureRuns(ctx, end)
 }
 
 // catchUp is called before the job's next version is offered. If the job or the judge is behind, it scores the
@@ -151,7 +159,7 @@ func (p *Policy) catchUp(ctx context.Context, next *gate.Offer) (skipped bool, e
 	for i := range ranges {
 		if from := rows.At(p.line.Counted(), i); from < next.Cut[i] {
 			skipped = true
-			if err := p.apply(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next.Cut[i]}, By: newest.version, Live: true}); err != nil {
+			if err := p.apply(ctx, gate.Answered{Partition: i, Range: tidemill.Range{First: from, Next: next.Cut[i]}, By: newest.version, Live: true, Gap: true}); err != nil {
 				return true, err
 			}
 		}
@@ -176,7 +184,7 @@ func (p *Policy) read(ctx context.Context, ranges []tidemill.Range, f func(tidem
 			b.Rows.Release()
 			b.Rows = own
 		}
-		if err := f(b); err != nil {
+		if err := cmp.Or(f(b), p.rows.Yield(ctx)); err != nil {
 			rows.Release(batches[i+1:])
 			return err
 		}

@@ -157,7 +157,7 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		return err
 	}
 	before, skipped := p.line.Newest(), false
-	if s, b := p.models.Scorer(v.Number), p.models.Scorer(before.Version); s != nil && b != nil && before.Version < v.Number && !e.Elsewhere {
+	if s := p.models.Scorer(v.Number); s != nil && p.models.Scorer(before.Version) != nil && before.Version < v.Number && !e.Elsewhere {
 		if !p.line.Caught() {
 			if err = p.countExisting(ctx, before, e.Cut); err == nil {
 				err = p.sampleExisting(ctx, before, &e)
@@ -168,7 +168,7 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 		if err != nil {
 			return err
 		}
-		if err := p.recent.compare(p.line, p.rows, s, b, &e); err != nil {
+		if err := p.compare(ctx, s, &e, skipped || !p.line.Caught()); err != nil {
 			return err
 		}
 	}

@@ -1,7 +1,10 @@
 package line
 
 import (
+	"context"
+
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/judge/gate"
@@ -67,7 +70,31 @@ func (r *recent) trim(keep int) {
 	}
 }
 
-// compare fills in the losses of a version and of its predecessor on the newest rows.
+// compare fills in the losses of a version and of its predecessor on the newest rows. sampled is true if the rows that
+// were scored last may lie far before the version's cut. A version that fails on them is compared again on its own last
+// rows, because it may have rightly forgotten the others.
+func (p *Policy) compare(ctx context.Context, version *predict.Scorer, e *gate.Offer, sampled bool) error {
+	predecessor := p.models.Scorer(p.line.Newest().Version)
+	if predecessor == nil {
+		return nil
+	}
+	if err := p.recent.compare(p.line, p.rows, version, predecessor, e); err != nil || !sampled || !p.line.Trails(e) {
+		return err
+	}
+	var last recent
+	defer last.trim(0)
+	ranges := make([]tidemill.Range, p.rows.Parts)
+	for i, first := range follow.RowsBack(p.rows.Pad(nil), e.Cut, compareRows) {
+		ranges[i] = tidemill.Range{First: first, Next: e.Cut[i]}
+	}
+	if err := p.read(ctx, ranges, func(b tidemill.Batch) error { return p.keepAgain(&last, b) }); err != nil || last.rows == 0 {
+		return err
+	}
+	e.Worse, e.Loss, e.Before, e.Baseline = nil, 0, 0, 0
+	return last.compare(p.line, p.rows, version, predecessor, e)
+}
+
+// compare fills in the losses of a version and of its predecessor on the newest of the rows.
 func (r *recent) compare(line *gate.Line, reader *judged.Reader, version, predecessor *predict.Scorer, e *gate.Offer) error {
 	var n, events int
 	from := len(r.batches)

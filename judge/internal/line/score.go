@@ -45,7 +45,7 @@ func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 	}
 	counted := p.line.Counted()[b.Partition]
 	if again := (tidemill.Range{First: max(b.Range.First, rows.At(p.hold.passed, b.Partition)), Next: min(counted, b.Range.Next)}); again.First < again.Next {
-		if err := p.keepAgain(b.Slice(again)); err != nil {
+		if err := p.keepAgain(&p.recent, b.Slice(again)); err != nil { // these rows were counted before a restart
 			return err
 		}
 	}
@@ -68,8 +68,8 @@ func (p *Policy) countLive(ctx context.Context, b tidemill.Batch) error {
 	return nil
 }
 
-// keepAgain adds rows that were counted before a restart to the recent rows, and releases them.
-func (p *Policy) keepAgain(b tidemill.Batch) error {
+// keepAgain adds rows to a list of recent rows without counting them, and releases them.
+func (p *Policy) keepAgain(to *recent, b tidemill.Batch) error {
 	b = p.rows.Usable(b)
 	defer b.Rows.Release()
 	s := p.models.Scorer(p.line.Newest().Version)
@@ -78,14 +78,14 @@ func (p *Policy) keepAgain(b tidemill.Batch) error {
 	}
 	labels, weights, err := p.rows.Truth(s, b.Rows)
 	if err == nil {
-		p.keep(scored{Batch: b, labels: labels, weights: weights, baseline: p.rows.Baseline.Losses(labels, weights, len(labels)), answers: map[contender][]float32{}})
+		p.keep(to, scored{Batch: b, labels: labels, weights: weights, baseline: p.rows.Baseline.Losses(labels, weights, len(labels)), answers: map[contender][]float32{}})
 	}
 	return err
 }
 
-// keep adds a batch to the recent rows.
-func (p *Policy) keep(s scored) {
-	p.recent.add(s, p.rows.Spec.Label.Type == tidemill.Regression)
+// keep adds a batch to a list of recent rows.
+func (p *Policy) keep(to *recent, s scored) {
+	to.add(s, p.rows.Spec.Label.Type == tidemill.Regression)
 	p.quality.stale = p.quality.stale || p.watches()
 }
 
@@ -93,7 +93,7 @@ func (p *Policy) keep(s scored) {
 // and live is false for rows that existed before the first version.
 func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err error) {
 	b := in.Batch
-	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live}
+	e = gate.Answered{Partition: b.Partition, Range: b.Range, By: by.version, Live: live, Gap: !live}
 	stored := p.models.Scorer(by.version)
 	if stored == nil || b.Rows.NumRows() == 0 {
 		return e, nil // without losses, the gate skips this range of rows
@@ -123,6 +123,9 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	if e.Kept == nil && err == nil {
 		err = p.scoreAnchor(in, &e)
 	}
+	if before := p.models.Scorer(p.line.BeforeRun()); before != nil && err == nil {
+		e.Before, err = in.losses(before)
+	}
 	if err != nil {
 		return e, err
 	}
@@ -133,7 +136,7 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	} else {
 		e.Prior = p.rows.Baseline.Losses(e.Labels, e.Weights, 0)
 	}
-	p.keep(scored{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, answers: answers})
+	p.keep(&p.recent, scored{Batch: b, labels: e.Labels, weights: e.Weights, baseline: e.Prior, answers: answers})
 	return e, err
 }
 
@@ -174,13 +177,37 @@ func (p *Policy) count(ctx context.Context, b tidemill.Batch, by head, live bool
 	if err := p.applyDelayed(ctx, delayed); err != nil {
 		return err
 	}
+	if live {
+		if err := p.measureRuns(ctx, p.line.Counted()); err != nil {
+			return err
+		}
+	}
+	p.followGate(newest)
+	return nil
+}
+
+// measureRuns tells the gate the true runs of equal labels before a cut, if it asks for them.
+func (p *Policy) measureRuns(ctx context.Context, end tidemill.Cut) error {
+	if !p.line.NeedsRuns() {
+		return nil
+	}
+	runs, err := p.rows.LabelRuns(ctx, end)
+	if err = p.unlessTransient(ctx, err, "cannot read the earlier labels, so they may be taken for stuck"); err != nil {
+		return err
+	}
+	newest := p.line.Newest().Version
+	defer p.followGate(newest)
+	return p.apply(ctx, runs)
+}
+
+// followGate updates the policy if the gate has found the labels stuck. newest is the job's newest version before that.
+func (p *Policy) followGate(newest int64) {
 	if p.line.Stuck() { // rows with stuck labels are useless for checking the next version
 		p.recent.trim(0)
 	}
 	if p.line.Newest().Version != newest { // the gate has gone back to the version from before the labels got stuck
 		p.pushHead(p.line.Counted().Clone())
 	}
-	return nil
 }
 
 // scoreAnchor fills in the anchor's losses, unless it was trained on the rows.

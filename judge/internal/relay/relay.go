@@ -150,6 +150,11 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 			b.lineage = ""
 		}
 	}
+	if !b.serves { // a replica that subscribes later must not get the deltas that were passed before, without the newer ones
+		r.mu.Lock()
+		r.passed = 0
+		r.mu.Unlock()
+	}
 	b.read = time.Now()
 	return nil
 }

@@ -1,12 +1,14 @@
 package rows
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"slices"
 
 	"gocloud.dev/blob"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/eventtime"
@@ -29,6 +31,8 @@ type Config struct {
 	Batch  int // maximum number of rows in one batch
 	// Alarmed is called when Notices has a new alarm. Any goroutine may call it, and it must not block.
 	Alarmed func()
+	// Yield, unless nil, is called between two batches of a long read. It carries out urgent work.
+	Yield func(context.Context) error
 }
 
 // Reader reads one model's topic. It belongs to one goroutine, except for Notices.
@@ -49,6 +53,8 @@ type Reader struct {
 	// Present is the event time that the topic has reached. It is set only if the topic is live and the gate excludes
 	// old events.
 	Present gate.Present
+	// Unreadable is the reason why Open could not use the topic, or nil.
+	Unreadable error
 
 	cfg     Config
 	plan    *feature.Plan  // the job's feature plan; nil if the topic cannot be read
@@ -68,12 +74,13 @@ func New(cfg Config) *Reader { return &Reader{cfg: cfg} }
 // Open prepares to read the topic of a version. A missing topic is not an error, because promote and rollback work
 // without it.
 func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
-	r.Spec, r.Job, r.plan = v.Spec, v.Version.Job, nil
+	r.Spec, r.Job, r.plan, r.Unreadable = v.Spec, v.Version.Job, nil, nil
 	r.Present, r.history, r.clock = gate.Present{}, history{}, nil
 	r.Parts = max(1, len(r.OfTopic(&v.Version, &v.Spec)))
 	info, err := r.info(ctx)
 	if errors.Is(err, tidemill.ErrNotFound) || errors.Is(err, tidemill.ErrInvalid) {
 		r.cfg.Logger.Warn("versions cannot be judged without their topic", "topic", r.Spec.Stream.Topic, "err", err)
+		r.Unreadable = err
 		return nil
 	}
 	if err != nil {
@@ -89,7 +96,7 @@ func (r *Reader) Open(ctx context.Context, v *snapshot.VersionManifest) error {
 	}
 	if r.plan, r.windows, err = model.Plans(&r.Spec, info.Schema); err != nil {
 		r.cfg.Logger.Error("versions cannot be judged: the topic's schema no longer matches their spec", "topic", info.Name, "err", err)
-		r.plan = nil
+		r.plan, r.Unreadable = nil, err
 		return nil
 	}
 	r.clock = eventtime.Clock(&r.Spec, info.Schema)
@@ -217,14 +224,61 @@ func Select(b tidemill.Batch, keep func(row int) bool) tidemill.Batch {
 	return out
 }
 
+// Yield lets urgent work go ahead. The caller must hold no model that the gate could discard.
+func (r *Reader) Yield(ctx context.Context) error {
+	if r.cfg.Yield == nil {
+		return nil
+	}
+	return r.cfg.Yield(ctx)
+}
+
+// readAtOnce is the number of partitions that Read reads at a time. Opening a partition is mostly waiting.
+const readAtOnce = 8
+
 // Read returns the rows of one range per partition, as far as the topic still has them. They may include unusable rows. The caller
 // releases them, also after an error.
 func (r *Reader) Read(ctx context.Context, ranges []tidemill.Range) (out []tidemill.Batch, err error) {
-	err = r.Scan(ctx, ranges, func(b tidemill.Batch) error {
-		out = append(out, b)
-		return nil
-	})
-	return out, err
+	if r.windows != nil {
+		err = r.Scan(ctx, ranges, func(b tidemill.Batch) error {
+			out = append(out, b)
+			return nil
+		})
+		return out, err
+	}
+	topic, info, err := r.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer topic.Close()
+	byPartition := make([][]tidemill.Batch, len(ranges))
+	var g errgroup.Group
+	g.SetLimit(readAtOnce)
+	for p, rng := range held(ranges, &info) {
+		g.Go(func() error {
+			for b, err := range source.Scan(ctx, topic, p, rng, r.cfg.Batch) {
+				if err != nil {
+					return err
+				}
+				b.Rows.Retain()
+				byPartition[p] = append(byPartition[p], b)
+			}
+			return nil
+		})
+		if err = r.Yield(ctx); err != nil {
+			break
+		}
+	}
+	err = cmp.Or(err, g.Wait())
+	return slices.Concat(byPartition...), err
+}
+
+// held returns the parts of one range per partition that the topic holds.
+func held(ranges []tidemill.Range, info *source.Info) []tidemill.Range {
+	ranges = slices.Clone(ranges)
+	for p := range ranges[:min(len(ranges), len(info.First))] {
+		ranges[p].First, ranges[p].Next = max(ranges[p].First, info.First[p]), min(ranges[p].Next, info.Next[p])
+	}
+	return ranges
 }
 
 // Scan reads one range of any length per partition, without keeping the rows in memory. It passes each batch to f,
@@ -235,16 +289,13 @@ func (r *Reader) Scan(ctx context.Context, ranges []tidemill.Range, f func(tidem
 		return err
 	}
 	defer topic.Close()
-	ranges = slices.Clone(ranges)
+	ranges = held(ranges, &info)
 	from := r.Pad(nil)
-	for p := range ranges {
-		if p < len(info.First) {
-			ranges[p].First, ranges[p].Next = max(ranges[p].First, info.First[p]), min(ranges[p].Next, info.Next[p])
-		}
-		if p < len(from) {
-			from[p] = ranges[p].First
-		}
+	for p := range min(len(ranges), len(from)) {
+		from[p] = ranges[p].First
 	}
+	each := f
+	f = func(b tidemill.Batch) error { return cmp.Or(each(b), r.Yield(ctx)) }
 	if r.merges(&r.Spec, r.windows) {
 		return r.scanMerged(ctx, ranges, from, f)
 	}

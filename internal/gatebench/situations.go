@@ -1,0 +1,150 @@
+package gatebench
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+
+	"github.com/tidemill/tidemill"
+)
+
+// situations returns the cases of Situations. docs/design/gate.md names the rule that each one needs.
+func situations() ([]situation, error) {
+	power, err := exampleTable("power/elec2.csv.gz")
+	if err != nil {
+		return nil, err
+	}
+	prices := func(name string) *stream {
+		s := elec2(power)
+		s.name = name
+		return s
+	}
+	steady := func(name string, rows int, rate float64) *stream {
+		return planted{name: name, rows: rows, seed: 31, rate: rate, signal: 1.5}.stream()
+	}
+	slow, fast := optimizer{true, 0.2}, optimizer{false, 0.3}
+	rows := func(n int64) tidemill.Delay { return tidemill.Delay{Rows: n} }
+	backfill := tidemill.Range{First: 15_000, Next: 25_000}
+
+	return []situation{
+		{stream: prices("live-prices"), opt: fast, every: 500, live: true},
+		{stream: levels("live-levels", 30_000), opt: optimizer{false, 0.1}, every: 500, live: true},
+		{stream: steady("live-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, damaged: []int{15_500}},
+		{stream: steady("nightly-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, batch: 5000, damaged: []int{14_990}},
+
+		{stream: bursts("delay-bursts", 40_000), opt: fast, every: 250, live: true, delay: rows(1000)},
+		{stream: prices("delay-prices"), opt: slow, every: 250, live: true, delay: rows(1000)},
+		{stream: invert(steady("delay-bad-hours", 40_000, 0.3), 20_000, 20_400), opt: slow, every: 1000, live: true, delay: rows(4000)},
+
+		{stream: invert(steady("backlog-bad-end", 12_000, 0.3), 9850, 9900), opt: slow, backlog: 10_000, ends: true},
+		{stream: invert(steady("backlog-delay", 12_000, 0.3), 9000, 9700), opt: optimizer{true, 0.1}, backlog: 10_000, ends: true, delay: rows(500)},
+		{stream: prices("backlog-forever"), opt: slow, backlog: 30_000, ends: true, delay: tidemill.Delay{Forever: true}},
+		{stream: lateClasses("new-classes"), opt: optimizer{true, 0.5}, backlog: 10_000, ends: true},
+		{stream: invert(steady("backfill", 40_000, 0.3), 15_000, 25_000), opt: optimizer{false, 0.01}, every: 1000, live: true, old: backfill},
+
+		{stream: office("weekend", 9), opt: optimizer{true, 0.5}, every: 200, live: true},
+		{stream: quiet(steady("waves", 60_000, 0.02), 4000, 7000), opt: slow, every: 500, live: true},
+		outage(steady("outage", 20_000, 0.3), slow, 10_000, 15_000),
+		outage(steady("outage-rare", 100_000, 0.02), slow, 40_000, 80_000),
+		outage(office("outage-office", 5), optimizer{true, 0.5}, 720+500, 5*720),
+	}, nil
+}
+
+// outage returns a job whose topic has the label 0 in the rows [first, next).
+func outage(s *stream, opt optimizer, first, next int) situation {
+	truth := slices.Clone(s.labels)
+	clear(s.labels[first:next])
+	return situation{stream: s, opt: opt, every: 200, live: true, truth: truth}
+}
+
+// invert inverts the binary labels of the rows [first, next).
+func invert(s *stream, first, next int) *stream {
+	for i := first; i < next; i++ {
+		s.labels[i] = 1 - s.labels[i]
+	}
+	return s
+}
+
+// quiet sets the labels to 0 in each period, from the given row of the period on.
+func quiet(s *stream, from, period int) *stream {
+	for i := range s.labels {
+		if i%period >= from {
+			s.labels[i] = 0
+		}
+	}
+	return s
+}
+
+// bursts returns a stream whose labels come in runs, and whose inputs say nothing. A model that repeats the last labels
+// looks good on the next row, and is useless a little later.
+func bursts(name string, rows int) *stream {
+	s, rng, on := newStream(name), rand.New(rand.NewPCG(32, 1)), false
+	for range rows {
+		on = on != (rng.IntN(100) == 0)
+		s.category(0, strconv.Itoa(rng.IntN(5)))
+		s.endRow(indicator(on != (rng.IntN(20) == 0)))
+	}
+	return s
+}
+
+// levels returns a time series whose level wanders and sometimes jumps, so that neighbouring rows fail together.
+func levels(name string, rows int) *stream {
+	s, rng, level := newStream(name), rand.New(rand.NewPCG(33, 1)), 0.0
+	s.regression = true
+	for range rows {
+		level = 0.995*level + 0.05*rng.NormFloat64()
+		if rng.IntN(300) == 0 {
+			level = 2 * rng.NormFloat64()
+		}
+		x := rng.NormFloat64()
+		s.number(0, x)
+		s.endRow(level + 0.3*x + 0.1*rng.NormFloat64())
+	}
+	return s
+}
+
+// lateClasses returns a stream of eight classes. Three first appear in a burst after 50 % of 10,000 rows, and three after 90 %.
+func lateClasses(name string) *stream {
+	s, rng := newStream(name), rand.New(rand.NewPCG(34, 1))
+	s.classes = 8
+	for i := range 12_000 {
+		var class int
+		switch {
+		case i < 5000:
+			class = rng.IntN(2)
+		case i < 5700:
+			class = 2 + rng.IntN(3)
+		case i < 9000:
+			class = rng.IntN(5)
+		case i < 9700:
+			class = 5 + rng.IntN(3)
+		default:
+			class = rng.IntN(8)
+		}
+		for range 4 {
+			word := "common" + strconv.Itoa(rng.IntN(50))
+			if rng.IntN(3) == 0 {
+				word = strconv.Itoa(10*class + rng.IntN(10))
+			}
+			s.category(0, word)
+		}
+		s.endRow(float64(class))
+	}
+	return s
+}
+
+// office returns whether a room is in use, every two minutes from a Monday on. It is empty at night and at weekends,
+// and the sun makes Sunday as bright as a working day.
+func office(name string, days int) *stream {
+	s, rng := newStream(name), rand.New(rand.NewPCG(35, 1))
+	for minute := 0; minute < days*1440; minute += 2 {
+		day, hour := minute/1440%7, float64(minute%1440)/60
+		busy := indicator(day < 5 && 8 <= hour && hour < 18 && (minute%60 < 50 && rng.IntN(10) > 0))
+		sun := max(0, math.Sin((hour-6)*math.Pi/12)) * (1 + 5*indicator(day == 6))
+		s.number(0, sun+4*busy+0.2*rng.NormFloat64()-2)
+		s.number(1, busy+0.7*rng.NormFloat64())
+		s.endRow(busy)
+	}
+	return s
+}
