@@ -28,6 +28,8 @@ type ServedLoss struct {
 	// that delay after training; clients may then see a higher loss.
 	Delay   string `json:"delay"`
 	AtDelay bool   `json:"at_delay"`
+	// Regression is true if the losses are half the squared error. String shows them as the RMSE.
+	Regression bool `json:"regression,omitempty"`
 }
 
 // Ratio returns Loss as a share of Baseline. It is 1 if the baseline makes no error.
@@ -54,8 +56,9 @@ func (s *ServedLoss) Basis() string {
 
 // String returns the figure as all commands print it.
 func (s *ServedLoss) String() string {
+	u := numtext.LossUnit{Regression: s.Regression}
 	if s.Of == OfConstant {
-		return fmt.Sprintf("loss %.4g %s; the baseline serves, and the job's versions would have had %.4g", s.Loss, s.Basis(), s.VersionsLoss)
+		return fmt.Sprintf("%s %.4g %s; the baseline serves, and the job's versions would have had %.4g", u.Name(), u.Of(s.Loss), s.Basis(), u.Of(s.VersionsLoss))
 	}
-	return fmt.Sprintf("loss %.4g, baseline %.4g (ratio %.3f), %s", s.Loss, s.Baseline, s.Ratio(), s.Basis())
+	return fmt.Sprintf("%s %.4g, baseline %.4g (ratio %.3f), %s", u.Name(), u.Of(s.Loss), u.Of(s.Baseline), u.Ratio(s.Ratio()), s.Basis())
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/route"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/merged"
@@ -52,8 +53,9 @@ func (svc *Service) addCounts(ctx context.Context, s *tidemill.Spec, topic sourc
 			s.Choice.Columns = append(s.Choice.Columns, tidemill.ColumnUse{Name: m.Name, As: tidemill.AsCount, Why: fmt.Sprintf("rows with the same %s within %s", k.Column, windowed.Span(m.Within))})
 		}
 	}
-	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("added windowed counts of earlier rows (%s), which lowered the loss by %.0f %%. Predictions count the rows that are in the topic at the time of the request, so append events as they happen",
-		strings.Join(names, " and "), 100*gain))
+	u := numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
+	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("added windowed counts of earlier rows (%s), which lowered the %s by %.0f %%. Predictions count the rows that are in the topic at the time of the request, so append events as they happen",
+		strings.Join(names, " and "), u.Name(), 100*u.Gain(gain)))
 	return nil
 }
 

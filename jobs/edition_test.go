@@ -50,7 +50,7 @@ func TestRulesOfAMixedCluster(t *testing.T) {
 			check(err)
 			defer sessions.Close()
 			for id, rules := range map[string]int{"new": tidemill.RulesNow, "old": c.knows} {
-				value, err := json.Marshal(wire.Lease{Rules: rules, Session: wire.Session{Member: tidemill.Member{ID: id}, Protocols: speaks}})
+				value, err := json.Marshal(wire.Lease{Session: wire.Session{Rules: rules, Member: tidemill.Member{ID: id}, Protocols: speaks}})
 				check(err)
 				_, err = sessions.Create(t.Context(), wire.MemberPrefix+id, value)
 				check(err)

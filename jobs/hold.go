@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
@@ -43,4 +44,21 @@ func (j *newJob) skipDropped(ctx context.Context) error {
 		}
 	}
 	return j.writeRecord(ctx)
+}
+
+// backfill computes the windowed aggregates that a warm start lacks. It reads rows that no job holds, so it starts again if
+// the topic drops some meanwhile.
+func (j *newJob) backfill(ctx context.Context) ([]string, error) {
+	info := j.info
+	for try := 1; ; try++ {
+		notes, err := j.svc.backfillWindows(ctx, &j.a, j.topic, info, j.plan)
+		if err == nil || try == holdTries {
+			return notes, err
+		}
+		now, infoErr := j.topic.Info(ctx)
+		if infoErr != nil || slices.Equal(now.First, info.First) {
+			return nil, err
+		}
+		info = now
+	}
 }

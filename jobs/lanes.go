@@ -40,6 +40,13 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 	case share > t.Batch, share > 0 && t.Lanes == 1:
 		t.Batch = share
 	}
+	if round := int(order.RoundRows(t)); t.FirstBatch > max(round, t.Batch) && j.doc.Says("train.first_batch") {
+		return &tidemill.InputError{
+			Place:  j.doc.Place("train.first_batch"),
+			What:   fmt.Sprintf("train.first_batch must be 1 to train.round, which is %d, not %d", round, t.FirstBatch),
+			Remedy: "lower it, or raise train.round",
+		}
+	}
 	t.FirstBatch = min(t.FirstBatch, int(order.RoundRows(t)))
 	if !order.Merges(t, j.info.Partitions) {
 		t.OrderBy = s.Time.Column // the order column is needed if partitions are added later

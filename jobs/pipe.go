@@ -174,19 +174,14 @@ func statusOfPipe(s *wire.PipeStatus) Status {
 }
 
 // withPipes adds the pipes to a list of job statuses, and sorts the list by name.
-func (svc *Service) withPipes(ctx context.Context, jobs []Status) ([]Status, error) {
-	if svc.cfg.Pipes == nil {
-		return jobs, nil
-	}
-	pipes, err := svc.cfg.Pipes.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for i := range pipes {
-		jobs = append(jobs, statusOfPipe(&pipes[i]))
+func withPipes(jobs []Status, around surroundings) []Status {
+	for i := range around.pipes {
+		st := statusOfPipe(&around.pipes[i])
+		st.Problems = problemsOf(&st, &facts{surroundings: around})
+		jobs = append(jobs, st)
 	}
 	slices.SortFunc(jobs, func(a, b Status) int { return strings.Compare(a.Job, b.Job) })
-	return jobs, nil
+	return jobs
 }
 
 // controlPipe sets the state of a pipe, for example to paused, and returns its new status. The result done is false if

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -97,6 +98,13 @@ type Status struct {
 	Waits string `json:"waits,omitempty"`
 	// Bounds describes what limits the rate of a running job.
 	Bounds []wire.Bound `json:"bounds,omitempty"`
+	// Problems lists what keeps the job from training, or its model from being judged or updated, the most severe first.
+	// It covers the fields Trouble, Notices, Blocked and Waits.
+	Problems []wire.Problem `json:"problems,omitempty"`
+	// Rules is the job's edition of the rules. It is nil for a pipe.
+	Rules *int `json:"rules,omitempty"`
+	// Regression is true if the losses are half the squared error.
+	Regression bool `json:"regression,omitempty"`
 	// Pipe is set if the job is a pipe, which has no model and fills a topic. Examples is then the number of rows read.
 	Pipe *PipeStatus `json:"pipe,omitempty"`
 	// Validation is the state of progressive validation, for callers in this process.
@@ -123,7 +131,11 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	judges, _ := jobrecord.Judges(ctx, svc.cfg.Sessions) // on error, report the statuses without the judges' data
+	judges, err := jobrecord.Judges(ctx, svc.cfg.Sessions)
+	around := svc.surroundings(ctx, err)
+	if around.pipesErr != nil { // the list would lack the pipes
+		return nil, around.pipesErr
+	}
 	// Each status needs several calls to the store and to parameter servers. Most of that time is waiting, so run them
 	// in parallel.
 	list := make([]Status, len(records))
@@ -134,10 +146,11 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 			var st Status
 			a, err := svc.decode(&records[i])
 			if err == nil {
-				st, err = svc.statusOf(ctx, &a, judges[a.Spec.Model], true)
+				st, err = svc.statusOf(ctx, &a, judges[a.Spec.Model], around, true)
 			}
 			if err != nil {
 				st.Job, st.Trouble = records[i].Job(), err.Error()
+				st.Problems = st.ListProblems()
 			}
 			st.ShardLoads, st.Choice = nil, nil // omit large fields, because the list is sent as one response
 			list[i] = st
@@ -147,7 +160,7 @@ func (svc *Service) Statuses(ctx context.Context) ([]Status, error) {
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}
-	return svc.withPipes(ctx, list)
+	return withPipes(list, around), nil
 }
 
 // decode returns a stored record, from the leader's memory if it is there.
@@ -163,28 +176,49 @@ func (svc *Service) Status(ctx context.Context, job string) (Status, error) {
 	a, err := svc.record(ctx, job)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		if p, perr := svc.pipe(ctx, job); !errors.Is(perr, tidemill.ErrNotFound) {
-			return statusOfPipe(&p), perr
+			st := statusOfPipe(&p)
+			st.Problems = problemsOf(&st, &facts{surroundings: svc.surroundings(ctx, nil)})
+			return st, perr
 		}
 	}
 	if err != nil {
 		return Status{}, err
 	}
-	judging, _ := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model) // on error, report the status without the judge's data
-	return svc.statusOf(ctx, &a, judging, false)
+	judging, err := jobrecord.Judging(ctx, svc.cfg.Sessions, a.Spec.Model)
+	return svc.statusOf(ctx, &a, judging, svc.surroundings(ctx, err), false)
+}
+
+// surroundings reads the facts that all jobs share. judges is the error from reading the judges' leases, if any.
+func (svc *Service) surroundings(ctx context.Context, judges error) surroundings {
+	pipes, err := svc.listPipes(ctx)
+	s := surroundings{pipes: pipes, pipesErr: err, err: cmp.Or(judges, err)}
+	if svc.cfg.Sessions == nil {
+		return s
+	}
+	s.members, err = jobrecord.Leases(ctx, svc.cfg.Sessions)
+	var sessions []wire.Session
+	for _, l := range s.members {
+		sessions = append(sessions, l.Session)
+	}
+	s.mixed, s.err = jobrecord.MixedReleases(sessions), cmp.Or(s.err, err)
+	return s
 }
 
 // statusOf builds the status of the job with record a. judging is the state that the model's judge reports, or nil.
 // With quick, it trusts the leader and the judge about which records are the newest, and does not search the store for
 // gaps.
-func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.Judging, quick bool) (Status, error) {
-	job := a.Job
+func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judging *wire.Judging, around surroundings, quick bool) (Status, error) {
+	job, f := a.Job, &facts{surroundings: around}
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
-		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice,
+		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
+		Regression: a.Spec.Label.Type == tidemill.Regression,
 	}
 	st.Judging = tidemill.JobOver(a.State) && svc.Busy(a.Job)
 	live, unknown := svc.cfg.Leader.Live(a.Job)
-	if st.Trouble = unknown; unknown != "" {
+	if unknown != "" {
+		st.Trouble = unknown
+		st.Problems = st.ListProblems()
 		return st, nil
 	}
 	st.Partitions, st.Lanes = owners(a)
@@ -225,48 +259,28 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	var drift []wire.Notice
 	if judging != nil {
 		st.Served, st.Live, drift = judging.Served, judging.Live, judging.Drift
+		f.judging = *judging
+	}
+	f.champion = c
+	if !tidemill.JobOver(a.State) || st.Judging {
+		f.unjudged = svc.unjudged(ctx, a, c, f.judging.Seen)
 	}
 	if st.Served, err = registry.Served(ctx, svc.cfg.Bucket, a.Spec.Model, c, st.Served); err != nil {
 		return st, err
 	}
-	if a.State == tidemill.JobRunning || a.State == tidemill.JobPaused {
-		asked := false
-		if owner := a.Shards; len(owner) > 0 {
-			home := a.Members[owner[tidemill.HomeShard(len(owner))].Member]
-			if ps, err := svc.cfg.PS(ctx, home); err == nil {
-				if s, err := ps.Status(ctx, job); err == nil && s.Ready && s.Generation == a.Generation {
-					st.Examples, asked = s.Examples, true
-					// Read the leader's state after the parameter server has responded. The leader can then convert
-					// every position in that response from the merged log to partition offsets.
-					now, _ := svc.cfg.Leader.Live(a.Job)
-					if cut := now.Trained(a, &s); cut != nil {
-						st.Behind = source.Behind(ctx, a, cut, func(ctx context.Context, topic string) (source.Info, error) {
-							return source.InfoOf(ctx, svc.cfg.Source, a, topic)
-						})
-					}
-					st.Bounds = bound.Of(a, now, s.Cut, st.Behind)
-					st.BadRows, st.Bad.Counts = 0, s.BadCounts
-					for cause, n := range s.BadCounts {
-						if !tidemill.PassedOver(cause) {
-							st.BadRows += n
-						}
-					}
-					if st.Validation, err = progress.Load(s.Progress); err != nil {
-						st.Validation = nil
-					}
-				}
-			}
-		}
-		if !asked {
-			if now, err := svc.record(ctx, job); err == nil && now.State != a.State {
-				return svc.Status(ctx, job) // the job has ended in the meantime, so the snapshot read above may not be its last
-			}
+	if st.Served != nil { // earlier releases did not store this field
+		st.Served.Regression = st.Regression
+	}
+	if (a.State == tidemill.JobRunning || a.State == tidemill.JobPaused) && !svc.addTraining(ctx, &st, a, f) {
+		if now, err := svc.record(ctx, job); err == nil && now.State != a.State {
+			return svc.Status(ctx, job) // the job has ended in the meantime, so the snapshot read above may not be its last
 		}
 	}
 	svc.badStatus(ctx, &st, a, live)
 	st.Gradients = svc.gradients(ctx, a)
 	if live != nil {
 		st.Notices, st.Lag, st.Waits, st.Blocked = live.Notices, live.Lag, live.Waits, live.Blocked
+		f.failures = live.Failures
 		if live.ShardsOf == a.Generation && (a.State == tidemill.JobRunning || a.State == tidemill.JobPaused) {
 			st.ShardLoads, st.PSLoads = live.Shards, psLoads(live.Shards)
 		}
@@ -294,7 +308,62 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}
 	}
+	st.Problems = problemsOf(&st, f)
 	return st, nil
+}
+
+// serverTimeout limits the wait for a parameter server's status.
+const serverTimeout = 3 * time.Second
+
+// addTraining adds the counts of a job's parameter servers and its backlog to st, and reports whether the servers have
+// answered. If not, the backlog is counted from the last snapshot.
+func (svc *Service) addTraining(ctx context.Context, st *Status, a *tidemill.Assignment, f *facts) bool {
+	behind := func(cut tidemill.Cut) {
+		st.Behind = source.Behind(ctx, a, cut, func(ctx context.Context, topic string) (info source.Info, err error) {
+			info, f.topic = source.InfoOf(ctx, svc.cfg.Source, a, topic)
+			return info, f.topic
+		})
+	}
+	s, ok := svc.askHome(ctx, a, f)
+	if !ok {
+		behind(a.Cut.Max(st.Cut))
+		return false
+	}
+	// Read the leader's state after the parameter server has responded. The leader can then convert every position in
+	// that response from the merged log to partition offsets.
+	now, _ := svc.cfg.Leader.Live(a.Job)
+	if cut := now.Trained(a, &s); cut != nil {
+		behind(cut)
+	}
+	st.Examples, st.Bounds = s.Examples, bound.Of(a, now, s.Cut, st.Behind)
+	st.BadRows, st.Bad.Counts = 0, s.BadCounts
+	for cause, n := range s.BadCounts {
+		if !tidemill.PassedOver(cause) {
+			st.BadRows += n
+		}
+	}
+	if state, err := progress.Load(s.Progress); err == nil {
+		st.Validation = state
+	}
+	return true
+}
+
+// askHome returns the status of the server that holds a job's home shard, and whether it has the job's current state.
+func (svc *Service) askHome(ctx context.Context, a *tidemill.Assignment, f *facts) (s wire.Status, ok bool) {
+	if len(a.Shards) == 0 {
+		return s, false
+	}
+	home := a.Members[a.Shards[tidemill.HomeShard(len(a.Shards))].Member]
+	ctx, cancel := context.WithTimeout(ctx, serverTimeout)
+	defer cancel()
+	ps, err := svc.cfg.PS(ctx, home)
+	if err == nil {
+		s, err = ps.Status(ctx, a.Job)
+	}
+	if err != nil && home.ID != "" && (ctx.Err() != nil || errors.Is(err, tidemill.ErrUnavailable)) {
+		f.server = "node " + home.ID + " with role ps, which does not answer"
+	}
+	return s, err == nil && s.Ready && s.Generation == a.Generation
 }
 
 // owners returns Status.Partitions and Status.Lanes.

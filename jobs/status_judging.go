@@ -2,8 +2,10 @@ package jobs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/registry"
@@ -18,11 +20,7 @@ func (svc *Service) gateSummary(ctx context.Context, model string, serves *tidem
 	switch {
 	case serves == nil:
 	case len(serves.Constant) > 0:
-		remedy := ""
-		if !trains {
-			remedy = "; no job trains it any more: submit it again to learn from newer rows"
-		}
-		out = append(out, fmt.Sprintf("the constant baseline serves instead of version %d: %s%s", serves.Version, serves.Why, remedy))
+		out = append(out, baselineSentence(serves, trains))
 	case serves.Provisional:
 		out = append(out, fmt.Sprintf("version %d serves provisionally: proof needs more rows", serves.Version))
 	}
@@ -75,4 +73,40 @@ func (svc *Service) whyNotServing(ctx context.Context, model string, serves *tid
 		return []string{fmt.Sprintf("version %d is held: %s", last, d.Reason)}
 	}
 	return nil
+}
+
+// baselineSentence says why the constant baseline serves.
+func baselineSentence(serves *tidemill.Champion, trains bool) string {
+	remedy := ""
+	if !trains {
+		remedy = "; no job trains it any more: submit it again to learn from newer rows"
+	}
+	return fmt.Sprintf("the constant baseline serves instead of version %d: %s%s", serves.Version, serves.Why, remedy)
+}
+
+// judgedWithin is how long a version may wait for the judge before that is a problem.
+const judgedWithin = 30 * time.Second
+
+// unjudged describes the job's oldest version that the judge has not taken up in time, or returns "". seen is the newest
+// version that the judge has reported.
+func (svc *Service) unjudged(ctx context.Context, a *tidemill.Assignment, serves *tidemill.Champion, seen int64) string {
+	if serves != nil {
+		seen = max(seen, serves.Version)
+	}
+	b, model := svc.cfg.Bucket, a.Spec.Model
+	numbers, _ := registry.VersionsAfter(ctx, b, model, seen) // an error of the store has already failed the status
+	for _, n := range numbers {
+		if _, err := registry.ReadDecision(ctx, b, model, n); !errors.Is(err, tidemill.ErrNotFound) {
+			continue
+		}
+		v, err := registry.ReadVersionRecord(ctx, b, model, n)
+		if err != nil || v.Lineage != a.Lineage {
+			continue
+		}
+		if waited := time.Since(v.Created); waited > judgedWithin {
+			return fmt.Sprintf("version %d has waited %v for the judge", n, waited.Round(time.Second))
+		}
+		break
+	}
+	return ""
 }

@@ -344,7 +344,7 @@ func (j *newJob) seedSnapshot(ctx context.Context) error {
 			return err
 		}
 	}
-	notes, err := j.svc.backfillWindows(ctx, &j.a, j.topic, j.info, j.plan)
+	notes, err := j.backfill(ctx)
 	if err != nil {
 		return err
 	}
@@ -378,7 +378,7 @@ func (j *newJob) keepFiles(ctx context.Context) error {
 	jobrecord.LogEvent(ctx, j.svc.log, j.svc.cfg.Bucket, a.Job, jobrecord.Event{At: j.created, Kind: "submitted", What: what})
 	j.out.Status = Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: tidemill.JobSubmitted,
-		Snapshot: a.Snapshot, Cut: a.Cut, Examples: a.Examples, SnapshotExamples: a.Examples, Choice: a.Spec.Choice,
+		Snapshot: a.Snapshot, Cut: a.Cut, Examples: a.Examples, SnapshotExamples: a.Examples, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
 	}
 	return nil
 }
@@ -448,6 +448,9 @@ func (svc *Service) checkNameFree(ctx context.Context, job string) error {
 }
 
 func errNameTaken(job, state string) error {
+	if tidemill.JobOver(state) {
+		return fmt.Errorf("job %[1]q is %[2]s, but its last versions are still being judged; submit it again after: tidemill job %[1]s wait --state %[2]s: %[3]w", job, state, tidemill.ErrExists)
+	}
 	return fmt.Errorf("job %q is %s; cancel it or choose another model name: %w", job, state, tidemill.ErrExists)
 }
 

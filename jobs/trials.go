@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
 	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/source/merged"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -111,9 +112,10 @@ func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 	if err != nil || len(earlier.Columns) == 0 || !stated && earlier.Correlation > 0 { // the note below needs a measured gain
 		return err
 	}
+	u := numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
 	if !stated {
-		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("with the labels of earlier rows as inputs the loss was %.0f %% smaller. To use them, "+
-			"state in label.delay how late labels arrive: 0 if each is in the topic before the next request, or a delay such as 1h or 50 rows", 100*earlier.Gain))
+		s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("with the labels of earlier rows as inputs the %s was %.0f %% smaller. To use them, "+
+			"state in label.delay how late labels arrive: 0 if each is in the topic before the next request, or a delay such as 1h or 50 rows", u.Name(), 100*u.Gain(earlier.Gain)))
 		return nil
 	}
 	with := earlier.With(s)
@@ -123,7 +125,7 @@ func (j *newJob) addEarlier(ctx context.Context, s *tidemill.Spec) error {
 		names = append(names, m.Name)
 		s.Choice.Columns = append(s.Choice.Columns, tidemill.ColumnUse{Name: m.Name, As: tidemill.AsEarlier, Why: autospec.Describe(&m)})
 	}
-	why := fmt.Sprintf("with which the loss was %.0f %% smaller", 100*earlier.Gain)
+	why := fmt.Sprintf("with which the %s was %.0f %% smaller", u.Name(), 100*u.Gain(earlier.Gain))
 	if earlier.Correlation > 0 {
 		why = fmt.Sprintf("because a label has a correlation of %.2f with the newest known one", earlier.Correlation)
 	}

@@ -31,7 +31,7 @@ func (r *run) recover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay}
+	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay, Regression: r.rows.Spec.Label.Type == tidemill.Regression}
 	damage := r.loadChampion(ctx, rec, &cfg)
 	if damage != nil && !retry.Lost(damage) {
 		return damage

@@ -69,6 +69,9 @@ func (r *report) update(s wire.Judging, rule gate.Rule) {
 func (r *report) amend(change func(*wire.Judging)) {
 	s := r.sent
 	change(&s)
+	if s.Trouble != "" {
+		r.served.Store(nil) // the metrics must not keep a loss that is no longer measured
+	}
 	if s.Trouble != r.sent.Trouble {
 		r.sentAt = time.Time{} // no further call may come
 	}

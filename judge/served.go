@@ -65,7 +65,7 @@ func (j *Judge) Served(ctx context.Context) map[string]*tidemill.ServedLoss {
 	}
 	stored := map[string]storedFigure{}
 	for _, model := range models {
-		if s := judged[model]; out[model] != nil || s != nil && s.Served != nil {
+		if s := judged[model]; out[model] != nil || s != nil && (s.Served != nil || s.Trouble != "") {
 			continue
 		}
 		f := j.stored.get(model)

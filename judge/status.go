@@ -150,6 +150,10 @@ func (j *Judge) versions(ctx context.Context, model string, numbers []int64, evi
 		out[at].Served = judging.Served
 	}
 	out[at].Served, err = registry.Served(ctx, b, model, serves, out[at].Served)
+	if s := out[at].Served; s != nil && !s.Regression { // earlier releases did not store this field
+		m, err := snapshot.ReadVersionManifest(ctx, b, model, out[at].Number)
+		s.Regression = err == nil && m.Spec.Label.Type == tidemill.Regression
+	}
 	return out, err
 }
 

@@ -219,7 +219,7 @@ func (m *served) acquire(name string) (*version, error) {
 		for {
 			v := m.champion.Load()
 			if v == nil {
-				return nil, fmt.Errorf("model %s has no published version yet: %w", m.name, tidemill.ErrNotReady)
+				return nil, m.errNoChampion()
 			}
 			if v.pin() {
 				return v, nil
@@ -247,6 +247,17 @@ func (m *served) acquire(name string) (*version, error) {
 		}
 	}
 	return nil, fmt.Errorf("version %d of model %s is not loaded (omit the version to use the champion, or give this version a label to keep it loaded): %w", n, m.name, tidemill.ErrNotFound)
+}
+
+// errNoChampion returns the reason why no champion is loaded.
+func (m *served) errNoChampion() error {
+	switch reason := m.loadError.Load(); {
+	case reason != nil:
+		return fmt.Errorf("this replica cannot load model %s: %s: %w", m.name, *reason, tidemill.ErrNotReady)
+	case !m.chainRead.Load() || m.awaited.Load():
+		return fmt.Errorf("this replica is still loading model %s: %w", m.name, tidemill.ErrNotReady)
+	}
+	return fmt.Errorf("model %s has no published version yet: %w", m.name, tidemill.ErrNotReady)
 }
 
 // startWait is how long a request waits for a version that a starting replica may be about to load.

@@ -28,6 +28,8 @@ import (
 
 // Config specifies the models that a Server serves, and its limits.
 type Config struct {
+	// Liveness answers liveness probes. It returns an error if the process should be restarted. It may be nil.
+	Liveness func() error
 	// Store holds the models. Required.
 	Store *blob.Bucket
 	// Source provides the topics, for windowed aggregates and for the background of contributions. If it is nil,
@@ -237,6 +239,9 @@ func (s *Server) Leave() {
 
 // Leaving reports whether Leave was called. The server then still answers, but should get no new connections.
 func (s *Server) Leaving() bool { return s.leaving.Load() }
+
+// Alive reports whether the process works; see Config.Liveness.
+func (s *Server) Alive() bool { return s.cfg.Liveness == nil || s.cfg.Liveness() == nil }
 
 // Ready reports whether every configured model has a version. Once true it stays so until Leave.
 func (s *Server) Ready() bool {

@@ -105,6 +105,19 @@ func (s *Server) Trouble(model string) string {
 	return ""
 }
 
+// Troubles returns the result of Trouble for each model for which it is not empty.
+func (s *Server) Troubles() map[string]string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	all := map[string]string{}
+	for name, m := range s.models {
+		if t := m.loadError.Load(); t != nil {
+			all[name] = *t
+		}
+	}
+	return all
+}
+
 // Example returns one of the champion's probe rows, as a JSON value for each input column. The result is empty if the
 // version has no probe rows.
 func (s *Server) Example(ctx context.Context, model string) (map[string]json.RawMessage, error) {

@@ -32,7 +32,8 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 			break // the server is dead, and the next generation reassigns its shards
 		}
 		if time.Since(began) > stallAfter && ctx.Err() == nil {
-			r.log.Warn("will try again", "what", "write a snapshot", "ps", m.ID, "err", err)
+			r.failures.set(stepSnapshot, err)
+			r.log.Warn("will try again", "what", stepSnapshot, "ps", m.ID, "err", err)
 		}
 		err = nil
 		if !wait.Wait(ctx) {
@@ -43,6 +44,9 @@ func (r *run) snapshot(ctx context.Context, m tidemill.Member, req *wire.Snapsho
 		return
 	}
 	if err != nil {
+		if _, alive := r.t.members.get(m.ID); alive && !errors.Is(err, tidemill.ErrFenced) { // otherwise the job is rewinding anyway
+			r.failures.set(stepSnapshot, err)
+		}
 		r.log.Warn("snapshot failed", "number", req.Number, "ps", m.ID, "err", err)
 		// Pause, so that a full disk is not retried in a tight loop.
 		retry.Sleep(ctx, time.Second)
@@ -158,7 +162,7 @@ func (r *run) setParent(m *snapshot.Manifest) {
 
 func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span, took, stall time.Duration) {
 	m.Format, m.Parent = r.format(), r.parent.Load()
-	err := retry.Do(ctx, r.log, "commit a snapshot", func() error {
+	err := r.retry(ctx, "commit a snapshot", func() error {
 		// The order of the rows serves to rebuild a version from the topic. That is possible only at staleness 0, so
 		// the order is not stored otherwise.
 		if span.Rows > 0 && m.Order == nil && r.spec.Train.Staleness == 0 {
@@ -192,6 +196,7 @@ func (r *run) commit(ctx context.Context, m *snapshot.Manifest, span order.Span,
 		}
 		return
 	}
+	r.failures.set(stepSnapshot, nil)
 	r.setParent(m)
 	r.log.Info("snapshot is committed", "number", m.Number, "examples", m.Examples, "took", took.Round(time.Millisecond), "stood_still", stall.Round(time.Millisecond))
 	if f := r.t.cfg.Events.Committed; f != nil {

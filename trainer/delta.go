@@ -54,8 +54,9 @@ func (r *run) followDeltas(ctx context.Context) {
 	works := make([]time.Duration, deltaSeen)
 	// time of the last successful delta or of the first failure since, and whether the last delta failed
 	made, failing := time.Now(), false
+	events, last := r.activity.count(), time.Now() // as of the previous delta
 	for ctx.Err() == nil && receiver.Followed(ctx, r.spec.Model) == nil {
-		began := time.Now()
+		began, counted := time.Now(), r.activity.count()
 		r.post(ctx.Done(), core.Event{Kind: core.DeltaDue})
 		var took deltaResult
 		select {
@@ -82,7 +83,21 @@ func (r *run) followDeltas(ctx context.Context) {
 		if took.err != nil && !errors.Is(took.err, tidemill.ErrConflict) {
 			wait = max(wait, deltaRest)
 		}
-		retry.Sleep(ctx, wait)
+		r.pauseDeltas(ctx, wait, float64(counted-events)/began.Sub(last).Seconds())
+		events, last = counted, began
+	}
+}
+
+// pauseDeltas waits between two deltas. rate is the job's number of events per second before the last one. The pause
+// ends early if that rate falls to a quarter: a backlog has then ended, and deltas are cheap again.
+func (r *run) pauseDeltas(ctx context.Context, wait time.Duration, rate float64) {
+	least := min(wait, r.spec.Serve.Every)
+	retry.Sleep(ctx, least)
+	for wait -= least; wait > 0; wait -= deltaRest {
+		before := r.activity.count()
+		if !retry.Sleep(ctx, min(wait, deltaRest)) || float64(r.activity.count()-before) < rate*deltaRest.Seconds()/4 {
+			return
+		}
 	}
 }
 

@@ -62,8 +62,10 @@ func (r *run) compile(ctx context.Context, s *tidemill.Spec) (*model.Model, erro
 	for wait := (retry.Backoff{First: 50 * time.Millisecond, Most: 5 * time.Second}); ; wait.Wait(ctx) {
 		m, err := model.CompileIn(ctx, r.t.cfg.Bucket, s, r.schema, engine.Options{})
 		if !wire.Transient(err) || ctx.Err() != nil {
+			r.failures.set(stepCompile, nil)
 			return m, err
 		}
+		r.failures.set(stepCompile, err)
 		r.log.Warn("cannot read a file of the job yet", "err", err)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/trainer/core"
 )
@@ -22,7 +21,7 @@ func (r *run) lastOwnSnapshot(ctx context.Context) (*snapshot.Manifest, error) {
 		return nil, nil
 	}
 	var m *snapshot.Manifest
-	err := retry.Do(ctx, r.log, "read the job's last snapshot", func() (err error) {
+	err := r.retry(ctx, "read the job's last snapshot", func() (err error) {
 		m, err = snapshot.ReadManifest(ctx, r.chain, n)
 		if errors.Is(err, tidemill.ErrNotFound) {
 			err = fmt.Errorf("snapshot %d of job %s is gone: %w", n, r.job, tidemill.ErrCorrupt)

@@ -12,7 +12,7 @@ import (
 
 const (
 	lagEvery = 5 * time.Second
-	lagMarks = 720 // number of samples of the log ends to keep: one hour's worth
+	lagMarks = 720 // number of samples of the log ends to keep
 )
 
 // endSample is the end offsets of a job's partitions at one time.
@@ -81,38 +81,66 @@ func (r *run) lag(ctx context.Context) {
 			publish(make([]wire.Lag, parts))
 			continue
 		}
-		if len(a.Shards) == 0 {
-			continue
+		cut, trains := r.trained(ctx, &a)
+		info := r.topicInfo
+		if !trains { // no worker reports new rows, so the cached description of the topic would get old
+			info = func(ctx context.Context, name string) (source.Info, error) {
+				return source.InfoOf(ctx, r.t.cfg.Source, &a, name)
+			}
 		}
-		ps, err := r.t.cfg.PS(ctx, a.Members[a.Shards[tidemill.HomeShard(len(a.Shards))].Member])
-		if err != nil {
-			continue
-		}
-		st, err := ps.Counts(ctx, r.job)
-		if err != nil || !st.Ready {
-			continue
-		}
-		live, _ := r.t.Live(r.job)
-		if st.Cut = live.Trained(&a, &st); st.Cut == nil {
-			continue
-		}
-		rows := source.Behind(ctx, &a, st.Cut, r.topicInfo)
+		rows := source.Behind(ctx, &a, cut, info)
 		if len(rows) == 0 {
+			if ctx.Err() == nil {
+				publish(nil) // the lag is unknown
+			}
 			continue
 		}
-		ends := st.Cut.Clone()
+		ends := cut.Clone()
 		for p := range ends {
 			ends[p] += rows[p]
 		}
 		if marks = append(marks, endSample{time.Now(), ends}); len(marks) > lagMarks {
-			marks = slices.Delete(marks, 0, 1)
+			marks = thinned(marks)
 		}
-		lags := lagOf(marks, st.Cut)
-		if !slices.ContainsFunc(lags, func(l wire.Lag) bool { return l.Rows > 0 }) {
-			idle = idleEvery // poll less often: if the job has a worker, that worker reports new rows
+		lags := lagOf(marks, cut)
+		if trains && !slices.ContainsFunc(lags, func(l wire.Lag) bool { return l.Rows > 0 }) {
+			idle = idleEvery // poll less often, because a worker reports new rows
 		}
 		publish(lags)
 	}
+}
+
+// trained returns the offsets up to which the job is trained, and whether it can train further. If its parameter server
+// does not answer, these are the offsets of the last snapshot.
+func (r *run) trained(ctx context.Context, a *tidemill.Assignment) (cut tidemill.Cut, trains bool) {
+	st, err := r.counts(ctx, a)
+	live, _ := r.t.Live(r.job)
+	if err == nil && st.Ready {
+		cut = live.Trained(a, &st)
+	}
+	switch {
+	case live == nil:
+		return a.Cut, false
+	case cut != nil:
+		return cut, live.Waits == "" && a.State == tidemill.JobRunning
+	case live.Snapshot != nil:
+		return a.Cut.Max(live.Snapshot.Cut), false
+	}
+	return a.Cut, false
+}
+
+// counts returns the counts of the server that holds the job's home shard.
+func (r *run) counts(ctx context.Context, a *tidemill.Assignment) (wire.Status, error) {
+	if len(a.Shards) == 0 {
+		return wire.Status{}, tidemill.ErrNotReady
+	}
+	ctx, cancel := context.WithTimeout(ctx, lagEvery)
+	defer cancel()
+	ps, err := r.t.cfg.PS(ctx, a.Members[a.Shards[tidemill.HomeShard(len(a.Shards))].Member])
+	if err != nil {
+		return wire.Status{}, err
+	}
+	return ps.Counts(ctx, r.job)
 }
 
 // topicInfo returns the description of a topic that the job reads.
@@ -125,4 +153,16 @@ func (r *run) topicInfo(ctx context.Context, name string) (source.Info, error) {
 	a := r.asg
 	r.t.mu.Unlock()
 	return source.InfoOf(ctx, r.t.cfg.Source, &a, name)
+}
+
+// thinned removes every second sample from the older half. Dropping the oldest instead would stop the age of a stalled
+// job's rows from growing.
+func thinned(marks []endSample) []endSample {
+	var out []endSample
+	for i, m := range marks {
+		if i%2 == 0 || i >= len(marks)/2 {
+			out = append(out, m)
+		}
+	}
+	return out
 }

@@ -379,7 +379,7 @@ func TestSuccessor(t *testing.T) {
 func TestOlderMembersGetNoJobOfANewerEdition(t *testing.T) {
 	m := &members{log: slog.New(slog.DiscardHandler), all: map[string]wire.Session{}}
 	for id, rules := range map[string]int{"old": tidemill.RulesTrees, "new": tidemill.RulesLanes} {
-		value, err := json.Marshal(wire.Lease{Rules: rules, Session: wire.Session{Member: tidemill.Member{ID: id}, Roles: []string{"worker", "ps"}}})
+		value, err := json.Marshal(wire.Lease{Session: wire.Session{Rules: rules, Member: tidemill.Member{ID: id}, Roles: []string{"worker", "ps"}}})
 		must(t, err)
 		m.set(lease.Entry{Key: wire.MemberPrefix + id, Value: value})
 	}

@@ -129,7 +129,7 @@ func (t *Trainer) Live(job string) (live *wire.JobLive, unknown string) {
 	t.mu.Unlock()
 	live.Workers = len(t.members.pool(t.cfg.Member.ID, needOf(&r.spec)).workers)
 	nodeLimits(&r.spec, live)
-	live.Blocked = t.members.blocked(links)
+	live.Blocked, live.Failures = t.members.blocked(links), r.failures.lasting(time.Now())
 	live.DeadWaiting, live.DeadTrouble = r.dead.waiting()
 	if load != nil {
 		live.ShardsOf, live.Notices = load.generation, slices.Concat(live.Notices, load.notices)

@@ -70,7 +70,10 @@ func (o *offerer) behind(m *snapshot.Manifest) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := len(o.queue)
-	stale := n > 1 && o.queue[n-1].Created.Sub(m.Created) > longestQueued && !slices.Contains(o.proofs, m.Cut.Rows())
+	if slices.Contains(o.proofs, m.Cut.Rows()) { // the gate needs these versions to score the initial backlog
+		return n > mostQueued
+	}
+	stale := n > 1 && o.queue[n-1].Created.Sub(m.Created) > longestQueued
 	return stale || n > mostQueued || n > mostQueuedInLine && o.r.spec.Gate.Lined()
 }
 

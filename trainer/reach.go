@@ -12,9 +12,12 @@ func (r *run) reportMissing(p *pool, waits string) {
 		waits = "a node with role ps that can hold its parameters"
 	}
 	r.t.mu.Lock()
-	was := r.links
+	was, waited := r.links, r.waits
 	r.links, r.waits = p.links, waits
 	r.t.mu.Unlock()
+	if waits != waited {
+		r.activity.note() // wake the measurement of the lag
+	}
 	for _, l := range p.links {
 		if !slices.Contains(was, l) {
 			r.log.Warn("two nodes cannot reach each other; other nodes take over the work that they share", "from", l.From, "to", l.To)

@@ -41,6 +41,7 @@ type run struct {
 	offer     *offerer
 	cleaner   *cleaner
 	activity  activity
+	failures  failures
 	infoCache *infoCache
 
 	// Channels through which other goroutines reach the run's main goroutine.
@@ -369,7 +370,7 @@ func (r *run) fail(ctx context.Context, cause error) {
 	a.State, a.Reason, a.Program = tidemill.JobFailed, cause.Error(), jobrecord.Program
 	a.Seq++
 	if value, err := json.Marshal(&a); err == nil {
-		_ = retry.Do(ctx, r.log, "write the job's record", func() error {
+		_ = r.retry(ctx, "write the job's record", func() error {
 			rev, err := r.t.cfg.Records.Update(ctx, wire.JobPrefix+r.job, value, r.wrote.Load())
 			if err == nil {
 				r.wrote.Store(rev)

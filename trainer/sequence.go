@@ -91,6 +91,7 @@ func (r *run) packer(e *core.Effect, lanes int) func(yield func(wire.Parcel) boo
 
 // run orders rows until ctx ends or all rows of a bounded job are ordered. A permanent error fails the job.
 func (s *sequencer) run(ctx context.Context) {
+	defer s.r.failures.set(stepOrder, nil)
 	for wait := (retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}); ; {
 		rank := s.rank
 		err := s.read(ctx)
@@ -102,6 +103,7 @@ func (s *sequencer) run(ctx context.Context) {
 			s.r.post(ctx.Done(), core.Event{Kind: core.Stop, Final: tidemill.JobFailed, Reason: err.Error()})
 			return
 		}
+		s.r.failures.set(stepOrder, err)
 		s.r.log.Warn("will try again", "what", "order the topic's rows", "err", err)
 		if s.rank > rank {
 			wait.Reset()
@@ -156,6 +158,7 @@ func (s *sequencer) read(ctx context.Context) error {
 			}
 			lastRows = time.Now()
 		}
+		s.r.failures.set(stepOrder, nil)
 		ev := s.advance(next)
 		select {
 		case s.r.ordered <- ev:

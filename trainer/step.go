@@ -39,7 +39,9 @@ func (r *run) step(ctx context.Context, ev *core.Event) {
 	owners, origins := r.core.Assignment().Shards, len(r.core.Assignment().Origins)
 	effects := r.core.Step(ev)
 	if slices.ContainsFunc(effects, func(e core.Effect) bool { return e.Kind == core.AppendFence }) {
-		if r.cause = causeOf(ev, owners); len(r.core.Assignment().Origins) > origins {
+		r.cause = causeOf(ev, owners)
+		// The core adds partitions at the next quiet point, so any event may be the one that rewinds for them. Lead loads the record.
+		if ev.Kind != core.Lead && len(r.core.Assignment().Origins) > origins {
 			r.cause = "the topic has gained partitions, which are merged from here on"
 		}
 	}
@@ -148,7 +150,7 @@ func (r *run) fence(ctx context.Context, generation uint64) {
 func (r *run) tryFence(ctx context.Context, generation uint64) error {
 	var last int64
 	var m, top *snapshot.Manifest
-	err := retry.Do(ctx, r.log, "read the snapshot chain", func() (err error) {
+	err := r.retry(ctx, "read the snapshot chain", func() (err error) {
 		if last, m, err = snapshot.Latest(ctx, r.chain); err != nil || last == 0 {
 			return err
 		}
@@ -182,7 +184,7 @@ func (r *run) tryFence(ctx context.Context, generation uint64) error {
 		Format: snapshot.Format, Job: r.job, Number: last + 1, Generation: generation, Created: time.Now().UTC(),
 		Fence: &snapshot.Fence{Generation: generation + 1, Holder: r.t.cfg.Member.ID, Since: since},
 	}
-	if err := retry.Do(ctx, r.log, "append a fence record", func() error { return snapshot.Commit(ctx, r.chain, f) }); err != nil {
+	if err := r.retry(ctx, "append a fence record", func() error { return snapshot.Commit(ctx, r.chain, f) }); err != nil {
 		return err
 	}
 	from := tidemill.Assignment{Generation: generation, Cut: r.start()}
@@ -233,11 +235,11 @@ func (r *run) assign(ctx context.Context, a tidemill.Assignment, why string) {
 	}
 	r.mark(&a)
 	if !r.wholeKept { // store a full copy first, because an older release would drop unknown fields from the record
-		r.wholeKept = retry.Do(ctx, r.log, "store a full copy of the job's record", func() error { return jobrecord.KeepWhole(ctx, r.t.cfg.Records, &a) }) == nil
+		r.wholeKept = r.retry(ctx, "store a full copy of the job's record", func() error { return jobrecord.KeepWhole(ctx, r.t.cfg.Records, &a) }) == nil
 	}
 	value, err := json.Marshal(&a)
 	if err == nil {
-		err = retry.Do(ctx, r.log, "write the assignment", func() error {
+		err = r.retry(ctx, "write the assignment", func() error {
 			rev, err := r.t.cfg.Records.Update(ctx, wire.JobPrefix+r.job, value, r.wrote.Load())
 			if err == nil {
 				r.wrote.Store(rev)

@@ -107,7 +107,7 @@ func (o *offerer) run(ctx context.Context) {
 
 // main makes versions until the job is over, ctx ends, or another trainer has made a version with the same number.
 func (o *offerer) main(ctx context.Context) error {
-	if err := retry.Do(ctx, o.log, "read the model's versions", func() error { return o.recover(ctx) }); err != nil {
+	if err := o.r.retry(ctx, "read the model's versions", func() error { return o.recover(ctx) }); err != nil {
 		return err
 	}
 	retain := time.NewTimer(time.Second)
@@ -136,6 +136,7 @@ func (o *offerer) main(ctx context.Context) error {
 				return err
 			}
 			if err != nil { // the snapshot stays, but gets no version
+				o.r.failures.set(stepVersion, err)
 				o.log.Error("cannot make a version from a snapshot", "err", err)
 			}
 			if queued {
@@ -275,13 +276,13 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 		o.log.Warn("cannot read the topic's end offsets", "err", err)
 	}
 	files.Version.Ready = info.Next
-	err = retry.Do(ctx, o.log, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
+	err = o.r.retry(ctx, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
 	for errors.Is(err, tidemill.ErrExists) {
 		was, rerr := registry.ReadVersionRecord(ctx, b, o.model, files.Version.Number)
 		if rerr == nil && was.Outside() {
 			o.next++
 			files.Version.Number = o.next
-			err = retry.Do(ctx, o.log, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
+			err = o.r.retry(ctx, "write a version", func() error { return o.r.t.cfg.Tables.Write(ctx, b, files) })
 			continue
 		}
 		// An earlier attempt may have succeeded although its response was lost.
@@ -297,6 +298,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 	if err != nil {
 		return err
 	}
+	o.r.failures.set(stepVersion, nil)
 	o.stored(ctx, files)
 	o.next++
 	o.offered = m.Number
@@ -311,7 +313,7 @@ func (o *offerer) offer(ctx context.Context, m *snapshot.Manifest) error {
 
 // serves returns the number of the model's serving version, or 0 if there is none or the constant baseline answers.
 func (o *offerer) serves(ctx context.Context) (version int64, err error) {
-	err = retry.Do(ctx, o.log, "read the champion record", func() error {
+	err = o.r.retry(ctx, "read the champion record", func() error {
 		rec, err := registry.ServingFrom(ctx, o.r.t.cfg.Bucket, o.model, o.champion)
 		if rec != nil {
 			if o.champion = rec.Seq; len(rec.Constant) == 0 {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 
@@ -9,7 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -20,7 +19,8 @@ func newJobs(a *app) *cobra.Command {
 		Short: "List all jobs",
 		Long: `List all jobs. SERVED-LOSS is the loss of the served predictions on rows that they were not trained on,
 at the job's label delay. BASELINE is the constant baseline's loss on the same rows. PROGRESSIVE and
-ACCURACY are measured on the last 5,000 rows, each predicted just before it was trained on.`,
+ACCURACY are measured on the last 5,000 rows, each predicted just before it was trained on.
+For a regression, all three losses are the RMSE. The problems of all jobs follow the table.`,
 		Example: `  tidemill jobs
   tidemill jobs --json | jq -r .job`,
 		Args: args(0, 0),
@@ -54,28 +54,34 @@ func listJobs(w io.Writer, list []jobs.Status) {
 	early := false // true if some job's loss was measured before its label delay had passed since training
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
-			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", errtext.WithoutKind(cmp.Or(j.Reason, j.Trouble))})
+			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", reasonOf(&j)})
 			continue
 		}
 		accuracy := "–" // a regression has no accuracy
 		if j.Recent.Accuracy > 0 {
 			accuracy = display.Number(j.Recent.Accuracy)
 		}
+		u := numtext.LossUnit{Regression: j.Regression}
 		loss, baseline := "–", "–"
 		if s := j.Served; s != nil {
-			if loss, baseline = display.Short(s.Loss), display.Short(s.Baseline); !s.AtDelay {
+			loss, baseline = display.Short(u.Of(s.Loss)), display.Short(u.Of(s.Baseline))
+			if j.Regression {
+				loss = "RMSE " + loss
+			}
+			if !s.AtDelay {
 				loss, early = loss+"*", true
 			}
 		}
 		rows = append(rows, []string{
 			j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion), loss, baseline,
-			measure(j.Recent.Examples, j.Recent.Loss), accuracy, errtext.WithoutKind(cmp.Or(j.Reason, j.Trouble)),
+			measure(j.Recent.Examples, u.Of(j.Recent.Loss)), accuracy, reasonOf(&j),
 		})
 	}
 	display.Table(w, "JOB STATE TOPIC EXAMPLES LIVE SERVED-LOSS BASELINE PROGRESSIVE ACCURACY REASON", rows)
 	if early {
 		fmt.Fprintln(w, "* measured soon after training, not at the job's label delay")
 	}
+	listProblems(w, list)
 }
 
 // measure formats a metric x that was measured on n examples, or returns a dash if n is 0.

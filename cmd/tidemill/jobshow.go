@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
@@ -21,25 +21,12 @@ func showJob(w io.Writer, st jobs.Status) {
 		fmt.Fprintf(w, ": %s", errtext.WithoutKind(st.Reason))
 	}
 	fmt.Fprintln(w)
-	if st.State == tidemill.JobFailed {
-		fmt.Fprintf(w, "  Remove the cause, then continue with: tidemill job %s resume\n", st.Job)
-	}
 	row := fields(w, 11)
-	if st.Trouble != "" {
-		row("trouble", "%s", st.Trouble)
-	}
-	for _, n := range st.Notices {
-		fmt.Fprintf(w, "  %-11s %s\n", "notice", n.What) // notices are not wrapped, so that grep finds each one whole
-	}
+	problems := st.ListProblems()
+	showProblems(w, problems)
 	if st.Pipe != nil {
 		showPipe(row, st)
 		return
-	}
-	if st.Waits != "" {
-		row("waits for", "%s", st.Waits)
-	}
-	for _, b := range st.Blocked {
-		row("blocked", "%s", b)
 	}
 	row("model", "%s, live %s", st.Model, display.Version(st.Champion))
 	if st.Served != nil {
@@ -47,7 +34,9 @@ func showJob(w io.Writer, st jobs.Status) {
 	}
 	showProgressive(row, st)
 	for _, s := range st.Gate {
-		row("gate", "%s", s)
+		if !slices.ContainsFunc(problems, func(p wire.Problem) bool { return strings.HasSuffix(p.What, s) }) {
+			row("gate", "%s", s)
+		}
 	}
 	if st.Windows != nil {
 		row("windows", "%s", st.Windows)
@@ -71,6 +60,9 @@ func showJob(w io.Writer, st jobs.Status) {
 	row("snapshot", "%d of %s examples, generation %d%s", st.Snapshot, display.Count(st.SnapshotExamples), st.Generation, taken)
 	if st.Digest != "" {
 		row("digest", "%s", st.Digest)
+	}
+	if st.Rules != nil {
+		row("edition", "%d", *st.Rules)
 	}
 	var lanes, partitions []string
 	for i, m := range st.Lanes {
@@ -102,15 +94,16 @@ func showJob(w io.Writer, st jobs.Status) {
 
 // showProgressive shows the losses of progressive validation, in which each row is predicted just before it is trained on.
 func showProgressive(row func(name, format string, args ...any), st jobs.Status) {
+	u := numtext.LossUnit{Regression: st.Regression}
 	if p := st.Progress; p.Examples > 0 {
-		s := fmt.Sprintf("loss %s (baseline %s)", display.Number(p.Loss), display.Number(p.PriorLoss))
+		s := fmt.Sprintf("%s %s (baseline %s)", u.Name(), display.Number(u.Of(p.Loss)), display.Number(u.Of(p.PriorLoss)))
 		if p.Accuracy > 0 {
 			s += fmt.Sprintf(", accuracy %s (repeating the last label %s)", display.Number(p.Accuracy), display.Number(p.NoChangeAccuracy))
 		}
 		row("progressive", "%s%s over all examples", s, auc(p))
 	}
 	if p := st.Recent; p.Examples > 0 {
-		s := "loss " + display.Number(p.Loss)
+		s := u.Name() + " " + display.Number(u.Of(p.Loss))
 		if p.Accuracy > 0 {
 			s += ", accuracy " + display.Number(p.Accuracy)
 		}
@@ -141,14 +134,15 @@ func jobLine(st jobs.Status) string {
 		return s
 	}
 	s := fmt.Sprintf("%s %s  %s examples  snapshot %d  live %s", st.Job, st.State, display.Count(st.Examples), st.Snapshot, display.Version(st.Champion))
+	u := numtext.LossUnit{Regression: st.Regression}
 	if f := st.Served; f != nil {
-		s += fmt.Sprintf("  served loss %s, baseline %s", display.Short(f.Loss), display.Short(f.Baseline))
+		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.Of(f.Loss)), display.Short(u.Of(f.Baseline)))
 		if !f.AtDelay {
 			s += " (not at the label delay)"
 		}
 	}
 	if r := st.Recent; r.Examples > 0 {
-		s += "  progressive loss " + display.Number(r.Loss)
+		s += "  progressive " + u.Name() + " " + display.Number(u.Of(r.Loss))
 		if r.Accuracy > 0 {
 			s += "  accuracy " + display.Number(r.Accuracy)
 		}

@@ -58,7 +58,7 @@ func showPipe(row func(name, format string, args ...any), st jobs.Status) {
 	if rows, seconds := totalLag(st.Lag); rows > 0 {
 		row("behind", "%s rows; the oldest has waited %.0f s", display.Count(rows), seconds)
 	}
-	row("fills", "topic %s, %s rows", st.Pipe.Into, display.Count(st.Pipe.Written))
+	row("fills", "topic %s, %s rows (approximate: a crash loses counts, but no rows)", st.Pipe.Into, display.Count(st.Pipe.Written))
 	if st.Pipe.Labels != "" {
 		row("labels", "topic %s", st.Pipe.Labels)
 	}

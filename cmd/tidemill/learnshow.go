@@ -3,13 +3,13 @@ package main
 import (
 	"fmt"
 	"io"
-	"math"
 	"strings"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/learn"
 	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/registry"
 )
 
@@ -38,14 +38,14 @@ func showFigures(w io.Writer, r *learn.Result, label string) {
 	if r.Served != nil {
 		display.Paragraph(w, "  served       ", r.Served.String())
 	}
-	p := r.Status.Progress
-	fmt.Fprintf(w, "  progressive  loss %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", display.Short(r.Loss), display.Short(r.ConstantLoss), p.NE)
+	p, u := r.Status.Progress, numtext.LossUnit{Regression: r.Task == tidemill.Regression}
+	fmt.Fprintf(w, "  progressive  %s %s, baseline %s (ratio %.3f), on all rows, each predicted just before it was trained on\n", u.Name(), display.Short(u.Of(r.Loss)), display.Short(u.Of(r.ConstantLoss)), u.Ratio(p.NE))
 	if r.Task != tidemill.Regression {
 		fmt.Fprintf(w, "               accuracy %s; repeating the last label: %s\n", display.Percent(p.Accuracy), display.Percent(p.NoChangeAccuracy))
 	}
 	display.Paragraph(w, "", "\n"+r.Verdict)
 	if s := r.Served; s != nil && r.Task == tidemill.Regression {
-		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(math.Sqrt(2*learn.ModelLoss(s))), display.Short(math.Sqrt(2*s.Baseline)))
+		fmt.Fprintf(w, "The RMSE of %q is %s; the baseline, which predicts the mean, has %s.\n", label, display.Short(u.Of(learn.ModelLoss(s))), display.Short(u.Of(s.Baseline)))
 	}
 	fmt.Fprint(w, r.LeakWarning)
 }

@@ -83,5 +83,8 @@ func qualityCells(q *wire.Quality) []string {
 			cells = append(cells, strconv.FormatFloat(*x, 'g', 4, 64))
 		}
 	}
+	if q.Accuracy == nil { // a regression
+		cells[1] = "RMSE " + cells[1]
+	}
 	return cells
 }

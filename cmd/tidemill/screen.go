@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/demo"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 const (
@@ -154,5 +155,6 @@ func briefReason(d tidemill.Decision) string {
 	if v == nil || d.Decision != tidemill.Published || d.Provisional {
 		return d.Reason
 	}
-	return fmt.Sprintf("loss %s, baseline %s, on %s rows", display.Short(v["loss"]), display.Short(v["constant_loss"]), display.Count(int64(v["rows"])))
+	u := numtext.LossUnit{Regression: d.Served != nil && d.Served.Regression}
+	return fmt.Sprintf("%s %s, baseline %s, on %s rows", u.Name(), display.Short(u.Of(v["loss"])), display.Short(u.Of(v["constant_loss"])), display.Count(int64(v["rows"])))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/judge"
@@ -35,9 +36,10 @@ func newVersions(a *app) *cobra.Command {
 		Long: `List the newest 50 versions of a model with the gate's decision on each; --json lists all versions.
 For versions retired long ago, only a summary line without evidence is kept.
 
-LOSS and BASELINE are the mean losses on which the gate decided: that of the job's newest versions and
-that of the constant baseline, on ROWS rows that were predicted before they were trained on. NOTE gives
-the reason for any decision other than an ordinary publication. tidemill explain MODEL@V has the details.`,
+LOSS (RMSE for a regression) and BASELINE are the losses on which the gate decided: that of the job's
+newest versions and that of the constant baseline, on ROWS rows that were predicted before they were
+trained on. NOTE gives the reason for any decision other than an ordinary publication.
+tidemill explain MODEL@V has the details.`,
 		Example: `  tidemill versions clicks
   tidemill versions clicks --watch
   tidemill versions clicks --json --evidence | jq 'select(.serves)'`,
@@ -75,7 +77,7 @@ the reason for any decision other than an ordinary publication. tidemill explain
 					fmt.Fprintln(a.out)
 				}
 			}
-			listVersions(a.text(), all[more:])
+			listVersions(a.text(), all[more:], unitOf(all))
 			listFollowed(a.text(), all)
 			return nil
 		},
@@ -129,7 +131,12 @@ func (a *app) watchModel(ctx context.Context, c *connect.Cluster, model string) 
 // shownVersions is the maximum number of versions in the table.
 const shownVersions = 50
 
-func listVersions(w io.Writer, all []judge.VersionStatus) {
+// unitOf returns the unit of a model's losses.
+func unitOf(all []judge.VersionStatus) numtext.LossUnit {
+	return numtext.LossUnit{Regression: slices.ContainsFunc(all, func(v judge.VersionStatus) bool { return v.Served != nil && v.Served.Regression })}
+}
+
+func listVersions(w io.Writer, all []judge.VersionStatus, u numtext.LossUnit) {
 	var rows [][]string
 	for _, v := range all {
 		serves, decision, reason := "", v.Decision, v.Reason
@@ -147,7 +154,7 @@ func listVersions(w io.Writer, all []judge.VersionStatus) {
 		}
 		loss := []string{"–", "–", "–"}
 		if values := gateLosses(v.Evidence); values != nil {
-			loss = []string{display.Short(values["loss"]), display.Short(values["constant_loss"]), display.Count(int64(values["rows"]))}
+			loss = []string{display.Short(u.Of(values["loss"])), display.Short(u.Of(values["constant_loss"])), display.Count(int64(values["rows"]))}
 			if decision == tidemill.Published && v.By == registry.ChampionGate {
 				reason = "" // omit the reason, which only restates the losses
 			} else if decision == tidemill.Superseded {
@@ -163,7 +170,7 @@ func listVersions(w io.Writer, all []judge.VersionStatus) {
 		row := []string{display.Version(v.Number) + serves, decision, display.Count(v.Examples), display.Time(v.Created.Truncate(time.Second))}
 		rows = append(rows, append(append(row, loss...), strings.TrimLeft(reason, ":; ")))
 	}
-	display.Table(w, "VERSION DECISION EXAMPLES CREATED LOSS BASELINE ROWS NOTE", rows)
+	display.Table(w, "VERSION DECISION EXAMPLES CREATED "+strings.ToUpper(u.Name())+" BASELINE ROWS NOTE", rows)
 }
 
 // gateLosses returns the values of the check that compared a version with the baseline, or nil if the evidence has none.

@@ -16,9 +16,36 @@ import (
 // metricName returns the name of the metric for display.
 func (r *Result) metricName() string {
 	if r.Metric == SquaredError {
-		return "mean squared error"
+		return "RMSE"
 	}
 	return "log loss"
+}
+
+// unit returns the unit in which losses are shown.
+func (r *Result) unit() numtext.LossUnit {
+	return numtext.LossUnit{Regression: r.Metric == SquaredError}
+}
+
+// shown converts a mean loss of the result to its unit.
+func (r *Result) shown(loss float64) float64 {
+	if r.Metric == SquaredError {
+		loss /= 2
+	}
+	return r.unit().Of(loss)
+}
+
+// shownDifference converts the difference between a contender's loss and another's.
+func (r *Result) shownDifference(loss float64, d Difference) Difference {
+	if r.Metric != SquaredError {
+		return d
+	}
+	other := loss - d.Mean
+	convert := func(x float64) float64 { return r.shown(other+x) - r.shown(other) }
+	if d.Interval != nil {
+		d.Interval = []float64{convert(d.Interval[0]), convert(d.Interval[1])}
+	}
+	d.Mean = convert(d.Mean)
+	return d
 }
 
 // Summary returns a few sentences on the rows and the delay.
@@ -69,11 +96,11 @@ func signed(x float64) string {
 	return amount(x)
 }
 
-func ratio(loss, constant float64) string {
+func (r *Result) ratio(loss, constant float64) string {
 	if constant == 0 {
 		return "–"
 	}
-	return strconv.FormatFloat(loss/constant, 'f', 3, 64)
+	return strconv.FormatFloat(r.unit().Ratio(loss/constant), 'f', 3, 64)
 }
 
 func (d *Difference) interval() string {
@@ -86,31 +113,33 @@ func (d *Difference) interval() string {
 // Tables returns three tables: the overall losses, their differences, and the losses by period.
 func (r *Result) Tables() []chart.Table {
 	all := &r.All
-	losses := chart.Table{Title: "Served loss", Head: []string{"predictor", "loss", "vs baseline", "without the gate", "answered by baseline", "takeovers"}}
-	differences := chart.Table{Title: "Differences in loss (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
+	name := r.unit().Name()
+	losses := chart.Table{Title: "Served " + name, Head: []string{"predictor", name, "vs baseline", "without the gate", "answered by baseline", "takeovers"}}
+	differences := chart.Table{Title: "Differences in " + name + " (below 0 is better)", Head: []string{"of", "against", "difference", "95 % interval", "verdict"}}
 	for k, c := range all.Contenders {
 		losses.Rows = append(losses.Rows, []string{
-			c.Name, amount(c.Loss), ratio(c.Loss, all.Constant), ratio(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
+			c.Name, amount(r.shown(c.Loss)), r.ratio(c.Loss, all.Constant), r.ratio(c.Ungated, all.Constant), fmt.Sprintf("%.1f %%", 100*c.ConstantShare), numtext.Count(r.Replays[k].TakeoverCount),
 		})
 		for _, d := range c.Differences {
+			d = r.shownDifference(c.Loss, d)
 			differences.Rows = append(differences.Rows, []string{c.Name, shownName(d.Against), signed(d.Mean), d.interval(), d.Verdict()})
 		}
 	}
 	losses.Rows = append(losses.Rows,
-		[]string{AgainstLastLabel, amount(all.LastLabel), ratio(all.LastLabel, all.Constant)},
-		[]string{baselineName, amount(all.Constant), ratio(all.Constant, all.Constant)})
+		[]string{AgainstLastLabel, amount(r.shown(all.LastLabel)), r.ratio(all.LastLabel, all.Constant)},
+		[]string{baselineName, amount(r.shown(all.Constant)), r.ratio(all.Constant, all.Constant)})
 	periods := chart.Table{
-		Title: "Loss by period of " + r.Period + " (± is the 95 % interval of the difference from the constant baseline)",
+		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (± is the 95 % interval of the difference from the constant baseline)",
 		Head:  []string{"from", "rows", baselineName, AgainstLastLabel},
 	}
 	for _, c := range all.Contenders {
 		periods.Head = append(periods.Head, c.Name)
 	}
 	for _, p := range r.Periods {
-		row := []string{r.where(p.First), numtext.Count(p.Rows), amount(p.Constant), amount(p.LastLabel)}
+		row := []string{r.where(p.First), numtext.Count(p.Rows), amount(r.shown(p.Constant)), amount(r.shown(p.LastLabel))}
 		for _, c := range p.Contenders {
-			text := amount(c.Loss)
-			if d := c.Differences[constantAt]; d.Interval != nil {
+			text := amount(r.shown(c.Loss))
+			if d := r.shownDifference(c.Loss, c.Differences[constantAt]); d.Interval != nil {
 				text += " ± " + amount(d.Interval[1]-d.Mean)
 			}
 			row = append(row, text)
@@ -171,7 +200,7 @@ func (r *Result) figure(id, title, says string, running bool) chart.Figure {
 		rows += float64(p.Rows)
 		for k, loss := range losses {
 			sums[k] += loss * float64(p.Rows)
-			lines[k].X, lines[k].Y, row = append(lines[k].X, float64(p.Last.Row+1)), append(lines[k].Y, sums[k]/rows), append(row, amount(sums[k]/rows))
+			lines[k].X, lines[k].Y, row = append(lines[k].X, float64(p.Last.Row+1)), append(lines[k].Y, r.shown(sums[k]/rows)), append(row, amount(r.shown(sums[k]/rows)))
 		}
 		f.Rows = append(f.Rows, row)
 	}

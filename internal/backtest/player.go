@@ -107,7 +107,7 @@ func newPlayer(ctx context.Context, r *replay, e *entry, store *blob.Bucket) (_ 
 		p.judge.delay = e.spec.Label.Delay
 	}
 	if e.spec.Gate.Mode != tidemill.GateOff {
-		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay}
+		cfg := gate.Config{Model: e.spec.Model, Partitions: 1, Gate: e.spec.Gate, Delay: p.judge.delay, Regression: e.spec.Label.Type == tidemill.Regression}
 		p.judge.line, err = gate.NewLine(cfg, loss == engine.LossLogistic || loss == engine.LossSoftmax, nil)
 	}
 	return p, err

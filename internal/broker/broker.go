@@ -14,10 +14,14 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/diskspace"
 )
 
 // Broker is a running embedded server.
 type Broker struct {
+	Watchdog *Watchdog
+
+	stopWatch   chan struct{}
 	cfg         Config
 	srv         *server.Server
 	lock        *os.File
@@ -49,6 +53,11 @@ func Start(cfg Config) (*Broker, error) {
 		unlockDir(lock)
 		return nil, err
 	}
+	b.stopWatch = make(chan struct{})
+	b.Watchdog = watch(b.stopWatch, func() { _, _ = b.srv.Jsz(nil) }, func() bool {
+		free, _, ok := diskspace.Disk(cfg.Dir)
+		return ok && free < fullBytes
+	})
 	if err := b.reserveForRecords(); err != nil { // this fails if the disk is full
 		cfg.Logger.Warn("cannot reserve stream space for job records", "err", err)
 	}
@@ -225,16 +234,18 @@ func (b *Broker) URL() string {
 	return b.srv.ClientURL()
 }
 
-// Broken blocks until the server fails to write to its store, and returns the error. It returns nil if ctx ends first.
+// Broken blocks until the server hangs or fails to write to its store, and returns the error. It returns nil if ctx ends first.
 // After such a failure the server rejects writes until it is restarted; only acknowledged data is on disk. The error
 // wraps tidemill.ErrFull if the disk is full, and tidemill.ErrUnavailable otherwise.
 func (b *Broker) Broken(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
+	case <-b.Watchdog.hung:
+		return b.Watchdog.err
 	case line := <-b.broken:
 		if strings.Contains(line, "no space left") {
-			return fmt.Errorf("the stream's disk is full; free space and start the node again: %w", tidemill.ErrFull)
+			return errDiskFull
 		}
 		return fmt.Errorf("the stream's disk cannot be written; fix the disk and start the node again: %w (%s)", tidemill.ErrUnavailable, line)
 	}
@@ -306,7 +317,10 @@ func (b *Broker) Close() error {
 			deadline.Reset(0)
 		}
 	}
-	stop(b.srv)
+	defer close(b.stopWatch)
+	if err := b.Watchdog.call(func() { stop(b.srv) }); err != nil {
+		return err // the directory stays locked, because the server has its files open
+	}
 	return unlockDir(b.lock)
 }
 

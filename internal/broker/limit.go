@@ -27,7 +27,14 @@ type Use struct {
 
 // Use returns the current disk usage of the streams. It iterates over all streams, but does no I/O.
 func (b *Broker) Use() (Use, error) {
-	info, err := b.srv.Jsz(nil)
+	if err := b.Watchdog.Stalled(); err != nil {
+		return Use{}, err
+	}
+	var info *server.JSInfo
+	var err error
+	if hung := b.Watchdog.call(func() { info, err = b.srv.Jsz(nil) }); hung != nil {
+		return Use{}, hung
+	}
 	if err != nil {
 		return Use{}, fmt.Errorf("get the broker's disk usage: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/zeebo/xxh3"
 
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
@@ -48,7 +49,8 @@ type Alarm struct {
 
 // Watch detects drift in a model's columns, its label and its loss. It is not safe for concurrent use.
 type Watch struct {
-	columns []string // names of the watched columns; the label, if there is one, comes last
+	Unit    numtext.LossUnit // the unit in which alarms give losses
+	columns []string         // names of the watched columns; the label, if there is one, comes last
 	series  []*monitor
 	loss    *monitor
 	rows    int64
@@ -88,7 +90,7 @@ func (w *Watch) Add(batch arrow.RecordBatch, losses []float32) []Alarm {
 		if !s.alarm(c) {
 			return
 		}
-		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.describe(column), Row: w.rows + int64(at) + 1, Distribution: d})
+		raised = append(raised, Alarm{Column: column, Kind: c.kind(column), What: c.describe(column, w.Unit), Row: w.rows + int64(at) + 1, Distribution: d})
 	}
 	for i, name := range w.columns {
 		s := w.series[i]
@@ -228,13 +230,13 @@ func (c *change) kind(column string) string {
 func percent(x float64) string { return strconv.FormatFloat(100*x, 'f', 0, 64) + " %" }
 
 // describe returns a sentence that describes the change to the user.
-func (c *change) describe(column string) string {
+func (c *change) describe(column string, u numtext.LossUnit) string {
 	share := func(what string) string {
 		return fmt.Sprintf("column %q %s in %s of the newest rows; before, in %s", column, what, percent(c.now), percent(c.was))
 	}
 	switch {
 	case column == "":
-		return fmt.Sprintf("predictions have become worse: the mean loss is %.4g on the newest rows, and was %.4g before", c.mean, c.oldMean)
+		return fmt.Sprintf("predictions have become worse: the %s is %.4g on the newest rows, and was %.4g before", u.Mean(), u.Of(c.mean), u.Of(c.oldMean))
 	case c.share == missing:
 		return share("is missing")
 	case c.share == repeated && c.now > c.was:

@@ -1,6 +1,7 @@
 package gatebench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -34,6 +35,7 @@ type situation struct {
 	opt   optimizer
 	every int  // number of rows between two versions
 	live  bool // whether the job has live updates
+	gaps  bool // whether the judge scores some rows without them, as when rows arrive in a burst
 
 	backlog int  // number of rows that exist at submit; they are not requested
 	ends    bool // whether the job ends after its backlog
@@ -157,7 +159,8 @@ func (o *operation) offer() {
 	o.d.offer(e)
 }
 
-// learnBacklog trains on the rows that exist at submit, with a version after each tenth. The gate scores the first
+// learnBacklog trains on the rows that exist at submit, with a version after each tenth unless
+// the job has its own interval. The gate scores the first
 // 1,000 rows after each version.
 func (o *operation) learnBacklog() {
 	d := o.d
@@ -175,7 +178,7 @@ func (o *operation) learnBacklog() {
 			o.scoreDelayed(row, false)
 		}
 		o.learn()
-		if o.learned%(o.backlog/10) == 0 {
+		if o.learned%cmp.Or(o.every, o.backlog/10) == 0 {
 			o.offer()
 		}
 	}
@@ -196,7 +199,7 @@ func (o *operation) learnLive() {
 		o.first = row + 1
 	default:
 		loss, stuck := t.loss(d.Newest().Version, row), d.Stuck()
-		d.rows.Updated = o.live && (d.Frozen() || !d.frozen)
+		d.rows.Updated = o.live && (d.Frozen() || !d.frozen) && (!o.gaps || row%200 >= 10)
 		if d.rows.Updated {
 			loss = t.lossOf(t.predict(t.weights, row), o.labels[row])
 		}

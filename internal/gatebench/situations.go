@@ -23,6 +23,13 @@ func situations() ([]situation, error) {
 	steady := func(name string, rows int, rate float64) *stream {
 		return planted{name: name, rows: rows, seed: 31, rate: rate, signal: 1.5}.stream()
 	}
+	settling := func(name string) *stream { // the meaning of the inputs flips at first, and in the last rows of the backlog
+		s := steady(name, 12_000, 0.5)
+		for _, first := range []int{1000, 3000, 5000} {
+			invert(s, first, first+1000)
+		}
+		return invert(s, 9940, 10_000)
+	}
 	slow, fast := optimizer{true, 0.2}, optimizer{false, 0.3}
 	rows := func(n int64) tidemill.Delay { return tidemill.Delay{Rows: n} }
 	backfill := tidemill.Range{First: 15_000, Next: 25_000}
@@ -30,6 +37,8 @@ func situations() ([]situation, error) {
 	return []situation{
 		{stream: prices("live-prices"), opt: fast, every: 500, live: true},
 		{stream: levels("live-levels", 30_000), opt: optimizer{false, 0.1}, every: 500, live: true},
+		{stream: levels("live-gaps", 30_000), opt: optimizer{false, 0.02}, every: 100, live: true, gaps: true},
+		{stream: flips("wrong-labels", 40_000), opt: optimizer{true, 3}, every: 500},
 		{stream: steady("live-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, damaged: []int{15_500}},
 		{stream: steady("nightly-damage", 30_000, 0.3), opt: slow, every: 1000, live: true, batch: 5000, damaged: []int{14_990}},
 
@@ -38,9 +47,11 @@ func situations() ([]situation, error) {
 		{stream: invert(steady("delay-bad-hours", 40_000, 0.3), 20_000, 20_400), opt: slow, every: 1000, live: true, delay: rows(4000)},
 
 		{stream: invert(steady("backlog-bad-end", 12_000, 0.3), 9850, 9900), opt: slow, backlog: 10_000, ends: true},
-		{stream: invert(steady("backlog-delay", 12_000, 0.3), 9000, 9700), opt: optimizer{true, 0.1}, backlog: 10_000, ends: true, delay: rows(500)},
-		{stream: prices("backlog-forever"), opt: slow, backlog: 30_000, ends: true, delay: tidemill.Delay{Forever: true}},
-		{stream: lateClasses("new-classes"), opt: optimizer{true, 0.5}, backlog: 10_000, ends: true},
+		{stream: invert(steady("backlog-delay", 12_000, 0.3), 9400, 10_000), opt: optimizer{true, 0.1}, every: 125, backlog: 10_000, ends: true, delay: rows(500)},
+		{stream: settling("backlog-forever"), opt: slow, backlog: 10_000, ends: true, delay: tidemill.Delay{Forever: true}},
+		{stream: eightClasses("new-classes", classRange{5000, 0, 2}, classRange{5700, 2, 5}, classRange{9000, 0, 5}, classRange{9700, 5, 8}), opt: optimizer{true, 0.5}, backlog: 10_000, ends: true},
+		{stream: eightClasses("late-classes", classRange{27_000, 0, 2}, classRange{29_480, 2, 8}, classRange{30_000, 0, 2}), opt: optimizer{true, 0.2}, backlog: 30_000, ends: true},
+		{stream: amounts("small-table"), opt: optimizer{true, 0.5}, backlog: 60, ends: true},
 		{stream: invert(steady("backfill", 40_000, 0.3), 15_000, 25_000), opt: optimizer{false, 0.01}, every: 1000, live: true, old: backfill},
 
 		{stream: office("weekend", 9), opt: optimizer{true, 0.5}, every: 200, live: true},
@@ -49,6 +60,21 @@ func situations() ([]situation, error) {
 		outage(steady("outage-rare", 100_000, 0.02), slow, 40_000, 80_000),
 		outage(office("outage-office", 5), optimizer{true, 0.5}, 720+500, 5*720),
 	}, nil
+
+}
+
+// amounts returns a stream of amounts with a heavy tail, about which the inputs say nothing. With about one seed in ten,
+// such as this one, a model of the first 60 rows seems to beat the baseline.
+func amounts(name string) *stream {
+	s, rng := newStream(name), rand.New(rand.NewPCG(37, 40))
+	s.regression = true
+	for range 4000 {
+		for k := range 3 {
+			s.number(k, rng.NormFloat64())
+		}
+		s.endRow(math.Exp(rng.NormFloat64()))
+	}
+	return s
 }
 
 // outage returns a job whose topic has the label 0 in the rows [first, next).
@@ -72,6 +98,18 @@ func quiet(s *stream, from, period int) *stream {
 		if i%period >= from {
 			s.labels[i] = 0
 		}
+	}
+	return s
+}
+
+// flips returns a stream whose inputs decide the label, except that one label in 2,000 is wrong.
+func flips(name string, rows int) *stream {
+	s, rng := newStream(name), rand.New(rand.NewPCG(36, 1))
+	for range rows {
+		kind := rng.IntN(4)
+		s.number(0, 4*float64(2*(kind%2)-1))
+		s.category(1, strconv.Itoa(kind))
+		s.endRow(indicator(kind%2 == 1 != (rng.IntN(2000) == 0)))
 	}
 	return s
 }
@@ -104,24 +142,17 @@ func levels(name string, rows int) *stream {
 	return s
 }
 
-// lateClasses returns a stream of eight classes. Three first appear in a burst after 50 % of 10,000 rows, and three after 90 %.
-func lateClasses(name string) *stream {
+// A classRange gives the rows before the row number until the classes [first, next).
+type classRange struct{ until, first, next int }
+
+// eightClasses returns a stream of short texts whose classes follow the ranges. It ends with 2,000 rows of all classes.
+func eightClasses(name string, ranges ...classRange) *stream {
 	s, rng := newStream(name), rand.New(rand.NewPCG(34, 1))
 	s.classes = 8
-	for i := range 12_000 {
-		var class int
-		switch {
-		case i < 5000:
-			class = rng.IntN(2)
-		case i < 5700:
-			class = 2 + rng.IntN(3)
-		case i < 9000:
-			class = rng.IntN(5)
-		case i < 9700:
-			class = 5 + rng.IntN(3)
-		default:
-			class = rng.IntN(8)
-		}
+	ranges = append(ranges, classRange{ranges[len(ranges)-1].until + 2000, 0, 8})
+	for i := range ranges[len(ranges)-1].until {
+		r := ranges[slices.IndexFunc(ranges, func(r classRange) bool { return i < r.until })]
+		class := r.first + rng.IntN(r.next-r.first)
 		for range 4 {
 			word := "common" + strconv.Itoa(rng.IntN(50))
 			if rng.IntN(3) == 0 {

@@ -1,10 +1,12 @@
 package jobrecord
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -111,10 +113,9 @@ func (o Oldest) Know(rules int) bool { return len(o.Members) == 0 || edition.Kno
 // limit it.
 func OldestMembers(ctx context.Context, sessions lease.Store) (Oldest, error) {
 	o := Oldest{Rules: tidemill.RulesNow}
-	entries, err := sessions.List(ctx, wire.MemberPrefix)
-	for _, e := range entries {
-		var l wire.Lease
-		if json.Unmarshal(e.Value, &l) != nil || edition.Knows(l.Knows(), tidemill.RulesNow) || !edition.Knows(o.Rules, l.Knows()) {
+	leases, err := Leases(ctx, sessions)
+	for _, l := range leases {
+		if edition.Knows(l.Knows(), tidemill.RulesNow) || !edition.Knows(o.Rules, l.Knows()) {
 			continue
 		}
 		if !edition.Knows(l.Knows(), o.Rules) {
@@ -122,6 +123,44 @@ func OldestMembers(ctx context.Context, sessions lease.Store) (Oldest, error) {
 		}
 		o.Members = append(o.Members, l.ID)
 	}
-	slices.Sort(o.Members)
 	return o, err
+}
+
+// Leases returns the session leases of all members. It skips damaged ones.
+func Leases(ctx context.Context, sessions lease.Store) ([]wire.Lease, error) {
+	entries, err := sessions.List(ctx, wire.MemberPrefix)
+	var all []wire.Lease
+	for _, e := range entries {
+		var l wire.Lease
+		if json.Unmarshal(e.Value, &l) == nil {
+			all = append(all, l)
+		}
+	}
+	slices.SortFunc(all, func(a, b wire.Lease) int { return strings.Compare(a.ID, b.ID) })
+	return all, err
+}
+
+// MixedReleases says which members run which release. It returns "" if all run the same.
+func MixedReleases(members []wire.Session) string {
+	const mostNamed = 3
+	byRelease := map[string][]string{}
+	for _, m := range members {
+		if m.Protocols.Known() {
+			release := fmt.Sprintf("%s (edition %d, protocol %s)", cmp.Or(m.Version, "an unnamed release"), m.Knows(), m.Protocols)
+			byRelease[release] = append(byRelease[release], m.ID)
+		}
+	}
+	if len(byRelease) < 2 {
+		return ""
+	}
+	var parts []string
+	for _, release := range slices.Sorted(maps.Keys(byRelease)) {
+		ids := byRelease[release]
+		part := release + " on " + strings.Join(ids[:min(len(ids), mostNamed)], ", ")
+		if len(ids) > mostNamed {
+			part += fmt.Sprintf(" and %d more", len(ids)-mostNamed)
+		}
+		parts = append(parts, part)
+	}
+	return "the nodes run mixed releases: " + strings.Join(parts, "; ")
 }

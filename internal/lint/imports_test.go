@@ -191,7 +191,7 @@ var pure = []struct {
 	{"ps/optim", []string{"errors", "fmt", "math", "slices", ".", "internal/kernel"}},
 	// the root package imports these two, so they import nothing from this module; unsafe is for prefetch addresses
 	{"internal/kernel", []string{"fmt", "math", "math/bits", "unsafe", "golang.org/x/sys/cpu"}},
-	{"internal/numtext", []string{"strconv"}},
+	{"internal/numtext", []string{"math", "strconv"}},
 }
 
 func TestPureCodeIsPure(t *testing.T) {

@@ -27,6 +27,7 @@ var (
 	atDelay    = prometheus.NewDesc("tidemill_served_at_delay", "1 if tidemill_served_loss was measured at the job's label delay, 0 if its rows were scored sooner after training.", []string{"model"}, nil)
 	differing  = prometheus.NewDesc("tidemill_windows_differing_ratio", "Share of the newest rows for which a request gets another windowed aggregate than training, in the column that differs most often.", []string{"model", "column"}, nil)
 	lacking    = prometheus.NewDesc("tidemill_requests_lacking_ratio", "Share of the requests that lack a column, if the topic's rows have it far more often. 0, without labels, if there is no such column.", []string{"model", "column"}, nil)
+	problem    = prometheus.NewDesc("tidemill_job_problem", "Number of a job's problems of each kind, as tidemill job lists them. Reported by the leading trainer. The series without labels is always 0.", []string{"job", "kind", "severity"}, nil)
 	unreached  = prometheus.NewDesc("tidemill_nodes_unreached", "How many nodes this one has to call, and cannot connect to; tidemill_node_unreached names them.", nil, nil)
 )
 
@@ -48,6 +49,7 @@ func (alertCollector) Describe(c chan<- *prometheus.Desc) {
 	c <- unreached
 	c <- differing
 	c <- lacking
+	c <- problem
 }
 
 // Collect implements prometheus.Collector.
@@ -83,7 +85,7 @@ func (k alertCollector) Collect(c chan<- prometheus.Metric) {
 	if !drifts { // emit a 0, so that "no drift" differs from "no such metric"
 		c <- prometheus.MustNewConstMetric(drift, prometheus.GaugeValue, 0, "", "")
 	}
-	k.collectInputs(c)
+	k.collectProblems(c)
 	ids, _ := k.n.reach.unreached()
 	c <- prometheus.MustNewConstMetric(unreached, prometheus.GaugeValue, float64(len(ids)))
 	expires := math.Inf(1)
@@ -94,31 +96,6 @@ func (k alertCollector) Collect(c chan<- prometheus.Metric) {
 	}
 	c <- prometheus.MustNewConstMetric(certExpiry, prometheus.GaugeValue, expires)
 }
-
-// collectInputs reports how the inputs of requests differ from those of training.
-func (k alertCollector) collectInputs(c chan<- prometheus.Metric) {
-	c <- prometheus.MustNewConstMetric(lacking, prometheus.GaugeValue, 0, "", "")
-	c <- prometheus.MustNewConstMetric(differing, prometheus.GaugeValue, 0, "", "")
-	svc := k.n.Jobs()
-	if svc == nil || !svc.Leads() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), inputsWithin)
-	defer cancel()
-	for model, r := range svc.CheckInputs(ctx) {
-		if w := r.Windows; w != nil {
-			c <- prometheus.MustNewConstMetric(differing, prometheus.GaugeValue, w.Share, model, w.Column)
-		}
-		for _, n := range r.Notices {
-			if n.Kind == wire.NoticeRequests {
-				c <- prometheus.MustNewConstMetric(lacking, prometheus.GaugeValue, n.Share, model, n.Column)
-			}
-		}
-	}
-}
-
-// inputsWithin limits the time that a scrape spends on checking the inputs of jobs.
-const inputsWithin = 3 * time.Second
 
 // servedWithin limits the time that a scrape spends reading the losses of finished jobs from the store.
 const servedWithin = time.Second

@@ -42,6 +42,10 @@ func standalone(ctx context.Context, cfg Config, f *exported.File, down *closers
 // ServeFile serves the exported model at path over all prediction protocols, until ctx ends. It uses the fields of cfg
 // that concern the GRPC and HTTP ports; Logger is required. It calls ready once it is listening.
 func ServeFile(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
+	return (&Node{cfg: cfg}).withDeadline(ctx, func(func(error)) error { return serveFile(ctx, cfg, path, ready) })
+}
+
+func serveFile(ctx context.Context, cfg Config, path string, ready func(tidemill.Version, Info) error) error {
 	if err := cfg.checkStandalone(); err != nil {
 		return err
 	}

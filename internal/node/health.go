@@ -1,12 +1,19 @@
 package node
 
-import "net/http"
+import (
+	"maps"
+	"net/http"
+	"slices"
+)
 
-// health answers probes on a node without role serving, at the same paths that serving uses. The node is live whenever
-// it responds, and ready once its roles have started. Probes have no certificates, so the route is public.
+// health answers probes on a node without role serving, at the same paths that serving uses. The node is
+// ready once its roles have started. Probes have no certificates, so the route is public.
 func (n *Node) health(w http.ResponseWriter, r *http.Request) {
 	switch r.PathValue("which") {
 	case "live":
+		if err := n.live(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
 	case "ready":
 		select {
 		case <-n.ready:
@@ -16,4 +23,20 @@ func (n *Node) health(w http.ResponseWriter, r *http.Request) {
 	default:
 		http.NotFound(w, r)
 	}
+}
+
+// live returns an error if the node should be restarted, because its embedded NATS server does not answer.
+func (n *Node) live() error { return n.watchdog.Load().Stalled() }
+
+// unloaded returns the reasons why this replica cannot load the serving versions of some models, for its session lease.
+func (n *Node) unloaded() map[string]string {
+	const mostModels = 20
+	if n.serving == nil {
+		return nil
+	}
+	all := n.serving.Troubles()
+	for _, model := range slices.Sorted(maps.Keys(all))[min(len(all), mostModels):] {
+		delete(all, model)
+	}
+	return all
 }

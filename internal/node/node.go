@@ -67,7 +67,8 @@ type Node struct {
 	ready chan struct{}
 	info  Info
 
-	broker        *broker.Broker // embedded NATS server; nil if the stream runs elsewhere
+	broker        *broker.Broker                  // embedded NATS server; nil if the stream runs elsewhere
+	watchdog      atomic.Pointer[broker.Watchdog] // watches the embedded NATS server; nil until that has started
 	topics        *natsource.Stream
 	stream        source.Stream // the same stream as n.topics, behind the interface source.Stream
 	source        source.Stream // the stream plus the Kafka topics that jobs read
@@ -93,6 +94,7 @@ type Node struct {
 	devices       devices
 	reach         reach
 	isolators     isolators
+	statuses      statusCache
 	tables        snapshot.Cache            // cache of large parameter tables, shared by this node's roles
 	psMemory      atomic.Pointer[wire.Room] // the parameter server's memory, as reported in the session lease
 	renewing      sync.Mutex                // held while the session lease gets a new value; guards leaver
@@ -164,10 +166,18 @@ func (c closers) run() {
 
 // Run runs the node until ctx ends or a permanent error occurs. If it returns nil, the roles have stopped cleanly: no
 // request is in progress, every pushed batch is either in a committed snapshot or will be trained again, and the data
-// directory is unlocked.
+// directory is unlocked. If the shutdown hangs, Run returns an error after a deadline, and the process must exit.
 func (n *Node) Run(ctx context.Context) error {
+	return n.withDeadline(ctx, func(stopping func(error)) error { return n.run(ctx, stopping) })
+}
+
+// run does the work of Run. It calls stopping when it begins to shut down.
+func (n *Node) run(ctx context.Context, stopping func(error)) (err error) {
 	var down closers
-	defer func() { down.run() }()
+	defer func() {
+		stopping(err)
+		down.run()
+	}()
 	if err := os.MkdirAll(n.cfg.DataDir, 0o755); err != nil {
 		return dirError(err)
 	}
@@ -214,6 +224,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.isolate(&down)
 
 	g, gctx := errgroup.WithContext(ctx)
+	defer context.AfterFunc(gctx, func() { stopping(context.Cause(gctx)) })()
 	sctx, stopServers := context.WithCancel(context.WithoutCancel(gctx))
 	defer stopServers()
 	var servers errgroup.Group
@@ -420,7 +431,7 @@ func (n *Node) serveModels(sctx, ctx context.Context, g, servers *errgroup.Group
 			g.Go(func() error { return l.run(ctx) })
 		}
 		s, err := serving.New(serving.Config{
-			Store: n.bucket, Source: n.source, WithPipes: n.withPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
+			Liveness: n.live, Store: n.bucket, Source: n.source, WithPipes: n.withPipes, Deltas: n.followDeltas, Models: n.cfg.Models, Poll: n.cfg.ServePoll, Idle: n.cfg.serveIdle, Version: n.cfg.Version, Isolator: n.isolators.serving, Tables: &n.tables,
 			Logger: n.log, Metrics: n.registry, Events: events, Sample: n.cfg.RequestShare, May: n.mayUse(), QueueTimeout: n.cfg.QueueTimeout, MaxStaleness: n.cfg.MaxStaleness, RefuseStale: n.cfg.RefuseStale,
 		})
 		if err != nil {
@@ -459,8 +470,8 @@ func (n *Node) renewLease(s *lease.Session, m tidemill.Member, leaves bool) erro
 // sessionValue returns the description of this process that its session lease stores.
 func (n *Node) sessionValue(m tidemill.Member, leaving bool) ([]byte, error) {
 	unreached, _ := n.reach.unreached()
-	return json.Marshal(wire.Lease{Rules: tidemill.RulesNow, VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Session: wire.Session{
+	return json.Marshal(wire.Lease{VersionFormat: snapshot.ThinFormat, Room: n.psMemory.Load(), Unloaded: n.unloaded(), Session: wire.Session{
 		Member: m, Leaving: leaving, Roles: n.cfg.Roles, Slots: n.cfg.Slots, Profiles: n.profiles(), Protocols: n.cfg.Protocols, Unreached: unreached,
-		Version: n.cfg.Version,
+		Version: n.cfg.Version, Rules: tidemill.RulesNow,
 	}})
 }

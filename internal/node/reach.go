@@ -138,6 +138,7 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 	update(nil) // reset the timers, so that the time without a session does not count
 	tick := time.NewTicker(reachTick)
 	defer tick.Stop()
+	var unloaded map[string]string // as last written to the lease
 	for {
 		select {
 		case <-ctx.Done():
@@ -151,6 +152,9 @@ func (n *Node) watchReach(ctx context.Context, s *lease.Session, m tidemill.Memb
 			forJobs = calls(m, assignments)
 		case <-tick.C:
 			update(n.wanted(ctx, m, forJobs))
+			if now := n.unloaded(); !maps.Equal(now, unloaded) && n.renewLease(s, m, false) == nil {
+				unloaded = now
+			}
 		}
 	}
 }

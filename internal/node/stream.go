@@ -100,6 +100,7 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 	}
 	down.add(func() { _ = b.Close() })
 	n.broker = b
+	n.watchdog.Store(b.Watchdog)
 	for _, q := range b.Quarantined() {
 		n.log.Error("a damaged part of the stream was moved aside", "what", q)
 	}

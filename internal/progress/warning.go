@@ -23,7 +23,7 @@ const (
 // holds its metrics on the newest rows, and bad its counts of bad rows by cause. It returns "" if the model is fine or
 // there are too few rows to judge.
 func Ailing(s *tidemill.Spec, recent Report, bad map[string]int64) string {
-	what := ""
+	what, u := "", numtext.LossUnit{Regression: s.Label.Type == tidemill.Regression}
 	share := recent.Loss / recent.PriorLoss
 	switch {
 	case Diverged(bad):
@@ -31,9 +31,9 @@ func Ailing(s *tidemill.Spec, recent Report, bad map[string]int64) string {
 	case recent.Examples < minWarningRows || recent.PriorLoss == 0:
 		return ""
 	case !(share < divergedRatio):
-		what = fmt.Sprintf("the model diverges: on the last %s rows its loss is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), recent.Loss, recent.PriorLoss)
+		what = fmt.Sprintf("the model diverges: on the last %s rows its %s is %.3g, and that of the constant baseline %.3g", numtext.Count(recent.Examples), u.Name(), u.Of(recent.Loss), u.Of(recent.PriorLoss))
 	case share > worseRatio:
-		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its loss is %.4g, against %.4g", numtext.Count(recent.Examples), recent.Loss, recent.PriorLoss)
+		what = fmt.Sprintf("the model is worse than a constant baseline: on the last %s rows its %s is %.4g, against %.4g", numtext.Count(recent.Examples), u.Name(), u.Of(recent.Loss), u.Of(recent.PriorLoss))
 	default:
 		return ""
 	}

@@ -56,7 +56,9 @@ func reduction(s *tidemill.Spec) string {
 func (c *checker) train() {
 	t := &c.s.Train
 	c.between("train.batch", t.Batch, 1, 1<<20)
-	if t.FirstBatch < 0 || t.FirstBatch > max(1, t.Batch, t.Round) {
+	// The default round depends on the topic's partitions, so submit checks first_batch against it.
+	laterRound := t.Round == 0 && t.Lanes != 1 && edition.TimeOrder.In(c.s.Rules) && t.Order != tidemill.OrderOff
+	if t.FirstBatch < 0 || t.FirstBatch > max(1, t.Batch, t.Round) && !laterRound {
 		key := "train.batch"
 		if t.Round > t.Batch {
 			key = "train.round"

@@ -24,6 +24,9 @@ type Session struct {
 	Leaving bool `json:"leaving,omitempty"`
 	// Version is the version of the tidemill program.
 	Version string `json:"version,omitempty"`
+	// Rules is the newest edition of the job rules (tidemill.Spec.Rules) that the process supports, or 0 if it does not
+	// report one.
+	Rules int `json:"rules,omitempty"`
 	// Unreached lists the ids of members that the process needs to call but has not reached for several seconds. It may
 	// include StoreNode.
 	Unreached []string `json:"unreached,omitempty"`
@@ -38,13 +41,13 @@ func (s *Session) MayTakeOver() bool {
 // Lease is a Session with the fields that only other nodes read.
 type Lease struct {
 	Session
-	// Rules is the newest edition of the job rules (tidemill.Spec.Rules) that the process supports, or 0 if it does not
-	// report one.
-	Rules int `json:"rules,omitempty"`
+
 	// VersionFormat is the newest version format that the process can read; 0 means 2.
 	VersionFormat int `json:"version_format,omitempty"`
 	// Room is the memory usage of a parameter server, or nil if the process does not report it.
 	Room *Room `json:"room,omitempty"`
+	// Unloaded has the reason for each model whose serving version a replica cannot load.
+	Unloaded map[string]string `json:"unloaded,omitempty"`
 }
 
 // Room describes the memory of a parameter server, in bytes.
@@ -57,11 +60,11 @@ type Room struct {
 // Older releases report their protocols but no edition, and support at most tidemill.RulesStart. Every released node
 // reports its protocols, so a lease with neither comes from a program that embeds these packages and writes its own
 // Session. It is assumed to be of this release.
-func (l *Lease) Knows() int {
+func (s *Session) Knows() int {
 	switch {
-	case edition.Stated(l.Rules):
-		return l.Rules
-	case l.Protocols.Known():
+	case edition.Stated(s.Rules):
+		return s.Rules
+	case s.Protocols.Known():
 		return tidemill.RulesStart
 	}
 	return tidemill.RulesNow
@@ -108,6 +111,8 @@ type JobLive struct {
 	Blocked []Blocked
 	// Waits describes why the job is stalled: a missing kind of node, or a response that is several seconds overdue.
 	Waits string
+	// Failures describes the steps of the job that keep failing.
+	Failures []string
 	// Workers is the number of workers that could train the job. Spent has the last report of each partition or lane.
 	Workers int
 	Spent   []Spent

@@ -1,5 +1,7 @@
 package gate
 
+import "slices"
+
 // Account is a CUSUM: a running sum of one model's excess loss over another's, in nats, that restarts whenever it falls
 // to 0. exp(Owed()) is the odds that the other model is better. Stopping as soon as these odds are high is rarely
 // wrong, however often the sum is tested (an e-detector, by Shin, Ramdas and Rinaldo).
@@ -42,6 +44,19 @@ func trailing(worse []float64) float64 {
 		}
 	}
 	return a.Sum - heavy[0] - heavy[1] - heavy[2]
+}
+
+// leading returns the most that a version gains on its predecessor from some row to the last.
+func leading(worse []float64) (most float64) {
+	var gain float64
+	for _, d := range slices.Backward(worse) {
+		if !finite(d) {
+			d = maxExcess
+		}
+		gain -= d
+		most = max(most, gain)
+	}
+	return most
 }
 
 // maxExcess caps how far one row's loss can count above the baseline's, in nats. A non-finite loss counts this much.

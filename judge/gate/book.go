@@ -24,6 +24,8 @@ type Config struct {
 	Gate       tidemill.GateSpec
 	// Delay is the job's label.delay. If it is set, a Line also takes Delayed events.
 	Delay tidemill.Delay
+	// Regression is true if the losses are half the squared error. Reasons then give the RMSE.
+	Regression bool
 	// Champion is the serving version; its Version is 0 if none serves. Anchor is the reference against which gradual
 	// degradation is measured; if its Version is 0, the champion is the anchor.
 	Champion, Anchor Serving
@@ -426,7 +428,7 @@ func (b *Book) take(c *candidate) bool {
 
 // facts returns the evidence gathered for c so far.
 func (b *Book) facts(c *candidate) Facts {
-	f := Facts{Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.nonFinite, Lagging: b.watches() && b.monitor.lead < lagging}
+	f := Facts{Regression: b.cfg.Regression, Mechanics: c.mech, Rows: c.rows, Events: c.events, Wild: c.nonFinite, Lagging: b.watches() && b.monitor.lead < lagging}
 	if c.rows == 0 {
 		return f
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/numtext"
 )
 
 // This file handles challengers: imported models and rival jobs (rival.go) that compete with the versions of a model's
@@ -157,7 +158,7 @@ func (l *Line) compare() {
 			return // the other challengers are compared with the new champion from now on
 		case l.loses(&c):
 			l.dropChallenger(c.Version)
-			l.decide(c.Version, tidemill.Rejected, l.comparisonSummary(&c), []tidemill.Check{c.check(Failed)})
+			l.decide(c.Version, tidemill.Rejected, l.comparisonSummary(&c), []tidemill.Check{c.check(Failed, l.cfg.unit())})
 		}
 	}
 }
@@ -170,7 +171,7 @@ func (l *Line) takeOver(c *Challenger, why string, checks []tidemill.Check) {
 	l.setAnchor(c.Version)
 	s.Outside, s.Record[byNewest] = true, c.Lead.Sum // the job's own versions must make up the challenger's lead before they serve again
 	l.serve(byKept)
-	l.decide(c.Version, tidemill.Published, why, append(checks, c.check(Passed)))
+	l.decide(c.Version, tidemill.Published, why, append(checks, c.check(Passed, l.cfg.unit())))
 	l.addChampionRecord(KindTakeover, c.Version, c.Version, why)
 	l.restartChallengers()
 }
@@ -195,12 +196,13 @@ func (l *Line) comparisonSummary(c *Challenger) string {
 			who = "the newest versions"
 		}
 	}
-	return fmt.Sprintf("on %s unseen rows its mean loss is %.4g; the champion (%s) has %.4g", number(c.Rows), c.Means.Own, who, c.Means.Served) + l.waitsFor(c)
+	u := l.cfg.unit()
+	return fmt.Sprintf("on %s unseen rows its %s is %.4g; the champion (%s) has %.4g", number(c.Rows), u.Mean(), u.Of(c.Means.Own), who, u.Of(c.Means.Served)) + l.waitsFor(c)
 }
 
-func (c *Challenger) check(status string) tidemill.Check {
+func (c *Challenger) check(status string, u numtext.LossUnit) tidemill.Check {
 	return tidemill.Check{
-		Name: CheckServed, Status: status, Detail: fmt.Sprintf("mean loss %.4g over %s rows; the champion has %.4g", c.Means.Own, number(c.Rows), c.Means.Served),
+		Name: CheckServed, Status: status, Detail: fmt.Sprintf("%s %.4g over %s rows; the champion has %.4g", u.Mean(), u.Of(c.Means.Own), number(c.Rows), u.Of(c.Means.Served)),
 		Values: map[string]float64{"rows": float64(c.Rows), "loss": c.Means.Own, "served_loss": c.Means.Served},
 	}
 }

@@ -73,6 +73,7 @@ func (r *Rival) lead() float64 {
 
 // Facts is the evidence from which Decide makes its decision.
 type Facts struct {
+	Regression bool // as in Config
 	Mechanics
 	// Rows is the number of unseen rows: rows that lie after the cuts of all compared versions, were scored by all of
 	// them, and have a positive weight.

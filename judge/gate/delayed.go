@@ -86,7 +86,7 @@ func (s *LineState) vetoed(who int) bool {
 func (l *Line) delayedLimit() float64 {
 	d := &l.s.Delayed
 	if d.Veto {
-		return l.baseLimit() + debtShare*d.Debt
+		return l.leastLimit + debtShare*d.Debt
 	}
 	return max(l.leastLimit, updatedLimit, min(mostLimit, l.leastLimit+d.Record))
 }
@@ -171,8 +171,8 @@ func (l *Line) vetoCheck() tidemill.Check {
 	r, lead, limit := d.Stretch, d.Lost.Owed(), l.delayedLimit()
 	return tidemill.Check{
 		Name: CheckDelayed, Status: Failed,
-		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than the constant baseline over the last %s rows: mean loss %.4g against %.4g, a total difference of %.1f nats (threshold %.1f). The baseline serves until they do better",
-			l.cfg.Delay, number(r.Rows), r.Served, r.Other, lead, limit),
+		Detail: fmt.Sprintf("at the label delay of %s, the job's versions did worse than the constant baseline over the last %s rows: %s, a total difference of %.1f nats (threshold %.1f). The baseline serves until they do better",
+			l.cfg.Delay, number(r.Rows), l.against(r.Served, r.Other), lead, limit),
 		Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit, "loss": r.Served, "constant_loss": r.Other},
 	}
 }
@@ -180,6 +180,6 @@ func (l *Line) vetoCheck() tidemill.Check {
 // vetoReason returns the reason why the newest version does not serve during a veto.
 func (l *Line) vetoReason() string {
 	m := l.s.Figures.Delayed.means()
-	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind the constant baseline (mean loss %.4g against %.4g over %s rows); they have regained %.1f nats, and need %.1f to serve again",
-		l.cfg.Delay, m.Newest, m.Constant, number(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLimit())
+	return fmt.Sprintf("at the label delay of %s, the job's versions have fallen behind the constant baseline (%s over %s rows); they have regained %.1f nats, and need %.1f to serve again",
+		l.cfg.Delay, l.against(m.Newest, m.Constant), number(m.Rows), l.s.Delayed.Lost.Owed(), l.delayedLimit())
 }

@@ -54,7 +54,7 @@ func (b *Book) publishByLine(last *candidate) (ok bool, missing string) {
 		return false, ""
 	}
 	s := b.lineSample()
-	f := Facts{Mechanics: last.mech, Rows: s.rows, Events: s.events}
+	f := Facts{Regression: b.cfg.Regression, Mechanics: last.mech, Rows: s.rows, Events: s.events}
 	if s.rows > 0 {
 		f.Loss, f.Prior = s.own/s.weight, s.against(0, s.prior, &s.vsPrior)
 	}

@@ -17,15 +17,13 @@ const (
 
 // Constants of the rule. docs/design/gate.md has the reasons for them.
 const (
-	lostLimit    = 8     // nats by which summed excess loss must pass its earlier peak to replace a champion, at the default gate.alpha
-	mostLimit    = 150   // upper bound on the threshold for replacing a champion, in nats, before a share of LineState.Debt is added
-	updatedLimit = 50    // minimum excess loss, in nats, before a version that gets live updates is replaced
-	lostShare    = 0.002 // minimum gain that a version needs to take over, as a share of the baseline's total loss between two versions
-	youngRows    = 300   // number of rows after a takeover during which earlier peaks of excess loss do not raise the withdrawal threshold
-	slackShare   = 0.02  // relative loss by which the newest versions may trail an anchor from the same job and still count as equal
-	debtShare    = 0.25  // share of their past excess loss (LineState.Debt) that the versions must also regain to replace the baseline
-	deepDebt     = 25    // if LineState.Debt is this many times Line.baseLimit, replacing the baseline takes one more confirming row
-	trailLimit   = 30    // nats by which a version may trail its predecessor on the newest rows
+	lostLimit    = 8    // nats by which summed excess loss must pass its earlier peak to replace a champion, at the default gate.alpha
+	mostLimit    = 150  // upper bound on the threshold for replacing a champion, in nats, before a share of LineState.Debt is added
+	updatedLimit = 50   // minimum excess loss, in nats, before a version that gets live updates is replaced
+	youngRows    = 300  // number of rows after a takeover during which earlier peaks of excess loss do not raise the withdrawal threshold
+	slackShare   = 0.02 // relative loss by which the newest versions may trail an anchor from the same job and still count as equal
+	debtShare    = 0.25 // share of their past excess loss (LineState.Debt) that the versions must also regain to replace the baseline
+	trailLimit   = 30   // nats by which a version may trail its predecessor on the newest rows
 
 	leastJudged = 100 // minimum number of scored rows before a version serves
 
@@ -62,6 +60,7 @@ func NewLine(cfg Config, logs bool, s *LineState) (*Line, error) {
 	l := &Line{cfg: cfg, logs: logs, cuts: map[int64]tidemill.Cut{}, last: cfg.Champion.Version, leastLimit: lostLimit + math.Log(0.01/cfg.Gate.Alpha)}
 	if s != nil {
 		l.s = *s
+		l.s.Parked, l.s.Ahead, l.s.Due, l.s.Since, l.s.Between = accounts{}, 0, false, 0, 0
 		l.s.Counted, l.s.Challengers = s.Counted.Clone(), slices.Clone(s.Challengers)
 		for s.Counted != nil && len(l.s.Counted) < cfg.Partitions { // the topic has gained partitions
 			l.s.Counted = append(l.s.Counted, 0)
@@ -241,7 +240,7 @@ func (l *Line) offer(e *Offer) error {
 		l.decide(e.Version, tidemill.Superseded, "version "+number(l.s.Newest)+" is newer", checks)
 		return nil
 	case e.Version > l.s.Newest:
-		l.s.Since, l.s.Between = 0, l.s.Since
+
 		l.s.Parts.close()
 		l.s.Present = e.Present
 		l.s.History.offered(e)
@@ -276,9 +275,9 @@ func (l *Line) offer(e *Offer) error {
 }
 
 // Trails reports whether a version fails the check against its predecessor. On the newest rows it must be far behind
-// the predecessor, and no better than the baseline.
+// the predecessor, and no better than the baseline. A version that wins on the very last rows has followed a change.
 func (l *Line) Trails(e *Offer) bool {
-	return l.s.Newest != 0 && trailing(e.Worse) >= trailLimit && !(e.Loss < e.Baseline)
+	return l.s.Newest != 0 && trailing(e.Worse) >= trailLimit && !(e.Loss < e.Baseline) && leading(e.Worse) < lostLimit
 }
 
 // updatable reports whether the newest champion record names the job's newest version, so that it may have live updates.
@@ -321,10 +320,10 @@ func (l *Line) judgeWhole() {
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
-	if p.close(); lead < l.baseLimit() && s.Serves == byConstant && p.Won > p.Lost && l.open.Loss < l.open.Baseline {
+	if p.close(); lead < l.leastLimit && s.Serves == byConstant && p.Won > p.Lost && l.open.Loss < l.open.Baseline {
 		lead, without = lead-p.Worst[0]-p.Worst[1], true
 	}
-	if lead >= l.baseLimit() {
+	if lead >= l.leastLimit {
 		check := l.wholeCheck(lead, without, p)
 		l.pending = &check
 		l.serve(byNewest)
@@ -338,7 +337,7 @@ func (l *Line) judgeWhole() {
 // such a job: their baseline learns from each row, while the baseline that clients would get could not.
 func (l *Line) judgeFrozen() {
 	m := l.s.Figures.Fresh.means()
-	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.baseLimit() {
+	if lead := l.Unit(m.Weight) * (m.Constant - m.Newest); lead >= l.leastLimit {
 		check := l.frozenCheck(lead, m)
 		l.pending = &check
 		l.serve(byNewest)
@@ -483,7 +482,7 @@ func (l *Line) end() {
 	}
 	l.s.Caught = true
 	for _, c := range l.s.single() {
-		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.comparisonSummary(&c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing)})
+		l.decide(c.Version, tidemill.Held, "more labelled rows are needed: "+l.comparisonSummary(&c)+". `tidemill promote "+l.cfg.Model+"@"+number(c.Version)+" --why …` serves it anyway", []tidemill.Check{c.check(Missing, l.cfg.unit())})
 	}
 	if l.open != nil {
 		l.decide(l.open.Version, tidemill.Held, l.waitReason()+". `tidemill promote "+l.cfg.Model+"@"+number(l.open.Version)+" --why …` serves it anyway", l.evidence(Missing))
@@ -496,7 +495,7 @@ func (l *Line) end() {
 func (l *Line) Standings() []Standing {
 	var out []Standing
 	for _, c := range l.s.single() {
-		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.comparisonSummary(&c), Checks: []tidemill.Check{c.check(Missing)}})
+		out = append(out, Standing{Version: c.Version, Rows: c.Rows, Reason: "being compared with the champion: " + l.comparisonSummary(&c), Checks: []tidemill.Check{c.check(Missing, l.cfg.unit())}})
 	}
 	if l.open != nil {
 		out = append(out, Standing{Version: l.open.Version, Rows: l.s.Judged, Reason: l.waitReason(), Checks: []tidemill.Check{l.lineCheck(Missing)}})

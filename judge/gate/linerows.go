@@ -25,7 +25,7 @@ func (l *Line) answered(e *Answered) error {
 		l.s.Counted[e.Partition] = e.Range.Next
 	}
 	if n > 0 {
-		l.s.selectAccounts(e.Updated)
+		l.s.Updated = e.Updated
 	}
 	for i := range n {
 		l.passOver(e, i)
@@ -78,12 +78,6 @@ func inNats(loss float32, prior, unit float64) float64 {
 	return unit*prior + maxExcess
 }
 
-// baseLimit returns the minimum gain in summed loss, in nats, that a version needs to take over. It grows with the
-// stream's rate, to keep takeovers rare.
-func (l *Line) baseLimit() float64 {
-	return max(l.leastLimit, min(mostLimit, lostShare*max(l.s.Since, l.s.Between)))
-}
-
 // limit returns the summed excess loss of the champion at which the given predictor replaces it. If a version serves,
 // the sum must exceed its own earlier peak, because a sum that chance has produced on this stream before is no
 // evidence. A version with live updates gets a higher limit: it learns from the rows that count against it, and has
@@ -97,10 +91,8 @@ func (l *Line) limit(a int) float64 {
 	}
 	switch {
 	case s.Serves == byConstant:
-		return l.baseLimit() + debtShare*s.Debt
-	case a != byConstant:
-		return max(least, l.baseLimit(), record)
-	case s.Means.Rows < youngRows:
+		return l.leastLimit + debtShare*s.Debt
+	case a == byConstant && s.Means.Rows < youngRows:
 		return least
 	}
 	return max(least, record)
@@ -119,7 +111,7 @@ func (l *Line) minJudged() int64 {
 func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answered) {
 	s := &l.s
 	s.Judged++
-	s.Since += loss[byConstant]
+
 	compared := e.Kept != nil
 	if !e.Live {
 		s.Whole[byConstant] += loss[byConstant] - loss[byNewest]
@@ -134,25 +126,18 @@ func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answe
 	if e.Live {
 		s.Debt = max(0, s.Debt+loss[s.Serves]-loss[byConstant])
 	}
-	s.Ahead = max(-mostLimit, min(mostLimit, s.Ahead+loss[byConstant]-loss[byNewest]))
+
 	next, most := s.Serves, 0.0
 	for a := range loss {
 		if a == s.Serves || a == byKept && !compared || a == byNewest && s.History.precedes(e.By) {
 			continue
 		}
 		l.account(a, &loss, weight, unit)
-		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.leastLimit && lost.Owed() >= l.limit(a) && s.Judged >= l.minJudged() && !s.vetoed(a) && !l.awaitsInputs(a) {
+		if lost := &s.Lost[a]; lost.Sum > most && lost.Owed() >= l.limit(a) && s.Judged >= l.minJudged() && !s.vetoed(a) && !l.awaitsInputs(a) {
 			next, most = a, lost.Sum
 		}
 	}
-	if s.Serves == byConstant && next != byConstant && s.Debt >= deepDebt*l.baseLimit() {
-		if !s.Due {
-			next = byConstant
-		}
-		s.Due = true
-	} else {
-		s.Due = false
-	}
+
 	if next != s.Serves && !s.ByHand {
 		was, evidence := l.version(), l.takeoverCheck(next)
 		if l.serve(next); e.Live {
@@ -167,7 +152,7 @@ func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answe
 	if s.Kept == 0 {
 		l.setAnchor(e.By)
 	} else if compared {
-		if s.Saved.Add(loss[byKept] - loss[byNewest]); s.Saved.Owed() >= l.baseLimit() {
+		if s.Saved.Add(loss[byKept] - loss[byNewest]); s.Saved.Owed() >= l.leastLimit {
 			l.setAnchor(e.By)
 		}
 	}
@@ -183,7 +168,7 @@ func (l *Line) account(a int, loss *[numPredictors]float64, weight, unit float64
 	case s.Outside:
 	case s.Serves == byNewest && a == byKept:
 		excess -= slack
-	case s.Serves == byKept && a == byNewest && s.Ahead > 0: // the slack must not favour versions that trail the baseline
+	case s.Serves == byKept && a == byNewest:
 		excess += slack
 	}
 	lost := &s.Lost[a]
@@ -207,7 +192,7 @@ func (l *Line) setAnchor(version int64) {
 	if version != s.Kept {
 		s.Figures.Kept = newestRows{}
 	}
-	s.Kept, s.Outside, s.Saved, s.Parked.Saved = version, false, Account{}, Account{}
+	s.Kept, s.Outside, s.Saved = version, false, Account{}
 	s.clearLost(byKept)
 	l.forget()
 }
@@ -229,7 +214,7 @@ func (l *Line) serve(who int) {
 		s.clearLost(a)
 	}
 	s.Held = 0
-	s.Serves, s.High, s.Parked.High, s.Ahead, s.Means = who, s.Record, s.Record, 0, means{}
+	s.Serves, s.High, s.Means = who, s.Record, means{}
 	l.now, l.past = means{}, means{}
 }
 

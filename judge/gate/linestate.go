@@ -30,29 +30,19 @@ type LineState struct {
 	// that sum has later returned to 0.
 	High   [numPredictors]float64 `json:"high,omitzero"`
 	Record [numPredictors]float64 `json:"record,omitzero"`
-	// Updated is true if the fields Lost, Stretch, Saved and High currently describe rows that were scored with live
-	// updates, and false if they describe rows scored without. Parked saves these four fields for the other case.
-	Updated bool     `json:"updated,omitempty"`
-	Parked  accounts `json:"parked,omitzero"`
-	// Ahead is the number of nats by which the newest versions have beaten the baseline since the last takeover,
-	// clamped to ±mostLimit.
-	Ahead float64 `json:"ahead,omitempty"`
+	// Updated is true if the last rows were scored with live updates.
+	Updated bool `json:"updated,omitempty"`
+
 	// Whole is each predictor's excess loss over the newest versions, on the whole initial backlog. Parts splits the
 	// baseline's excess loss by version.
 	Whole [numPredictors]float64 `json:"whole"`
 	Parts parts                  `json:"parts,omitzero"`
 	// Debt is the excess loss of serving versions over the baseline that they have not made up for.
 	Debt float64 `json:"debt,omitempty"`
-	// Due is true if a version qualified to replace the baseline at the last row, but has to wait for one confirming
-	// row because Debt is high.
-	Due bool `json:"due,omitempty"`
-	// Since is the baseline's total loss since the newest version arrived. Between is its total loss between the last
-	// two versions.
-	Since   float64 `json:"since,omitempty"`
-	Between float64 `json:"between,omitempty"`
-	Units   nats    `json:"units"`
-	Means   means   `json:"means"` // mean losses since the last takeover
-	Label   labels  `json:"label"`
+
+	Units nats   `json:"units"`
+	Means means  `json:"means"` // mean losses since the last takeover
+	Label labels `json:"label"`
 	// Challengers are the imports and rivals that are compared with the champion.
 	Challengers []Challenger `json:"challengers,omitempty"`
 	// Lacks lists the columns that the newest version reads, and that both the anchor and requests lack.
@@ -63,9 +53,16 @@ type LineState struct {
 	Figures figures `json:"figures,omitzero"`
 	Present Present `json:"present,omitzero"`
 	History history `json:"history,omitzero"`
+
+	// Only earlier releases use these fields.
+	Parked  accounts `json:"parked,omitzero"`
+	Ahead   float64  `json:"ahead,omitempty"`
+	Due     bool     `json:"due,omitempty"`
+	Since   float64  `json:"since,omitempty"`
+	Between float64  `json:"between,omitempty"`
 }
 
-// accounts has the fields of LineState that are kept apart for rows with and without live updates.
+// accounts is the type of LineState.Parked.
 type accounts struct {
 	Lost    [numPredictors]Account `json:"lost"`
 	Stretch [numPredictors]stretch `json:"stretch"`
@@ -73,20 +70,9 @@ type accounts struct {
 	High    [numPredictors]float64 `json:"high"`
 }
 
-// selectAccounts makes the sums of excess loss for rows with live updates current if updated is true, and otherwise
-// those for rows without. It saves the other set in s.Parked.
-func (s *LineState) selectAccounts(updated bool) {
-	if p := s.Parked; s.Updated != updated {
-		s.Updated, s.Parked = updated, accounts{s.Lost, s.Stretch, s.Saved, s.High}
-		s.Lost, s.Stretch, s.Saved, s.High = p.Lost, p.Stretch, p.Saved, p.High
-	}
-}
-
-// clearLost restarts the sums of the champion's excess loss over one predictor, for rows both with and without live
-// updates.
+// clearLost restarts the sum of the champion's excess loss over one predictor.
 func (s *LineState) clearLost(against int) {
 	s.Lost[against], s.Stretch[against] = Account{}, stretch{}
-	s.Parked.Lost[against], s.Parked.Stretch[against] = Account{}, stretch{}
 }
 
 // stretch has the weighted mean losses of the champion and another predictor, in the loss's own unit. It covers the

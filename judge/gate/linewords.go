@@ -21,7 +21,9 @@ func (l *Line) lossSummary() string {
 	if m.Rows == 0 {
 		return "no new rows have arrived yet"
 	}
-	return fmt.Sprintf("mean loss %.4g over %s rows, each scored before the job trained on it%s; the baseline's constant prediction had %.4g", m.Newest, number(m.Rows), l.delayNote(), m.Constant)
+	u := l.cfg.unit()
+	return fmt.Sprintf("%s %.4g over %s rows, each scored before the job trained on it%s; the baseline's constant prediction had %.4g",
+		u.Mean(), u.Of(m.Newest), number(m.Rows), l.delayNote(), u.Of(m.Constant))
 }
 
 // delayNote returns a clause that marks a loss as measured without the job's label delay, or "" if the job has none.
@@ -45,7 +47,7 @@ func (l *Line) takeoverCheck(next int) tidemill.Check {
 	champion, other := l.name(s.Serves), l.name(next)
 	c := tidemill.Check{Status: Passed, Values: map[string]float64{"rows": float64(r.Rows), "nats": lead, "nats_needed": limit}}
 	detail := func(first, verb, second string, loss, against float64) string {
-		return fmt.Sprintf("over the last %s rows %s %s %s: mean loss %.4g against %.4g, a total difference of %.1f nats (threshold %.1f)", number(r.Rows), first, verb, second, loss, against, lead, limit)
+		return fmt.Sprintf("over the last %s rows %s %s %s: %s, a total difference of %.1f nats (threshold %.1f)", number(r.Rows), first, verb, second, l.against(loss, against), lead, limit)
 	}
 	switch next {
 	case byConstant:
@@ -70,6 +72,12 @@ func (l *Line) takeoverCheck(next int) tidemill.Check {
 	return c
 }
 
+// against describes two mean losses.
+func (l *Line) against(loss, other float64) string {
+	u := l.cfg.unit()
+	return fmt.Sprintf("%s %.4g against %.4g", u.Mean(), u.Of(loss), u.Of(other))
+}
+
 // name returns the name of a predictor, for messages.
 func (l *Line) name(who int) string {
 	return [numPredictors]string{"the constant baseline", "version " + number(l.s.Kept), "the newest versions"}[who]
@@ -82,11 +90,11 @@ func (l *Line) wholeCheck(lead float64, withoutWorst bool, p parts) tidemill.Che
 		than += " and " + l.name(byKept)
 	}
 	detail := fmt.Sprintf("over %s rows, each scored before the job trained on it, the job's versions did better than %s by a total of %.1f nats (threshold %.1f)",
-		number(l.s.Judged), than, lead, l.baseLimit())
+		number(l.s.Judged), than, lead, l.leastLimit)
 	if withoutWorst {
 		detail += fmt.Sprintf(". %d of %d versions beat the baseline; the total leaves out the worst %d, which trailed it by %.1f nats", p.Won, p.Won+p.Lost, min(p.Lost, len(p.Worst)), -p.Worst[0]-p.Worst[1])
 	}
-	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.baseLimit()}}
+	return tidemill.Check{Name: CheckLine, Status: Passed, Detail: detail, Values: map[string]float64{"rows": float64(l.s.Judged), "nats": lead, "nats_needed": l.leastLimit}}
 }
 
 // frozenCheck returns the evidence that the versions of a job with label.delay: forever beat the baseline (see
@@ -94,9 +102,9 @@ func (l *Line) wholeCheck(lead float64, withoutWorst bool, p parts) tidemill.Che
 func (l *Line) frozenCheck(lead float64, m means) tidemill.Check {
 	return tidemill.Check{
 		Name: CheckLine, Status: Passed,
-		Detail: fmt.Sprintf("over the last %s scored rows, the job's versions did better than a constant baseline computed from the same training rows: mean loss %.4g against %.4g, a total difference of %.1f nats (threshold %.1f)",
-			number(m.Rows), m.Newest, m.Constant, lead, l.baseLimit()),
-		Values: map[string]float64{"rows": float64(m.Rows), "nats": lead, "nats_needed": l.baseLimit(), "loss": m.Newest, "constant_loss": m.Constant},
+		Detail: fmt.Sprintf("over the last %s scored rows, the job's versions did better than a constant baseline computed from the same training rows: %s, a total difference of %.1f nats (threshold %.1f)",
+			number(m.Rows), l.against(m.Newest, m.Constant), lead, l.leastLimit),
+		Values: map[string]float64{"rows": float64(m.Rows), "nats": lead, "nats_needed": l.leastLimit, "loss": m.Newest, "constant_loss": m.Constant},
 	}
 }
 
@@ -134,8 +142,9 @@ func (l *Line) waitReason() string {
 
 // trailingReason returns the reason for rejecting a version that trails its predecessor.
 func (l *Line) trailingReason(e *Offer) string {
-	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its mean loss is %.4g, while version %d has %.4g and the baseline %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
-		number(int64(len(e.Worse))), e.Loss, l.s.Newest, e.Before, e.Baseline, trailing(e.Worse), trailLimit)
+	u := l.cfg.unit()
+	return fmt.Sprintf("failed the sanity check on the newest %s rows (which it may have been trained on): its %s is %.4g, while version %d has %.4g and the baseline %.4g, and it trails by %.0f nats (limit %d). It is probably broken or was trained on bad data",
+		number(int64(len(e.Worse))), u.Mean(), u.Of(e.Loss), l.s.Newest, u.Of(e.Before), u.Of(e.Baseline), trailing(e.Worse), trailLimit)
 }
 
 // lineCheck returns the losses of the job's versions since the last takeover, as evidence.

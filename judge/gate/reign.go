@@ -92,7 +92,7 @@ func (b *Book) proven() bool {
 	if !r.proof.whole() {
 		return false
 	}
-	f := Facts{Mechanics: intact, Rows: r.proof.rows, Events: r.proof.events, Loss: r.proof.own / r.proof.weight}
+	f := Facts{Regression: b.cfg.Regression, Mechanics: intact, Rows: r.proof.rows, Events: r.proof.events, Loss: r.proof.own / r.proof.weight}
 	f.Prior = r.proof.against(0, r.proof.prior, &r.proof.vsPrior)
 	if v := f.verdict(b.cfg.Gate); v.Decision != tidemill.Published || v.Provisional {
 		return false
@@ -116,12 +116,14 @@ func (b *Book) proven() bool {
 func (b *Book) withdraw() {
 	r := &b.monitor
 	w := &r.watch
-	f := Facts{Rows: w.rows, Events: w.events, Loss: w.own / w.weight}
+	u := b.cfg.unit()
+	f := Facts{Regression: u.Regression, Rows: w.rows, Events: w.events, Loss: w.own / w.weight}
 	f.Prior = w.against(0, w.prior, &w.vsPrior)
 	f.Prior.Swings = leastSwings
 	check := f.compare(b.cfg.Gate, CheckPrior, f.Prior)
 	check.Status = Failed
-	check.Detail = fmt.Sprintf("over the last %s rows its loss is %.4g and the constant baseline's is %.4g: it is worse by %.1f standard errors (limit %d)", number(w.rows), f.Loss, f.Prior.Loss, -r.lead, -withdrawn)
+	check.Detail = fmt.Sprintf("over the last %s rows its %s is %.4g and the constant baseline's is %.4g: it is worse by %.1f standard errors (limit %d)",
+		number(w.rows), u.Name(), u.Of(f.Loss), u.Of(f.Prior.Loss), -r.lead, -withdrawn)
 	version := b.champion.Version
 	o := Outcome{
 		Decision: tidemill.Decision{
@@ -130,7 +132,8 @@ func (b *Book) withdraw() {
 		},
 		Champion: &tidemill.Champion{
 			Model: b.cfg.Model, Version: version, Kind: KindWithdraw, By: byGate,
-			Why: fmt.Sprintf("over the last %s rows the loss of version %d is %.4g and the constant baseline's is %.4g, so the baseline serves until a version does better", number(w.rows), version, f.Loss, f.Prior.Loss),
+			Why: fmt.Sprintf("over the last %s rows the %s of version %d is %.4g and the constant baseline's is %.4g, so the baseline serves until a version does better",
+				number(w.rows), u.Name(), version, u.Of(f.Loss), u.Of(f.Prior.Loss)),
 		},
 	}
 	for p, next := range b.position(&r.walk) {
@@ -148,8 +151,9 @@ func (b *Book) Watch() string {
 	if !b.watches() || w.rows < provisionalRows || w.events < leastEvents || b.monitor.lead >= lagging {
 		return ""
 	}
-	return fmt.Sprintf("version %d serves, but may be worse than the constant baseline: over the last %s rows its loss is %.4g and the baseline's is %.4g",
-		b.champion.Version, number(w.rows), w.own/w.weight, w.prior/w.weight)
+	u := b.cfg.unit()
+	return fmt.Sprintf("version %d serves, but may be worse than the constant baseline: over the last %s rows its %s is %.4g and the baseline's is %.4g",
+		b.champion.Version, number(w.rows), u.Name(), u.Of(w.own/w.weight), u.Of(w.prior/w.weight))
 }
 
 // Reign holds the mean losses of the serving version and of the constant baseline on the newest rows.

@@ -97,7 +97,7 @@ func (l *Line) report(e *Answered, row int, weight, prior, unit float64) {
 // well on them.
 func (l *Line) Served() *tidemill.ServedLoss {
 	s := &l.s
-	out := &tidemill.ServedLoss{Version: l.version(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0}
+	out := &tidemill.ServedLoss{Version: l.version(), Of: tidemill.OfVersions, Delay: l.cfg.Delay.String(), AtDelay: Lag(l.cfg.Delay) == 0, Regression: l.cfg.Regression}
 	m, late, kept := s.Figures.Fresh.means(), s.Figures.Delayed.means(), s.Figures.Kept.means()
 	switch {
 	case s.Serves == byKept && (s.Outside || kept.Rows >= max(minReportRows, late.Rows/figureShare)):
@@ -126,5 +126,6 @@ func (b *Book) Served() *tidemill.ServedLoss {
 	}
 	return &tidemill.ServedLoss{
 		Loss: r.Loss, Baseline: r.Constant, Rows: r.Rows, Version: r.Version, Of: tidemill.OfVersion, Delay: b.cfg.Delay.String(), AtDelay: Lag(b.cfg.Delay) == 0,
+		Regression: b.cfg.Regression,
 	}
 }

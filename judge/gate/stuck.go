@@ -151,7 +151,7 @@ func (l *Line) decideStuck(live bool) {
 	if s.Kept > s.Newest && !s.ByHand {
 		l.setAnchor(s.Newest)
 	}
-	s.Lost, s.Stretch, s.Saved, s.Parked, s.High = [numPredictors]Account{}, [numPredictors]stretch{}, Account{}, accounts{}, s.Record
+	s.Lost, s.Stretch, s.Saved, s.High = [numPredictors]Account{}, [numPredictors]stretch{}, Account{}, s.Record
 	// If the same version keeps serving, it still needs a new champion record, which removes its live updates.
 	if now := l.version(); now != 0 && (now != was || live && l.updatable()) {
 		l.publish(l.stuckReason())

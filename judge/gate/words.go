@@ -113,18 +113,20 @@ func (f *Facts) compare(spec tidemill.GateSpec, name string, r Rival) tidemill.C
 // difference describes how a candidate's loss compares with a rival's: "9 % lower loss than version 12 (0.0486, 0.0533)
 // on 14,200 unseen rows, 142 of them …".
 func (f *Facts) difference(name string, r *Rival) string {
-	how := "the same loss as"
-	switch by := 100 * math.Abs(f.Loss-r.Loss) / math.Abs(r.Loss); {
+	u := numtext.LossUnit{Regression: f.Regression}
+	own, other := u.Of(f.Loss), u.Of(r.Loss)
+	how := "the same " + u.Name() + " as"
+	switch by := 100 * math.Abs(own-other) / math.Abs(other); {
 	case !finite(by):
 		how = "a loss that cannot be expressed as a percentage of"
-	case by >= 0.05 && f.Loss < r.Loss:
-		how = percent(by) + " lower loss than"
+	case by >= 0.05 && own < other:
+		how = percent(by) + " lower " + u.Name() + " than"
 	case by >= 1000:
-		how = fmt.Sprintf("%.3g times the loss of", f.Loss/r.Loss)
+		how = fmt.Sprintf("%.3g times the %s of", own/other, u.Name())
 	case by >= 0.05:
-		how = percent(by) + " higher loss than"
+		how = percent(by) + " higher " + u.Name() + " than"
 	}
-	return fmt.Sprintf("%s %s (%.4g, %.4g) on %s", how, rival(name, r), f.Loss, r.Loss, f.sample())
+	return fmt.Sprintf("%s %s (%.4g, %.4g) on %s", how, rival(name, r), own, other, f.sample())
 }
 
 // progress describes how far a lead is from the threshold z, and how many more rows it would need at the current rate.
@@ -215,3 +217,6 @@ func roughly(x float64) int64 {
 
 // number formats n with commas as thousands separators.
 func number(n int64) string { return numtext.Count(n) }
+
+// unit returns the unit in which reasons give losses.
+func (c *Config) unit() numtext.LossUnit { return numtext.LossUnit{Regression: c.Regression} }

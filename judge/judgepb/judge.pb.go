@@ -392,6 +392,7 @@ type ServedLoss struct {
 	VersionsLoss  float64 `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // loss of the job's versions while the constant baseline serves
 	Delay         string  `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // value of the job key label.delay
 	AtDelay       bool    `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
+	Regression    bool    `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,6 +479,13 @@ func (x *ServedLoss) GetDelay() string {
 func (x *ServedLoss) GetAtDelay() bool {
 	if x != nil {
 		return x.AtDelay
+	}
+	return false
+}
+
+func (x *ServedLoss) GetRegression() bool {
+	if x != nil {
+		return x.Regression
 	}
 	return false
 }
@@ -1618,7 +1626,7 @@ const file_judge_proto_rawDesc = "" +
 	"\x06labels\x18\x18 \x03(\tR\x06labels\x12\x17\n" +
 	"\acopy_of\x18\x19 \x01(\x03R\x06copyOf\x122\n" +
 	"\x06recent\x18\x1a \x01(\v2\x1a.tidemill.judge.v1.QualityR\x06recent\x125\n" +
-	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\"\xd9\x01\n" +
+	"\x06served\x18\x1b \x01(\v2\x1d.tidemill.judge.v1.ServedLossR\x06served\"\xf9\x01\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -1628,7 +1636,10 @@ const file_judge_proto_rawDesc = "" +
 	"\x02of\x18\x05 \x01(\tR\x02of\x12#\n" +
 	"\rversions_loss\x18\x06 \x01(\x01R\fversionsLoss\x12\x14\n" +
 	"\x05delay\x18\a \x01(\tR\x05delay\x12\x19\n" +
-	"\bat_delay\x18\b \x01(\bR\aatDelay\"\xa3\x01\n" +
+	"\bat_delay\x18\b \x01(\bR\aatDelay\x12\x1e\n" +
+	"\n" +
+	"regression\x18\t \x01(\bR\n" +
+	"regression\"\xa3\x01\n" +
 	"\aQuality\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x12\n" +
 	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12#\n" +

@@ -14,7 +14,8 @@ import (
 const headerLength = "Inference-Header-Content-Length"
 
 func (e *edge) live(w http.ResponseWriter, _ *http.Request) {
-	serving.Respond(w, http.StatusOK, map[string]bool{"live": true})
+	live := e.s.Alive()
+	serving.Respond(w, readyCode(live), map[string]bool{"live": live})
 }
 
 func (e *edge) ready(w http.ResponseWriter, _ *http.Request) {

@@ -17,23 +17,33 @@ type plan struct {
 	partitions bool              // some partition should move from a live worker to another
 	target     []string          // the parameter server that should own each shard
 	move       *move             // the handover in progress; nil if there is none
-	moves      int64             // number of moves started so far
+	moves      int64             // number of shard transfers started so far
 	hold       bool              // a move has failed, so no other starts before the next Members event
-	inARow     int               // number of shards moved since the last grant
+	inARow     int               // number of moves since the last grant
 	overloads  int               // number of consecutive load reports that showed an overloaded server
 }
 
-// mostInARow is the maximum number of shards that move before training resumes. Each move pauses training, and the
+// mostInARow is the maximum number of moves before training resumes. Each move pauses training, and the
 // pauses add up.
 const mostInARow = 3
 
-// move is the handover of a shard from one parameter server to another.
+// mostTogether is the maximum number of shards that a leaving server hands over in one move.
+const mostTogether = 16
+
+// move is the handover of shards from one parameter server to another.
 type move struct {
-	number   int64
-	shard    int
+	number   int64 // number of the first shard's transfer; those of the others follow
+	shards   []int
 	from, to string
-	copied   bool // the shard is copied, and its last changes can be fetched once no batch is in flight
-	settling bool // the shard's last changes are being fetched
+	done     uint32 // one bit for each shard that has finished the current stage
+	copied   bool   // the shards are copied, and their last changes can be fetched once no batch is in flight
+	settling bool   // the shards' last changes are being fetched
+}
+
+// finish records that the shard with the given transfer number has finished the current stage, and reports whether all have.
+func (m *move) finish(number int64) bool {
+	m.done |= 1 << (number - m.number)
+	return m.done == 1<<len(m.shards)-1
 }
 
 // quiet reports whether every parameter server has all granted batches, and no snapshot or write of the job's record is
@@ -105,8 +115,10 @@ func (c *Core) change() {
 		return
 	}
 	if m := c.plan.move; m != nil && m.copied {
-		m.settling = true
-		c.emit(Effect{Kind: SettleShard, Number: m.number, Shard: m.shard, Member: m.to, Round: c.round - 1, Cut: c.granted()})
+		m.settling, m.done = true, 0
+		for i, shard := range m.shards {
+			c.emit(Effect{Kind: SettleShard, Number: m.number + int64(i), Shard: shard, Member: m.to, Round: c.round - 1, Cut: c.granted()})
+		}
 	}
 }
 
@@ -123,12 +135,13 @@ func (c *Core) retarget() {
 	} else {
 		p.target = c.shardOwners(now)
 	}
-	if m := p.move; m != nil && p.target[m.shard] != m.to {
+	if m := p.move; m != nil && slices.ContainsFunc(m.shards, func(shard int) bool { return p.target[shard] != m.to }) {
 		p.move = nil
 	}
 }
 
-// nextMove starts the handover of a shard whose target is another server. Only one shard moves at a time.
+// nextMove starts the handover of a shard whose target is another server. A leaving server hands over several
+// at once, after the receiver has loaded the model for its first.
 func (c *Core) nextMove() {
 	p := &c.plan
 	if p.move != nil || p.hold || c.end() != "" || len(p.target) != len(c.asg.Shards) {
@@ -138,9 +151,18 @@ func (c *Core) nextMove() {
 		if p.target[i] == o.Member {
 			continue
 		}
-		p.moves++
-		p.move = &move{number: p.moves, shard: i, from: o.Member, to: p.target[i]}
-		c.emit(Effect{Kind: CopyShard, Number: p.moves, Shard: i, Member: p.move.to})
+		m := &move{number: p.moves + 1, shards: []int{i}, from: o.Member, to: p.target[i]}
+		together := c.leaving[m.from] && slices.ContainsFunc(c.asg.Shards, func(o tidemill.Owner) bool { return o.Member == m.to })
+		for k := i + 1; together && k < len(p.target) && len(m.shards) < mostTogether; k++ {
+			if c.asg.Shards[k].Member == m.from && p.target[k] == m.to {
+				m.shards = append(m.shards, k)
+			}
+		}
+		for _, shard := range m.shards {
+			p.moves++
+			c.emit(Effect{Kind: CopyShard, Number: p.moves, Shard: shard, Member: m.to})
+		}
+		p.move = m
 		return
 	}
 }
@@ -148,18 +170,23 @@ func (c *Core) nextMove() {
 // moved handles the events that report a handover's progress.
 func (c *Core) moved(ev *Event) {
 	m := c.plan.move
-	if m == nil || m.number != ev.Number {
+	if m == nil || ev.Number < m.number || ev.Number >= m.number+int64(len(m.shards)) {
 		return
 	}
 	switch {
 	case ev.Kind == Copied:
-		m.copied = true
+		m.copied = m.copied || m.finish(ev.Number)
 	case ev.Kind == Settled && m.settling && c.quiet():
+		if !m.finish(ev.Number) {
+			return
+		}
 		c.plan.move = nil
 		c.plan.inARow++
-		c.asg.Shards[m.shard] = tidemill.Owner{Member: m.to, Epoch: c.asg.Seq + 1}
+		for _, shard := range m.shards {
+			c.asg.Shards[shard] = tidemill.Owner{Member: m.to, Epoch: c.asg.Seq + 1}
+		}
 		c.write()
-	default: // the move failed, or a member was lost meanwhile, so the shard stays with its owner
+	default: // the move failed, or a member was lost meanwhile, so the shards stay with their owner
 		c.plan.move, c.plan.hold = nil, true
 	}
 }

@@ -3230,6 +3230,7 @@ type Member struct {
 	Leaving       bool                   `protobuf:"varint,7,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	Unreached     []string               `protobuf:"bytes,8,rep,name=unreached,proto3" json:"unreached,omitempty"` // ids of the members that this process needs to call but cannot connect to
 	Version       string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`     // version of the tidemill program that the member runs
+	Rules         int64                  `protobuf:"varint,10,opt,name=rules,proto3" json:"rules,omitempty"`       // newest edition of the rules that the member supports; 0 if it does not report one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3327,6 +3328,13 @@ func (x *Member) GetVersion() string {
 	return ""
 }
 
+func (x *Member) GetRules() int64 {
+	if x != nil {
+		return x.Rules
+	}
+	return 0
+}
+
 type Protocols struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Min           int64                  `protobuf:"varint,1,opt,name=min,proto3" json:"min,omitempty"`
@@ -3420,12 +3428,15 @@ type Job struct {
 	Notices          []*Notice        `protobuf:"bytes,34,rep,name=notices,proto3" json:"notices,omitempty"`
 	// pipe is set if the job has no model and fills a topic. The field examples then counts the rows read.
 	Pipe          *Pipe        `protobuf:"bytes,35,opt,name=pipe,proto3" json:"pipe,omitempty"`
-	Blocked       []*Blocked   `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"` // pairs of nodes that cannot connect, and so do not share the job's work
-	Waits         string       `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`     // describes why the job is stalled; empty if it is not
-	Lanes         []string     `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`     // name of the worker for each lane; empty if each partition is trained separately
-	Served        *ServedLoss  `protobuf:"bytes,39,opt,name=served,proto3" json:"served,omitempty"`   // the model's serving loss; absent until the gate has scored rows
-	Windows       *WindowCheck `protobuf:"bytes,40,opt,name=windows,proto3" json:"windows,omitempty"` // absent if no windowed aggregates were compared
-	Bounds        []*Bound     `protobuf:"bytes,41,rep,name=bounds,proto3" json:"bounds,omitempty"`   // what limits the rate of a running job
+	Blocked       []*Blocked   `protobuf:"bytes,36,rep,name=blocked,proto3" json:"blocked,omitempty"`        // pairs of nodes that cannot connect, and so do not share the job's work
+	Waits         string       `protobuf:"bytes,37,opt,name=waits,proto3" json:"waits,omitempty"`            // describes why the job is stalled; empty if it is not
+	Lanes         []string     `protobuf:"bytes,38,rep,name=lanes,proto3" json:"lanes,omitempty"`            // name of the worker for each lane; empty if each partition is trained separately
+	Served        *ServedLoss  `protobuf:"bytes,39,opt,name=served,proto3" json:"served,omitempty"`          // the model's serving loss; absent until the gate has scored rows
+	Windows       *WindowCheck `protobuf:"bytes,40,opt,name=windows,proto3" json:"windows,omitempty"`        // absent if no windowed aggregates were compared
+	Bounds        []*Bound     `protobuf:"bytes,41,rep,name=bounds,proto3" json:"bounds,omitempty"`          // what limits the rate of a running job
+	Problems      []*Problem   `protobuf:"bytes,42,rep,name=problems,proto3" json:"problems,omitempty"`      // the most severe first
+	Rules         *int64       `protobuf:"varint,43,opt,name=rules,proto3,oneof" json:"rules,omitempty"`     // the job's edition of the rules; absent for a pipe
+	Regression    bool         `protobuf:"varint,44,opt,name=regression,proto3" json:"regression,omitempty"` // true if the losses are half the squared error
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3747,6 +3758,105 @@ func (x *Job) GetBounds() []*Bound {
 	return nil
 }
 
+func (x *Job) GetProblems() []*Problem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *Job) GetRules() int64 {
+	if x != nil && x.Rules != nil {
+		return *x.Rules
+	}
+	return 0
+}
+
+func (x *Job) GetRegression() bool {
+	if x != nil {
+		return x.Regression
+	}
+	return false
+}
+
+// Problem is something that keeps a job from training, keeps its model from being judged or updated, or makes its
+// answers worse.
+type Problem struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // "error", "warning" or "notice"
+	Title         string                 `protobuf:"bytes,3,opt,name=title,proto3" json:"title,omitempty"`
+	What          string                 `protobuf:"bytes,4,opt,name=what,proto3" json:"what,omitempty"`
+	Remedy        string                 `protobuf:"bytes,5,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Problem) Reset() {
+	*x = Problem{}
+	mi := &file_trainer_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Problem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Problem) ProtoMessage() {}
+
+func (x *Problem) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Problem.ProtoReflect.Descriptor instead.
+func (*Problem) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *Problem) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Problem) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
+func (x *Problem) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *Problem) GetWhat() string {
+	if x != nil {
+		return x.What
+	}
+	return ""
+}
+
+func (x *Problem) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
 // Bound names something that limits the rate at which a job trains.
 type Bound struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3758,7 +3868,7 @@ type Bound struct {
 
 func (x *Bound) Reset() {
 	*x = Bound{}
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3770,7 +3880,7 @@ func (x *Bound) String() string {
 func (*Bound) ProtoMessage() {}
 
 func (x *Bound) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3783,7 +3893,7 @@ func (x *Bound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bound.ProtoReflect.Descriptor instead.
 func (*Bound) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{48}
+	return file_trainer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Bound) GetKind() string {
@@ -3813,7 +3923,7 @@ type WindowCheck struct {
 
 func (x *WindowCheck) Reset() {
 	*x = WindowCheck{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3825,7 +3935,7 @@ func (x *WindowCheck) String() string {
 func (*WindowCheck) ProtoMessage() {}
 
 func (x *WindowCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3838,7 +3948,7 @@ func (x *WindowCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowCheck.ProtoReflect.Descriptor instead.
 func (*WindowCheck) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *WindowCheck) GetRows() int64 {
@@ -3876,13 +3986,14 @@ type ServedLoss struct {
 	VersionsLoss  float64 `protobuf:"fixed64,6,opt,name=versions_loss,json=versionsLoss,proto3" json:"versions_loss,omitempty"` // loss of the job's versions while the constant baseline serves
 	Delay         string  `protobuf:"bytes,7,opt,name=delay,proto3" json:"delay,omitempty"`                                     // value of the job key label.delay
 	AtDelay       bool    `protobuf:"varint,8,opt,name=at_delay,json=atDelay,proto3" json:"at_delay,omitempty"`                 // false if the rows were scored less than label.delay after training
+	Regression    bool    `protobuf:"varint,9,opt,name=regression,proto3" json:"regression,omitempty"`                          // true if the losses are half the squared error
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServedLoss) Reset() {
 	*x = ServedLoss{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3894,7 +4005,7 @@ func (x *ServedLoss) String() string {
 func (*ServedLoss) ProtoMessage() {}
 
 func (x *ServedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3907,7 +4018,7 @@ func (x *ServedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
 func (*ServedLoss) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ServedLoss) GetLoss() float64 {
@@ -3966,6 +4077,13 @@ func (x *ServedLoss) GetAtDelay() bool {
 	return false
 }
 
+func (x *ServedLoss) GetRegression() bool {
+	if x != nil {
+		return x.Regression
+	}
+	return false
+}
+
 // Blocked identifies a node that cannot connect to another node.
 type Blocked struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3979,7 +4097,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3991,7 +4109,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4004,7 +4122,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -4057,7 +4175,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4187,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4200,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Pipe) GetInto() string {
@@ -4154,7 +4272,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4166,7 +4284,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4179,7 +4297,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -4225,7 +4343,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,7 +4355,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4250,7 +4368,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -4319,7 +4437,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4331,7 +4449,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4344,7 +4462,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -4413,7 +4531,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4425,7 +4543,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4438,7 +4556,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -4470,7 +4588,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4482,7 +4600,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4495,7 +4613,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Origin) GetTopic() string {
@@ -4552,7 +4670,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4564,7 +4682,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4577,7 +4695,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -4622,7 +4740,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4634,7 +4752,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4647,7 +4765,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -4705,7 +4823,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4835,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4848,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -4773,7 +4891,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4785,7 +4903,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4798,7 +4916,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -4841,7 +4959,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4853,7 +4971,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4866,7 +4984,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Notice) GetKind() string {
@@ -5166,7 +5284,7 @@ const file_trainer_proto_rawDesc = "" +
 	"\x0eMembersRequest\"C\n" +
 	"\n" +
 	"MemberList\x125\n" +
-	"\amembers\x18\x01 \x03(\v2\x1b.tidemill.trainer.v1.MemberR\amembers\"\x84\x02\n" +
+	"\amembers\x18\x01 \x03(\v2\x1b.tidemill.trainer.v1.MemberR\amembers\"\x9a\x02\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
@@ -5176,10 +5294,12 @@ const file_trainer_proto_rawDesc = "" +
 	"\tprotocols\x18\x06 \x01(\v2\x1e.tidemill.trainer.v1.ProtocolsR\tprotocols\x12\x18\n" +
 	"\aleaving\x18\a \x01(\bR\aleaving\x12\x1c\n" +
 	"\tunreached\x18\b \x03(\tR\tunreached\x12\x18\n" +
-	"\aversion\x18\t \x01(\tR\aversion\"/\n" +
+	"\aversion\x18\t \x01(\tR\aversion\x12\x14\n" +
+	"\x05rules\x18\n" +
+	" \x01(\x03R\x05rules\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\xc4\f\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\xc3\r\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -5229,17 +5349,29 @@ const file_trainer_proto_rawDesc = "" +
 	"\x05lanes\x18& \x03(\tR\x05lanes\x127\n" +
 	"\x06served\x18' \x01(\v2\x1f.tidemill.trainer.v1.ServedLossR\x06served\x12:\n" +
 	"\awindows\x18( \x01(\v2 .tidemill.trainer.v1.WindowCheckR\awindows\x122\n" +
-	"\x06bounds\x18) \x03(\v2\x1a.tidemill.trainer.v1.BoundR\x06bounds\x1a9\n" +
+	"\x06bounds\x18) \x03(\v2\x1a.tidemill.trainer.v1.BoundR\x06bounds\x128\n" +
+	"\bproblems\x18* \x03(\v2\x1c.tidemill.trainer.v1.ProblemR\bproblems\x12\x19\n" +
+	"\x05rules\x18+ \x01(\x03H\x00R\x05rules\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"regression\x18, \x01(\bR\n" +
+	"regression\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"/\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\b\n" +
+	"\x06_rules\"{\n" +
+	"\aProblem\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
+	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x14\n" +
+	"\x05title\x18\x03 \x01(\tR\x05title\x12\x12\n" +
+	"\x04what\x18\x04 \x01(\tR\x04what\x12\x16\n" +
+	"\x06remedy\x18\x05 \x01(\tR\x06remedy\"/\n" +
 	"\x05Bound\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\"O\n" +
 	"\vWindowCheck\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x14\n" +
-	"\x05share\x18\x03 \x01(\x01R\x05share\"\xd9\x01\n" +
+	"\x05share\x18\x03 \x01(\x01R\x05share\"\xf9\x01\n" +
 	"\n" +
 	"ServedLoss\x12\x12\n" +
 	"\x04loss\x18\x01 \x01(\x01R\x04loss\x12#\n" +
@@ -5249,7 +5381,10 @@ const file_trainer_proto_rawDesc = "" +
 	"\x02of\x18\x05 \x01(\tR\x02of\x12#\n" +
 	"\rversions_loss\x18\x06 \x01(\x01R\fversionsLoss\x12\x14\n" +
 	"\x05delay\x18\a \x01(\tR\x05delay\x12\x19\n" +
-	"\bat_delay\x18\b \x01(\bR\aatDelay\"c\n" +
+	"\bat_delay\x18\b \x01(\bR\aatDelay\x12\x1e\n" +
+	"\n" +
+	"regression\x18\t \x01(\bR\n" +
+	"regression\"c\n" +
 	"\aBlocked\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x1b\n" +
@@ -5381,7 +5516,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -5431,29 +5566,30 @@ var file_trainer_proto_goTypes = []any{
 	(*Member)(nil),          // 45: tidemill.trainer.v1.Member
 	(*Protocols)(nil),       // 46: tidemill.trainer.v1.Protocols
 	(*Job)(nil),             // 47: tidemill.trainer.v1.Job
-	(*Bound)(nil),           // 48: tidemill.trainer.v1.Bound
-	(*WindowCheck)(nil),     // 49: tidemill.trainer.v1.WindowCheck
-	(*ServedLoss)(nil),      // 50: tidemill.trainer.v1.ServedLoss
-	(*Blocked)(nil),         // 51: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 52: tidemill.trainer.v1.Pipe
-	(*Reign)(nil),           // 53: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 54: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 55: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 56: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 57: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 58: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 59: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 60: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 61: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 62: tidemill.trainer.v1.Notice
-	nil,                     // 63: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 64: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 65: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 66: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 67: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 68: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 69: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 70: tidemill.trainer.v1.Bad.CountsEntry
+	(*Problem)(nil),         // 48: tidemill.trainer.v1.Problem
+	(*Bound)(nil),           // 49: tidemill.trainer.v1.Bound
+	(*WindowCheck)(nil),     // 50: tidemill.trainer.v1.WindowCheck
+	(*ServedLoss)(nil),      // 51: tidemill.trainer.v1.ServedLoss
+	(*Blocked)(nil),         // 52: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 53: tidemill.trainer.v1.Pipe
+	(*Reign)(nil),           // 54: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 55: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 56: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 57: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 58: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 59: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 60: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 61: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 62: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 63: tidemill.trainer.v1.Notice
+	nil,                     // 64: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 65: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 66: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 67: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 68: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 69: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 70: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 71: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -5464,9 +5600,9 @@ var file_trainer_proto_depIdxs = []int32{
 	6,  // 5: tidemill.trainer.v1.Parcel.skipped:type_name -> tidemill.trainer.v1.SkippedRecord
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	63, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	64, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
 	47, // 9: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	64, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	65, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	19, // 11: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	19, // 12: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	47, // 13: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -5481,75 +5617,76 @@ var file_trainer_proto_depIdxs = []int32{
 	42, // 22: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	45, // 23: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	46, // 24: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	53, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	54, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	55, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	55, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	56, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	57, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	65, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	58, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	59, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	60, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	62, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	52, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	51, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	50, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
-	49, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
-	48, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
-	66, // 41: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	67, // 42: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	68, // 43: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	69, // 44: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	70, // 45: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	61, // 46: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 47: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	10, // 48: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	15, // 49: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	25, // 50: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	27, // 51: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	13, // 52: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	12, // 53: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 54: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 55: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 56: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	32, // 57: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	33, // 58: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	34, // 59: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	35, // 60: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	37, // 61: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	39, // 62: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	12, // 63: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	39, // 64: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	16, // 65: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	16, // 66: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	43, // 67: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 68: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	11, // 69: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	20, // 70: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	26, // 71: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	28, // 72: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	14, // 73: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	47, // 74: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	47, // 75: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	29, // 76: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	30, // 77: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	47, // 78: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	47, // 79: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	47, // 80: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	36, // 81: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	38, // 82: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	40, // 83: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	41, // 84: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	42, // 85: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	18, // 86: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	17, // 87: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	44, // 88: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	68, // [68:89] is the sub-list for method output_type
-	47, // [47:68] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	54, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	55, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	56, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	56, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	57, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	58, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	66, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	59, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	60, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	61, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	63, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	53, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	52, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	51, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	50, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
+	49, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
+	48, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
+	67, // 42: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	68, // 43: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	69, // 44: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	70, // 45: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	71, // 46: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	62, // 47: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 48: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	10, // 49: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	15, // 50: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	25, // 51: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	27, // 52: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	13, // 53: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	12, // 54: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 55: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 56: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 57: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	32, // 58: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	33, // 59: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	34, // 60: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	35, // 61: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	37, // 62: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	39, // 63: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	12, // 64: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	39, // 65: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	16, // 66: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	16, // 67: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	43, // 68: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 69: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	11, // 70: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	20, // 71: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	26, // 72: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	28, // 73: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	14, // 74: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	47, // 75: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	47, // 76: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	29, // 77: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	30, // 78: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	47, // 79: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	47, // 80: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	47, // 81: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	36, // 82: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	38, // 83: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	40, // 84: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	41, // 85: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	42, // 86: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	18, // 87: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	17, // 88: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	44, // 89: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	69, // [69:90] is the sub-list for method output_type
+	48, // [48:69] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -5562,15 +5699,16 @@ func file_trainer_proto_init() {
 		(*Up_Report)(nil),
 	}
 	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[58].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[47].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[59].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[60].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   71,
+			NumMessages:   72,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -72,12 +73,30 @@ func (e *exam) cluster(ctx context.Context) {
 				j = whole
 			}
 		}
-		e.job(j, members)
-		for _, n := range j.Notices {
-			if n.OfInputs() {
-				e.note("job "+j.Job, Warn, "%s", "", n.What)
-			}
+		e.job(&j)
+	}
+	e.editions(all)
+}
+
+// editions lists the jobs by their edition of the rules.
+func (e *exam) editions(all []jobs.Status) {
+	const mostNamed = 5
+	by := map[int][]string{}
+	for i := range all {
+		if j := &all[i]; j.Rules != nil {
+			by[*j.Rules] = append(by[*j.Rules], j.Job)
 		}
+	}
+	var parts []string
+	for _, rules := range slices.Sorted(maps.Keys(by)) {
+		names := strings.Join(by[rules], ", ")
+		if len(by[rules]) > mostNamed {
+			names = fmt.Sprintf("%d jobs", len(by[rules]))
+		}
+		parts = append(parts, fmt.Sprintf("edition %d: %s", rules, names))
+	}
+	if len(parts) > 0 {
+		e.note("editions", OK, "%s; the newest is %d", "", strings.Join(parts, "; "), tidemill.RulesNow)
 	}
 }
 
@@ -126,13 +145,12 @@ func (e *exam) members(members []wire.Session) {
 	}
 	if len(lacking) > 0 {
 		e.note("members", Warn, "%s, none with role %s", "start a node with that role", nodes, strings.Join(lacking, " or "))
-		return
+	} else {
+		e.note("members", OK, "%s, all roles present", "", nodes)
 	}
-	if spoken := protocols(members); len(spoken) > 1 {
-		e.note("members", Warn, "%s, all roles present, with the different protocol versions %s", "finish the upgrade: restart the older ones with the newer program", nodes, strings.Join(spoken, " and "))
-		return
+	if mixed := jobrecord.MixedReleases(members); mixed != "" {
+		e.note("releases", Warn, "%s", "finish the upgrade: restart the older nodes with the newer program", mixed)
 	}
-	e.note("members", OK, "%s, all roles present", "", nodes)
 }
 
 // reach adds a finding for the pairs of members that cannot connect to each other.
@@ -146,61 +164,20 @@ func (e *exam) reach(members []wire.Session) {
 	}
 }
 
-// protocols lists the distinct ranges of protocol versions that the members support.
-func protocols(members []wire.Session) []string {
-	var out []string
-	for _, m := range members {
-		if s := m.Protocols.String(); m.Protocols.Known() && !slices.Contains(out, s) {
-			out = append(out, s)
-		}
-	}
-	slices.Sort(out)
-	return out
-}
-
-// job verifies that the nodes which own a job's partitions and shards are alive.
-func (e *exam) job(j jobs.Status, members []wire.Session) {
+// job reports the problems of a job or pipe.
+func (e *exam) job(j *jobs.Status) {
 	check := "job " + j.Job
-	alive := func(id string) bool {
-		return slices.ContainsFunc(members, func(m wire.Session) bool { return m.ID == id })
-	}
-	if j.Trouble != "" && j.Reason == "" {
-		e.note(check, Fail, "%s", "find the intact snapshots with: tidemill inspect DATA-DIR --verify", j.Trouble)
-		return
-	}
-	switch j.State {
-	case tidemill.JobFailed:
-		e.note(check, Fail, "failed: %s", fmt.Sprintf("remove the cause, then continue from the last snapshot with: tidemill job %s resume", j.Job), j.Reason)
-		return
-	case tidemill.JobPaused:
-		e.note(check, Warn, "paused: %s", fmt.Sprintf("continue with: tidemill job %s resume", j.Job), j.Reason)
-		return
-	case tidemill.JobRunning:
-	default:
+	problems := j.ListProblems()
+	if len(problems) == 0 {
 		e.note(check, OK, "%s", "", j.State)
-		return
 	}
-	var gone []string
-	for p, id := range j.Partitions {
-		if !alive(id) {
-			gone = append(gone, fmt.Sprintf("partition %d (%s)", p, id))
+	for _, p := range problems {
+		status := Warn
+		if p.Severity == wire.SeverityError {
+			status = Fail
 		}
+		e.note(check, status, "%s", p.Remedy, p.What)
 	}
-	for id, n := range j.Shards {
-		if !alive(id) {
-			gone = append(gone, fmt.Sprintf("%d shards (%s)", n, id))
-		}
-	}
-	slices.Sort(gone)
-	if len(gone) > 0 {
-		e.note(check, Warn, "assigned to nodes that have left: %s", "they are reassigned within seconds; if not, start nodes with the roles worker and ps", strings.Join(gone, ", "))
-		return
-	}
-	if j.Waits != "" {
-		e.note(check, Warn, "waits for %s", "check the logs of these nodes for connection errors", j.Waits)
-		return
-	}
-	e.note(check, OK, "running; all of its nodes are alive", "")
 }
 
 // clock verifies that this machine's time is plausible, and compares it with the node's time if the node answers.

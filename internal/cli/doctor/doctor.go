@@ -46,7 +46,7 @@ type Config struct {
 
 // requestTimeout is the time limit of each request to a node. A node needs several seconds to report that the stream is
 // unavailable.
-const requestTimeout = 6 * time.Second
+const requestTimeout = 8 * time.Second
 
 // Examine runs all checks. It returns early when ctx ends.
 func Examine(ctx context.Context, cfg Config) []Finding {

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/cli/start"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/tableload"
@@ -218,8 +219,8 @@ func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status
 
 // progressLine formats a job's progressive loss and accuracy next to their baselines.
 func progressLine(st jobs.Status) string {
-	p := st.Progress
-	s := fmt.Sprintf("%s rows: progressive loss %s, baseline %s", display.Count(st.Examples), display.Number(p.Loss), display.Number(p.PriorLoss))
+	p, u := st.Progress, numtext.LossUnit{Regression: st.Regression}
+	s := fmt.Sprintf("%s rows: progressive %s %s, baseline %s", display.Count(st.Examples), u.Name(), display.Number(u.Of(p.Loss)), display.Number(u.Of(p.PriorLoss)))
 	if p.Accuracy > 0 {
 		s += fmt.Sprintf("; accuracy %.1f %%, repeating the last label %.1f %%", 100*p.Accuracy, 100*p.NoChangeAccuracy)
 	}

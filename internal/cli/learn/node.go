@@ -10,9 +10,11 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/retry"
+	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
 )
 
-// nodeRunning reports whether a node answers.
+// nodeRunning reports whether a node answers. It waits for a node that holds the data directory but is slow.
 func (l *learner) nodeRunning(ctx context.Context) bool {
 	if l.Target.Server != "" || l.StreamURL != "" {
 		return true
@@ -27,10 +29,25 @@ func (l *learner) nodeRunning(ctx context.Context) bool {
 		return false
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, connect.DialTimeout)
-	defer cancel()
-	_, err = c.Jobs.List(ctx)
-	return err == nil || !errors.Is(err, tidemill.ErrUnavailable)
+	answers := func() bool {
+		ctx, cancel := context.WithTimeout(ctx, connect.DialTimeout)
+		defer cancel()
+		_, err := c.Jobs.List(ctx)
+		return err == nil || !errors.Is(err, tidemill.ErrUnavailable)
+	}
+	dir := connect.DataDir(l.Target.DataDir)
+	for began, noted := time.Now(), false; !answers(); noted = true {
+		if !fileblob.Locked(dir) {
+			return false
+		}
+		if !noted {
+			l.Console.Notef("a node runs in %s, but does not answer; waiting for it", dir)
+		}
+		if time.Since(began) > connect.CallTimeout || !retry.Sleep(ctx, time.Second) {
+			break // the next call reports the error
+		}
+	}
+	return true
 }
 
 // runEmbedded starts a node in this process and trains on it. Unless l.Exit is set, the node then serves until ctx ends.

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/upload"
@@ -106,8 +107,9 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	}
 	if judged != nil {
 		r.Decision, r.Reason = judged.Decision, judged.Reason
-		if last := &versions[len(versions)-1]; last != judged && last.Decision == tidemill.Held {
-			l.notes = append(l.notes, fmt.Sprintf("version %d was trained on all rows, but does not serve: %s", last.Number, last.Reason))
+		if last := &versions[len(versions)-1]; last != judged {
+			l.notes = append(l.notes, fmt.Sprintf("version %d serves, which was trained on %s of the %s rows. The last version, %d, was %s: %s",
+				judged.Number, display.Count(judged.Examples), display.Count(st.Examples), last.Number, cmp.Or(last.Decision, "not judged"), last.Reason))
 			r.Notes = append(r.Notes, l.notes[len(l.notes)-1])
 		}
 	}
@@ -189,17 +191,18 @@ func (l *learner) verdict(r Result) string {
 	if s := r.Served; s != nil {
 		loss, baseline = ModelLoss(s), s.Baseline
 	}
+	u := numtext.LossUnit{Regression: r.Task == tidemill.Regression}
 	switch gain := 1 - loss/baseline; {
 	case !(r.ConstantLoss > 0 && baseline > 0):
 		return "The baseline makes no error, because all rows have one label."
 	case gain >= worth:
-		return fmt.Sprintf("The model is better than the baseline: its loss is %s smaller.", display.Percent(gain))
+		return fmt.Sprintf("The model is better than the baseline: its %s is %s smaller.", u.Name(), display.Percent(u.Gain(gain)))
 	case r.Loss < 0.8*r.ConstantLoss: // the progressive loss is good, so the columns do predict the next row's label
 		return "The model is no better than the baseline on later rows, although it predicts the next row well: the data change over time. A job that keeps training may do better."
 	case gain > -worth:
 		return fmt.Sprintf("The model is no better than the baseline: the columns do not predict %q, or there are too few rows.", l.Job.Label)
 	default:
-		return fmt.Sprintf("The model is worse than the baseline: its loss is %s higher. The columns do not predict %q, or there are too few rows.", display.Percent(-gain), l.Job.Label)
+		return fmt.Sprintf("The model is worse than the baseline: its %s is %s higher. The columns do not predict %q, or there are too few rows.", u.Name(), display.Percent(-u.Gain(gain)), l.Job.Label)
 	}
 }
 

@@ -76,7 +76,7 @@ func (m *modelCaches[T]) forModel(model string) *cache[T] {
 }
 
 // fetchTimeout bounds how long the page waits for the trainer.
-const fetchTimeout = 4 * time.Second
+const fetchTimeout = 8 * time.Second
 
 // detach returns a context that outlives the request, because other requests may be waiting for the same result.
 func detach(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {

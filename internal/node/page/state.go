@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -155,7 +156,7 @@ func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model st
 		shown[m.Name] = true
 		m.CatchesUp = p.meterOf(m.Name).catchUpTime(time.Now(), m.Examples, m.Behind)
 		st.Models = append(st.Models, m)
-		st.Wrong = append(st.Wrong, jobAlerts(&all[i], &m)...)
+		st.Wrong = append(st.Wrong, jobAlerts(&all[i], m.Name)...)
 	}
 	if rights.Jobs {
 		p.addContenders(ctx, st, rights)
@@ -170,7 +171,11 @@ func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model st
 		}
 		m := st.model(name)
 		p.addServing(ctx, m, rights, wantsForm(name))
-		st.Wrong = append(st.Wrong, servingAlerts(m, s.Trouble(name))...)
+		loadError := s.Trouble(name)
+		if slices.ContainsFunc(st.Wrong, func(t Trouble) bool { return t.Model == name && strings.HasSuffix(t.What, loadError) }) {
+			loadError = "" // the job's list has it
+		}
+		st.Wrong = append(st.Wrong, servingAlerts(m, loadError)...)
 	}
 	return st
 }
@@ -239,7 +244,7 @@ func (p *Page) addServing(ctx context.Context, m *Model, rights Rights, withForm
 
 // modelOf converts the status of a job or pipe.
 func modelOf(j *jobs.Status) Model {
-	m := Model{Name: j.Model, Serves: "no version yet", State: j.State, Reason: j.Reason, Examples: j.Examples, Waits: j.Gate}
+	m := Model{Name: cmp.Or(j.Model, j.Job), Serves: "no version yet", State: j.State, Reason: j.Reason, Examples: j.Examples, Waits: j.Gate}
 	if j.Windows != nil {
 		m.Windows = j.Windows.String()
 	}

@@ -3,17 +3,19 @@ package main
 import (
 	"slices"
 	"testing"
+
+	"github.com/tidemill/tidemill/internal/overlay"
 )
 
 // TestReplacementsFit checks that every replacement in the table still matches the source. It builds nothing, so it is
 // fast.
 func TestReplacementsFit(t *testing.T) {
-	root, err := moduleRoot()
+	root, err := overlay.Root()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range mutants {
-		if _, err := m.sources(root); err != nil {
+		if _, err := overlay.Apply(root, m.overlay()); err != nil {
 			t.Errorf("%s: %v", m.name, err)
 		}
 	}

@@ -37,3 +37,13 @@ func LockDir(dir string) (unlock func() error, err error) {
 	// another locks the old one that it still has open.
 	return f.Close, nil
 }
+
+// Locked reports whether a process holds the lock of LockDir. It creates nothing.
+func Locked(dir string) bool {
+	f, err := os.OpenFile(filepath.Join(dir, lockName), os.O_RDWR, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return errors.Is(lockFile(f), errLocked)
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -123,9 +124,11 @@ func withServed(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check {
 	if !some {
 		return evidence
 	}
+	served := gate.Served(rule)
+	u := numtext.LossUnit{Regression: served != nil && served.Regression}
 	return append(slices.Clip(evidence), tidemill.Check{
 		Name: history.CheckServed, Status: gate.Passed,
-		Detail: fmt.Sprintf("since the previous decision, served predictions had a mean loss of %.4g over %d rows; the constant baseline had %.4g", l.Loss, l.Rows, l.Constant),
+		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %.4g over %d rows; the constant baseline had %.4g", u.Mean(), u.Of(l.Loss), l.Rows, u.Of(l.Constant)),
 		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
 	})
 }

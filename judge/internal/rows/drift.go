@@ -35,15 +35,16 @@ type monitor struct {
 }
 
 // add passes rows to the detector. It starts a new one if the columns have changed.
-func (m *monitor) add(cfg *Config, columns []string, label string, partitions int, rows arrow.RecordBatch, losses []float32) {
+func (m *monitor) add(r *Reader, columns []string, label string, partitions int, rows arrow.RecordBatch, losses []float32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.watch == nil || !slices.Equal(columns, m.columns) || label != m.label {
 		m.watch, m.columns, m.label = detector.New(columns, label, partitions), columns, label
+		m.watch.Unit.Regression = label != "" && r.Spec.Label.Type == tidemill.Regression
 	}
 	for _, a := range m.watch.Add(rows, losses) {
-		cfg.Logger.Warn("drift detected: new rows differ from earlier ones", "column", a.Column, "kind", a.Kind, "what", a.What)
-		cfg.Alarmed()
+		r.cfg.Logger.Warn("drift detected: new rows differ from earlier ones", "column", a.Column, "kind", a.Kind, "what", a.What)
+		r.cfg.Alarmed()
 	}
 }
 
@@ -96,13 +97,13 @@ func (r *Reader) WatchInputs(b tidemill.Batch) {
 	if early, _ := d.events.state(); r.eventsTopic() != "" {
 		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(early, name) })
 	}
-	d.inputs.add(&r.cfg, columns, "", r.Parts, rows, nil)
+	d.inputs.add(r, columns, "", r.Parts, rows, nil)
 }
 
 // WatchLabels monitors the labels of new usable rows for drift, along with the newest version's loss on each row.
 func (r *Reader) WatchLabels(b tidemill.Batch, losses []float32) {
 	if d := &r.drift; r.advance(&d.labelsSeen, b) {
-		d.labels.add(&r.cfg, nil, r.Spec.Label.Column, r.Parts, b.Rows, losses)
+		d.labels.add(r, nil, r.Spec.Label.Column, r.Parts, b.Rows, losses)
 	}
 }
 
@@ -159,7 +160,7 @@ func (r *Reader) readEvents(ctx context.Context, stream *tidemill.StreamSpec, pl
 		b := Sample(all, sampler.share(all.Rows.NumRows(), time.Now()))
 		all.Rows.Release()
 		rows := feature.Drop(b.Rows, plan.Excluded(b.Rows))
-		r.drift.events.add(&r.cfg, columns, "", info.Partitions, rows, nil)
+		r.drift.events.add(r, columns, "", info.Partitions, rows, nil)
 		rows.Release()
 		b.Rows.Release()
 	}

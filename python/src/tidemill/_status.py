@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from ._unit import LossUnit
 from .models import ServedLoss
 
 SUBMITTED, VALIDATING, RUNNING, PAUSED = "submitted", "validating", "running", "paused"
@@ -34,7 +35,7 @@ class Report:
         return cls(**{k: o[k] for k in cls.__dataclass_fields__ if k in o})
 
 
-KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served")  # fields that JobStatus.of converts
+KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served", "problems")  # JobStatus.of converts these
 
 
 @dataclass(frozen=True)
@@ -77,6 +78,10 @@ class JobStatus:
     """The server's complete reply."""
     served: ServedLoss | None = field(default=None, kw_only=True)
     """The headline figure; None until the gate has scored rows. `progress` and `recent` are progressive losses."""
+    regression: bool = field(default=False, kw_only=True)
+    """Whether the losses are half the squared error."""
+    problems: tuple[str, ...] = field(default=(), kw_only=True)
+    """What keeps the job from training, or its model from being judged or updated, the most severe first."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> JobStatus:
@@ -90,6 +95,7 @@ class JobStatus:
             recent=Report.of(o.get("recent") or {}),
             raw=dict(o),
             served=ServedLoss.of(o.get("served")),
+            problems=tuple(p["what"] for p in o.get("problems") or ()),
         )
 
     @property
@@ -101,10 +107,11 @@ class JobStatus:
         """Returns a one-line summary of the status."""
         s = f"{self.job} {self.state}  {self.examples:,} examples  snapshot {self.snapshot}  live "
         s += f"v{self.champion}" if self.champion else "–"
+        unit = LossUnit(self.regression)
         if f := self.served:
-            s += f"  served loss {f.loss:.4g}, baseline {f.baseline_loss:.4g}" + (
+            s += f"  served {unit.name} {unit.of(f.loss):.4g}, baseline {unit.of(f.baseline_loss):.4g}" + (
                 "" if f.at_delay else " (not at the label delay)"
             )
         if self.recent.examples:
-            s += f"  progressive loss {self.recent.loss:.4f}  accuracy {self.recent.accuracy:.4f}"
+            s += f"  progressive {unit.name} {unit.of(self.recent.loss):.4f}  accuracy {self.recent.accuracy:.4f}"
         return s

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from ._html import table_html as table_html
 from ._status import JobStatus
+from ._unit import LossUnit
 from .models import Explanation, Version
 
 WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 640, 240, 56, 12, 12, 34
@@ -88,8 +89,8 @@ class Plot:
 def loss_svg(history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
     """Draws the observed loss over the number of examples, and marks each version at its number of examples."""
     seen = [st for st in history if st.progress.examples]
-    points = [(st.progress.examples, st.recent.loss or st.progress.loss) for st in seen]
-    prior = seen[-1].progress.prior_loss if seen else 0.0
+    points = [(st.progress.examples, LossUnit(st.regression).of(st.recent.loss or st.progress.loss)) for st in seen]
+    prior = LossUnit(seen[-1].regression).of(seen[-1].progress.prior_loss) if seen else 0.0
     ys = [y for _, y in points] + ([prior] if prior else [])
     plot = Plot([*(x for x, _ in points), *(float(v.examples) for v in versions)], ys)
     body = plot.axes()
@@ -130,7 +131,8 @@ def job_html(st: JobStatus, history: Sequence[JobStatus], versions: Sequence[Ver
         line += f" · served {escape(str(st.served))}"
     p = st.progress
     if p.examples:
-        line += f" · progressive loss {number(p.loss)} (baseline {number(p.prior_loss)})"
+        unit = LossUnit(st.regression)
+        line += f" · progressive {unit.name} {number(unit.of(p.loss))} (baseline {number(unit.of(p.prior_loss))})"
         line += f" · accuracy {number(p.accuracy)}" if p.accuracy else ""
         line += f" · AUC {number(p.auc)}" if p.auc else ""
     if st.bad_rows:

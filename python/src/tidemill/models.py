@@ -8,6 +8,7 @@ from html import escape
 from typing import Any
 
 from ._html import table_html
+from ._unit import LossUnit
 
 
 @dataclass(frozen=True)
@@ -125,6 +126,8 @@ class ServedLoss:
     """False if the rows were scored sooner after training than the label delay. Clients may then see a higher loss."""
     versions_loss: float | None = None
     """The loss of the job's versions while the constant baseline serves."""
+    regression: bool = field(default=False, kw_only=True)
+    """Whether the losses are half the squared error. `str` then shows the RMSE."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any] | None) -> ServedLoss | None:
@@ -139,6 +142,7 @@ class ServedLoss:
             o["delay"],
             o["at_delay"],
             o.get("versions_loss") or None,
+            regression=bool(o.get("regression")),
         )
 
     @property
@@ -154,10 +158,13 @@ class ServedLoss:
             basis += ", without learning their labels"
         elif self.delay != "0":
             basis += f", at the label delay of {self.delay}"
+        unit = LossUnit(self.regression)
+        loss = f"{unit.name} {unit.of(self.loss):.4g}"
         if self.source == "constant":
-            versions = f"the job's versions would have had {self.versions_loss or 0:.4g}"
-            return f"loss {self.loss:.4g} {basis}; the baseline serves, and {versions}"
-        return f"loss {self.loss:.4g}, baseline {self.baseline_loss:.4g} (ratio {self.ratio:.3f}), {basis}"
+            versions = f"the job's versions would have had {unit.of(self.versions_loss or 0):.4g}"
+            return f"{loss} {basis}; the baseline serves, and {versions}"
+        ratio = unit.of(self.ratio) / unit.of(1)
+        return f"{loss}, baseline {unit.of(self.baseline_loss):.4g} (ratio {ratio:.3f}), {basis}"
 
 
 @dataclass(frozen=True)

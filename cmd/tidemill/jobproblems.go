@@ -1,0 +1,44 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/jobs"
+)
+
+// showProblems prints a job's problems. They are not wrapped, so that grep finds each one whole.
+func showProblems(w io.Writer, problems []wire.Problem) {
+	for _, p := range problems {
+		if p.Kind == wire.ProblemFailed || p.Kind == wire.ProblemPaused { // the first line has the reason
+			fmt.Fprintf(w, "  %s\n", p.Remedy)
+			continue
+		}
+		fmt.Fprintf(w, "  %-11s %s\n", p.Severity, p.What)
+		if p.Severity != wire.SeverityNotice && p.Remedy != "" {
+			fmt.Fprintf(w, "  %-11s %s\n", "", p.Remedy)
+		}
+	}
+}
+
+// listProblems prints the problems of all jobs, one per line.
+func listProblems(w io.Writer, list []jobs.Status) {
+	gap := "\n"
+	for i := range list {
+		for _, p := range list[i].ListProblems() {
+			fmt.Fprintf(w, "%s%s in %s: %s\n", gap, p.Severity, list[i].Job, p.What)
+			gap = ""
+		}
+	}
+}
+
+// reasonOf returns the entry of a job in the column REASON.
+func reasonOf(j *jobs.Status) string {
+	if problems := j.ListProblems(); j.Reason == "" && len(problems) > 0 {
+		return strings.ToLower(problems[0].Title)
+	}
+	return errtext.WithoutKind(j.Reason)
+}

@@ -1,0 +1,253 @@
+package jobs
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/columnstats"
+	"github.com/tidemill/tidemill/internal/errtext"
+	"github.com/tidemill/tidemill/internal/registry"
+	"github.com/tidemill/tidemill/internal/wire"
+	"github.com/tidemill/tidemill/judge/gate"
+)
+
+// This file derives a job's list of problems, which all commands, the page and the metrics show.
+
+// behindAfter is how long a row may wait to be trained before the job counts as behind.
+const behindAfter = time.Minute
+
+// facts has the inputs of a job's list of problems that its Status lacks. The zero value means that none are known.
+type facts struct {
+	surroundings
+	champion *tidemill.Champion
+	judging  wire.Judging
+	failures []string // the trainer's steps that keep failing
+	server   string   // describes the parameter server that does not answer
+	topic    error    // the error from reading the end of the job's topic
+	unjudged string   // describes a version that has waited long for the judge
+}
+
+// surroundings has the facts that all jobs share.
+type surroundings struct {
+	pipes    []wire.PipeStatus
+	pipesErr error
+	members  []wire.Lease
+	mixed    string // the result of jobrecord.MixedReleases
+	err      error  // the error that kept some facts from being read
+}
+
+// ListProblems returns st.Problems. For a status from an earlier release, it derives them from the other fields.
+func (st *Status) ListProblems() []wire.Problem {
+	if len(st.Problems) > 0 {
+		return st.Problems
+	}
+	return problemsOf(st, &facts{})
+}
+
+// problemList collects the problems of one job or pipe.
+type problemList struct {
+	st *Status
+	*facts
+	all []wire.Problem
+}
+
+// problemsOf returns the problems of a job or pipe, the most severe first.
+func problemsOf(st *Status, f *facts) []wire.Problem {
+	l := &problemList{st: st, facts: f}
+	l.ofState()
+	if !tidemill.JobOver(st.State) {
+		l.ofTraining()
+	}
+	if st.Pipe == nil {
+		l.ofJudge()
+		l.ofChampion()
+	}
+	l.ofNotices()
+	order := []string{wire.SeverityError, wire.SeverityWarning, wire.SeverityNotice}
+	slices.SortStableFunc(l.all, func(a, b wire.Problem) int { return slices.Index(order, a.Severity) - slices.Index(order, b.Severity) })
+	return l.all
+}
+
+// add adds a problem, unless what is empty.
+func (l *problemList) add(severity, kind, title, what, remedy string) {
+	if what != "" {
+		l.all = append(l.all, wire.Problem{Kind: kind, Severity: severity, Title: title, What: errtext.WithoutKind(what), Remedy: remedy})
+	}
+}
+
+// after returns text after a prefix, or "" if text is empty.
+func after(prefix, text string) string {
+	if text == "" {
+		return ""
+	}
+	return prefix + errtext.WithoutKind(text)
+}
+
+func (l *problemList) ofState() {
+	st, subject := l.st, "training"
+	if st.Pipe != nil {
+		subject = "the pipe"
+	}
+	resume := "tidemill job " + st.Job + " resume"
+	switch st.State {
+	case tidemill.JobFailed:
+		l.add(wire.SeverityError, wire.ProblemFailed, "Failed", after(subject+" has failed: ", cmp.Or(st.Reason, "see its log")),
+			"Remove the cause, then continue with: "+resume)
+	case tidemill.JobPaused:
+		remedy := "Continue with: " + resume
+		if st.Bad.Topic != "" {
+			remedy = "Inspect the bad rows with: tidemill topic " + st.Bad.Topic + " --head 10. Then continue with: " + resume
+		}
+		l.add(wire.SeverityWarning, wire.ProblemPaused, "Paused", after(subject+" is paused: ", cmp.Or(st.Reason, "a user paused it")), remedy)
+	}
+	switch {
+	case st.Pipe == nil:
+		l.add(wire.SeverityError, wire.ProblemDamaged, "Damaged data", after("part of the job's data cannot be read: ", st.Trouble),
+			"To find the intact snapshots: tidemill inspect DATA-DIR --verify")
+	case st.State != tidemill.JobFailed && st.State != tidemill.JobPaused:
+		l.add(wire.SeverityError, wire.ProblemRetries, "Stalled", after("the pipe is stalled: ", st.Trouble), "The pipe keeps trying.")
+	}
+	for _, what := range l.failures {
+		l.add(wire.SeverityError, wire.ProblemRetries, "Trainer fails", what, "The trainer keeps trying. Its log has the details.")
+	}
+	l.add(wire.SeverityWarning, wire.ProblemLetters, "Dead letters", after("bad rows cannot be written to the dead-letter topic: ", st.Bad.Trouble),
+		"The rows are kept until they can be written.")
+	if l.err != nil {
+		l.add(wire.SeverityWarning, wire.ProblemUnknown, "Status incomplete", after("the state of judges, pipes or nodes cannot be read: ", l.err.Error()),
+			"Check the stream with: tidemill doctor")
+	}
+}
+
+func (l *problemList) ofTraining() {
+	st := l.st
+	l.add(wire.SeverityError, wire.ProblemWaits, "Waiting", after("the job waits for ", cmp.Or(st.Waits, l.server)),
+		"Start such a node, or check its log for errors. To list the nodes: tidemill nodes")
+	for _, b := range st.Blocked {
+		l.add(wire.SeverityWarning, wire.ProblemBlocked, "Network", b.String(), "")
+	}
+	if l.topic != nil {
+		l.add(wire.SeverityError, wire.ProblemTopic, "Topic unreadable", after("topic "+st.Topic+" cannot be read: ", l.topic.Error()),
+			"Check the node or the brokers that hold it.")
+	}
+	for _, p := range stoppedPipes(st.Topic, l.pipes) {
+		state := p.State
+		if state == tidemill.JobRunning {
+			state = "stalled"
+		}
+		l.add(wire.SeverityWarning, wire.ProblemPipe, "Pipe stopped",
+			fmt.Sprintf("no rows arrive from pipe %s, whose state is %s%s", p.Name, state, after(": ", cmp.Or(p.Reason, p.Trouble))), "See: tidemill job "+p.Name)
+	}
+	var rows int64
+	var seconds float64
+	for _, lag := range st.Lag {
+		rows, seconds = rows+lag.Rows, max(seconds, lag.Seconds)
+	}
+	if st.State == tidemill.JobRunning && seconds >= behindAfter.Seconds() {
+		l.add(wire.SeverityNotice, wire.ProblemBehind, "Backlog", fmt.Sprintf("%d rows wait, the oldest for %.0f s", rows, seconds),
+			"To see what limits the rate: tidemill job "+st.Job)
+	}
+	l.add(wire.SeverityNotice, wire.ProblemReleases, "Mixed releases", l.mixed, "Finish the upgrade: restart the older nodes with the newer program.")
+}
+
+// stoppedPipes returns the pipes that should fill a topic, directly or through other pipes, and do not. A cancelled pipe
+// counts only if no other pipe fills its topic.
+func stoppedPipes(topic string, pipes []wire.PipeStatus) (stopped []*wire.PipeStatus) {
+	for topics, i := []string{topic}, 0; i < len(topics); i++ {
+		filled := slices.ContainsFunc(pipes, func(p wire.PipeStatus) bool { return p.Into == topics[i] && p.State != tidemill.JobCancelled })
+		for k := range pipes {
+			p := &pipes[k]
+			switch {
+			case p.Into != topics[i], p.State == tidemill.JobFinished, p.State == tidemill.JobCancelled && filled:
+				continue
+			case p.State == tidemill.JobPaused, tidemill.JobOver(p.State), p.Trouble != "":
+				stopped = append(stopped, p)
+			}
+			for _, source := range []string{p.Topic, p.Labels} {
+				if source != "" && !slices.Contains(topics, source) {
+					topics = append(topics, source)
+				}
+			}
+		}
+	}
+	return stopped
+}
+
+func (l *problemList) ofJudge() {
+	l.add(wire.SeverityError, wire.ProblemJudge, "Not judged", cmp.Or(after("versions cannot be judged: ", l.judging.Trouble), l.unjudged),
+		"The serving version stays. The log of the leading trainer has the details.")
+	l.add(wire.SeverityNotice, wire.ProblemSkips, "Judge behind", l.judging.Behind, "Raise gate.every, or give the trainer more cores.")
+	for _, m := range l.members {
+		l.add(wire.SeverityError, wire.ProblemReplica, "Load failed", after("replica "+m.ID+" cannot load the serving version: ", m.Unloaded[l.st.Model]),
+			"Its previous version keeps serving. If the files are damaged: tidemill rollback "+l.st.Model)
+	}
+}
+
+// ofChampion adds the reasons why clients do not get the job's newest model.
+func (l *problemList) ofChampion() {
+	st, c, j := l.st, l.champion, &l.judging
+	trains, pinned := !tidemill.JobOver(st.State), c != nil && registry.ByHand(c)
+	newest, versions := "tidemill promote "+st.Model+" --newest", "For the evidence: tidemill versions "+st.Model
+	if j.Stuck {
+		l.add(wire.SeverityWarning, wire.ProblemStuck, "Labels stuck", j.Watch, "Check the source of the labels. If they are right: "+newest)
+	}
+	switch {
+	case len(st.Constant) > 0:
+		what := "the constant baseline serves, because no version does better"
+		if c != nil {
+			what = baselineSentence(c, trains)
+		}
+		l.add(wire.SeverityWarning, wire.ProblemBaseline, "Baseline serves", what, "To check the model's input columns: tidemill explain "+st.Model)
+	case st.Champion == 0 && !st.Judging && st.Trouble == "" && (st.State == tidemill.JobFinished || st.State == tidemill.JobFailed):
+		l.add(wire.SeverityWarning, wire.ProblemUnserved, "Not serving", "no version serves, and no more will be made: the job is "+st.State,
+			"Add more rows, or serve a version anyway: tidemill promote "+st.Model+"@N")
+	case !trains, j.Stuck:
+	case c == nil:
+		l.add(wire.SeverityNotice, wire.ProblemUnserved, "Not serving yet", after("no version serves yet: ", cmp.Or(j.Lacks, j.Waits[j.Last])), versions)
+	case pinned:
+		l.add(wire.SeverityNotice, wire.ProblemPinned, "Chosen by hand", fmt.Sprintf("version %d serves because %s chose it: %s", c.Version, c.By, c.Why),
+			"To let the newest version serve: "+newest)
+	case c.Frozen:
+		l.add(wire.SeverityWarning, wire.ProblemHeld, "Versions rejected", fmt.Sprintf("version %d serves without live updates: %s", c.Version, c.Why), versions)
+	case j.Pending != 0 && c.Kind != gate.KindTakeover:
+		l.add(wire.SeverityNotice, wire.ProblemHeld, "Older version serves",
+			fmt.Sprintf("version %d serves instead of version %d: %s", c.Version, j.Pending, cmp.Or(j.Watch, j.Lacks)), versions)
+	}
+	if live := st.Live; len(st.Constant) == 0 && live != nil && live.Loss > live.Constant {
+		remedy := "The gate withdraws it if this continues. To roll back now: tidemill rollback " + st.Model
+		if pinned {
+			remedy = "The gate does not withdraw a version that was chosen by hand. To let the gate decide: " + newest
+		}
+		l.add(wire.SeverityWarning, wire.ProblemWorse, "High loss",
+			fmt.Sprintf("the serving version %d does worse than the baseline on the last %d rows", live.Version, live.Rows), remedy)
+	}
+}
+
+func (l *problemList) ofNotices() {
+	for _, n := range l.st.Notices {
+		title, remedy := "Input data", "Check whether the topic's producer has changed."
+		switch n.Kind {
+		case wire.NoticeDrift:
+			title = "Drift"
+		case columnstats.Column:
+			title = "Missing values"
+		case columnstats.Time:
+			title, remedy = "Event time", "A replay of past events needs no action."
+		case wire.NoticeLoss:
+			title, remedy = "Not learning", "Check the label, the features and the learning rate."
+		case wire.NoticeMemory:
+			title, remedy = "Memory", "Add the limit to the job's file, and submit it with --from to keep the learned state."
+		case wire.NoticeWindows:
+			title, remedy = "Windows differ", "Correct stream.follow in the job's file, and submit it with --from to keep the learned state."
+		case wire.NoticeRequests:
+			title, remedy = "Missing inputs", "Check whether a client has changed."
+		case wire.NoticeEdition:
+			title, remedy = "Older edition", "Follow these steps; docs/cluster/upgrading.md explains them."
+		case wire.NoticeGap:
+			title, remedy = "Live updates", "Until live updates resume, replicas serve the stored version."
+		}
+		l.add(wire.SeverityNotice, n.Kind, title, n.What, remedy)
+	}
+}
