@@ -220,7 +220,7 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 	}
 	defer c.events.Close()
 	// Only half of the runs use the small disk, so that the other half test the real file system.
-	if (r.IntN(2) == 0 || slices.Contains(cfg.Kinds, faultFull)) && cfg.Stream == "" && cfg.steady == nil {
+	if (r.IntN(2) == 0 || slices.Contains(cfg.Kinds, faultFull) || slices.Contains(cfg.Kinds, faultExpire)) && cfg.Stream == "" && cfg.steady == nil {
 		c.smallDisk(ctx)
 	}
 	err = c.run(ctx, r)

@@ -60,12 +60,18 @@ func (d *disk) outside() string {
 }
 
 // fill shrinks the disk to its used size plus a few pages. Small writes succeed for a while, and then all writes fail.
-func (d *disk) fill(ctx context.Context) error {
+func (d *disk) fill(ctx context.Context) error { return d.leave(ctx, 64<<10) }
+
+// crowd leaves no free space at all. The node may write meanwhile, so that the disk cannot shrink; that is no error.
+func (d *disk) crowd(ctx context.Context) { _ = d.leave(ctx, 0) }
+
+// leave shrinks the disk to its used space and the given number of bytes.
+func (d *disk) leave(ctx context.Context, free int64) error {
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(d.outside(), &st); err != nil {
 		return fmt.Errorf("cannot read the disk usage: %w: %w", tidemill.ErrUnavailable, err)
 	}
-	return d.resize(ctx, int64(st.Blocks-st.Bfree)*int64(st.Bsize)+64<<10) //nolint:unconvert // Bsize has another type on other processors
+	return d.resize(ctx, int64(st.Blocks-st.Bfree)*int64(st.Bsize)+free) //nolint:unconvert // Bsize has another type on other processors
 }
 
 // free restores the disk's normal capacity.

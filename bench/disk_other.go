@@ -18,6 +18,7 @@ func newDisk(context.Context, string) (*disk, error) {
 func (d *disk) enter() []string            { return nil }
 func (d *disk) outside() string            { return d.dir }
 func (d *disk) fill(context.Context) error { return nil }
+func (d *disk) crowd(context.Context)      {}
 func (d *disk) free(context.Context) error { return nil }
 func (d *disk) keep() error                { return nil }
 func (d *disk) close()                     {}

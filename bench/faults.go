@@ -32,11 +32,12 @@ const (
 	faultBlock   = "block"   // drop all packets between a worker and one parameter server or trainer
 	faultCopy    = "copy"    // start a second node on a copy of the stream's directory
 	faultMove    = "move"    // stop the stream node and restart it at other addresses
+	faultExpire  = "expire"  // keep the stream's disk full while retention deletes old rows
 	faultRestore = "restore" // erase the stream's disk a few seconds after a backup, and restore the backup
 )
 
 // slowKinds are the faults that take ten seconds or more each. Runs shorter than slowFrom have them only on request.
-var slowKinds = []string{faultBlock, faultCopy, faultMove, faultRestore}
+var slowKinds = []string{faultBlock, faultCopy, faultMove, faultRestore, faultExpire}
 
 const (
 	slowFrom  = time.Minute
@@ -126,6 +127,9 @@ func (p *planner) draw() fault {
 		if f.kind == faultBlock { // the link must stay blocked long enough for the work to be reassigned
 			f.role, f.lasts = node.RoleWorker, 6*time.Second+2*f.lasts
 		}
+		if f.kind == faultExpire && !p.disk {
+			f.kind = faultKill
+		}
 		return f
 	}
 	x := p.r.IntN(100)
@@ -196,6 +200,8 @@ func (c *chaos) applyFault(ctx context.Context, f fault, s *fleetNode) error {
 		c.fleet.net.Reset(s.name)
 	case faultFull:
 		return c.fillDisk(ctx, f, s)
+	case faultExpire:
+		return c.expireOnFullDisk(ctx, s)
 	case faultBlock:
 		others := append(c.fleet.withRole(node.RolePS), c.fleet.withRole(node.RoleTrainer)...)
 		other := others[f.pick/8%len(others)]
@@ -248,6 +254,9 @@ func (c *chaos) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
 			}
 			c.logf("      the disk has free space again")
 		}
+		if full && f.kind == faultExpire { // also take the space that the node has freed
+			c.fleet.disk.crowd(undo)
+		}
 		p, _, up := s.process()
 		select {
 		case <-p.Done():
@@ -258,7 +267,7 @@ func (c *chaos) fillDisk(ctx context.Context, f fault, s *fleetNode) error {
 				return err
 			}
 		default:
-			if !full && up {
+			if !full && up && (f.kind != faultExpire || time.Since(over) > exitWithin) {
 				c.mu.Lock()
 				c.sawFull = p
 				c.mu.Unlock()

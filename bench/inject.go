@@ -27,8 +27,11 @@ func (c *chaos) injectFaults(ctx context.Context, prog *progress) {
 	var faults sync.WaitGroup
 	defer faults.Wait()
 	plan := &planner{r: rand.New(rand.NewPCG(c.cfg.Seed, 3)), network: c.fleet.net != nil, disk: c.fleet.disk != nil, kinds: c.cfg.Kinds, slow: c.slow, every: c.cfg.Every}
-	for {
+	for first := true; ; first = false {
 		f := plan.next()
+		if first && plan.disk && slices.Contains(c.slow, faultExpire) { // chance alone would leave it out of most runs
+			f.role, f.kind, f.lasts = node.RoleStream, faultExpire, expireLasts
+		}
 		if !retry.Sleep(ctx, f.wait) {
 			return
 		}

@@ -463,7 +463,7 @@ func TestPredecessorIsIntact(t *testing.T) {
 	w.crown(tidemill.Champion{Version: 1, Kind: gate.KindGate}, tidemill.Champion{Version: 2, Kind: gate.KindGate}, tidemill.Champion{Version: 3, Kind: gate.KindGate}, tidemill.Champion{Version: 2, Kind: gate.KindGate})
 	j := w.still().j
 	for _, want := range []int64{3, 1, 0} {
-		n, err := j.predecessor(t.Context(), "m")
+		n, err := j.lastGood(t.Context(), "m")
 		if n != want || (err != nil) != (want == 0) {
 			t.Fatalf("version %d precedes, want %d: %v", n, want, err)
 		}

@@ -99,8 +99,10 @@ func TestLineSamplesAFastStream(t *testing.T) {
 			w.append(0, batch)
 			retry.Sleep(t.Context(), 20*time.Millisecond)
 		}
-		w.append(0, drawn(t, predicttest.Rows(300, seed), truth, func(b *array.Int64Builder, _ float32) { b.Append(0) }))
-		retry.Sleep(t.Context(), 45*time.Second)
+		for range 10 {
+			w.append(0, drawn(t, predicttest.Rows(30, seed), truth, func(b *array.Int64Builder, _ float32) { b.Append(0) }))
+			retry.Sleep(t.Context(), 4*time.Second)
+		}
 		s, err := jobrecord.Judging(t.Context(), j.cfg.Sessions, "m")
 		must(t, err)
 		if s.From.Rows() != batches*each+300 || !strings.Contains(s.Sampling, "sample") || !strings.Contains(s.Watch, "labels are all") {

@@ -40,9 +40,10 @@ stopped; their network is cut, slowed or made lossy; machines are lost with thei
 the producer and the job finish, and every snapshot is compared row by row with the acknowledged
 rows.
 
-Four faults take longer, and are drawn only in runs of 60 seconds or more or when --faults names
+Five faults take longer, and are drawn only in runs of 60 seconds or more or when --faults names
 them: block (a firewall between two nodes), copy (a second node starts on a copy of the stream),
-move (the stream gets another address) and restore (the stream is replaced by its backup).
+move (the stream gets another address), restore (the stream is replaced by its backup) and expire
+(retention deletes rows on a full disk).
 
 The exit code is 1 if a row is lost or counted twice, a job failed, no replica answered a request, or a
 process exited unexpectedly. In that case the logs of all processes are kept.`,

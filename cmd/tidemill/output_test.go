@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/start"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/judge"
 )
@@ -70,7 +71,7 @@ func TestVersionsHaveAColumnForTheLoss(t *testing.T) {
 		{Version: tidemill.Version{Number: 1}, Decision: tidemill.Published, By: "gate", Reason: "the usual sentence", Evidence: evidence},
 		{Version: tidemill.Version{Number: 2}, Decision: tidemill.Published, By: "ann", Reason: "holidays", Evidence: evidence, Serves: true},
 		{Version: tidemill.Version{Number: 3}, Decision: tidemill.Rejected, By: "gate", Reason: "damaged"},
-	})
+	}, numtext.LossUnit{})
 	want := regexp.MustCompile(`LOSS +BASELINE +ROWS +NOTE\nv1 .* 0.25 +0.5 +1,200\nv2← .* 1,200 +holidays\nv3 +rejected .* – +– +– +damaged\n$`)
 	if !want.MatchString(out.String()) {
 		t.Errorf("got\n%s", &out)

@@ -71,6 +71,22 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Predictions fail with {{ $labels.code }}."}
+      # These three rules cover the list of problems that tidemill job shows, except for the kinds that have a rule of their own.
+      - alert: TidemillJobError
+        expr: max by (job, exported_job, kind) (tidemill_job_problem{severity="error", kind!~"failed"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} has a problem of the kind {{ $labels.kind }}: tidemill jobs describes it."}
+      - alert: TidemillJobWarning
+        expr: max by (job, exported_job, kind) (tidemill_job_problem{severity="warning", kind!~"paused|baseline"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} has a problem of the kind {{ $labels.kind }}: tidemill jobs describes it."}
+      - alert: TidemillJobNotice
+        expr: max by (job, exported_job, kind) (tidemill_job_problem{severity="notice", kind!~"memory|gap|drift|windows|requests"}) > 0
+        for: 30m
+        labels: {severity: info}
+        annotations: {summary: "Job {{ or $labels.exported_job $labels.job }} has a problem of the kind {{ $labels.kind }}: tidemill jobs describes it."}
       - alert: TidemillJobFailed
         expr: max by (job, exported_job) (tidemill_trainer_job_state{state="failed"}) == 1
         for: 1m

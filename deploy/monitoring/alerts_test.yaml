@@ -91,3 +91,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, model: fraud, column: shop}
             exp_annotations: {summary: "Column shop is missing in 100% of the requests to model fraud, far more often than in its topic."}
+
+  - name: each lasting problem of a job raises one alert
+    interval: 1m
+    input_series:
+      - {series: 'tidemill_job_problem{job="tidemill"}', values: 0x40}
+      - {series: 'tidemill_job_problem{job="tidemill", exported_job="m", kind="waits", severity="error"}', values: 1x40}
+      - {series: 'tidemill_job_problem{job="tidemill", exported_job="m", kind="stuck", severity="warning"}', values: 1x40}
+      - {series: 'tidemill_job_problem{job="tidemill", exported_job="m", kind="pinned", severity="notice"}', values: 1x40}
+      - {series: 'tidemill_job_problem{job="tidemill", exported_job="n", kind="paused", severity="warning"}', values: 1x40}
+      - {series: 'tidemill_trainer_job_state{job="tidemill", exported_job="n", state="paused"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, exported_job) (ALERTS{exported_job!="", alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="TidemillJobError", exported_job="m"}', value: 1}
+          - {labels: '{alertname="TidemillJobWarning", exported_job="m"}', value: 1}
+          - {labels: '{alertname="TidemillJobNotice", exported_job="m"}', value: 1}
+          - {labels: '{alertname="TidemillJobPaused", exported_job="n"}', value: 1}

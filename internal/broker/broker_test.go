@@ -254,7 +254,7 @@ func TestBroken(t *testing.T) {
 		{"JetStream failed to store a msg on stream 'A > B': input/output error", tidemill.ErrUnavailable},
 		{"JetStream out of file resources, will be DISABLED", tidemill.ErrUnavailable},
 	} {
-		b := &Broker{broken: make(chan string, 1)}
+		b := &Broker{Watchdog: &Watchdog{}, broken: make(chan string, 1)}
 		l := &logger{log: slog.New(slog.DiscardHandler), broken: b.broken}
 		l.Errorf("a client went away")
 		done, cancel := context.WithCancel(t.Context())

@@ -170,7 +170,7 @@ func reader(col arrow.Array) func(row int) value {
 		if isDate(t) { // dates always change too, so they are treated like timestamps
 			return value{}
 		}
-		return value{x: float64(len(t)), word: xxh3.HashString(t), text: t}
+		return value{x: float64(lengthOf(t)), word: xxh3.HashString(t), text: t}
 	}
 }
 
@@ -248,9 +248,23 @@ func (c *change) describe(column string, u numtext.LossUnit) string {
 	case c.word != "":
 		return share(fmt.Sprintf("is %q", c.word))
 	case c.texts:
-		return fmt.Sprintf("column %q has different texts than before: %.3g characters on average, and %.3g before", column, c.mean, c.oldMean)
+		return fmt.Sprintf("column %q has different texts than before: %.3g characters on average, and %.3g before, if a number counts as one", column, c.mean, c.oldMean)
 	case c.share == outside:
 		return fmt.Sprintf("column %q lies between %.4g and %.4g in the newest rows; before, between %.4g and %.4g", column, c.low, c.high, c.lo, c.hi)
 	}
 	return fmt.Sprintf("column %q has different values than before: %.4g on average, and %.4g before", column, c.mean, c.oldMean)
+}
+
+// lengthOf returns the length of a text, in which a run of digits counts as one character. Serial ids thus keep their
+// length as they count up.
+func lengthOf(text string) (n int) {
+	inNumber := false
+	for i := range len(text) {
+		digit := '0' <= text[i] && text[i] <= '9'
+		if !digit || !inNumber {
+			n++
+		}
+		inNumber = digit
+	}
+	return n
 }

@@ -356,3 +356,19 @@ func TestRoutineChanges(t *testing.T) {
 		}
 	}
 }
+
+// Ids that count up raise no alarm when they gain a digit, even if each has several rows.
+func TestSerialIDs(t *testing.T) {
+	for _, format := range []string{"%d", "o%d", "2026/%d/EU"} {
+		for _, rowsEach := range []int{1, 3} {
+			const rows = 40_000
+			data := &table{names: []string{"order", "y"}, numbers: [][]float64{make([]float64, rows), make([]float64, rows)}, texts: map[int][]string{}}
+			for i := range rows {
+				data.texts[0] = append(data.texts[0], fmt.Sprintf(format, 1000+i/rowsEach))
+			}
+			if raised := data.feed(New(data.names[:1], "y", 1), nil); len(raised) > 0 {
+				t.Errorf("ids like %s with %d rows each: %+v", format, rowsEach, raised)
+			}
+		}
+	}
+}

@@ -9,7 +9,7 @@ import (
 // value is the value of one column in one row.
 type value struct {
 	missing bool
-	x       float64 // the number, or the length of a text
+	x       float64 // the number, or the result of lengthOf for a text
 	word    uint64  // hash of a text; 0 for numbers
 	text    string  // the text itself, which points into the batch's memory
 }
@@ -73,7 +73,6 @@ type series struct {
 	trends      bool // true if the numbers only rise or fall, like ids and times; then only missing values are watched
 	texts       bool
 	ids         bool    // true if most texts occur only once or a few times; then individual words are not watched
-	unique      bool    // true if hardly any text occurs twice, like serial ids; then their lengths are not watched
 	lo, hi      float64 // range of the numbers seen so far
 	last        value
 
@@ -179,7 +178,7 @@ func (s *series) begin() {
 		}
 		return 1
 	})
-	s.ids, s.unique = len(often) > len(s.learned)/4, len(often) > len(numbers)*9/10
+	s.ids = len(often) > len(s.learned)/4
 	for _, w := range frequent[:min(mostWords, len(frequent))] {
 		s.words[w] = len(s.names)
 		s.names = append(s.names, s.sampleTexts[w])
@@ -187,9 +186,6 @@ func (s *series) begin() {
 	n := bins + 2*len(s.edges) + 1
 	if s.texts && !s.ids {
 		n += len(s.names) + 2
-	}
-	if s.unique {
-		n = repeated + 1
 	}
 	if s.trends {
 		n = missing + 1
@@ -247,9 +243,6 @@ func (s *series) tally(v value) {
 		s.count[repeated]++
 	}
 	s.last = v
-	if s.unique {
-		return
-	}
 	if width := (s.hi - s.lo) / 2; v.x > s.hi+width || v.x < s.lo-width {
 		s.count[outside]++
 	}

@@ -1,7 +1,9 @@
 package gatebench
 
 import (
+	"cmp"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/tidemill/tidemill"
@@ -29,5 +31,24 @@ func TestReplay(t *testing.T) {
 	cases, err := Replay(t.Context(), tidemill.GateSpec{}, ratings, "")
 	if served, ungated, worst := Summary(cases); err != nil || len(cases) != 88 || served > 0.716 || served >= ungated || worst > 250 {
 		t.Errorf("%d cases: served %.4f, without a gate %.4f, worst stretch %.0f nats: %v", len(cases), served, ungated, worst, err)
+	}
+}
+
+// The gate helps where something goes wrong, and costs little elsewhere. Only outages are taken for stuck labels.
+func TestSituations(t *testing.T) {
+	all, err := Situations(t.Context(), tidemill.GateSpec{}, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	most := map[string]float64{ // the highest served loss, as a multiple of that without a gate
+		"live-levels": 1.2, "live-damage": 0.8, "nightly-damage": 0.6, "delay-bursts": 0.7, "small-table": 0.8, "outage": 0.8, "outage-rare": 0.9, "outage-office": 0.5,
+	}
+	for _, r := range all {
+		if r.Served > cmp.Or(most[r.Name], 1.03)*r.Ungated {
+			t.Errorf("the loss is too high: %+v", r)
+		}
+		if outage := strings.HasPrefix(r.Name, "outage"); (r.Stuck > 0) != outage && r.Name != "waves" || r.Stuck > 1 {
+			t.Errorf("wrong alarms for stuck labels: %+v", r)
+		}
 	}
 }

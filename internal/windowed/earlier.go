@@ -24,7 +24,7 @@ type earlier struct {
 type need uint8
 
 const (
-	needsNothing need = iota
+	_ need = iota // the row is not needed
 	// needsIDs marks a row that belongs to a pulled page of an aggregate. It is added unless it is a repeat or an update.
 	needsIDs
 	// needsAggregates marks a record with the same updates.id as one of the lane's, which may get its aggregates.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -91,7 +92,7 @@ func TestLine(t *testing.T) {
 	serves(1)
 	says(offered(t, l, 2), "published gate")
 	serves(2)
-	says(offered(t, l, 3, 20, 20, 20, 20, 20), "rejected") // without its three worst rows, the version trails by 40 nats
+	says(offered(t, l, 3, 20, 20, 20, 20, 20), "rejected", "published gate") // without its three worst rows, the version trails by 40 nats
 	serves(2)
 	says(rows(t, l, 50, 0.7, 0.4, 0.5))
 	says(rows(t, l, 50, 0.7, 0.8, 0.4), "published rollback") // the anchor beats both the newest version and the baseline
@@ -191,6 +192,42 @@ func TestLabelsThatStandStill(t *testing.T) {
 	}
 }
 
+// A run of labels that the model from before it has predicted is no outage, however long it is.
+func TestExpectedRun(t *testing.T) {
+	l := newTestLine(t, Config{}, nil)
+	offered(t, l, 1)
+	rows(t, l, 200, 0.7, 0.4, 0.5)
+	for range 500 {
+		at := l.Counted()[0]
+		if _, err := l.Step(Answered{
+			Range: tidemill.Range{First: at, Next: at + 1}, By: 1, Live: true,
+			Prior: []float32{0.7}, Newest: []float32{0.001}, Before: []float32{0.001}, Labels: []float32{0},
+		}); err != nil || l.Stuck() {
+			t.Fatalf("at row %d: %v, %s", at, err, l.Watch())
+		}
+	}
+}
+
+// A version that trails its predecessor is rejected, unless it beats the baseline or wins on the last rows.
+func TestTrails(t *testing.T) {
+	l := newTestLine(t, Config{}, nil)
+	offered(t, l, 1)
+	behind := slices.Repeat([]float64{1}, 100)
+	for name, c := range map[string]struct {
+		offer Offer
+		want  bool
+	}{
+		"broken":                   {Offer{Worse: behind, Loss: 1.2, Baseline: 0.7}, true},
+		"not a number":             {Offer{Worse: slices.Repeat([]float64{math.NaN()}, 9), Loss: math.NaN(), Baseline: 0.7}, true},
+		"better than the baseline": {Offer{Worse: behind, Loss: 1.2, Baseline: 2}, false},
+		"follows a change":         {Offer{Worse: append(slices.Clone(behind), -5, -5), Loss: 1.2, Baseline: 0.7}, false},
+	} {
+		if got := l.Trails(&c.offer); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
 // The rule for stuck labels goes by all rows, also if only a sample is scored.
 func TestStuckLabelsInASample(t *testing.T) {
 	for _, c := range []struct {
@@ -223,7 +260,7 @@ func sameLabels(t *testing.T, l *Line, n int) (records []tidemill.Champion) {
 		at := l.Counted()[0]
 		outs, err := l.Step(Answered{
 			Range: tidemill.Range{First: at, Next: at + 1}, By: l.Newest().Version, Live: true,
-			Prior: []float32{0.7}, Newest: []float32{0.001}, Kept: []float32{0.5}, Labels: []float32{0},
+			Prior: []float32{0.7}, Newest: []float32{0.001}, Kept: []float32{0.5}, Before: []float32{1}, Labels: []float32{0},
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -64,7 +64,7 @@ func (c *contest) run(n int, line, rival float64) int {
 		}
 		at := c.l.Counted()[0]
 		if at%500 == 0 { // reset the takeover limit to its minimum, as a new version would
-			c.l.s.Since = 0
+
 		}
 		e := Answered{
 			Range: tidemill.Range{First: at, Next: at + 1}, By: 1, Live: true, Labels: []float32{float32(y)},

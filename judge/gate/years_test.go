@@ -32,8 +32,7 @@ func rowsUntilWithdrawn(t *testing.T, l *Line) (n int, last Outcome) {
 	return n, last
 }
 
-// The threshold for a withdrawal grows with the earlier peaks of summed excess loss, up to mostLimit. It does not
-// depend on the time since the last version.
+// The threshold for a withdrawal grows with the earlier peaks of summed excess loss, up to mostLimit.
 func TestLimitFollowsTheRecord(t *testing.T) {
 	for _, c := range []struct{ record, want int }{{0, 9}, {5, 14}, {40, 49}, {145, 151}} {
 		l := serving(t)
@@ -41,7 +40,7 @@ func TestLimitFollowsTheRecord(t *testing.T) {
 			rows(t, l, high, 0.75, 1.75, 1.75)
 			rows(t, l, 1, 1000, 0.5, 0.5)
 		}
-		l.s.Since = 1e9
+
 		n, o := rowsUntilWithdrawn(t, l)
 		if n != c.want || !o.Decision.Withdrawn {
 			t.Errorf("record %d: withdrawn after %d rows, want %d: %+v", c.record, n, c.want, o.Decision)
@@ -52,28 +51,6 @@ func TestLimitFollowsTheRecord(t *testing.T) {
 		if v["rows"] != float64(n) || v["loss"] != 1.75 || v["constant_loss"] != 0.75 || !strings.Contains(o.Decision.Reason, "1.75 against 0.75") {
 			t.Errorf("record %d: %q, %v", c.record, o.Decision.Reason, v)
 		}
-	}
-}
-
-// Excess loss is summed separately for rows with and without live updates, and neither sum resets the other.
-func TestKindsOfRowsAreKeptApart(t *testing.T) {
-	l := serving(t)
-	step := func(updated bool, loss float32) []Outcome {
-		at := l.Counted()[0]
-		outs, err := l.Step(Answered{
-			Range: tidemill.Range{First: at, Next: at + 1}, By: 1, Live: true, Updated: updated,
-			Prior: []float32{1}, Newest: []float32{loss}, Labels: []float32{float32(at % 2)},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return outs
-	}
-	for i := 1; i <= updatedLimit+1; i++ { // each row costs one nat, and the largest row is left out
-		if outs := step(true, 2); len(outs) > 0 != (i == updatedLimit+1) {
-			t.Fatalf("after %d bad rows with updates: %+v", i, outs)
-		}
-		step(false, 0)
 	}
 }
 

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -86,5 +87,40 @@ func TestTrainingGoesOnBetweenMoves(t *testing.T) {
 			t.Errorf("there was nothing to train, and something was granted: %s", got)
 		}
 		t.Logf("rows %v: %s", rows, got)
+	}
+}
+
+// A leaving server hands over its first shard alone, and the others in groups.
+func TestShardsLeaveTogether(t *testing.T) {
+	const shards = 32
+	c := New(Config{Batch: 10, Every: 1 << 40, Partitions: 1, Shards: shards, Window: 1 << 20})
+	workers := map[string]int{"w": 1}
+	var events []Event
+	writes := 0
+	settle := func(first ...Event) {
+		for events = first; len(events) > 0; events = events[1:] {
+			for _, e := range c.Step(&events[0]) {
+				switch a := &e.Assignment; e.Kind {
+				case WriteAssignment:
+					writes++
+					joined := wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Joined: true, AtEnd: true}
+					events = append(events, Event{Kind: Assigned, Assignment: *a}, Event{Kind: ReportIn, Report: joined})
+				case CopyShard:
+					events = append(events, Event{Kind: Copied, Number: e.Number}, Event{Kind: Copied, Number: e.Number})
+				case SettleShard:
+					events = append(events, Event{Kind: Settled, Number: e.Number})
+				}
+			}
+		}
+	}
+	settle(
+		Event{Kind: Lead, Assignment: tidemill.Assignment{Job: "j", Cut: tidemill.Cut{0}}},
+		Event{Kind: Members, Workers: workers, PS: []string{"p1"}},
+		Event{Kind: Recovered, Number: 1, Assignment: tidemill.Assignment{Cut: tidemill.Cut{0}}},
+	)
+	writes = 0
+	settle(Event{Kind: Members, Workers: workers, PS: []string{"p2"}, Leaving: map[string]bool{"p1": true}})
+	if owners := c.Assignment().Shards; writes != 3 || slices.ContainsFunc(owners, func(o tidemill.Owner) bool { return o.Member != "p2" }) {
+		t.Errorf("after %d changes of the assignment, the owners are %v", writes, owners)
 	}
 }

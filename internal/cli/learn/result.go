@@ -108,8 +108,7 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	if judged != nil {
 		r.Decision, r.Reason = judged.Decision, judged.Reason
 		if last := &versions[len(versions)-1]; last != judged {
-			l.notes = append(l.notes, fmt.Sprintf("version %d serves, which was trained on %s of the %s rows. The last version, %d, was %s: %s",
-				judged.Number, display.Count(judged.Examples), display.Count(st.Examples), last.Number, cmp.Or(last.Decision, "not judged"), last.Reason))
+			l.notes = append(l.notes, earlierServes(judged, last, st.Examples))
 			r.Notes = append(r.Notes, l.notes[len(l.notes)-1])
 		}
 	}
@@ -128,6 +127,12 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	}
 
 	return &r, nil
+}
+
+// earlierServes says that a version serves instead of the last one. rows is the number of rows that the job has trained.
+func earlierServes(serves, last *judge.VersionStatus, rows int64) string {
+	return fmt.Sprintf("version %d serves, which was trained on %s of the %s rows. The last version, %d, was %s: %s",
+		serves.Number, display.Count(serves.Examples), display.Count(rows), last.Number, last.Decision, last.Reason)
 }
 
 // classes returns the label's values in the order of the predictions, or nil if the job does not list them.

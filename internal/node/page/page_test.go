@@ -205,22 +205,21 @@ func TestUnreachableTrainerIsReported(t *testing.T) {
 func TestAlerts(t *testing.T) {
 	for name, c := range map[string]struct {
 		job   jobs.Status
-		model Model
 		want  string // part of the expected alert; "" if none is expected
 		minor bool
 	}{
-		"well":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, Model{}, "", false},
-		"young":     {jobs.Status{State: tidemill.JobRunning}, Model{}, "", false},
-		"paused":    {jobs.Status{Job: "j", State: tidemill.JobPaused, Reason: "too many bad rows", Champion: 1}, Model{}, "too many bad rows", false},
-		"failed":    {jobs.Status{State: tidemill.JobFailed, Reason: "no rows", Champion: 1}, Model{}, "no rows", false},
-		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, Model{}, "so the baseline is served", false},
-		"behind it": {jobs.Status{State: tidemill.JobRunning, Champion: 3, Live: &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}}, Model{}, "The serving version 3 does worse", false},
-		"too late":  {jobs.Status{State: tidemill.JobFinished}, Model{}, "no more will be created", false},
-		"judged":    {jobs.Status{State: tidemill.JobFinished, Judging: true}, Model{}, "", false},
-		"notice":    {jobs.Status{State: tidemill.JobRunning, Champion: 1, Notices: []wire.Notice{{What: "column x stopped coming"}}}, Model{}, "column x", true},
-		"slow":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, Model{CatchesUp: -1, Behind: 7}, "7 rows are waiting", true},
+		"well":      {jobs.Status{State: tidemill.JobRunning, Champion: 1}, "", false},
+		"young":     {jobs.Status{State: tidemill.JobRunning}, "", false},
+		"paused":    {jobs.Status{Job: "j", State: tidemill.JobPaused, Reason: "too many bad rows", Champion: 1}, "too many bad rows", false},
+		"failed":    {jobs.Status{State: tidemill.JobFailed, Reason: "no rows", Champion: 1}, "no rows", false},
+		"constant":  {jobs.Status{State: tidemill.JobRunning, Champion: 1, Constant: []float32{0.5}}, "The constant baseline serves", false},
+		"behind it": {jobs.Status{State: tidemill.JobRunning, Champion: 3, Live: &gate.Reign{Version: 3, Rows: 200, Loss: 2, Constant: 1}}, "The serving version 3 does worse", false},
+		"too late":  {jobs.Status{State: tidemill.JobFinished}, "no more will be made", false},
+		"judged":    {jobs.Status{State: tidemill.JobFinished, Judging: true}, "", false},
+		"notice":    {jobs.Status{State: tidemill.JobRunning, Champion: 1, Notices: []wire.Notice{{What: "column x stopped coming"}}}, "Column x", true},
+		"slow":      {jobs.Status{State: tidemill.JobRunning, Champion: 1, Lag: []wire.Lag{{Rows: 7, Seconds: 90}}}, "7 rows wait", true},
 	} {
-		got := jobAlerts(&c.job, &c.model)
+		got := jobAlerts(&c.job, "m")
 		switch {
 		case c.want == "" && len(got) > 0:
 			t.Errorf("%s: %+v", name, got)

@@ -1,0 +1,70 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/source"
+	natsource "github.com/tidemill/tidemill/internal/source/nats"
+)
+
+const (
+	// expireLasts is how long the disk stays full. It covers a pass of the node's retention.
+	expireLasts = 12 * time.Second
+	// exitWithin is the time in which a node notices that its NATS server has deadlocked, and exits.
+	exitWithin = 12 * time.Second
+	// The topic whose rows expire gets ballastWrites small writes, of which retention keeps ballastBytes.
+	ballastWrites, ballastBytes = 400, 96 << 10
+)
+
+// expireOnFullDisk fills the stream's disk while retention deletes old rows. The NATS server can then deadlock.
+func (c *chaos) expireOnFullDisk(ctx context.Context, s *fleetNode) error {
+	if err := writeBallast(ctx, c.fleet.streamURL()); err != nil {
+		c.logf("      no rows will expire: %v", err) // other faults can be the cause
+	}
+	return c.fillDisk(ctx, fault{kind: faultExpire, lasts: expireLasts}, s)
+}
+
+// writeBallast appends to a topic that no job reads, and limits its size.
+func writeBallast(ctx context.Context, streamURL string) error {
+	const name = "ballast"
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	nc, err := broker.Dial(ctx, streamURL, broker.DialConfig{Name: name})
+	if err != nil {
+		return err
+	}
+	defer nc.Close()
+	stream, err := natsource.New(nc, natsource.Config{})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	schema := arrow.NewSchema([]arrow.Field{{Name: "n", Type: arrow.PrimitiveTypes.Int64}}, nil)
+	topic, err := stream.Create(ctx, name, 1, schema)
+	if errors.Is(err, tidemill.ErrExists) {
+		topic, err = stream.Open(ctx, name)
+	}
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
+	defer b.Release()
+	b.Field(0).AppendEmptyValues(1)
+	row := b.NewRecordBatch()
+	defer row.Release()
+	for range ballastWrites {
+		if _, err := topic.Append(ctx, 0, row, ""); err != nil {
+			return err
+		}
+	}
+	return stream.SetKeep(ctx, name, source.Keep{Bytes: ballastBytes})
+}

@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"cmp"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tidemill/tidemill"
+)
+
+func TestWatchdog(t *testing.T) {
+	for name, c := range map[string]struct {
+		full    bool          // the disk is full for a moment as the server stops answering
+		silence time.Duration // how long the server does not answer
+		want    error
+	}{
+		"slow":                  {false, 30 * time.Second, nil},
+		"deadlocked":            {false, time.Hour, tidemill.ErrUnavailable},
+		"deadlocked, full disk": {true, 10 * time.Second, tidemill.ErrFull},
+		"brief, full disk":      {true, 3 * time.Second, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			stop, began := make(chan struct{}), time.Now().Add(time.Minute)
+			defer close(stop)
+			ask := func() {
+				if time.Now().After(began) {
+					select {
+					case <-time.After(time.Until(began.Add(c.silence))):
+					case <-stop:
+					}
+				}
+			}
+			w := watch(stop, ask, func() bool { return c.full && time.Since(began).Abs() < 2*time.Second })
+			time.Sleep(time.Until(began))
+			if err := cmp.Or(w.Stalled(), w.Hung()); err != nil {
+				t.Fatalf("%s: while the server answers: %v", name, err)
+			}
+			time.Sleep(9500 * time.Millisecond)
+			if stalled := w.Stalled() != nil; stalled != (c.silence >= 10*time.Second) {
+				t.Errorf("%s: stalled is %v", name, stalled)
+			}
+			time.Sleep(2 * time.Minute)
+			if err := w.Hung(); !errors.Is(err, c.want) || (w.Stalled() == nil) != (c.want == nil) {
+				t.Errorf("%s: got %v and %v, want %v", name, err, w.Stalled(), c.want)
+			}
+			if c.want != nil && !errors.Is(w.call(func() { <-stop }), c.want) {
+				t.Errorf("%s: a call to the hung server does not fail", name)
+			}
+		})
+	}
+}
