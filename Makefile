@@ -93,6 +93,7 @@ full-schedules: ## the gate under 1,000 simulated schedules of faults
 
 full-mutants: ## all mutants of the protocol, each of which the simulator must catch
 	go run ./internal/sim/mutants
+	go run ./internal/gatebench/rules
 
 full-duckdb: ## windowed aggregates compared with DuckDB, which pip fetches
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" && "$$dir/bin/pip" install --quiet duckdb \

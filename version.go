@@ -95,8 +95,8 @@ type Champion struct {
 	Kind   string `json:"kind"`             // gate, promote, rollback, withdraw or fence
 	// Provisional is true if the version is not proven yet.
 	Provisional bool `json:"provisional,omitempty"`
-	// Frozen is true if the version serves without live parameter updates, because the labels seem to have stopped
-	// changing. It is set only in records of kind "gate".
+	// Frozen is true if the version serves without live parameter updates, because a newer one was rejected or
+	// the labels seem to have stopped changing. It is set only in records of kind "gate".
 	Frozen bool `json:"frozen,omitempty"`
 	// Constant is set in a record of kind withdraw. It is the constant baseline that serves instead of the version,
 	// with one value per output.

@@ -27,7 +27,8 @@ const (
 // expireOnFullDisk fills the stream's disk while retention deletes old rows. The NATS server can then deadlock.
 func (c *chaos) expireOnFullDisk(ctx context.Context, s *fleetNode) error {
 	if err := writeBallast(ctx, c.fleet.streamURL()); err != nil {
-		c.logf("      no rows will expire: %v", err) // other faults can be the cause
+		c.logf("      the fault is left out: %v", err) // other faults can be the cause
+		return nil
 	}
 	return c.fillDisk(ctx, fault{kind: faultExpire, lasts: expireLasts}, s)
 }
@@ -47,6 +48,9 @@ func writeBallast(ctx context.Context, streamURL string) error {
 		return err
 	}
 	defer stream.Close()
+	if err := holdCounted(ctx, stream); err != nil {
+		return err
+	}
 	schema := arrow.NewSchema([]arrow.Field{{Name: "n", Type: arrow.PrimitiveTypes.Int64}}, nil)
 	topic, err := stream.Create(ctx, name, 1, schema)
 	if errors.Is(err, tidemill.ErrExists) {
@@ -67,4 +71,18 @@ func writeBallast(ctx context.Context, streamURL string) error {
 		}
 	}
 	return stream.SetKeep(ctx, name, source.Keep{Bytes: ballastBytes})
+}
+
+// holdCounted keeps the node from dropping trained rows to free space. The ledger needs them.
+func holdCounted(ctx context.Context, stream source.Stream) error {
+	topic, err := stream.Open(ctx, countsTopic)
+	if err != nil {
+		return err
+	}
+	defer topic.Close()
+	info, err := topic.Info(ctx)
+	if err != nil {
+		return err
+	}
+	return topic.Retain(ctx, "ledger", info.First)
 }

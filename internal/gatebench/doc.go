@@ -2,5 +2,6 @@
 // losses. The command "tidemill bench gate" prints the results.
 //
 // Steady runs streams that never change, on which the gate should do nothing. Replay runs a small online learner on real and
-// simulated streams that do change, and measures the loss that clients get. Both give the same results on every run.
+// simulated streams that do change, and measures the loss that clients get. Situations does the same for jobs
+// with live updates, label delays, backlogs and outages. All give the same results on every run.
 package gatebench

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -217,15 +218,28 @@ func fullStreamAttrs(t *diskspace.Topic) []any {
 
 func mib(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20)) }
 
+// errStillOpen means that a broker could not be closed, so that no other can start in this process.
+var errStillOpen = errors.New("the stream could not be closed")
+
 // freeSpaceAtStart drops rows that no job needs, before the stream accepts connections. It is used when the disk is too
 // full for the node to start.
-func (n *Node) freeSpaceAtStart(ctx context.Context, cfg broker.Config) error {
+func (n *Node) freeSpaceAtStart(ctx context.Context, cfg broker.Config) (err error) {
 	cfg.Listen, cfg.TLS, cfg.Allow = "", nil, nil
 	b, err := broker.Start(cfg)
 	if err != nil {
 		return err
 	}
-	defer b.Close()
+	defer func() {
+		if hung := b.Close(); hung != nil {
+			err = fmt.Errorf("%w: %w", hung, errStillOpen)
+		}
+	}()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() { // after a failed write, each further request would wait for its timeout
+		_ = b.Broken(ctx)
+		cancel()
+	}()
 	nc, err := b.Conn(ctx)
 	if err != nil {
 		return err

@@ -84,7 +84,10 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		cfg.TLS, cfg.Allow = tls, streamPermissions
 	}
 	if diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk).Give(); diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
-		if err := n.freeSpaceAtStart(ctx, cfg); err != nil {
+		switch err := n.freeSpaceAtStart(ctx, cfg); {
+		case errors.Is(err, errStillOpen):
+			return nil, err
+		case err != nil:
 			n.log.Warn("the disk is nearly full, and old rows could not be dropped", "err", err)
 		}
 	}

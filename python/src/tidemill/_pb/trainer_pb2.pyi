@@ -579,7 +579,7 @@ class MemberList(_message.Message):
     def __init__(self, members: _Optional[_Iterable[_Union[Member, _Mapping]]] = ...) -> None: ...
 
 class Member(_message.Message):
-    __slots__ = ("id", "addr", "roles", "slots", "profiles", "protocols", "leaving", "unreached", "version")
+    __slots__ = ("id", "addr", "roles", "slots", "profiles", "protocols", "leaving", "unreached", "version", "rules")
     ID_FIELD_NUMBER: _ClassVar[int]
     ADDR_FIELD_NUMBER: _ClassVar[int]
     ROLES_FIELD_NUMBER: _ClassVar[int]
@@ -589,6 +589,7 @@ class Member(_message.Message):
     LEAVING_FIELD_NUMBER: _ClassVar[int]
     UNREACHED_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    RULES_FIELD_NUMBER: _ClassVar[int]
     id: str
     addr: str
     roles: _containers.RepeatedScalarFieldContainer[str]
@@ -598,7 +599,8 @@ class Member(_message.Message):
     leaving: bool
     unreached: _containers.RepeatedScalarFieldContainer[str]
     version: str
-    def __init__(self, id: _Optional[str] = ..., addr: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., slots: _Optional[int] = ..., profiles: _Optional[_Iterable[str]] = ..., protocols: _Optional[_Union[Protocols, _Mapping]] = ..., leaving: bool = ..., unreached: _Optional[_Iterable[str]] = ..., version: _Optional[str] = ...) -> None: ...
+    rules: int
+    def __init__(self, id: _Optional[str] = ..., addr: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., slots: _Optional[int] = ..., profiles: _Optional[_Iterable[str]] = ..., protocols: _Optional[_Union[Protocols, _Mapping]] = ..., leaving: bool = ..., unreached: _Optional[_Iterable[str]] = ..., version: _Optional[str] = ..., rules: _Optional[int] = ...) -> None: ...
 
 class Protocols(_message.Message):
     __slots__ = ("min", "max")
@@ -609,7 +611,7 @@ class Protocols(_message.Message):
     def __init__(self, min: _Optional[int] = ..., max: _Optional[int] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes", "served", "windows", "bounds")
+    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes", "served", "windows", "bounds", "problems", "rules", "regression")
     class ShardsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -658,6 +660,9 @@ class Job(_message.Message):
     SERVED_FIELD_NUMBER: _ClassVar[int]
     WINDOWS_FIELD_NUMBER: _ClassVar[int]
     BOUNDS_FIELD_NUMBER: _ClassVar[int]
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    RULES_FIELD_NUMBER: _ClassVar[int]
+    REGRESSION_FIELD_NUMBER: _ClassVar[int]
     job: str
     model: str
     topic: str
@@ -699,7 +704,24 @@ class Job(_message.Message):
     served: ServedLoss
     windows: WindowCheck
     bounds: _containers.RepeatedCompositeFieldContainer[Bound]
-    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., windows: _Optional[_Union[WindowCheck, _Mapping]] = ..., bounds: _Optional[_Iterable[_Union[Bound, _Mapping]]] = ...) -> None: ...
+    problems: _containers.RepeatedCompositeFieldContainer[Problem]
+    rules: int
+    regression: bool
+    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., windows: _Optional[_Union[WindowCheck, _Mapping]] = ..., bounds: _Optional[_Iterable[_Union[Bound, _Mapping]]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., rules: _Optional[int] = ..., regression: bool = ...) -> None: ...
+
+class Problem(_message.Message):
+    __slots__ = ("kind", "severity", "title", "what", "remedy")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    SEVERITY_FIELD_NUMBER: _ClassVar[int]
+    TITLE_FIELD_NUMBER: _ClassVar[int]
+    WHAT_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    severity: str
+    title: str
+    what: str
+    remedy: str
+    def __init__(self, kind: _Optional[str] = ..., severity: _Optional[str] = ..., title: _Optional[str] = ..., what: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class Bound(_message.Message):
     __slots__ = ("kind", "what")
@@ -720,7 +742,7 @@ class WindowCheck(_message.Message):
     def __init__(self, rows: _Optional[int] = ..., column: _Optional[str] = ..., share: _Optional[float] = ...) -> None: ...
 
 class ServedLoss(_message.Message):
-    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay")
+    __slots__ = ("loss", "baseline_loss", "rows", "version", "of", "versions_loss", "delay", "at_delay", "regression")
     LOSS_FIELD_NUMBER: _ClassVar[int]
     BASELINE_LOSS_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -729,6 +751,7 @@ class ServedLoss(_message.Message):
     VERSIONS_LOSS_FIELD_NUMBER: _ClassVar[int]
     DELAY_FIELD_NUMBER: _ClassVar[int]
     AT_DELAY_FIELD_NUMBER: _ClassVar[int]
+    REGRESSION_FIELD_NUMBER: _ClassVar[int]
     loss: float
     baseline_loss: float
     rows: int
@@ -737,7 +760,8 @@ class ServedLoss(_message.Message):
     versions_loss: float
     delay: str
     at_delay: bool
-    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ...) -> None: ...
+    regression: bool
+    def __init__(self, loss: _Optional[float] = ..., baseline_loss: _Optional[float] = ..., rows: _Optional[int] = ..., version: _Optional[int] = ..., of: _Optional[str] = ..., versions_loss: _Optional[float] = ..., delay: _Optional[str] = ..., at_delay: bool = ..., regression: bool = ...) -> None: ...
 
 class Blocked(_message.Message):
     __slots__ = ("to", "from_addr", "to_addr")
