@@ -138,7 +138,7 @@ func decodeVersion(m *judgepb.Version) VersionStatus {
 	if s := m.GetServed(); s != nil {
 		v.Served = &tidemill.ServedLoss{
 			Loss: s.GetLoss(), Baseline: s.GetBaselineLoss(), Rows: s.GetRows(), Version: s.GetVersion(), Of: s.GetOf(), VersionsLoss: s.GetVersionsLoss(),
-			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(),
+			Delay: s.GetDelay(), AtDelay: s.GetAtDelay(), Regression: s.GetRegression(),
 		}
 	}
 	for _, o := range m.GetOrigins() {

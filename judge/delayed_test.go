@@ -201,13 +201,15 @@ func TestBacklogAtTheLabelDelay(t *testing.T) {
 				s := &lateStream{newWorld(t, 3, mem.Config{}), c.delay, make(tidemill.Cut, 3)}
 				end := tidemill.Cut{steps * stepRows / 3, steps * stepRows / 3, steps * stepRows / 3}
 				var want float64
+				var proofs []int64
 				for n := int64(1); n <= steps; n++ {
 					if loss := s.step(c.view(n)); n > steps-6 {
 						want += loss / 6
 					}
 					s.version(n, c.view(n), end)
+					proofs = append(proofs, s.cut.Rows())
 				}
-				s.trainsLine(tidemill.JobFinished, end.Rows())
+				s.trainsLine(tidemill.JobFinished, proofs...)
 				_, stop := s.judges("a", nil)
 				retry.Sleep(t.Context(), time.Minute)
 				stop()

@@ -73,16 +73,17 @@ func TestOrderGoesFirst(t *testing.T) {
 		w := newWorld(t, 1, mem.Config{})
 		w.stream = slowStream{w.stream}
 		w.trains(tidemill.JobRunning)
+		appendRows := func(n int64) { w.append(0, labelled(t, predicttest.Rows(500, uint64(n)), opinion(t, 1))) }
 		write := func(n int64) {
 			f := opinion(t, 1)
 			f.Version.Number, f.Version.Cut, f.Version.Job, f.Version.Lineage = n, tidemill.Cut{500 * n}, "m", "1"
 			f.Spec.Gate.Prove = tidemill.ProveLine
-			w.append(0, labelled(t, predicttest.Rows(500, uint64(n)), f))
 			must(t, snapshot.WriteVersion(t.Context(), w.b, f))
 		}
 		j, stop := w.judges("a", nil)
 		defer stop()
 		for n := int64(1); n <= 4; n++ {
+			appendRows(n)
 			write(n)
 			j.Offered("m")
 			retry.Sleep(t.Context(), time.Minute)
@@ -90,6 +91,10 @@ func TestOrderGoesFirst(t *testing.T) {
 		if rec := w.serves(); rec == nil || rec.Version != 4 {
 			t.Fatalf("%+v serves", rec)
 		}
+		for n := int64(5); n < 5+waiting; n++ {
+			appendRows(n)
+		}
+		synctest.Wait() // new rows make the judge poll, and it must find all the versions at once
 		for n := int64(5); n < 5+waiting; n++ {
 			write(n)
 		}

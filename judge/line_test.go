@@ -32,9 +32,9 @@ func lined(t *testing.T, number int64, cut, ready tidemill.Cut) *snapshot.Versio
 }
 
 // trainsLine writes the record of a job with gate.prove: line and an initial backlog of the given number of rows.
-func (w *world) trainsLine(state string, backlog int64) {
+func (w *world) trainsLine(state string, proofs ...int64) {
 	w.t.Helper()
-	a := tidemill.Assignment{Job: "m", Lineage: "1", State: state, Spec: predicttest.Spec("m"), Proofs: []int64{backlog}}
+	a := tidemill.Assignment{Job: "m", Lineage: "1", State: state, Spec: predicttest.Spec("m"), Proofs: proofs}
 	a.Spec.Gate.Prove = tidemill.ProveLine
 	value, err := json.Marshal(&a)
 	must(w.t, err)

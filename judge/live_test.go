@@ -64,7 +64,10 @@ func (s *script) follow() (stop func() []tidemill.Cut) {
 		cuts []tidemill.Cut
 	)
 	wg.Go(func() {
-		err := s.judge.Follow(ctx, "m", func(d *delta.Delta) error { cuts = append(cuts, d.Cut); return nil })
+		err := tidemill.ErrConflict
+		for errors.Is(err, tidemill.ErrConflict) { // a replica subscribes again when its deltas were discarded
+			err = s.judge.Follow(ctx, "m", func(d *delta.Delta) error { cuts = append(cuts, d.Cut); return nil })
+		}
 		if !errors.Is(err, context.Canceled) {
 			s.t.Error(err)
 		}

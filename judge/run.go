@@ -229,12 +229,11 @@ func (r *run) judge(ctx context.Context) {
 	}
 }
 
-// fail publishes an error that keeps the run from judging, and returns it. The next status replaces it. err may be nil.
-func (r *run) fail(err error) error {
+// fail publishes an error that keeps the run from judging. The next status replaces it. err may be nil.
+func (r *run) fail(err error) {
 	if err != nil && !errors.Is(err, errNone) && !errors.Is(err, context.Canceled) {
 		r.report.amend(func(s *wire.Judging) { s.Trouble = errtext.WithoutKind(err.Error()) })
 	}
-	return err
 }
 
 // close stops reading, and frees the models and rows.
@@ -251,7 +250,12 @@ func (r *run) close() {
 // main judges until every version has its decision and no more will be made, ctx ends, or an error occurs.
 func (r *run) main(ctx context.Context) error {
 	r.takeWoken() // clear earlier wake-ups, so that the run ends if the model has no version
-	if err := retry.Do(ctx, r.log, "read the model's versions", func() error { return r.fail(r.recover(ctx)) }); err != nil {
+	err := retry.Do(ctx, r.log, "read the model's versions", func() error {
+		err := r.recover(ctx)
+		r.fail(err)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	r.wake()

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	lagEvery = 5 * time.Second
-	lagMarks = 720 // number of samples of the log ends to keep
+	lagEvery     = 5 * time.Second
+	stalledEvery = 10 * time.Second // for a job that cannot train
+	lagMarks     = 720              // number of samples of the log ends to keep
 )
 
 // endSample is the end offsets of a job's partitions at one time.
@@ -72,6 +73,7 @@ func (r *run) lag(ctx context.Context) {
 	var marks []endSample
 	var seen int64
 	var idle time.Duration
+	began := time.Now()
 	for ; ctx.Err() == nil; r.activity.pause(ctx, seen, lagEvery, idle) {
 		seen, idle = r.activity.count(), lagEvery
 		r.t.mu.Lock()
@@ -83,7 +85,11 @@ func (r *run) lag(ctx context.Context) {
 		}
 		cut, trains := r.trained(ctx, &a)
 		info := r.topicInfo
+		if !trains && time.Since(began) < lagEvery { // the job's server is starting
+			continue
+		}
 		if !trains { // no worker reports new rows, so the cached description of the topic would get old
+			idle = stalledEvery
 			info = func(ctx context.Context, name string) (source.Info, error) {
 				return source.InfoOf(ctx, r.t.cfg.Source, &a, name)
 			}

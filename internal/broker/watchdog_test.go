@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
 )
 
 func TestWatchdog(t *testing.T) {
@@ -33,15 +34,15 @@ func TestWatchdog(t *testing.T) {
 				}
 			}
 			w := watch(stop, ask, func() bool { return c.full && time.Since(began).Abs() < 2*time.Second })
-			time.Sleep(time.Until(began))
+			retry.Sleep(t.Context(), time.Until(began))
 			if err := cmp.Or(w.Stalled(), w.Hung()); err != nil {
 				t.Fatalf("%s: while the server answers: %v", name, err)
 			}
-			time.Sleep(9500 * time.Millisecond)
+			retry.Sleep(t.Context(), 9500*time.Millisecond)
 			if stalled := w.Stalled() != nil; stalled != (c.silence >= 10*time.Second) {
 				t.Errorf("%s: stalled is %v", name, stalled)
 			}
-			time.Sleep(2 * time.Minute)
+			retry.Sleep(t.Context(), 2*time.Minute)
 			if err := w.Hung(); !errors.Is(err, c.want) || (w.Stalled() == nil) != (c.want == nil) {
 				t.Errorf("%s: got %v and %v, want %v", name, err, w.Stalled(), c.want)
 			}

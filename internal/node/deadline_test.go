@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/retry"
 )
 
 // A shutdown that hangs ends with an error, whether a signal or a failure began it.
@@ -21,7 +22,7 @@ func TestLastDeadline(t *testing.T) {
 			defer cancel()
 			began := time.Now()
 			err := n.withDeadline(ctx, func(stopping func(error)) error {
-				time.Sleep(time.Hour)
+				retry.Sleep(t.Context(), time.Hour)
 				if cause == nil {
 					cancel()
 				} else {

@@ -63,9 +63,7 @@ func (c *contest) run(n int, line, rival float64) int {
 			return []float32{float32(math.Log1p(math.Exp((1 - 2*y) * (z + off*c.rng.NormFloat64()))))}
 		}
 		at := c.l.Counted()[0]
-		if at%500 == 0 { // reset the takeover limit to its minimum, as a new version would
 
-		}
 		e := Answered{
 			Range: tidemill.Range{First: at, Next: at + 1}, By: 1, Live: true, Labels: []float32{float32(y)},
 			Prior: []float32{math.Ln2}, Newest: loss(line), Rivals: map[string][]float32{"wide": loss(rival)},

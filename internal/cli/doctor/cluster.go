@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -81,19 +82,20 @@ func (e *exam) cluster(ctx context.Context) {
 // editions lists the jobs by their edition of the rules.
 func (e *exam) editions(all []jobs.Status) {
 	const mostNamed = 5
-	by := map[int][]string{}
+	by := map[string][]string{}
 	for i := range all {
 		if j := &all[i]; j.Rules != nil {
-			by[*j.Rules] = append(by[*j.Rules], j.Job)
+			name := strconv.Itoa(*j.Rules)
+			by[name] = append(by[name], j.Job)
 		}
 	}
 	var parts []string
-	for _, rules := range slices.Sorted(maps.Keys(by)) {
-		names := strings.Join(by[rules], ", ")
-		if len(by[rules]) > mostNamed {
-			names = fmt.Sprintf("%d jobs", len(by[rules]))
+	for _, edition := range slices.Sorted(maps.Keys(by)) {
+		names := strings.Join(by[edition], ", ")
+		if len(by[edition]) > mostNamed {
+			names = fmt.Sprintf("%d jobs", len(by[edition]))
 		}
-		parts = append(parts, fmt.Sprintf("edition %d: %s", rules, names))
+		parts = append(parts, fmt.Sprintf("edition %s: %s", edition, names))
 	}
 	if len(parts) > 0 {
 		e.note("editions", OK, "%s; the newest is %d", "", strings.Join(parts, "; "), tidemill.RulesNow)
