@@ -258,6 +258,9 @@ func (k *taker) store(ctx context.Context) error {
 				return err
 			}
 		}
+		if whole { // drop what was deleted since an earlier pass, which could leave a gap in a chain of records
+			maps.DeleteFunc(k.c.Store, func(name string, _ Blob) bool { _, ok := listed[name]; return !ok })
+		}
 		fresh := maps.Clone(listed)
 		maps.DeleteFunc(fresh, func(name string, b Blob) bool {
 			had, ok := k.c.Store[name]
@@ -270,10 +273,8 @@ func (k *taker) store(ctx context.Context) error {
 		if !whole && !gone {
 			return nil
 		}
-		if gone { // a copied record may refer to the deleted blob, so list everything again
-			maps.DeleteFunc(k.c.Store, func(name string, _ Blob) bool { _, ok := listed[name]; return !ok })
-		}
-		whole = gone
+
+		whole = gone // a copied record may refer to the deleted blob, so copy the newer records too
 	}
 }
 
