@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/lexer"
 	"github.com/goccy/go-yaml/parser"
 	"github.com/goccy/go-yaml/token"
 	"golang.org/x/text/encoding/unicode"
@@ -29,13 +28,13 @@ func parseYAML(data []byte, file string) (root ast.Node, err error) {
 		}
 	}()
 	text := string(Plain(data))
-	tokens := lexer.Tokenize(text)
+	tokens := tokenize(text)
 	if at, what := checkShape(tokens); at != nil {
 		return nil, &tidemill.InputError{Place: placeOf(at, file), What: what}
 	}
 	f, err := parser.Parse(tokens, 0)
 	if err != nil && strings.Contains(text, "\u00a0") { // code copied from a web page often has non-breaking spaces
-		tokens = lexer.Tokenize(strings.ReplaceAll(text, "\u00a0", " "))
+		tokens = tokenize(strings.ReplaceAll(text, "\u00a0", " "))
 		if at, _ := checkShape(tokens); at == nil {
 			if g, gerr := parser.Parse(tokens, 0); gerr == nil {
 				f, err = g, nil
