@@ -163,6 +163,9 @@ func checkNeighbour(t *testing.T, r *release, s *appsv1.StatefulSet) {
 	if i < 0 {
 		t.Fatalf("no network policy covers %s", s.Name)
 	}
+	if ports := r.policies[i].Spec.Ingress[0].Ports; strings.HasSuffix(s.Name, "-bucket") && (len(ports) != 1 || ports[0].Port.IntValue() != 9000) {
+		t.Errorf("%s admits the ports %v", s.Name, ports)
+	}
 	for _, from := range r.sets {
 		admitted := slices.ContainsFunc(r.policies[i].Spec.Ingress[0].From, func(p networkingv1.NetworkPolicyPeer) bool {
 			return selects(p.PodSelector.MatchLabels, from.Spec.Template.Labels)

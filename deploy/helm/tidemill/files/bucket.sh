@@ -19,7 +19,8 @@ admin() { echo "$1" | weed shell -master=127.0.0.1:9333 -filer=127.0.0.1:8888; }
 ) &
 
 # The master, the volume server and the filer have no passwords, so they listen on loopback.
+# Port 19000 has none either, and cannot have an address of its own. The systemd unit and the chart close it.
 # Data files grow on demand: -volume.max is high so that only the disk limits them.
 exec weed -logtostderr server -dir="$BUCKET_DIR" -ip=127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB=1024 \
   -volume.max=10000 -volume.preStopSeconds=0 \
-  -s3 -s3.ip.bind="${BUCKET_LISTEN%:*}" -s3.port="${BUCKET_LISTEN##*:}" -s3.port.iceberg=0 -s3.iam=false
+  -s3 -s3.ip.bind="${BUCKET_LISTEN%:*}" -s3.port="${BUCKET_LISTEN##*:}" -s3.port.grpc=19000 -s3.port.iceberg=0 -s3.iam=false

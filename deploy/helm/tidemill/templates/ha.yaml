@@ -231,7 +231,8 @@ spec:
   selector:
     matchLabels:
       {{- $selector | nindent 6 }}
-{{- if $.Values.networkPolicy.enabled }}
+{{- /* The bucket always has a policy, because SeaweedFS's port 19000 lets anyone add an administrator. */}}
+{{- if or $.Values.networkPolicy.enabled (not $nats) }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -245,6 +246,7 @@ spec:
       {{- $selector | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
+    {{- if $.Values.networkPolicy.enabled }}
     - from:
         - podSelector:
             matchLabels:
@@ -252,6 +254,14 @@ spec:
         - podSelector:
             matchLabels:
               {{- $selector | nindent 14 }}
+      {{- if not $nats }}
+      ports:
+        - {port: 9000}
+      {{- end }}
+    {{- else }}
+    - ports:
+        - {port: 9000}
+    {{- end }}
     {{- if and $nats $.Values.networkPolicy.producers }}
     - from:
         {{- toYaml $.Values.networkPolicy.producers | nindent 8 }}
