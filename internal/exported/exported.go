@@ -73,7 +73,9 @@ func IsFile(name string) bool {
 // Open reads the file at path and decodes it with Decode. Its errors name the file.
 func Open(ctx context.Context, path string) (*File, error) {
 	data, err := readKnown(path)
-	if err != nil {
+	if errors.Is(err, tidemill.ErrCorrupt) {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	} else if err != nil {
 		return nil, &tidemill.InputError{Place: tidemill.Place{File: path}, What: patherr.Cause(err).Error(), Remedy: "name a file that `tidemill export` wrote"}
 	}
 	f, err := Decode(ctx, data)
@@ -95,11 +97,35 @@ func readKnown(path string) ([]byte, error) {
 		return b.Bytes(), err
 	}
 	if info, err := f.Stat(); err == nil {
+		if err := verifyLarge(f, info.Size()); err != nil {
+			return nil, err
+		}
 		b.Grow(int(info.Size()) + bytes.MinRead)
 	}
 	_, err = b.ReadFrom(f)
 	return b.Bytes(), err
 }
+
+// verifyLarge checks the checksum of a large file without holding the file in memory.
+func verifyLarge(f io.ReaderAt, size int64) error {
+	const large = 64 << 20
+	if size < large {
+		return nil
+	}
+	sum, want := sha256.New(), make([]byte, sha256.Size)
+	if _, err := f.ReadAt(want, size-sha256.Size); err != nil {
+		return err
+	}
+	if _, err := io.CopyBuffer(sum, io.NewSectionReader(f, 0, size-sha256.Size), make([]byte, 1<<20)); err != nil {
+		return err
+	}
+	if !bytes.Equal(sum.Sum(nil), want) {
+		return errChecksum
+	}
+	return nil
+}
+
+var errChecksum = damaged("its checksum does not match")
 
 // Decode verifies and unpacks an exported model. A damaged one is tidemill.ErrCorrupt; another kind of file or a newer format is
 // tidemill.ErrInvalid. Decode does not keep data. The caller closes the File.
@@ -109,7 +135,7 @@ func Decode(ctx context.Context, data []byte) (*File, error) {
 	}
 	end := len(data) - sha256.Size
 	if end < headerBytes || sha256.Sum256(data[:end]) != [sha256.Size]byte(data[end:]) {
-		return nil, damaged("its checksum does not match")
+		return nil, errChecksum
 	}
 	if n := binary.LittleEndian.Uint32(data[len(magic):]); n != format {
 		return nil, tidemill.Invalid("the exported model has format %d, and this program reads format %d", "use the program that wrote it, or a newer one", n, format)
@@ -135,15 +161,21 @@ func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
 	var first struct {
 		Version tidemill.Version `json:"version"`
 	}
-	entries := map[string][]byte{}
+	entries, most := map[string][]byte{}, 1
 	for len(rest) > 0 {
 		name, after, okName := cutField(rest)
 		data, after, okData := cutField(after)
 		if !okName || !okData {
 			return damaged("an entry ends beyond the file")
 		}
-		if len(entries) == 0 && snapshot.Unseal(data, &first) != nil {
-			return damaged("its first entry is not a manifest")
+		if len(entries) == 0 {
+			if snapshot.Unseal(data, &first) != nil {
+				return damaged("its first entry is not a manifest")
+			}
+			most += len(data) / 32 // the manifest lists every other entry with a checksum
+		}
+		if len(entries) >= most {
+			return damaged("it has more entries than its manifest lists")
 		}
 		if err := snapshot.Create(ctx, f.Store, string(name), data); err != nil {
 			return errors.Join(ctx.Err(), damaged(fmt.Sprintf("the name %.80q is invalid or repeated", name)))

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 const sample = "../../serving/modelfile/testdata/fraud.tidemill"
@@ -103,4 +105,16 @@ func FuzzDecode(f *testing.F) {
 			t.Errorf("an error of the wrong kind: %v", err)
 		}
 	})
+}
+
+// A large damaged file is refused without being read into memory.
+func TestLargeDamagedFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "m.tidemill")
+	if err := errors.Join(os.WriteFile(path, []byte("\x89TMMODEL"), 0o644), os.Truncate(path, 100<<20)); err != nil {
+		t.Fatal(err)
+	}
+	var err error
+	if took := testrun.Allocated(func() { _, err = Open(t.Context(), path) }); !errors.Is(err, tidemill.ErrCorrupt) || took > 10<<20 {
+		t.Errorf("%v after %d bytes", err, took)
+	}
 }
