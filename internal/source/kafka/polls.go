@@ -227,12 +227,15 @@ func (l *poller) next() (out []requested, req *kmsg.FetchRequest, over bool) {
 	req.MaxBytes = maxResponseBytes
 	wait := longPoll
 	_, most := s.share()
+	deferred := map[*subscription]bool{}
 	for _, pl := range l.subs {
 		i := slices.IndexFunc(out, func(a requested) bool { return a.topic == pl.topic && a.id == pl.id && a.p == pl.p })
 		switch {
-		// the buffer is full, or the request already has this partition at another offset
-		case pl.size >= most, i >= 0 && out[i].from != pl.at:
+		case pl.size >= most: // the buffer is full
 			wait = shortPoll
+			continue
+		case i >= 0 && out[i].from != pl.at: // the request already has this partition at another offset
+			wait, deferred[pl] = shortPoll, true
 			continue
 		case i >= 0:
 			out[i].subs = append(out[i].subs, pl)
@@ -252,6 +255,9 @@ func (l *poller) next() (out []requested, req *kmsg.FetchRequest, over bool) {
 		rp.Partition, rp.FetchOffset, rp.CurrentLeaderEpoch, rp.PartitionMaxBytes = pl.p, pl.at, pl.epoch, int32(most)
 		req.Topics[t].Partitions = append(req.Topics[t].Partitions, rp)
 	}
+	// The deferred subscriptions go first next time. One at the end of the log gets no records, and would keep its place.
+	first := slices.DeleteFunc(slices.Clone(l.subs), func(pl *subscription) bool { return !deferred[pl] })
+	l.subs = append(first, slices.DeleteFunc(l.subs, func(pl *subscription) bool { return deferred[pl] })...)
 	req.MaxWaitMillis = int32(wait.Milliseconds())
 	return out, req, false
 }

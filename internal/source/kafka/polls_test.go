@@ -114,3 +114,34 @@ func TestManyPartitions(t *testing.T) {
 		t.Errorf("a record for each took %v", d)
 	}
 }
+
+// A reader that waits at the end of a partition does not hold up another reader of that partition.
+func TestReadersAtDifferentOffsets(t *testing.T) {
+	const records = 40
+	c := cluster(t, kfake.SeedTopics(1, "p"))
+	prod := producer(t, c.ListenAddrs(), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	for i := range records {
+		value := fmt.Appendf(nil, `{"id": %d, "pad": "%02000d"}`, i, 0)
+		if err := prod.ProduceSync(within(t), &kgo.Record{Topic: "p", Value: value}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := stream(t, kafka.Config{
+		Spec:          &tidemill.KafkaSpec{Brokers: c.ListenAddrs(), Format: tidemill.KafkaJSON, Schema: []tidemill.ColumnSpec{{Name: "id", Type: "int64"}}},
+		PrefetchBytes: 4 << 10,
+	})
+	top, err := s.Open(within(t), "p")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var readers [2]source.Reader
+	for i := range readers {
+		if readers[i], err = top.Reader(within(t), 0, 0); err != nil {
+			t.Fatal(err)
+		}
+		defer readers[i].Close()
+	}
+	readTo(t, readers[0], 10, 1)
+	readTo(t, readers[1], records, 1)
+	readTo(t, readers[0], records, 1)
+}
