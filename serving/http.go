@@ -28,9 +28,9 @@ func (s *Server) Body(w http.ResponseWriter, r *http.Request) (data []byte, done
 
 // Refuse responds with the HTTP status for err and the body {"error": "…"}.
 func Refuse(w http.ResponseWriter, err error) {
-	switch {
-	case errors.Is(err, httpbody.ErrTooLarge):
-		writeError(w, http.StatusRequestEntityTooLarge, httpbody.ErrTooLarge.Error())
+	switch large, isLarge := errors.AsType[httpbody.TooLargeError](err); {
+	case isLarge:
+		writeError(w, http.StatusRequestEntityTooLarge, large.Error())
 	case errors.Is(err, httpbody.ErrSlow):
 		w.Header().Set("Connection", "close") // the rest of the body may still arrive
 		writeError(w, http.StatusRequestTimeout, httpbody.ErrSlow.Error())

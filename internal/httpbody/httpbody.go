@@ -24,11 +24,18 @@ const (
 	DefaultTotal = 8 * DefaultMax
 )
 
-// Errors for a body that exceeds its limit, and for one that arrives more slowly than rpc.BodyRate.
-var (
-	ErrTooLarge = fmt.Errorf("the body is too large: %w", tidemill.ErrInvalid)
-	ErrSlow     = fmt.Errorf("the body came too slowly: %w", tidemill.ErrInvalid)
-)
+// ErrSlow is the error for a body that arrives more slowly than rpc.BodyRate.
+var ErrSlow = fmt.Errorf("the body came too slowly: %w", tidemill.ErrInvalid)
+
+// TooLargeError is the error for a body that exceeds a limit. Its value is that limit in bytes.
+type TooLargeError int64
+
+func (e TooLargeError) Error() string {
+	return fmt.Sprintf("the body is too large: the limit is %d bytes after decompression (send fewer rows in a request)", int64(e))
+}
+
+// Unwrap returns tidemill.ErrInvalid.
+func (TooLargeError) Unwrap() error { return tidemill.ErrInvalid }
 
 // An Account tracks one request's use of the memory that all requests share. The first rpc.SmallBody bytes are not
 // charged, so that large requests cannot block small ones.
@@ -101,7 +108,7 @@ func (b *steadyBody) Read(p []byte) (int, error) {
 // than limit bytes.
 func Read(w http.ResponseWriter, r *http.Request, limit int64, held *Account) ([]byte, error) {
 	if r.ContentLength > limit {
-		return nil, ErrTooLarge
+		return nil, TooLargeError(limit)
 	}
 	setDeadline := http.NewResponseController(w).SetReadDeadline
 	defer setDeadline(time.Time{}) //nolint:errcheck // if deadlines are unsupported, there is none to clear
@@ -131,7 +138,7 @@ func Read(w http.ResponseWriter, r *http.Request, limit int64, held *Account) ([
 		return nil, bodyError(err, encoding)
 	}
 	if int64(len(data)) > limit {
-		return nil, ErrTooLarge
+		return nil, TooLargeError(limit)
 	}
 	return data, nil
 }
@@ -149,7 +156,7 @@ func bodyError(err error, encoding string) error {
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		return ErrTooLarge
+		return TooLargeError(large.Limit)
 	case errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, ErrSlow):
 		return err
 	case encoding != "":

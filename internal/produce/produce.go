@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"time"
 
@@ -77,7 +76,7 @@ func (r *runner) file(ctx context.Context, i int) (err error) {
 		opts.Wait = inferenceWait
 	}
 	if r.topic != nil && opts.Schema == nil {
-		opts.Types = typesOf(r.info.Schema, opts.Types)
+		opts.Continue(r.info.Schema)
 	}
 	if r.cfg.DeadLetter != nil {
 		opts.Bad = r.bad
@@ -184,15 +183,6 @@ func (r *runner) refreshInfo(ctx context.Context) (err error) {
 		r.res.Next = append(r.res.Next, 0)
 	}
 	return nil
-}
-
-func typesOf(schema *arrow.Schema, given map[string]arrow.DataType) map[string]arrow.DataType {
-	types := make(map[string]arrow.DataType, schema.NumFields())
-	for _, f := range schema.Fields() {
-		types[f.Name] = f.Type
-	}
-	maps.Copy(types, given)
-	return types
 }
 
 // prepare creates the topic, or extends its schema so that it can hold rows of schema.

@@ -30,6 +30,8 @@ type Request struct {
 	Decoding func(context.Context) (done func(), err error)
 	// Hold is called with the size of each decoded part, in bytes. An error from it refuses the request. It may be nil.
 	Hold func(bytes int64) error
+	// MaxBytes limits the size of the decoded rows; 0 means no limit.
+	MaxBytes int64
 }
 
 // Append adds the rows of a request to cfg.Topic, which it creates or extends as Run does. It also uses the fields
@@ -62,7 +64,7 @@ func Append(ctx context.Context, stream source.Stream, cfg Config, req Request) 
 
 // request decodes, checks and appends the rows of req.
 func (r *runner) request(ctx context.Context, req *Request) error {
-	d := &decoded{hold: req.Hold}
+	d := &decoded{req: req}
 	defer d.release()
 	if err := r.decode(ctx, req, d); err != nil || len(d.chunks) == 0 {
 		return err
@@ -140,14 +142,15 @@ type decoded struct {
 	schema   *arrow.Schema // the topic's columns, followed by the new ones
 	chunks   []file.Chunk
 	warnings []string
-	hold     func(int64) error // callback from Request.Hold; may be nil
+	req      *Request
+	bytes    int64 // size of the chunks
 }
 
 func (d *decoded) release() {
 	for _, c := range d.chunks {
 		c.Rows.Release()
 	}
-	d.chunks = nil
+	d.chunks, d.bytes = nil, 0
 }
 
 // hasValues reports whether the named column, or any column if name is "", has a value in some row.
@@ -162,12 +165,45 @@ func (d *decoded) hasValues(name string) bool {
 	return false
 }
 
-// count passes a number of bytes to Request.Hold.
+// count adds to the size of the rows, and passes the number to Request.Hold.
 func (d *decoded) count(bytes int) error {
-	if d.hold == nil || bytes <= 0 {
+	d.bytes += int64(max(0, bytes))
+	if err := d.req.check(d.bytes); err != nil || d.req.Hold == nil || bytes <= 0 {
+		return err
+	}
+	return d.req.Hold(int64(bytes))
+}
+
+// check returns an error if decoded rows of this size exceed the limit.
+func (req *Request) check(bytes int64) error {
+	if req.MaxBytes > 0 && bytes > req.MaxBytes {
+		return tidemill.Invalid("the rows take more than %d bytes in memory", "send fewer rows in a request", req.MaxBytes)
+	}
+	return nil
+}
+
+// checkCells returns an error if the rows would exceed the limit even without values, because a missing value takes
+// as much space as any other. The rows will have the columns of all schemas, which may be nil.
+func (req *Request) checkCells(format file.Format, schemas ...*arrow.Schema) error {
+	var rowBytes int64
+	counted := map[string]bool{}
+	for _, s := range schemas {
+		for i := 0; s != nil && i < s.NumFields(); i++ {
+			f := s.Field(i)
+			bits := 32 // the offset of a text or a list
+			if t, ok := f.Type.(arrow.FixedWidthDataType); ok {
+				bits = t.BitWidth()
+			}
+			if !counted[f.Name] {
+				rowBytes += int64(bits / 8)
+			}
+			counted[f.Name] = true
+		}
+	}
+	if req.check(rowBytes*int64(len(req.Body)/2)) == nil { // a row has at least two bytes
 		return nil
 	}
-	return d.hold(int64(bytes))
+	return req.check(rowBytes * int64(file.CountRows(req.Body, format)))
 }
 
 // decode fills d with the rows of req, in the form in which they are appended. It detects every error that the rows can
@@ -181,6 +217,9 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 		defer done()
 	}
 	opts := r.cfg.Read
+	if err := req.checkCells(opts.Format, r.info.Schema); err != nil {
+		return err
+	}
 	if r.topic != nil && strings.EqualFold(opts.Encoding, "utf-8") && opts.Decimal != ',' {
 		// Fast path: most requests are written by programs and have exactly the topic's columns. Other requests, and
 		// all errors, take the slower path below.
@@ -193,10 +232,14 @@ func (r *runner) decode(ctx context.Context, req *Request, d *decoded) error {
 	opts.Plain, opts.Empty, opts.Widen, opts.Key = true, true, true, r.cfg.KeyColumn
 	opts.InferRows = len(req.Body) + 1 // infer the schema from all rows, because any row may add a column
 	if r.topic != nil {
-		opts.Types = typesOf(r.info.Schema, nil)
+		opts.Continue(r.info.Schema)
 	}
 	rs, err := file.OpenRows(r.in.name, bytes.NewReader(req.Body), opts)
 	if err != nil {
+		return err
+	}
+	if err := req.checkCells(opts.Format, r.info.Schema, rs.Schema()); err != nil {
+		rs.Close()
 		return err
 	}
 	if err := r.read(ctx, rs, d); err != nil || len(d.chunks) == 0 {

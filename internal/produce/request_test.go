@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/mem"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func infoOf(t testing.TB, s source.Stream) source.Info {
@@ -165,7 +166,12 @@ func FuzzRequest(f *testing.F) {
 		if csv {
 			cfg.Read.Format, cfg.Read.Header = file.CSV, true
 		}
-		first, err := Append(t.Context(), s, cfg, req)
+		var first Result
+		var err error
+		// A refused body takes memory in proportion to its size.
+		if took := testrun.Allocated(func() { first, err = Append(t.Context(), s, cfg, req) }); err != nil && took > 8<<20+1024*len(body) {
+			t.Fatalf("a body of %d bytes takes %d before it is refused: %v", len(body), took, err)
+		}
 		if err != nil && (!errors.Is(err, tidemill.ErrInvalid) || first.Rows > 0 || infoOf(t, s).Schema.NumFields() != 1) {
 			t.Fatalf("%+v, %v", first, err)
 		}

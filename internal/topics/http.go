@@ -78,13 +78,7 @@ func (a *Appender) Append(w http.ResponseWriter, r *http.Request, topic string) 
 	default:
 		return out, fmt.Errorf("%d appends are in progress, try again: %w", cap(a.handling), tidemill.ErrUnavailable)
 	}
-	req, decoded := produce.Request{Body: body, Key: key}, int64(0)
-	req.Hold = func(n int64) error {
-		if decoded += n; decoded > maxDecodedBytes {
-			return tidemill.Invalid("the rows take more than %d bytes in memory", "send fewer rows in a request", maxDecodedBytes)
-		}
-		return held.Add(n)
-	}
+	req := produce.Request{Body: body, Key: key, Hold: held.Add, MaxBytes: maxDecodedBytes}
 	if len(body) > rpc.SmallBody {
 		req.Decoding = a.waitToDecode
 	}
@@ -172,8 +166,13 @@ func readContentType(h http.Header, body []byte, opts *file.Options) error {
 	if opts.Encoding = params["charset"]; opts.Encoding == "" && body[0] < 0xFE {
 		opts.Encoding = "utf-8"
 	}
+	if strings.HasSuffix(kind, "+json") { // such as application/cloudevents+json
+		kind = "application/json"
+	}
 	switch kind {
-	case "application/json", "application/jsonl", "application/jsonlines", "application/x-jsonlines", "application/ndjson", "application/x-ndjson":
+	case "application/msgpack":
+		return tidemill.Invalid("the content type %q is not supported", "send JSON; in Fluent Bit, set the output's format to json", kind)
+	case "application/json", "text/json", "application/jsonl", "application/jsonlines", "application/x-jsonlines", "application/ndjson", "application/x-ndjson":
 		opts.Format = file.JSONL
 	case "text/csv", "application/csv":
 		opts.Format, opts.Header = file.CSV, true

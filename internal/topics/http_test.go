@@ -97,7 +97,7 @@ func TestRefusedBodies(t *testing.T) {
 	}
 	r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(row))
 	r.ContentLength = httpbody.DefaultMax + 1
-	if _, err := a.Append(httptest.NewRecorder(), r, "t"); !errors.Is(err, httpbody.ErrTooLarge) {
+	if _, err := a.Append(httptest.NewRecorder(), r, "t"); !errors.Is(err, httpbody.TooLargeError(httpbody.DefaultMax)) {
 		t.Errorf("a large body: %v", err)
 	}
 	// A short body can decode to a large number of cells.

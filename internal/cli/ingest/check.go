@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -61,12 +60,7 @@ func checkFile(ctx context.Context, cfg produce.Config, base *arrow.Schema, name
 	defer f.Close()
 	opts := cfg.Read
 	if base != nil {
-		types := map[string]arrow.DataType{}
-		for _, c := range base.Fields() {
-			types[c.Name] = c.Type
-		}
-		maps.Copy(types, cfg.Read.Types)
-		opts.Types = types
+		opts.Continue(base)
 	}
 	if cfg.DeadLetter != nil {
 		opts.Bad = func(file.BadRow) error { return nil }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 	"unsafe"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -14,6 +15,7 @@ import (
 // cell holds one parsed value until it is appended to a builder. Its slices are valid until the next record is read.
 type cell struct {
 	null   bool
+	form   form // set by the caller of a parseFunc
 	i      int64
 	u      uint64
 	f      float64
@@ -23,6 +25,15 @@ type cell struct {
 	floats []float64
 	texts  [][]byte
 }
+
+// form tells whether the format marks a value as a number or as a string, as JSON does.
+type form uint8
+
+const (
+	unmarkedValue form = iota
+	bareValue
+	quotedValue
+)
 
 func (c *cell) reset() {
 	c.null, c.list = false, false
@@ -70,6 +81,12 @@ func noValue(b []byte) bool {
 	return false
 }
 
+// Missing reports whether b is a word for a missing value in a column of type t, which is not text. An infinite time, as
+// PostgreSQL writes it, is missing too.
+func Missing(t arrow.DataType, b []byte) bool {
+	return noValue(b) || (t.ID() == arrow.TIMESTAMP || t.ID() == arrow.DATE32) && Infinite(b)
+}
+
 // decimalComma reports whether b is a number with a decimal comma, such as 12,5.
 func decimalComma(b []byte) bool {
 	_, _, ok := plainNumber(nil, b, ',')
@@ -97,14 +114,33 @@ func (r reading) normalize(b []byte, buf *[64]byte) ([]byte, bool) {
 	return out, ok
 }
 
+// alters describes how a numeric column would alter a value that may be a code. It returns "" if the value is a number,
+// or if the column's type was declared.
+func (r reading) alters(b []byte, c *cell) string {
+	switch {
+	case !r.lossless || c.form == bareValue || len(b) < 2:
+		return ""
+	case (b[0] == '0' || b[0] == '+') && codeLike(b):
+		return fmt.Sprintf("%s would lose its leading zero or plus as a number", clip(b))
+	case !r.widened && (c.form != quotedValue || numeric(b)):
+		return ""
+	}
+	var buf [64]byte
+	_, fig, ok := plainNumber(buf[:0], b, r.mark)
+	if ok && (fig.power && r.widened || fig.spaced && c.form == quotedValue && !fig.money) {
+		return fmt.Sprintf("%s may be a code, which would be altered as a number", clip(b))
+	}
+	return ""
+}
+
 func parseInt(bits int, r reading) parseFunc {
 	return func(b []byte, c *cell) string {
 		if v, ok := quickInt(b); ok && bits == 64 {
 			c.i = v
 			return ""
 		}
-		if r.lossless && len(b) > 1 && (b[0] == '0' || b[0] == '+') && codeLike(b) {
-			return fmt.Sprintf("%s would lose its leading zero or plus as a number", clip(b))
+		if what := r.alters(b, c); what != "" {
+			return what
 		}
 		v, err := strconv.ParseInt(str(b), 10, bits)
 		if err != nil && !errors.Is(err, strconv.ErrRange) {
@@ -142,6 +178,9 @@ func parseUint(bits int) parseFunc {
 
 func parseFloat(bits int, r reading) parseFunc {
 	return func(b []byte, c *cell) string {
+		if what := r.alters(b, c); what != "" {
+			return what
+		}
 		if bits == 64 && r.mark != ',' {
 			if v, ok := quickFloat(b); ok {
 				c.f = v
@@ -216,11 +255,14 @@ func parseTimestamp(unit arrow.TimeUnit, order Order) parseFunc {
 	}
 }
 
-func parseDate(order Order) parseFunc {
+func parseDate(r reading) parseFunc {
 	return func(b []byte, c *cell) string {
-		t, ok := parseMoment(b, order)
+		t, ok := parseMoment(b, r.order)
 		if !ok {
 			return fmt.Sprintf("date as in 2006-01-02 expected, found %s", clip(b))
+		}
+		if r.lossless && !t.Equal(t.Truncate(24*time.Hour)) {
+			return fmt.Sprintf("%s would lose its time of day as a date", clip(b))
 		}
 		c.i = int64(arrow.Date32FromTime(t))
 		return ""
@@ -255,7 +297,7 @@ func parserOf(t arrow.DataType, r reading) parseFunc {
 	case *arrow.TimestampType:
 		return parseTimestamp(t.Unit, r.order)
 	case *arrow.Date32Type:
-		return parseDate(r.order)
+		return parseDate(r)
 	case *arrow.ListType:
 		switch t.Elem().ID() {
 		case arrow.INT64, arrow.FLOAT64, arrow.FLOAT32, arrow.STRING:

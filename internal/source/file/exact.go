@@ -19,7 +19,7 @@ func OpenExact(name string, text []byte, format Format, schema *arrow.Schema) (R
 	}
 	d := &Decision{Format: format, Columns: columnsOf(opts.Schema), schema: opts.Schema}
 	for range d.Columns {
-		d.readings = append(d.readings, reading{mark: '.', exact: true})
+		d.readings = append(d.readings, reading{mark: '.', exact: true, lossless: true})
 	}
 	switch header, _, _ := bytes.Cut(text, []byte{'\n'}); {
 	case format == JSONL:

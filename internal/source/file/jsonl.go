@@ -2,14 +2,15 @@ package file
 
 import (
 	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // jsonScanner reads JSON objects, one per line or as the elements of a list. Values may be numbers, strings, booleans,
@@ -25,6 +26,9 @@ type jsonScanner struct {
 	next        int             // predicted column of the next member, assuming that members are in column order
 	skipUnknown bool            // whether members that are not columns are skipped; set for the records of a message broker
 	text        []byte          // buffer for unescaped strings
+	path        []byte          // dotted name of the current member, if it is in a nested object
+	items       [][]byte        // buffer for the items of a list
+	rules       *RecordRules    // nil unless Records.SetRules was called
 	skip        map[string]bool // names of members that are skipped, regardless of their value
 	inner       map[string]bool // names of objects that contain columns, such as a for the column a.b
 	layer       Layer           // the nested object that is being read, if the record wraps its columns in an envelope
@@ -88,21 +92,30 @@ func (s *jsonScanner) bind(cols []column) error {
 
 func (s *jsonScanner) observe(in *inference) *fault {
 	type seen struct {
-		name  string
-		value jsonValue
+		column int // index in the inference; -1 if the column is new
+		name   string
+		value  jsonValue
 	}
 	var all []seen
-	f := s.object(func(name []byte, _ int, v jsonValue) *fault {
-		v.text = append([]byte(nil), v.text...)
-		all = append(all, seen{string(name), v})
-		return nil
+	columns, nameBytes := len(in.names), in.nameBytes
+	f := s.object(func(name []byte, at int, v jsonValue) *fault {
+		if i, ok := in.at[str(name)]; ok {
+			all = append(all, seen{column: i, value: v})
+			return nil
+		}
+		columns, nameBytes = columns+1, nameBytes+len(name)
+		all = append(all, seen{-1, string(name), v})
+		return tooManyMembers(columns, nameBytes, at)
 	})
 	if f != nil {
 		return f
 	}
 	in.rows++
 	for _, o := range all {
-		i := in.column(o.name)
+		i := o.column
+		if i < 0 {
+			i = in.column(o.name)
+		}
 		if o.value.kind == jsonNumber || o.value.kind == jsonBool {
 			in.cols[i].sample(o.value.text)
 		}
@@ -121,7 +134,26 @@ func (s *jsonScanner) observe(in *inference) *fault {
 			in.typed(i, arrow.ListOf(numberType(o.value.whole)))
 		case jsonStrings:
 			in.typed(i, arrow.ListOf(arrow.BinaryTypes.String))
+		case jsonOther:
+			in.cols[i].other = true
 		}
+	}
+	return nil
+}
+
+// Limits on the names of JSON members, in bytes. A nested member's name includes those of the objects around it.
+const (
+	MaxName  = 4096      // one name
+	maxNames = 512 << 10 // all different names together, so that a topic's schema fits into one message
+)
+
+// tooManyMembers returns a fault if the members that were seen so far cannot all be columns.
+func tooManyMembers(n, nameBytes, at int) *fault {
+	switch {
+	case n > rows.MaxColumns:
+		return &fault{at: at, fatal: true, what: fmt.Sprintf("the rows have more than %d different fields", rows.MaxColumns), remedy: "put wide features into lists"}
+	case nameBytes > maxNames:
+		return &fault{at: at, fatal: true, what: fmt.Sprintf("the names of the fields have more than %d bytes together", maxNames), remedy: "use shorter names"}
 	}
 	return nil
 }
@@ -152,7 +184,7 @@ func (s *jsonScanner) fillMissing(cells []cell) *fault {
 		}
 		s.next = i + 1
 		if !ok && s.inner[str(name)] {
-			if v.kind == jsonNull || s.outer {
+			if v.kind == jsonNull || s.outer || s.rules.unusedWithin(s.cols, name) {
 				return nil // all columns within the object are missing
 			}
 			return &fault{at: v.at, what: fmt.Sprintf("field %s: object expected, found %s", clip(name), v.kind)}
@@ -172,15 +204,40 @@ func (s *jsonScanner) fillMissing(cells []cell) *fault {
 			return &fault{at: at, what: fmt.Sprintf("field %s appears twice", clip(name))}
 		}
 		s.set[i] = true
-		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && !s.skipUnknown && (len(v.text) == 0 || !isText(s.cols[i].typ) && noValue(v.text)) {
-			return nil // in a file, an empty string is null as in CSV, and so is NA in a non-text column
+		if !cells[i].null || v.kind == jsonNull || v.kind == jsonString && s.missing(&s.cols[i], v.text) || s.rules.marks(i, v.text) {
+			return nil
 		}
-		if what := s.value(&s.cols[i], v, &cells[i]); what != "" {
-			return &fault{at: v.at, what: fmt.Sprintf("field %q: %s", s.cols[i].name, what), column: i + 1}
+		switch what := s.value(&s.cols[i], v, &cells[i]); {
+		case what == "":
+			cells[i].null = false
+		case s.rules.unused(i):
+			cells[i].reset()
+			cells[i].null = true
+		default:
+			return &fault{at: v.at, what: fmt.Sprintf("field %q: %s", s.cols[i].name, what), remedy: s.remedy(&s.cols[i], v), column: i + 1}
 		}
-		cells[i].null = false
 		return nil
 	})
+}
+
+// missing reports whether a string stands for a missing value. As in CSV, these are the empty string, and words such as
+// NA in a column that is not text.
+func (s *jsonScanner) missing(col *column, text []byte) bool {
+	if s.skipUnknown && (s.rules == nil || isText(col.typ)) {
+		return false
+	}
+	return len(text) == 0 || !isText(col.typ) && Missing(col.typ, text)
+}
+
+// remedy returns advice for a value that its column cannot hold, or "".
+func (s *jsonScanner) remedy(col *column, v jsonValue) string {
+	if v.kind != jsonString || isText(col.typ) || !numeric(bytes.ReplaceAll(v.text, []byte(" "), nil)) {
+		return ""
+	}
+	if s.skipUnknown {
+		return "if the field holds codes, list it as text under stream.kafka.schema"
+	}
+	return fmt.Sprintf("if the field holds codes, make the topic with `tidemill produce --schema` and the line %s: text", col.name)
 }
 
 // value converts v to the type of col. It returns a description of the problem, or "" on success.
@@ -189,12 +246,19 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 		if v.kind != jsonNumbers && v.kind != jsonStrings {
 			return "list expected, found " + v.kind.String()
 		}
-		elem := parserOf(l.Elem(), reading{})
+		elem := parserOf(l.Elem(), reading{lossless: !s.skipUnknown})
+		c.form = bareValue
+		if slices.ContainsFunc(v.items, func(item []byte) bool { return item != nil }) && (v.kind == jsonStrings) != (l.Elem().ID() == arrow.STRING) {
+			return fmt.Sprintf("list of %s expected, found %s", l.Elem(), v.kind)
+		}
 		for _, item := range v.items {
-			if (item.kind == jsonString) != (l.Elem().ID() == arrow.STRING) {
-				return fmt.Sprintf("list of %s expected, found %s in it", l.Elem(), item.kind)
+			if item == nil { // a null item
+				if arrow.IsFloating(l.Elem().ID()) {
+					c.floats = append(c.floats, math.NaN())
+				}
+				continue
 			}
-			if what := elem(item.text, c); what != "" {
+			if what := elem(item, c); what != "" {
 				return what
 			}
 			switch l.Elem().ID() {
@@ -208,6 +272,10 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 		}
 		return ""
 	}
+	c.form = bareValue
+	if v.kind == jsonString {
+		c.form = quotedValue
+	}
 	want := jsonNumber
 	switch col.typ.ID() {
 	case arrow.STRING, arrow.LARGE_STRING, arrow.TIMESTAMP, arrow.DATE32:
@@ -218,7 +286,7 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 	if isText(col.typ) && (v.kind == jsonNumber || v.kind == jsonBool) {
 		return col.parse(v.text, c) // a text column accepts an unquoted value, such as a numeric id
 	}
-	if v.kind == jsonString && want != jsonString && (!s.skipUnknown || want == jsonBool || numeric(v.text)) {
+	if v.kind == jsonString && want != jsonString && (!s.skipUnknown || s.rules != nil || want == jsonBool || numeric(v.text)) {
 		return col.parse(v.text, c) // a number or a boolean may be quoted
 	}
 	if t, ok := col.typ.(*arrow.TimestampType); ok && v.kind == jsonNumber {
@@ -226,6 +294,9 @@ func (s *jsonScanner) value(col *column, v jsonValue, c *cell) string {
 			return col.parse(v.text, c) // the column's parser applies the column's time unit
 		}
 		return parseUnix(v.text, 0, t.Unit, c)
+	}
+	if v.kind == jsonOther {
+		return fmt.Sprintf("%s expected, found %s", want, map[byte]string{'{': "an object", '[': "a list"}[v.text[0]])
 	}
 	if v.kind != want {
 		return fmt.Sprintf("%s expected, found %s", want, v.kind)
@@ -244,19 +315,20 @@ const (
 	jsonBool
 	jsonNumbers
 	jsonStrings
+	jsonOther // a value that no column can hold, such as a list of objects
 )
 
 func (k jsonKind) String() string {
-	return [...]string{"null", "number", "string", "true or false", "list of numbers", "list of strings"}[k]
+	return [...]string{"null", "number", "string", "true or false", "list of numbers", "list of strings", "an object, or a list of values other than numbers or strings"}[k]
 }
 
 // jsonValue is a JSON value as parsed, before conversion to a column type.
 type jsonValue struct {
 	kind  jsonKind
-	at    int    // byte offset in the record
-	text  []byte // text of a number, an unescaped string or a boolean
-	whole bool   // whether the number, or every number in the list, is an integer
-	items []jsonValue
+	at    int      // byte offset in the record
+	text  []byte   // an unescaped string, or the JSON text of any other value
+	whole bool     // whether the number, or every number in the list, is an integer
+	items [][]byte // text of each item of a list, or nil for null; valid until the next list is parsed
 }
 
 // object calls f with each member of the record.
@@ -265,7 +337,7 @@ func (s *jsonScanner) object(f func(name []byte, at int, v jsonValue) *fault) *f
 	if cap(s.text) < len(s.raw) {
 		s.text = make([]byte, 0, 2*len(s.raw)) // allocate up front, because parsed values keep slices of this buffer
 	}
-	p := jsonParser{b: s.raw, text: &s.text, loose: !s.skipUnknown}
+	p := jsonParser{b: s.raw, text: &s.text, items: &s.items, loose: !s.skipUnknown, nullItems: s.rules != nil}
 	bad := s.parse(&p, f)
 	if bad != nil {
 		bad.before = s.before
@@ -278,7 +350,7 @@ func (s *jsonScanner) parse(p *jsonParser, f func(name []byte, at int, v jsonVal
 	if !p.take('{') {
 		return p.want("an object: {")
 	}
-	if bad := s.members(p, nil, f); bad != nil {
+	if bad := s.members(p, 0, f); bad != nil {
 		return bad
 	}
 	p.space()
@@ -289,8 +361,8 @@ func (s *jsonScanner) parse(p *jsonParser, f func(name []byte, at int, v jsonVal
 }
 
 // members calls f with each member of the object that p is inside. Members of a nested object get dotted names, such as
-// a.b.
-func (s *jsonScanner) members(p *jsonParser, within []byte, f func(name []byte, at int, v jsonValue) *fault) *fault {
+// a.b. The first within bytes of s.path are the object's name and a dot. A name is valid only during the call of f.
+func (s *jsonScanner) members(p *jsonParser, within int, f func(name []byte, at int, v jsonValue) *fault) *fault {
 	p.space()
 	if p.take('}') {
 		return nil
@@ -308,8 +380,12 @@ func (s *jsonScanner) members(p *jsonParser, within []byte, f func(name []byte, 
 		if bad != nil {
 			return bad
 		}
-		if len(within) > 0 {
-			name = append(append(within[:len(within):len(within)], '.'), name...)
+		if within+len(name) > MaxName && !s.skipUnknown {
+			return &fault{at: at, what: fmt.Sprintf("a field's name is longer than %d bytes", MaxName), remedy: "use shorter names"}
+		}
+		if within > 0 {
+			s.path = append(s.path[:within], name...)
+			name = s.path
 		}
 		p.space()
 		if !p.take(':') {
@@ -328,12 +404,13 @@ func (s *jsonScanner) members(p *jsonParser, within []byte, f func(name []byte, 
 		case object && (!s.known(name) || s.inner[str(name)]):
 			p.i++
 			if bad = s.deeper(p); bad == nil {
-				bad = s.members(p, name, f)
+				s.path = append(append(s.path[:0], name...), '.')
+				bad = s.members(p, len(s.path), f)
 				p.depth--
 			}
 		default:
 			var v jsonValue
-			if v, bad = p.value(true); bad == nil {
+			if v, bad = p.value(); bad == nil {
 				bad = f(name, at, v)
 			}
 		}
@@ -362,209 +439,4 @@ func (s *jsonScanner) deeper(p *jsonParser) *fault {
 		return &fault{at: p.i, what: fmt.Sprintf("objects are nested more than %d levels deep", most)}
 	}
 	return nil
-}
-
-// jsonParser parses one JSON object. Unless loose is set, it accepts only input that encoding/json also accepts.
-type jsonParser struct {
-	b     []byte
-	i     int
-	depth int
-	text  *[]byte
-	loose bool // allow a trailing comma after the last member, and NaN as Python writes it
-}
-
-func (p *jsonParser) space() {
-	for p.i < len(p.b) && (p.b[p.i] == ' ' || p.b[p.i] == '\t' || p.b[p.i] == '\r' || p.b[p.i] == '\n') {
-		p.i++
-	}
-}
-
-func (p *jsonParser) take(c byte) bool {
-	if p.i < len(p.b) && p.b[p.i] == c {
-		p.i++
-		return true
-	}
-	return false
-}
-
-func (p *jsonParser) want(what string) *fault {
-	if p.i >= len(p.b) {
-		return &fault{at: len(p.b), what: "the line ends where " + what + " was expected"}
-	}
-	return &fault{at: p.i, what: fmt.Sprintf("%s expected, found %s", what, clip(p.b[p.i:min(len(p.b), p.i+10)]))}
-}
-
-func (p *jsonParser) value(lists bool) (jsonValue, *fault) {
-	v := jsonValue{at: p.i}
-	if p.i >= len(p.b) {
-		return v, p.want("a value")
-	}
-	switch c := p.b[p.i]; {
-	case c == '"':
-		v.kind = jsonString
-		var f *fault
-		v.text, f = p.str()
-		return v, f
-	case c == '-' || (c >= '0' && c <= '9'):
-		return p.number()
-	case c == '[' && lists:
-		return p.list()
-	case c == '{' && lists:
-		return v, &fault{at: p.i, what: "found an object where other rows have a single value", remedy: "name its members as columns, such as a.b; if the other rows have null, infer the schema from more rows"}
-	case c == '[' || c == '{':
-		return v, &fault{at: p.i, what: "a list of lists or objects is not supported", remedy: "write it as a string, or leave it out by marking it as skip in a schema"}
-	}
-	for _, w := range []struct {
-		word string
-		kind jsonKind
-	}{{"true", jsonBool}, {"false", jsonBool}, {"null", jsonNull}} {
-		if n := len(w.word); len(p.b)-p.i >= n && string(p.b[p.i:p.i+n]) == w.word {
-			v.kind, v.text = w.kind, p.b[p.i:p.i+n]
-			p.i += n
-			return v, nil
-		}
-	}
-	if n := len("NaN"); p.loose && len(p.b)-p.i >= n && string(p.b[p.i:p.i+n]) == "NaN" {
-		p.i += n
-		return v, nil
-	}
-	return v, p.want("a value")
-}
-
-// skip skips a JSON value of any kind.
-func (p *jsonParser) skip() *fault {
-	from, depth := p.i, 0
-	for p.i < len(p.b) {
-		switch p.b[p.i] {
-		case '"':
-			if _, f := p.str(); f != nil {
-				return f
-			}
-		case '{', '[':
-			depth++
-			p.i++
-		case '}', ']':
-			if depth--; depth >= 0 {
-				p.i++
-			}
-		case ',':
-			if depth > 0 {
-				p.i++
-				continue
-			}
-			depth = -1
-		default:
-			p.i++
-			if depth == 0 && p.i < len(p.b) && p.b[p.i] != ',' && p.b[p.i] != '}' {
-				continue
-			}
-		}
-		if depth <= 0 {
-			break
-		}
-	}
-	if value := bytes.TrimSpace(p.b[from:p.i]); !json.Valid(value) {
-		return &fault{at: from, what: "not a JSON value"}
-	}
-	return nil
-}
-
-// number parses a number according to JSON's grammar, which forbids a leading zero, a plus sign and a bare point.
-func (p *jsonParser) number() (jsonValue, *fault) {
-	v := jsonValue{kind: jsonNumber, at: p.i, whole: true}
-	p.take('-')
-	digits := func() bool {
-		from := p.i
-		for p.i < len(p.b) && p.b[p.i] >= '0' && p.b[p.i] <= '9' {
-			p.i++
-		}
-		return p.i > from
-	}
-	zero := p.i < len(p.b) && p.b[p.i] == '0'
-	from := p.i
-	if !digits() || (zero && p.i-from > 1) {
-		return v, &fault{at: v.at, what: "not a JSON number"}
-	}
-	if p.take('.') {
-		v.whole = false
-		if !digits() {
-			return v, &fault{at: v.at, what: "not a JSON number"}
-		}
-	}
-	if p.i < len(p.b) && (p.b[p.i] == 'e' || p.b[p.i] == 'E') {
-		p.i++
-		v.whole = false
-		if !p.take('+') {
-			p.take('-')
-		}
-		if !digits() {
-			return v, &fault{at: v.at, what: "not a JSON number"}
-		}
-	}
-	v.text = p.b[v.at:p.i]
-	return v, nil
-}
-
-func (p *jsonParser) list() (jsonValue, *fault) {
-	v := jsonValue{kind: jsonNumbers, at: p.i, whole: true}
-	p.i++
-	p.space()
-	if p.take(']') {
-		return v, nil
-	}
-	for {
-		p.space()
-		item, f := p.value(false)
-		if f != nil {
-			return v, f
-		}
-		switch {
-		case item.kind == jsonString && (len(v.items) == 0 || v.kind == jsonStrings):
-			v.kind = jsonStrings
-		case item.kind == jsonNumber && v.kind == jsonNumbers:
-			v.whole = v.whole && item.whole
-		default:
-			return v, &fault{at: item.at, what: "a list must hold only numbers or only strings, found " + item.kind.String() + " in it"}
-		}
-		v.items = append(v.items, item)
-		p.space()
-		if p.take(']') {
-			return v, nil
-		}
-		if !p.take(',') {
-			return v, p.want("',' or ']'")
-		}
-	}
-}
-
-// str reads a string; the result is valid until the next record.
-func (p *jsonParser) str() ([]byte, *fault) {
-	from := p.i
-	p.i++
-	escaped := false
-	for ; p.i < len(p.b); p.i++ {
-		switch c := p.b[p.i]; {
-		case c == '\\':
-			escaped = true
-			p.i++
-		case c == '"':
-			p.i++
-			if !escaped {
-				return p.b[from+1 : p.i-1], nil
-			}
-			var s string
-			if err := json.Unmarshal(p.b[from:p.i], &s); err != nil {
-				if syn, ok := errors.AsType[*json.SyntaxError](err); ok {
-					return nil, &fault{at: from + int(syn.Offset) - 1, what: "bad escape in a string"}
-				}
-				return nil, &fault{at: from, what: "bad string"}
-			}
-			begin := len(*p.text)
-			*p.text = append(*p.text, s...)
-			return (*p.text)[begin:], nil
-		case c < 0x20:
-			return nil, &fault{at: p.i, what: "control character in a string", remedy: "escape it"}
-		}
-	}
-	return nil, &fault{at: from, what: "a string is never closed"}
 }

@@ -6,16 +6,59 @@ import (
 	"io"
 )
 
-// listed reports whether a JSON text is a list of objects or is pretty-printed, instead of having one object per line.
+// listed reports whether a JSON text is a list of objects, is pretty-printed or has several objects in its first line,
+// instead of one object per line.
 func listed(text []byte) bool {
 	for len(text) > 0 {
 		var line []byte
 		line, text, _ = bytes.Cut(text, []byte{'\n'})
 		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\xEF\xBB\xBF"))); len(line) > 0 && !remark(line) {
-			return line[0] == '[' || len(line) == 1 && line[0] == '{'
+			return line[0] == '[' || line[0] == '{' && (len(line) == 1 || concatenated(line))
 		}
 	}
 	return false
+}
+
+// concatenated reports whether another object follows the one with which a line begins.
+func concatenated(line []byte) bool {
+	rest := bytes.TrimSpace(line[objectEnd(line):])
+	return len(rest) > 0 && rest[0] == '{'
+}
+
+// objectEnd returns the position after the object with which text begins, or the length of text if it is not closed.
+func objectEnd(text []byte) int {
+	depth, quoted := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			quoted = !quoted
+		case quoted:
+			i += one(c == '\\')
+		case c == '{':
+			depth++
+		case c == '}':
+			if depth--; depth == 0 {
+				return i + 1
+			}
+		}
+	}
+	return len(text)
+}
+
+// CountRows returns the number of rows in a JSON, CSV or TSV text, without parsing them. It may count too few.
+func CountRows(text []byte, format Format) (n int) {
+	if format == JSONL {
+		for at := bytes.IndexByte(text, '{'); at >= 0; at = bytes.IndexByte(text, '{') {
+			text, n = text[at+objectEnd(text[at:]):], n+1
+		}
+		return n
+	}
+	quoted := false
+	for line := range bytes.Lines(text) {
+		n += one(!quoted && len(bytes.TrimSpace(line)) > 0)
+		quoted = quoted != (bytes.Count(line, []byte{'"'})%2 == 1)
+	}
+	return max(0, n-1)
 }
 
 // remark reports whether line is a comment or a Markdown code fence rather than JSON.

@@ -60,11 +60,13 @@ func (s *jsonScanner) converted(p *jsonParser, name []byte, at int, f func(name 
 	text := bytes.TrimSpace(p.b[from:p.i])
 	if string(text) != "null" {
 		var err error
-		if text, err = s.layer.Convert[str(name)](text); err != nil {
+		if text, err = s.layer.Convert[str(name)](text); err != nil && s.rules.unused(s.at[str(name)]) {
+			return nil
+		} else if err != nil {
 			return &fault{at: from, what: fmt.Sprintf("field %s: %v", clip(name), err)}
 		}
 	}
-	v, bad := (&jsonParser{b: text, text: p.text}).value(true)
+	v, bad := (&jsonParser{b: text, text: p.text, items: p.items, nullItems: p.nullItems}).value()
 	if bad != nil {
 		bad.at = from
 		return bad
@@ -96,7 +98,7 @@ func (in *inference) settleObjects(rowsFollow bool) {
 	}
 	onlyNull := func(name string) bool {
 		i, ok := in.at[name]
-		return ok && in.cols[i].typ == nil && in.cols[i].values == 0 && !in.cols[i].empty
+		return ok && in.cols[i].typ == nil && in.cols[i].values == 0 && !in.cols[i].empty && !in.cols[i].other
 	}
 	var names []string
 	var cols []evidence
@@ -116,6 +118,26 @@ func (in *inference) settleObjects(rowsFollow bool) {
 				names, cols = append(names, within+"before."+member), append(cols, e)
 			}
 		}
+	}
+	in.names, in.cols = names, cols
+	clear(in.at)
+	for i, name := range names {
+		in.at[name] = i
+	}
+}
+
+// leaveOut removes the members that cannot be columns from the inference, unless they were given a type. The scanner
+// then skips them.
+func (d *Decision) leaveOut(in *inference, opts *Options) {
+	var names []string
+	var cols []evidence
+	for i, name := range in.names {
+		if e := &in.cols[i]; name == "" || e.other && e.typ == nil && e.words == 0 && opts.given(name) == nil {
+			d.leftOut = append(d.leftOut, name)
+			d.Warnings = append(d.Warnings, fmt.Sprintf("field %q is left out: a column has a name, and holds numbers, texts, times, or lists of numbers or texts", name))
+			continue
+		}
+		names, cols = append(names, name), append(cols, in.cols[i])
 	}
 	in.names, in.cols = names, cols
 	clear(in.at)

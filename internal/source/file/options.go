@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -125,6 +127,8 @@ type Options struct {
 	Spool *Spool
 	// Mem allocates the arrays that Arrow builds; nil means the Go heap.
 	Mem memory.Allocator
+
+	stored map[string]bool // the columns in Types that have their type from Continue
 }
 
 // Opener opens a file in a format that needs random access. name is used in messages.
@@ -155,6 +159,26 @@ type Rows interface {
 	Next(max int) (Chunk, error)
 	// Close frees the reader's memory. It does not close the underlying input.
 	Close() error
+}
+
+// Continue adds the types of a topic's columns to Types. These may have been inferred from other rows, so a value that
+// they would alter is refused.
+func (o *Options) Continue(topic *arrow.Schema) {
+	types := make(map[string]arrow.DataType, topic.NumFields())
+	o.stored = make(map[string]bool, topic.NumFields())
+	for _, f := range topic.Fields() {
+		types[f.Name], o.stored[f.Name] = f.Type, o.Types[f.Name] == nil
+	}
+	maps.Copy(types, o.Types)
+	o.Types = types
+}
+
+// declared reports whether the user has chosen the type of a column.
+func (o *Options) declared(name string) bool {
+	if o.stored[name] {
+		return slices.ContainsFunc(o.Columns, func(c ColumnType) bool { return c.Name == name && c.Type != nil })
+	}
+	return o.given(name) != nil
 }
 
 // given returns the type that the options specify for the named column, or nil.

@@ -3,6 +3,7 @@ package file
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -23,6 +24,7 @@ type Records struct {
 	schema *arrow.Schema
 	units  []time.Duration // unit of numeric times in each column; 0 infers the unit from the magnitude
 	zones  []zone.Column   // how each column holds its times
+	cols   []column
 	cells  []cell
 	build  *array.RecordBuilder
 	add    []func(*cell)
@@ -65,6 +67,7 @@ func NewRecords(format Format, schema *arrow.Schema, mem memory.Allocator) (*Rec
 		}
 		cols[i], names[i] = column{f.Name, f.Type, parse}, f.Name
 	}
+	d.cols = cols
 	switch format {
 	case JSONL:
 		d.js = &jsonScanner{skipUnknown: true}
@@ -91,18 +94,80 @@ func (d *Records) SetUnit(column int, unit time.Duration) { d.units[column] = un
 // SetZone sets how a timestamp column holds its times. Unix times count as written with an offset from UTC.
 func (d *Records) SetZone(column int, times zone.Column) { d.zones[column] = times.Again() }
 
-// Add parses a record and adds its row. If the record is malformed, Add returns a *tidemill.InputError with the
-// position and adds nothing. If layers of a JSON record are given, only they are read, and each column takes its value
-// from the first layer that has one.
+// RecordRules selects the rules of files for JSON records: words such as NaN are missing values, except in text columns.
+// A list may have null items, which become NaN among floats and are otherwise dropped.
+type RecordRules struct {
+	// Inferred marks the columns whose type was inferred. A value that the type would alter is an error.
+	Inferred []bool
+	// Unused marks the columns in which a value that cannot be read is missing, and not an error.
+	Unused []bool
+	// Marker reports whether a string, or the JSON text of another value, stands for no value. It is called only with
+	// texts of at least MinMarker bytes, and may be nil.
+	Marker func(column int, text []byte) bool
+}
+
+// MinMarker is the length of the shortest text that is passed to RecordRules.Marker.
+const MinMarker = 10
+
+func (r *RecordRules) unused(column int) bool { return r != nil && r.Unused[column] }
+
+func (r *RecordRules) marks(column int, text []byte) bool {
+	return r != nil && len(text) >= MinMarker && r.Marker != nil && r.Marker(column, text)
+}
+
+// unusedWithin reports whether all columns within the named object are unused.
+func (r *RecordRules) unusedWithin(cols []column, object []byte) bool {
+	for i := range cols {
+		if !r.unused(i) && strings.HasPrefix(cols[i].name, string(object)+".") {
+			return false
+		}
+	}
+	return true
+}
+
+// SetRules applies further rules to the records. For CSV, only RecordRules.Unused has an effect.
+func (d *Records) SetRules(rules *RecordRules) {
+	for i := range d.cols {
+		c := &d.cols[i]
+		if rules.Inferred[i] && (arrow.IsInteger(c.typ.ID()) || arrow.IsFloating(c.typ.ID())) {
+			c.parse = parserOf(c.typ, reading{mark: '.', lossless: true})
+		}
+		if parse := c.parse; rules.Unused[i] && d.cs != nil {
+			c.parse = func(b []byte, to *cell) string {
+				to.null = parse(b, to) != ""
+				return ""
+			}
+		}
+	}
+	if d.js != nil {
+		d.js.rules = rules
+	}
+}
+
+// Add calls Parse, and then Append if the record is valid.
 func (d *Records) Add(record []byte, layers ...Layer) error {
+	err := d.Parse(record, layers...)
+	if err == nil {
+		d.Append()
+	}
+	return err
+}
+
+// Parse parses a record. If the record is malformed, it returns a *tidemill.InputError with the position. If layers of
+// a JSON record are given, only they are read, and each column takes its value from the first layer that has one.
+func (d *Records) Parse(record []byte, layers ...Layer) error {
 	record = trim(record)
 	if f := d.fill(record, layers); f != nil {
 		return f.place("", record, 1)
 	}
+	return nil
+}
+
+// Append adds the row of the last record, which Parse must have accepted and which must be unchanged.
+func (d *Records) Append() {
 	for i := range d.cells {
 		d.add[i](&d.cells[i])
 	}
-	return nil
 }
 
 func (d *Records) fill(record []byte, layers []Layer) *fault {

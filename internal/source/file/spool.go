@@ -58,7 +58,7 @@ func (t *textRows) settings() settings {
 		}
 	}
 	return settings{t.schema, d.readings, []any{
-		d.Format, d.Sheet, d.charset.name, d.charset.cr, d.Dialect, d.names, d.members, d.list, o.FillShort, o.Missing, o.MaxLine, skipped,
+		d.Format, d.Sheet, d.charset.name, d.charset.cr, d.Dialect, d.names, d.members, d.list, o.FillShort, o.Missing, o.MaxLine, skipped, d.leftOut,
 	}}
 }
 

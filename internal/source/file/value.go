@@ -37,7 +37,7 @@ func ValueParser(t arrow.DataType, times zone.Column) func(text []byte) (v Value
 	parse, other = inZone(parse, t, times), inZone(other, t, times)
 	return func(text []byte) (Value, string) {
 		text = trimSpaces(text)
-		if len(text) == 0 || noValue(text) {
+		if len(text) == 0 || Missing(t, text) {
 			return Value{Null: true}, ""
 		}
 		var c, d cell
@@ -75,11 +75,22 @@ func inZone(parse func([]byte, *cell) string, t arrow.DataType, times zone.Colum
 // no values.
 type Quoted struct{ e evidence }
 
-// Add adds a value, without its quotes.
-func (q *Quoted) Add(text []byte) { q.e.text(text) }
+// Add adds a value, without its quotes. An infinity fits numbers and times alike.
+func (q *Quoted) Add(text []byte) {
+	if !Infinite(text) {
+		q.e.base64.Add(text)
+		q.e.text(text)
+	}
+}
+
+// Base64 reports whether the values look like decimals in base64.
+func (q *Quoted) Base64() bool { return q.e.base64.Likely() }
 
 // Type returns the type that all values fit, or the type of texts.
 func (q *Quoted) Type() arrow.DataType {
 	t, _ := q.e.decideQuoted()
+	if q.e.comma > 0 { // records are read with a decimal point
+		return arrow.BinaryTypes.String
+	}
 	return t
 }

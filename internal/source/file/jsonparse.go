@@ -1,0 +1,224 @@
+package file
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+)
+
+// jsonParser parses one JSON object. Unless loose is set, it accepts only input that encoding/json also accepts.
+type jsonParser struct {
+	b         []byte
+	i         int
+	depth     int
+	text      *[]byte   // buffer for unescaped strings
+	items     *[][]byte // buffer for the items of a list
+	loose     bool      // allow a trailing comma after the last member, and NaN as Python writes it
+	nullItems bool      // allow null in a list of numbers or strings
+}
+
+func (p *jsonParser) space() {
+	for p.i < len(p.b) && (p.b[p.i] == ' ' || p.b[p.i] == '\t' || p.b[p.i] == '\r' || p.b[p.i] == '\n') {
+		p.i++
+	}
+}
+
+func (p *jsonParser) take(c byte) bool {
+	if p.i < len(p.b) && p.b[p.i] == c {
+		p.i++
+		return true
+	}
+	return false
+}
+
+func (p *jsonParser) want(what string) *fault {
+	if p.i >= len(p.b) {
+		return &fault{at: len(p.b), what: "the line ends where " + what + " was expected"}
+	}
+	return &fault{at: p.i, what: fmt.Sprintf("%s expected, found %s", what, clip(p.b[p.i:min(len(p.b), p.i+10)]))}
+}
+
+func (p *jsonParser) value() (jsonValue, *fault) {
+	v := jsonValue{at: p.i}
+	if p.i >= len(p.b) {
+		return v, p.want("a value")
+	}
+	switch c := p.b[p.i]; {
+	case c == '"':
+		v.kind = jsonString
+		var f *fault
+		v.text, f = p.str()
+		return v, f
+	case c == '-' || (c >= '0' && c <= '9'):
+		return p.number()
+	case c == '[':
+		return p.list()
+	case c == '{':
+		return p.other()
+	}
+	for _, w := range []struct {
+		word string
+		kind jsonKind
+	}{{"true", jsonBool}, {"false", jsonBool}, {"null", jsonNull}} {
+		if n := len(w.word); len(p.b)-p.i >= n && string(p.b[p.i:p.i+n]) == w.word {
+			v.kind, v.text = w.kind, p.b[p.i:p.i+n]
+			p.i += n
+			return v, nil
+		}
+	}
+	if n := len("NaN"); p.loose && len(p.b)-p.i >= n && string(p.b[p.i:p.i+n]) == "NaN" {
+		p.i += n
+		return v, nil
+	}
+	return v, p.want("a value")
+}
+
+// skip skips a JSON value of any kind.
+func (p *jsonParser) skip() *fault {
+	from, depth := p.i, 0
+	for p.i < len(p.b) {
+		switch p.b[p.i] {
+		case '"':
+			if _, f := p.str(); f != nil {
+				return f
+			}
+		case '{', '[':
+			depth++
+			p.i++
+		case '}', ']':
+			if depth--; depth >= 0 {
+				p.i++
+			}
+		case ',':
+			if depth > 0 {
+				p.i++
+				continue
+			}
+			depth = -1
+		default:
+			p.i++
+			if depth == 0 && p.i < len(p.b) && p.b[p.i] != ',' && p.b[p.i] != '}' {
+				continue
+			}
+		}
+		if depth <= 0 {
+			break
+		}
+	}
+	if value := bytes.TrimSpace(p.b[from:p.i]); !json.Valid(value) {
+		return &fault{at: from, what: "not a JSON value"}
+	}
+	return nil
+}
+
+// number parses a number according to JSON's grammar, which forbids a leading zero, a plus sign and a bare point.
+func (p *jsonParser) number() (jsonValue, *fault) {
+	v := jsonValue{kind: jsonNumber, at: p.i, whole: true}
+	p.take('-')
+	digits := func() bool {
+		from := p.i
+		for p.i < len(p.b) && p.b[p.i] >= '0' && p.b[p.i] <= '9' {
+			p.i++
+		}
+		return p.i > from
+	}
+	zero := p.i < len(p.b) && p.b[p.i] == '0'
+	from := p.i
+	if !digits() || (zero && p.i-from > 1) {
+		return v, &fault{at: v.at, what: "not a JSON number"}
+	}
+	if p.take('.') {
+		v.whole = false
+		if !digits() {
+			return v, &fault{at: v.at, what: "not a JSON number"}
+		}
+	}
+	if p.i < len(p.b) && (p.b[p.i] == 'e' || p.b[p.i] == 'E') {
+		p.i++
+		v.whole = false
+		if !p.take('+') {
+			p.take('-')
+		}
+		if !digits() {
+			return v, &fault{at: v.at, what: "not a JSON number"}
+		}
+	}
+	v.text = p.b[v.at:p.i]
+	return v, nil
+}
+
+// other parses a value that no column can hold.
+func (p *jsonParser) other() (jsonValue, *fault) {
+	v := jsonValue{kind: jsonOther, at: p.i}
+	bad := p.skip()
+	v.text = p.b[v.at:p.i]
+	return v, bad
+}
+
+// list parses a list. Unless it holds only numbers or only strings, its kind is jsonOther.
+func (p *jsonParser) list() (jsonValue, *fault) {
+	v := jsonValue{kind: jsonNumbers, at: p.i, whole: true, items: (*p.items)[:0]}
+	p.i++
+	p.space()
+	for typed, more := false, !p.take(']'); more; {
+		p.space()
+		item := jsonValue{kind: jsonOther}
+		if p.i == len(p.b) || p.b[p.i] != '[' && p.b[p.i] != '{' {
+			var f *fault
+			if item, f = p.value(); f != nil {
+				return v, f
+			}
+		}
+		switch {
+		case item.kind == jsonString && (!typed || v.kind == jsonStrings):
+			v.kind, typed = jsonStrings, true
+		case item.kind == jsonNumber && v.kind == jsonNumbers:
+			v.whole, typed = v.whole && item.whole, true
+		case item.kind == jsonNull && p.nullItems:
+			item.text = nil
+		default:
+			p.i = v.at
+			return p.other()
+		}
+		v.items = append(v.items, item.text)
+		p.space()
+		if more = p.take(','); !more && !p.take(']') {
+			return v, p.want("',' or ']'")
+		}
+	}
+	*p.items, v.text = v.items, p.b[v.at:p.i]
+	return v, nil
+}
+
+// str reads a string; the result is valid until the next record.
+func (p *jsonParser) str() ([]byte, *fault) {
+	from := p.i
+	p.i++
+	escaped := false
+	for ; p.i < len(p.b); p.i++ {
+		switch c := p.b[p.i]; {
+		case c == '\\':
+			escaped = true
+			p.i++
+		case c == '"':
+			p.i++
+			if !escaped {
+				return p.b[from+1 : p.i-1], nil
+			}
+			var s string
+			if err := json.Unmarshal(p.b[from:p.i], &s); err != nil {
+				if syn, ok := errors.AsType[*json.SyntaxError](err); ok {
+					return nil, &fault{at: from + int(syn.Offset) - 1, what: "bad escape in a string"}
+				}
+				return nil, &fault{at: from, what: "bad string"}
+			}
+			begin := len(*p.text)
+			*p.text = append(*p.text, s...)
+			return (*p.text)[begin:], nil
+		case c < 0x20:
+			return nil, &fault{at: p.i, what: "control character in a string", remedy: "escape it"}
+		}
+	}
+	return nil, &fault{at: from, what: "a string is never closed"}
+}
