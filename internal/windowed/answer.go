@@ -93,7 +93,7 @@ func (p *Plan) group(a *Asked, w *answerScratch, k int, pages []float32) {
 		for to < n && a.times[to] >= x.from && a.times[to] < x.to {
 			to++
 		}
-		earlier := int(x.last-x.first) * (to - from)
+		earlier := x.others() * (to - from)
 		w.find(g, x, own[from:to], before[:earlier], pages, p.tables[g.table].Dim, a.partition)
 		for m := range g.measures {
 			if g.measures[m].keep != keepNone {
@@ -110,7 +110,7 @@ func (p *Plan) group(a *Asked, w *answerScratch, k int, pages []float32) {
 // find converts page indexes to offsets in the pages buffer. The slice own has the page that each row is added to, and
 // the slice before has the earlier pages that each row reads. find also initializes each page that gets its first row.
 func (w *answerScratch) find(g *group, x *span, own, before []int32, pages []float32, wide, partition int) {
-	dim, each := int32(wide), int(x.last-x.first)
+	dim, each := int32(wide), x.others()
 	w.at = resize(w.at, len(own)*(each+1))
 	to := w.at
 	for i, place := range own {
@@ -137,7 +137,7 @@ func (w *answerScratch) find(g *group, x *span, own, before []int32, pages []flo
 // measure adds the rows' values of the group's k-th input column to their pages, and computes each row's count and sum
 // for every window over that column.
 func (w *answerScratch) measure(g *group, k int, x *span, r *groupInput, from, to int, pages []float32) {
-	m, own, values := &g.measures[k], int(x.last-x.first), r.values[k]
+	m, own, values := &g.measures[k], x.others(), r.values[k]
 	tile, windows := int(x.tile-x.last*pageTiles), 0
 	w.cover = w.cover[:0]
 	for i := range g.windows {
@@ -146,7 +146,7 @@ func (w *answerScratch) measure(g *group, k int, x *span, r *groupInput, from, t
 			continue
 		}
 		for page := range own + 1 {
-			if from, to := win.covers(x.tile, x.first+int64(page)); from < to {
+			if from, to := win.covers(x.tile, x.page(page)); from < to {
 				w.cover = append(w.cover, cover{windows, page, from, to, win.summed})
 			}
 		}
@@ -180,7 +180,7 @@ func (w *answerScratch) measure(g *group, k int, x *span, r *groupInput, from, t
 // keep adds the rows to their pages and computes the output columns for measure k, if that measure stores values, such
 // as a minimum, instead of sums.
 func (w *answerScratch) keep(p *Plan, a *Asked, group, k int, x *span, from, to int, all []float32) {
-	g, own := &p.groups[group], int(x.last-x.first)
+	g, own := &p.groups[group], x.others()
 	m, tile := &g.measures[k], int(x.tile-x.last*pageTiles)
 	var pages [maxPages][]float32
 	for i := from; i < to; i++ {

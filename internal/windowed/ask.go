@@ -89,7 +89,7 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 	return nil
 }
 
-// listOlderPages lists, for each row, the pages of group k that the row's windows cover before the page that it is
+// listOlderPages lists, for each row, the pages of group k that the row's windows cover besides the page that it is
 // added to. Rows that are added to the same tile of the same page share these pages.
 func (p *Plan) listOlderPages(a *Asked, k int, mix uint64) {
 	g, keys, own := &p.groups[k], a.groups[k].keys, a.last[k*len(a.times):]
@@ -101,16 +101,16 @@ func (p *Plan) listOlderPages(a *Asked, k int, mix uint64) {
 		if x.tile != tile || i == 0 {
 			tile, since = x.tile, len(a.before)+1
 		}
-		if x.first == x.last {
+		if x.others() == 0 {
 			continue
 		}
 		if at := int(a.known[own[i]]); at >= since {
-			a.before = append(a.before, a.before[at-1:][:x.last-x.first]...)
+			a.before = append(a.before, a.before[at-1:][:x.others()]...)
 			continue
 		}
 		a.known[own[i]] = int32(len(a.before) + 1)
-		for n := x.first; n < x.last; n++ {
-			a.before = append(a.before, a.sets[k].place(&a.IDs[g.table], pageID(keys[i], n)^mix))
+		for n := range x.others() {
+			a.before = append(a.before, a.sets[k].place(&a.IDs[g.table], pageID(keys[i], x.page(n))^mix))
 		}
 	}
 }

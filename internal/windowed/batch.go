@@ -58,10 +58,27 @@ func (m *batchState) long() (n int64) {
 	return n
 }
 
-// span is the range of pages that a row reads. The last page contains the row's own tile.
+// span is the range of pages that a row reads. The page numbered last contains the row's own tile. Only a window that
+// looks ahead reads later ones.
 type span struct {
 	from, to          int64 // time range of the row's tile, in Unix milliseconds
 	tile, first, last int64 // numbers of the row's tile, and of the first and last page
+	later             int64 // number of pages after last
+}
+
+// others returns the number of pages that a row reads besides its own.
+func (x *span) others() int { return int(x.last - x.first + x.later) }
+
+// page returns the number of the k-th page that a row reads, where its own page comes after all others.
+func (x *span) page(k int) int64 {
+	switch n := x.first + int64(k); {
+	case k == x.others():
+		return x.last
+	case n >= x.last:
+		return n + 1
+	default:
+		return n
+	}
 }
 
 // span returns the span of time ms in group g, whose index is k. It caches the result, because most rows are in the
@@ -70,7 +87,7 @@ func (m *batchState) span(k int, g *group, ms int64) *span {
 	x := &m.spans[k]
 	if ms < x.from || ms >= x.to {
 		x.tile, x.first, x.last = g.span(ms)
-		x.from, x.to = x.tile*g.tile, (x.tile+1)*g.tile
+		x.from, x.to, x.later = x.tile*g.tile, (x.tile+1)*g.tile, floor(x.tile+g.ahead, pageTiles)-x.last
 	}
 	return x
 }
@@ -158,12 +175,13 @@ func (p *Plan) ingest(m *Pages, rows arrow.RecordBatch) error {
 				if (tile-g.tiles)*g.tile < t.swept-g.horizon {
 					m.Late++
 				}
-				for n := first; n < last; n++ {
+				for k := range x.others() {
+					n := x.page(k)
 					pages[n-first] = t.find(pageID(key, n))
 				}
 			}
 			pages[last-first] = own
-			p.processRow(&m.batchState, k, i, pages[:last-first+1], first, tile)
+			p.processRow(&m.batchState, k, i, pages[:x.others()+1], first, tile)
 		}
 	}
 	if updates {
@@ -328,11 +346,11 @@ func (g *group) until(page int64) int64 {
 }
 
 // processRow adds row i to its own page, and computes the group's columns for it. pages holds consecutive pages,
-// starting at page number first and ending with the row's own. An earlier page is nil if it is empty. The own page is
+// starting at page number first and including the row's own. Any other page is nil if it is empty. The own page is
 // nil if the table has no space for it.
 func (p *Plan) processRow(m *batchState, group, i int, pages [][]float32, first, tile int64) {
 	g := &p.groups[group]
-	own := pages[len(pages)-1]
+	own := pages[floor(tile, pageTiles)-first]
 	if own == nil {
 		m.Forgotten += int64(len(g.columns))
 		for _, c := range g.columns {
@@ -451,7 +469,7 @@ func (g *group) total(w *window, pages [][]float32, first, tile int64) (t total)
 // covers returns the tiles [from, to) of a page that the window reads for a row in the given tile.
 func (w *window) covers(tile, page int64) (from, to int) {
 	begin := page * pageTiles
-	return int(max(0, tile-w.tiles-begin)), int(min(pageTiles, tile+1-begin))
+	return int(max(0, tile-w.tiles-begin)), int(min(pageTiles, tile+w.ahead+1-begin))
 }
 
 // take adds the tiles [from, to) in a measure's part of a page to t. Tile counts are small enough that 16 of them fit

@@ -118,7 +118,7 @@ func (p *Plan) pagesAt(m *batchState, k int, ms int64) labelSpan {
 		return p.labelSpan(g, ms)
 	}
 	x := m.span(k, g, ms)
-	return labelSpan{own: x.last, slot: x.tile - x.last*pageTiles, first: x.first, last: x.last, tile: x.tile}
+	return labelSpan{own: x.last, slot: x.tile - x.last*pageTiles, first: x.first, last: x.last + x.later, tile: x.tile}
 }
 
 // reorder updates the indexes of pages after a.IDs has been sorted. a.moved holds the new index for each old one.

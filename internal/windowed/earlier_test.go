@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
@@ -142,6 +143,46 @@ func TestLanesSharePages(t *testing.T) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// A row is a repeat if an earlier row has its id within the window, on either side. One reader, one lane and several
+// lanes all find these repeats.
+func TestRepeatsOnEitherSide(t *testing.T) {
+	const tile, tiles = 5 * 60_000, 12
+	r := rand.New(rand.NewPCG(testrun.Seed(t), 0))
+	log := random(r, 500)
+	for i := range log {
+		log[i].shop, log[i].ms = int64(r.IntN(100)), 1_700_000_000_000+r.Int64N(100*tile)
+	}
+	for rules, ahead := range map[int]int64{tidemill.RulesLanes: 0, tidemill.RulesNow: tiles} {
+		var want []int
+		for i, row := range log {
+			if slices.ContainsFunc(log[:i], func(o payment) bool {
+				later := o.ms/tile - row.ms/tile
+				return o.shop == row.shop && later >= -tiles && later <= ahead
+			}) {
+				want = append(want, i)
+			}
+		}
+		s := job()
+		s.Rules, s.Dedup = rules, tidemill.DedupSpec{Column: "shop", Within: time.Hour}
+		p := compile(t, s)
+		for name, out := range map[string]arrow.RecordBatch{
+			"a reader": remembered(t, p, p.Pages(), r, log),
+			"one lane": newFakeServer(p).batch(t, new(windowed.Asked), 0, record(log)),
+			"lanes":    newFakeServer(p).round(t, make([]windowed.Asked, 5), log),
+		} {
+			var got []int
+			for i, n := range out.Column(out.Schema().FieldIndices(feature.CopiesColumn)[0]).(*array.Int64).Int64Values() {
+				if n > 1 {
+					got = append(got, i)
+				}
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("edition %d, %s: %d repeats, want %d", rules, name, len(got), len(want))
+			}
 		}
 	}
 }

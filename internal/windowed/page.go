@@ -19,7 +19,7 @@ const (
 	// units is the factor by which non-integer values are scaled before they are summed.
 	units = 1 << 16
 	// maxPages is the maximum number of pages that one row reads.
-	maxPages = maxTiles/pageTiles + 2
+	maxPages = 2*maxTiles/pageTiles + 2
 )
 
 // Pages holds the aggregate state of one log. It is not safe for concurrent use.

@@ -58,7 +58,8 @@ type column struct {
 type window struct {
 	measure int
 	tiles   int64
-	summed  bool // whether any column needs the window's sum
+	summed  bool  // whether any column needs the window's sum
+	ahead   int64 // number of tiles that the window covers after the row's own
 }
 
 // group is the set of aggregates with the same key columns and tile length. They share pages.
@@ -66,6 +67,7 @@ type group struct {
 	by       []string
 	tile     int64 // tile length, in milliseconds
 	tiles    int64 // number of tiles in the group's longest window
+	ahead    int64 // as in window; only a group that counts ids looks ahead
 	horizon  int64 // how long after its end a page is still read, in milliseconds
 	seed     uint64
 	measures []measure
@@ -141,7 +143,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 			continue
 		}
 		if c.window = found.indexOf(len(g.windows), "window %d %d %d", c.group, c.measure, c.tiles); c.window == len(g.windows) {
-			g.windows = append(g.windows, window{measure: c.measure, tiles: c.tiles})
+			g.windows = append(g.windows, window{measure: c.measure, tiles: c.tiles, ahead: g.ahead})
 		}
 		g.windows[c.window].summed = g.windows[c.window].summed || c.kind == kindSum || c.kind == kindMean
 	}
@@ -269,6 +271,9 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids})
 	}
 	g := &p.groups[c.group]
+	if m.Name == feature.CopiesColumn && edition.EarlierRepeats.In(p.spec.Rules) {
+		g.ahead = c.tiles
+	}
 	if c.measure = found.indexOf(len(g.measures), "measure %d %q %d %v", c.group, of, keeps, x.Known); c.measure == len(g.measures) {
 		g.measures = append(g.measures, measure{column: of, of: computed, whole: c.whole, keep: keeps, label: itself, nulls: !x.Known})
 	}

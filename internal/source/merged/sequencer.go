@@ -11,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/order"
 	"github.com/tidemill/tidemill/internal/source"
@@ -52,6 +53,7 @@ type Config struct {
 // ConfigOf returns the Config by which a job merges a topic of this schema.
 func ConfigOf(s *tidemill.Spec, schema *arrow.Schema, merge order.MergeConfig) Config {
 	cfg := Config{MergeConfig: merge, Hold: min(s.Train.Linger/2, 100*time.Millisecond)}
+	cfg.CheckStamps = s.Stream.Kafka != nil && edition.CheckedStamps.In(s.Rules) // any producer may set a record's timestamp
 	if s.Train.OrderBy != "" && feature.Extend(s, schema).HasField(s.Train.OrderBy) {
 		by := *s
 		by.Time.Column = s.Train.OrderBy
