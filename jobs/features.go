@@ -118,7 +118,15 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				s.Features = append(s.Features, f)
 			}
 		}
-		return j.tryColumns(ctx, s)
+		updates := s.Updates
+		if s.Time.Column == "" && !doc.Says("updates") { // the inferred setting applies only once the job has a time column
+			s.Updates = tidemill.UpdateSpec{}
+		}
+		err := j.tryColumns(ctx, s)
+		if s.Time.Column != "" {
+			s.Updates = updates
+		}
+		return err
 	})
 }
 
@@ -149,5 +157,5 @@ func (j *newJob) sample(ctx context.Context, s *tidemill.Spec, n int64, f func(p
 	if ordered.Train.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err != nil {
 		return err
 	}
-	return merged.Sample(ctx, j.topic, j.info, &ordered, n, func(rec arrow.RecordBatch) { f(0, rec) })
+	return merged.Sample(ctx, j.topic, j.info, &ordered, n, f)
 }

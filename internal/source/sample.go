@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -13,10 +14,28 @@ import (
 // places is the number of positions in a topic at which Sample reads rows.
 const places = 8
 
-// Sample calls f with a sample of a topic's rows, in offset order. The argument most is the maximum number of rows.
-// Each partition contributes the same number of rows, read at several positions. f must retain any record that it
-// keeps.
+// Sample calls f with a sample of a topic's rows. The argument most is the maximum number of rows. Each partition
+// contributes the same number of rows, read at several positions in offset order. If some positions have too few rows,
+// because their offsets have none, Sample then reads on at the others. f must retain any record that it keeps.
 func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(partition int, rec arrow.RecordBatch)) error {
+	var rest []part // the unread offsets of the parts that had enough rows
+	var lacking int64
+	read := func(at part, n int64) error {
+		for b, err := range ScanHead(ctx, topic, at.partition, at.Range, n, math.MaxInt) {
+			if errors.Is(err, tidemill.ErrNotFound) { // retention has deleted the rows meanwhile
+				break
+			}
+			if err != nil {
+				return err
+			}
+			f(at.partition, b.Rows)
+			at.First, n = b.Range.Next, n-b.Rows.NumRows()
+		}
+		if lacking += n; n == 0 && at.First < at.Next {
+			rest = append(rest, at)
+		}
+		return nil
+	}
 	left, partitions := most, int64(info.Partitions)
 	for p := range info.Partitions {
 		first, next := info.First[p], info.Next[p]
@@ -29,19 +48,25 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 		if want == next-first || want < 2*places {
 			places = 1
 		}
-		for k := range places {
-			// Divide the partition into equal parts and read the first rows of each.
-			part := tidemill.Range{First: first + (next-first)*k/places, Next: first + (next-first)*(k+1)/places}
-			for b, err := range ScanHead(ctx, topic, p, part, want/places, math.MaxInt) {
-				if errors.Is(err, tidemill.ErrNotFound) { // retention has deleted the rows meanwhile
-					break
-				}
-				if err != nil {
-					return err
-				}
-				f(p, b.Rows)
+		for k := range places { // divide the partition into equal parts and read the first rows of each
+			rng := tidemill.Range{First: first + (next-first)*k/places, Next: first + (next-first)*(k+1)/places}
+			if err := read(part{p, rng}, want/places); err != nil {
+				return err
 			}
 		}
 	}
+	for again := slices.Clone(rest); len(again) > 0 && lacking > 0; again = again[1:] {
+		n := lacking / int64(len(again))
+		lacking -= n
+		if err := read(again[0], n); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// part is a range of a partition's offsets.
+type part struct {
+	partition int
+	tidemill.Range
 }

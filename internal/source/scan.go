@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"iter"
+	"math"
 
 	"github.com/tidemill/tidemill"
 )
@@ -14,16 +15,21 @@ import (
 // owner. An error ends the sequence. If rng extends beyond the end of the partition, Scan waits for rows until ctx ends.
 // If rng is empty, Scan does not use the topic.
 func Scan(ctx context.Context, topic Topic, p int, rng tidemill.Range, most int) iter.Seq2[tidemill.Batch, error] {
-	return ScanHead(ctx, topic, p, rng, rng.Next-rng.First, most)
+	return scan(ctx, topic, p, rng, rng.Next-rng.First, math.MaxInt, most)
 }
 
-// ScanHead is like Scan, but reads a sample of at most n rows from the beginning of rng. It ends with the batch that
-// passes the first n offsets. That batch is clipped only to rng, so the sample can have rows even if these offsets are
-// all in a gap, as the oldest offsets of a compacted topic are.
+// MaxPassed is the number of skipped or unreadable records after which a sample stops looking for more rows in one place.
+const MaxPassed = 100_000
+
+// ScanHead is like Scan, but reads a sample: the first n rows of rng. Offsets without a row do not count. It gives up
+// after MaxPassed records that are not rows.
 func ScanHead(ctx context.Context, topic Topic, p int, rng tidemill.Range, n int64, most int) iter.Seq2[tidemill.Batch, error] {
-	end := rng.First + min(n, rng.Next-rng.First)
+	return scan(ctx, topic, p, rng, n, MaxPassed, most)
+}
+
+func scan(ctx context.Context, topic Topic, p int, rng tidemill.Range, n int64, maxPassed, most int) iter.Seq2[tidemill.Batch, error] {
 	return func(yield func(tidemill.Batch, error) bool) {
-		if end <= rng.First {
+		if n <= 0 || rng.Next <= rng.First {
 			return
 		}
 		r, err := topic.Reader(ctx, p, rng.First)
@@ -32,8 +38,8 @@ func ScanHead(ctx context.Context, topic Topic, p int, rng tidemill.Range, n int
 			return
 		}
 		defer r.Close()
-		for more := true; more && r.Position() < end; {
-			b, err := r.Next(ctx, int(min(int64(most), end-r.Position())))
+		for left, passed, more := n, 0, true; more && left > 0 && passed < maxPassed && r.Position() < rng.Next; {
+			b, err := r.Next(ctx, int(min(int64(most), left, rng.Next-r.Position())))
 			if err != nil {
 				yield(tidemill.Batch{}, err)
 				return
@@ -43,6 +49,7 @@ func ScanHead(ctx context.Context, topic Topic, p int, rng tidemill.Range, n int
 				b = whole.Slice(tidemill.Range{First: b.Range.First, Next: rng.Next})
 				whole.Rows.Release()
 			}
+			left, passed = left-b.Rows.NumRows(), passed+len(b.Bad)
 			more = yield(b, nil)
 			b.Rows.Release()
 		}
