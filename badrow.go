@@ -33,6 +33,13 @@ const (
 	Updated = "updated"
 )
 
+// OtherType and Unavailable are further causes for Kafka records that a job skips: those of another type than
+// KafkaSpec.Message, and those in which a column that the job uses holds Debezium's placeholder for an unchanged value.
+const (
+	OtherType   = "other_type"
+	Unavailable = "unavailable"
+)
+
 // Repeated is the cause for duplicate rows that a job skips (Spec.Dedup). Earlier is the cause for rows that it skips
 // because their event time is before StreamSpec.FromEventTime.
 const (
@@ -42,7 +49,11 @@ const (
 
 // PassedOver reports whether rows with this cause are only skipped and counted, and are not bad rows.
 func PassedOver(cause string) bool {
-	return cause == Unlabelled || cause == Excluded || cause == Deleted || cause == Updated || cause == Repeated || cause == Earlier
+	switch cause {
+	case Unlabelled, Excluded, Deleted, Updated, OtherType, Unavailable, Repeated, Earlier:
+		return true
+	}
+	return false
 }
 
 // NoLabel reports whether text is a common spelling of a missing label, such as NA or ?.

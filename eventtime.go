@@ -22,7 +22,7 @@ func ParseClock(text string) (t time.Time, zoned bool, err error) {
 		return time.Time{}, false, err
 	}
 	text = strings.Replace(text, " ", "T", 1)
-	for _, layout := range []string{"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00", "2006-01-02T15:04Z07"} {
+	for _, layout := range []string{"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04Z07:00", "2006-01-02T15:04Z07", "2006-01-02Z"} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t, true, nil
 		}

@@ -39,7 +39,8 @@ type KafkaSpec struct {
 	// Avro is the schema of the records as JSON, and Proto the text of their .proto file. Neither is needed with a registry.
 	Avro  string `json:"avro,omitempty" yaml:"avro"`
 	Proto string `json:"proto,omitempty" yaml:"proto"`
-	// Message names the records' message type in Proto. The default is the first one.
+	// Message names the Protobuf message or the Avro record that the job reads. From edition 4 on, records of other
+	// types are skipped and counted, and submit sets Message if it is empty.
 	Message string `json:"message,omitempty" yaml:"message"`
 	// Updates selects whether change records that describe an update are read as rows: ChangeKeep (default) or
 	// ChangeSkip.
@@ -51,8 +52,8 @@ type KafkaSpec struct {
 	// Confluent is true if records begin with a schema registry's prefix. If no registry is configured, the prefix is
 	// skipped.
 	Confluent bool `json:"confluent,omitempty" yaml:"confluent"`
-	// Registry is the URL of the schema registry that has the schema of each Avro or Protobuf record. Fields are matched to
-	// columns by name.
+	// Registry is the URL of the schema registry that has the schema of each Avro or Protobuf record. Avro fields are
+	// matched to columns by name, and Protobuf fields by ColumnSpec.Numbers.
 	Registry             string `json:"registry,omitempty" yaml:"registry"`
 	RegistryUser         string `json:"registry_user,omitempty" yaml:"registry_user"`
 	RegistryPasswordFile string `json:"registry_password_file,omitempty" yaml:"registry_password_file"`
@@ -62,6 +63,13 @@ type KafkaSpec struct {
 	Group     string     `json:"group,omitempty" yaml:"group"` // consumer group to which the job commits its offsets, for dashboards
 	TLS       *KafkaTLS  `json:"tls,omitempty" yaml:"tls"`
 	SASL      *KafkaSASL `json:"sasl,omitempty" yaml:"sasl"`
+
+	// Submit sets the following fields.
+
+	// Rules is the edition by which records are read. It is 0 for all editions before 4.
+	Rules int `json:"rules,omitempty" yaml:"-"`
+	// KeySchema is true if the records' keys are written with a schema from the registry.
+	KeySchema bool `json:"key_schema,omitempty" yaml:"-"`
 }
 
 // sameRows reports whether k and o, which may be nil, read the same rows.
@@ -72,9 +80,9 @@ func (k *KafkaSpec) sameRows(o *KafkaSpec) bool {
 	a, b := *k, *o
 	for _, s := range []*KafkaSpec{&a, &b} {
 		s.Updates, s.Deletes = cmp.Or(s.Updates, ChangeKeep), cmp.Or(s.Deletes, ChangeSkip)
-		s.Schema = slices.Clone(s.Schema)
-		for i := range s.Schema {
-			s.Schema[i].Zone = ""
+		s.Rules, s.KeySchema, s.Schema = 0, false, slices.Clone(s.Schema)
+		for i, c := range s.Schema {
+			s.Schema[i] = ColumnSpec{Name: c.Name, Type: c.Type, Unit: c.Unit}
 		}
 	}
 	return reflect.DeepEqual(a, b)
@@ -92,6 +100,18 @@ type ColumnSpec struct {
 	// Zone is set if a timestamp column holds local times, which the records write without an offset from UTC. A time
 	// that does have an offset is converted to this zone. If Zone is empty, a time without an offset is in UTC.
 	Zone string `json:"zone,omitempty" yaml:"zone"`
+
+	// Submit sets the following fields, from edition 4 on.
+
+	// Numbers holds the Protobuf field number at each level of nesting, such as 2.1. If it is empty, the field is found
+	// by name.
+	Numbers string `json:"numbers,omitempty" yaml:"-"`
+	// Metadata is true if the column is the record's key, timestamp or a header, and not a field of its value.
+	Metadata bool `json:"metadata,omitempty" yaml:"-"`
+	// Inferred is true if Type was inferred. A text that the type would alter, such as 007, then makes the row bad.
+	Inferred bool `json:"inferred,omitempty" yaml:"-"`
+	// Unused is true if the job does not use the column. A value that cannot be read is then null.
+	Unused bool `json:"unused,omitempty" yaml:"-"`
 }
 
 // KafkaTLS configures TLS for the connection to the brokers. All fields may be empty; the brokers' certificates are

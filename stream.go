@@ -84,7 +84,8 @@ type BadRecord struct {
 	Offset int64
 	Reason string // description and position of the problem, in one clause
 	Raw    []byte // the stored bytes; must not be modified
-	// Cause is Deleted or Updated for a record that is skipped on purpose, and "" for one that cannot be read.
+	// Cause is Deleted, Updated, OtherType or Unavailable for a record that is skipped on purpose, and "" for one that
+	// cannot be read.
 	Cause string
 }
 

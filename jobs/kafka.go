@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/source/used"
 )
 
 // completeKafka infers the columns of a Kafka topic, and verifies them on a sample of its records.
@@ -22,6 +23,11 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 		host, own := j.host.Stream.Kafka, *k
 		if own.Deletes = cmp.Or(own.Deletes, host.Deletes); own.Schema == nil {
 			own.Schema = host.Schema
+		}
+		if own.Format == host.Format && own.Proto == host.Proto && edition.RecordSchemas.In(host.Rules) { // submit may have set these
+			own.Message, own.Avro, own.KeySchema, own.Rules = cmp.Or(own.Message, host.Message), cmp.Or(own.Avro, host.Avro), host.KeySchema, host.Rules
+			given := *k
+			given.Message, given.Avro, job.Stream.Kafka = own.Message, own.Avro, &given
 		}
 		if host.Updates == tidemill.ChangeKeep {
 			own.Updates = cmp.Or(own.Updates, host.Updates)
@@ -39,6 +45,13 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	}
 	j.out.Notes = append(j.out.Notes, notes...)
 	j.doc.Change(func(s *tidemill.Spec) { s.Stream.Kafka = k })
+	return nil
+}
+
+// markUnused marks the columns of a Kafka topic that the job turns out not to use.
+func (j *newJob) markUnused(context.Context) error {
+	s := j.doc.Spec
+	s.Stream.Kafka = used.Mark(s.Stream.Kafka, s)
 	return nil
 }
 

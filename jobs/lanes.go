@@ -19,6 +19,11 @@ const defaultLanes = 8
 // time column by which the topic's partitions are merged into one log.
 func (j *newJob) setLanes(ctx context.Context) (err error) {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
+	disorder, err := merged.Disorder(ctx, s, j.topic, j.info)
+	if err != nil {
+		return err
+	}
+	j.note(disorder)
 	if t.OrderBy, t.Backlog = "", nil; !merged.InTimeOrder(s) {
 		return nil
 	}
@@ -52,7 +57,7 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 		t.OrderBy = s.Time.Column // the order column is needed if partitions are added later
 		return nil
 	}
-	if t.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err == nil && t.OrderBy == "" && s.Time.Column != "" {
+	if t.OrderBy, err = merged.Column(ctx, s, j.topic, j.info); err == nil && t.OrderBy == "" && s.Time.Column != "" && disorder == "" {
 		j.note(fmt.Sprintf("the times in column %q do not rise within the topic's partitions, so rows are trained in the order in which they were written", s.Time.Column))
 	}
 	return err

@@ -106,7 +106,7 @@ func (svc *Service) placeholderTopic(ctx context.Context, scratch source.Stream,
 	if err != nil {
 		return nil, err
 	}
-	if input.Stream.Kafka, _, err = source.CompletePipe(ctx, svc.cfg.Source, input); err != nil {
+	if input.Stream.Kafka, _, err = source.CompletePipe(ctx, svc.cfg.Source, input, nil, true); err != nil {
 		return nil, openTopicError(doc, err)
 	}
 	events, err := source.OpenSpec(ctx, svc.cfg.Source, &input.Stream)

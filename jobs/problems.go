@@ -226,6 +226,11 @@ func (l *problemList) ofChampion() {
 }
 
 func (l *problemList) ofNotices() {
+	if n := l.st.Bad.Counts[tidemill.Unavailable]; n > 0 {
+		l.add(wire.SeverityNotice, wire.ProblemPlaceholders, "Placeholders",
+			fmt.Sprintf("%d change records were skipped, because they hold Debezium's placeholder for an unchanged value", n),
+			"To get the values in later records: "+wire.PlaceholderRemedy)
+	}
 	for _, n := range l.st.Notices {
 		title, remedy := "Input data", "Check whether the topic's producer has changed."
 		switch n.Kind {
@@ -234,7 +239,7 @@ func (l *problemList) ofNotices() {
 		case columnstats.Column:
 			title = "Missing values"
 		case columnstats.Time:
-			title, remedy = "Event time", "A replay of past events needs no action."
+			title, remedy = "Event time", "A replay of past events in time order needs no action."
 		case wire.NoticeLoss:
 			title, remedy = "Not learning", "Check the label, the features and the learning rate."
 		case wire.NoticeMemory:

@@ -56,6 +56,7 @@ func TestProblems(t *testing.T) {
 		{wire.ProblemReplica, "memory", func(_ *Status, f *facts) {
 			f.members = []wire.Lease{{Unloaded: map[string]string{"m": "no memory", "n": "other"}}}
 		}},
+		{wire.ProblemPlaceholders, "3 change records", func(st *Status, _ *facts) { st.Bad.Counts = map[string]int64{tidemill.Unavailable: 3} }},
 		{wire.ProblemReleases, "mixed", func(_ *Status, f *facts) { f.mixed = "mixed" }},
 		{wire.ProblemUnknown, "timeout", func(_ *Status, f *facts) { f.err = errors.New("timeout") }},
 		{wire.NoticeGap, "stopped", func(s *Status, _ *facts) { s.Notices = []wire.Notice{{Kind: wire.NoticeGap, What: "stopped"}} }},

@@ -107,6 +107,7 @@ func (j *newJob) validate(ctx context.Context) error {
 		j.checkRival,
 		j.fitClasses,
 		j.setLanes,
+		j.markUnused,
 		j.findBegin,
 		j.checkDuplicates,
 		j.findEvents,

@@ -166,6 +166,11 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels se
 	}
 	kept := make([]int, 0, int(b.Rows.NumRows())-len(out))
 	m.leftOut = map[string]int64{}
+	for _, r := range b.Bad {
+		if r.Cause == tidemill.OtherType || r.Cause == tidemill.Unavailable {
+			m.leftOut[r.Cause]++
+		}
+	}
 	var results []float64
 	for i, next := 0, 0; i < int(b.Rows.NumRows()); i++ {
 		if next < len(out) && out[next] == i {

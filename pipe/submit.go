@@ -102,7 +102,8 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if was != nil { // a pipe that continues an earlier one keeps its edition
 		s.spec.Rules = was.Reads.Rules
 	}
-	kafka, notes, err := source.CompletePipe(ctx, s.t.cfg.Source, s.spec)
+	selected, all := s.stmt.Selected()
+	kafka, notes, err := source.CompletePipe(ctx, s.t.cfg.Source, s.spec, selected, all)
 	s.spec.Rules = s.rec.Reads.Rules
 	if err == nil {
 		s.spec.Stream.Kafka, s.rec.Reads.Stream.Kafka, s.notes = kafka, kafka, append(s.notes, notes...)

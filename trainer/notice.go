@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/source"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/internal/zone"
 )
@@ -58,7 +59,7 @@ func (r *run) notice(ctx context.Context) {
 			continue
 		}
 		now, next, err := r.newest(ctx, info, seen, past, odd)
-		if err != nil || now.Rows() == 0 {
+		if err != nil || now.Empty() {
 			if err != nil && ctx.Err() == nil {
 				r.log.Debug("cannot sample the newest rows", "err", err)
 			}
@@ -175,6 +176,10 @@ func (r *run) census() *columnstats.Census {
 	}
 	c := columnstats.New(names, r.spec.Time.Column)
 	c.Expected = r.spec.Label.Delay.Time + r.spec.Time.MaxOutOfOrder
+	// A window is exact only to a twelfth of its length. An update that brings a label has the time of its first record.
+	if memory := r.model.Load().Memory; memory != nil && memory.Timed() && !windowed.HasUpdates(&r.spec) {
+		c.Tolerated = max(r.spec.Time.MaxOutOfOrder, memory.Longest()/12)
+	}
 	if r.spec.Time.Zone == "" && r.model.Load().Plan.TimeIsLocal() {
 		c.Near = func(ahead time.Duration) string { return zone.Near(ahead, time.Now()) }
 	}
@@ -198,19 +203,28 @@ func (o *notNumbers) notices() (all []wire.Notice) {
 // count adds at most n rows from the beginning of a range of partition p to the column statistics c, and counts their
 // computed values that are NaN.
 func (r *run) count(ctx context.Context, topic source.Topic, p int, rng tidemill.Range, n int64, c *columnstats.Census, odd *notNumbers) error {
-	var times []int64
+	var times, all []int64
+	defer func() { c.Order(all) }()
 	for b, err := range source.ScanHead(ctx, topic, p, rng, n, sampleRows) {
 		if err != nil {
 			return err
 		}
 		c.Count(p, b.Rows)
+		for _, bad := range b.Bad {
+			if bad.Cause == tidemill.OtherType {
+				c.OtherType()
+			}
+		}
 		odd.rows += int(b.Rows.NumRows())
 		for name, n := range r.model.Load().Plan.NotNumbers(b.Rows) {
 			odd.columns[name] += n
 		}
 		times = r.model.Load().Plan.Times(times, b.Rows)
 		for _, ms := range times {
-			if ms != feature.NoTime && !b.Appended.IsZero() {
+			if ms == feature.NoTime {
+				continue
+			}
+			if all = append(all, ms); !b.Appended.IsZero() {
 				c.Late(b.Appended.Sub(time.UnixMilli(ms)))
 			}
 		}

@@ -19,6 +19,9 @@ func showBad(row func(name, format string, args ...any), st jobs.Status) {
 	if deleted, updated := b.Counts[tidemill.Deleted], b.Counts[tidemill.Updated]; deleted+updated > 0 {
 		row("skipped", "%s deletes and tombstones, %s updates", display.Count(deleted), display.Count(updated))
 	}
+	if n := b.Counts[tidemill.OtherType]; n > 0 {
+		row("skipped", "%s records of other types than stream.kafka.message", display.Count(n))
+	}
 	if n := b.Counts[tidemill.Repeated]; n > 0 {
 		row("skipped", "%s repeats of an earlier id", display.Count(n))
 	}

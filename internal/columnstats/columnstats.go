@@ -23,7 +23,7 @@ type Finding struct {
 // Kinds of findings.
 const (
 	Column = "column" // a column no longer has values, or was renamed
-	Time   = "time"   // event times are far from the rows' arrival times
+	Time   = "time"   // event times are far from the rows' arrival times, or out of order
 )
 
 // Thresholds for reporting a finding.
@@ -51,6 +51,12 @@ type Census struct {
 	alike  map[string]map[string]int
 	time   string          // name of the event-time column
 	late   []time.Duration // delay between each row's event time and its arrival; Add does not merge these delays
+	order  order
+	others int               // number of records of types that the job does not read
+	texts  map[string]*texts // by column
+
+	// Tolerated is how far a row's time may lie before those of earlier rows in its partition; 0 means any distance.
+	Tolerated time.Duration
 	// Expected is how long after its event the job expects a row to arrive, for example because the row waits for its label.
 	Expected time.Duration
 	// Near returns the name of a time zone with the given offset from UTC. The caller sets it only if event times have
@@ -60,7 +66,7 @@ type Census struct {
 
 // New returns an empty census of the named columns. time is the name of the event-time column, or "" if there is none.
 func New(names []string, time string) *Census {
-	return &Census{names: names, time: time, values: map[string]int{}, gone: map[string]map[int]int{}, alike: map[string]map[string]int{}}
+	return &Census{names: names, time: time, values: map[string]int{}, gone: map[string]map[int]int{}, alike: map[string]map[string]int{}, texts: map[string]*texts{}}
 }
 
 // fold lowercases a name and removes all but letters and digits, so that different spellings of it compare equal.
@@ -91,6 +97,7 @@ func (c *Census) Count(p int, rows arrow.RecordBatch) {
 		if at < 0 {
 			continue
 		}
+		c.countTexts(name, rows.Column(at))
 		if c.gone[name] == nil {
 			c.gone[name] = map[int]int{}
 		}
@@ -185,7 +192,7 @@ func (c *Census) Findings(past *Census) []Finding {
 			column(name, "column %q has no value in any of %d rows checked", name, c.rows+past.rows)
 		}
 	}
-	return append(out, c.timeFindings()...)
+	return slices.Concat(out, c.recordFindings(), c.timeFindings())
 }
 
 // newColumns returns the columns that the job does not read and that have values in the newest rows but had none in the
@@ -202,6 +209,9 @@ func (c *Census) newColumns(past *Census) []string {
 
 // timeFindings reports event times that are implausibly far from their rows' arrival times.
 func (c *Census) timeFindings() []Finding {
+	if f, ok := c.disorder(); ok {
+		return []Finding{f}
+	}
 	if len(c.late) == 0 {
 		return nil
 	}

@@ -179,7 +179,7 @@ var pure = []struct {
 }{
 	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "internal/numtext"}},
 	// package time is used only for durations, not for the clock
-	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", "."}},
+	{"internal/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", ".", "internal/numtext"}},
 	// Each role keeps its protocol state in a state machine, its core package, which only Step changes. The fields are
 	// unexported, so other packages cannot modify that state.
 	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/order", "internal/wire"}},

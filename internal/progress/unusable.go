@@ -21,6 +21,8 @@ func NoUsableRow(s *tidemill.Spec, counts map[string]int64) string {
 	add(counts[tidemill.Excluded], "excluded by where: "+s.Where)
 	add(counts[tidemill.Deleted], "skipped as deletes or tombstones")
 	add(counts[tidemill.Updated], "skipped as updates")
+	add(counts[tidemill.OtherType], "of another type than stream.kafka.message")
+	add(counts[tidemill.Unavailable], "with Debezium's placeholder for an unchanged value (in PostgreSQL, set the table's REPLICA IDENTITY to FULL)")
 	add(counts[tidemill.Repeated], "skipped as repeats")
 	add(counts[tidemill.Earlier], "before stream.from_event_time")
 	for _, cause := range tidemill.BadCauses() {

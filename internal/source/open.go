@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"slices"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/edition"
@@ -43,22 +44,24 @@ func Complete(ctx context.Context, s Stream, job *tidemill.Spec) (*tidemill.Kafk
 	return job.Stream.Kafka, nil, nil
 }
 
-// CompletePipe is like Complete, for the topic that a pipe reads. The columns and defaults are those of the first
-// edition. Only the zones of its times and the types of JSON fields follow the pipe's own edition.
-func CompletePipe(ctx context.Context, s Stream, pipe *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
+// CompletePipe is like Complete, for the topic that a pipe reads. The default columns, and the defaults for change
+// records, are those of the first edition. All else follows the pipe's own edition. selected lists the columns that
+// the pipe writes, or by which it keys rows. If all is true, it may use other columns too.
+func CompletePipe(ctx context.Context, s Stream, pipe *tidemill.Spec, selected []string, all bool) (*tidemill.KafkaSpec, []string, error) {
 	job := tidemill.Spec{Stream: pipe.Stream, Time: pipe.Time, Columns: pipe.Columns, Where: pipe.Where}
-	k, notes, err := Complete(ctx, s, &job)
-	if k == nil || err != nil || !edition.LocalTimes.In(pipe.Rules) {
-		return k, notes, err
+	if job.Stream.Kafka == nil || !edition.RecordSchemas.In(pipe.Rules) {
+		return Complete(ctx, s, &job)
 	}
-	job.Rules = pipe.Rules
-	if k.Format != tidemill.KafkaJSON {
-		job.Stream.Kafka = k
+	given := *job.Stream.Kafka
+	given.Rules, job.Stream.Kafka = pipe.Rules, &given
+	for _, name := range selected {
+		if all {
+			job.Columns = append(slices.Clip(job.Columns), tidemill.MemorySpec{Inputs: []string{name}})
+		} else {
+			job.Features = append(job.Features, tidemill.FeatureSpec{Column: name})
+		}
 	}
-	if current, _, err := Complete(ctx, s, &job); err == nil { // an unusable sample shows no zones
-		k.Schema = current.Schema
-	}
-	return k, notes, ctx.Err()
+	return Complete(ctx, s, &job)
 }
 
 // OpenLog opens one of a job's topics by name. The topic of the spec may be external. Any other topic, such as the

@@ -51,8 +51,9 @@ func (c *checker) kafka(path string, k *tidemill.KafkaSpec) {
 			c.add(path+"."+key, "use keep or skip", "unknown value %q of %s", value, key)
 		}
 	}
-	if k.Message != "" && k.Proto == "" {
-		c.add(path+".message", "leave it out: with a registry, each record names its message", "message has no meaning without proto")
+	only("message", k.Message != "", tidemill.KafkaAvro, tidemill.KafkaProtobuf)
+	if k.Message != "" && k.Proto == "" && !edition.RecordSchemas.In(c.s.Rules) {
+		c.needs(path+".message", edition.RecordSchemas)
 	}
 	if u, err := url.Parse(k.Registry); k.Registry != "" && (err != nil || u.Host == "" || u.User != nil) {
 		c.add(path+".registry", "write http://HOST:8081, and put credentials in registry_user and registry_password_file", "this is not a valid schema registry URL")

@@ -43,6 +43,17 @@ type Item struct {
 	at     int
 }
 
+// Selected returns the input columns that the select list and the options name. all is true if the pipe may read others
+// too, for a star, a model or a label.
+func (p *Pipe) Selected() (columns []string, all bool) {
+	columns = []string{p.Dedup, p.Key}
+	for _, item := range p.Items {
+		columns = append(columns, item.Column)
+		all = all || item.Column == "*" || item.Model != "" || item.Later != nil
+	}
+	return columns, all
+}
+
 // Names of the parts of a pipe's statement at which Pipe.Wrong can position an error.
 const (
 	AtName       = "name"

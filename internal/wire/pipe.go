@@ -40,6 +40,9 @@ type Piping struct {
 	Trouble string `json:"trouble,omitempty"`
 }
 
+// PlaceholderRemedy is the advice for records with the cause tidemill.Unavailable.
+const PlaceholderRemedy = "in PostgreSQL, run ALTER TABLE … REPLICA IDENTITY FULL"
+
 // leftOutReasons describes the keys of Piping.LeftOut.
 var leftOutReasons = map[string]string{
 	"outage":  "whose labels may have been lost in an outage of the label topic (if such gaps are normal, set labels.silence)",
@@ -48,6 +51,9 @@ var leftOutReasons = map[string]string{
 	"late":    "that arrived too late to be joined (to wait longer, raise time.max_out_of_order)",
 	"untimed": "without a time",
 	"repeat":  "with a duplicate id",
+
+	tidemill.OtherType:   "of another type than stream.kafka.message",
+	tidemill.Unavailable: "with Debezium's placeholder for an unchanged value (" + PlaceholderRemedy + ")",
 }
 
 // DescribeLeftOut returns a phrase for each count of Piping.LeftOut, such as "3 rows without a time".

@@ -40,4 +40,6 @@ const (
 	ProblemReplica  = "replica"  // a replica cannot load the serving version
 	ProblemReleases = "releases" // the nodes run different releases
 	ProblemUnknown  = "unknown"  // the status cannot be read
+
+	ProblemPlaceholders = "placeholders" // change records lack unchanged values
 )

@@ -153,6 +153,9 @@ func topicLog(ctx context.Context, con display.Console, p *connect.Target, url, 
 	for _, first := range info.First {
 		l.truncated = append(l.truncated, first > 0)
 	}
+	if disorder, err := merged.Disorder(ctx, doc.Spec, t, info); err == nil && disorder != "" { // reading the rows reports an error
+		con.Notef("%s", disorder)
+	}
 	if s := doc.Spec; info.Partitions > 1 && windowed.Needed(s) && merged.InTimeOrder(s) {
 		l.merge(t, info, *s)
 	}

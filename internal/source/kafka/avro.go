@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -17,24 +18,69 @@ type avroType struct {
 	connect string      // the name of Kafka Connect's or Debezium's logical type
 	scale   int         // number of digits after the point, for a decimal
 	size    int64       // size in bytes of a value of the Avro type "fixed"
-	symbols []string    // symbols of an enum type
+	symbols [][]byte    // symbols of an enum type
 	elem    *avroType   // element type, for an array or a map
 	fields  []avroField // fields of a record type
 	of      []*avroType // alternative types of a union
 	shape   *shape      // the type's shape, cached by the method describe
+
+	name    string         // full name of a record, enum or fixed type
+	aliases []string       // former names of a record type
+	source  map[string]any // the type's definition in the schema; nil for a union or the bare name of a primitive type
 }
 
 type avroField struct {
 	name    string
 	aliases []string
 	t       *avroType
+	source  map[string]any // the field's definition in the schema
 }
 
-// avroSchema implements writerSchema and recordType for an Avro record.
-type avroSchema struct{ root *avroType }
+// avroSchema implements writerSchema and recordType for an Avro record, or for a union that has records.
+type avroSchema struct {
+	root     *avroType
+	branches []*avroSchema // the alternatives, if root is a union
+	current  bool          // whether records are read with edition.RecordSchemas
+}
 
 func (s *avroSchema) pick([]byte) (recordType, int, error) { return s, 0, nil }
 func (s *avroSchema) describe() *shape                     { return s.root.shape }
+func (s *avroSchema) fullName() string                     { return s.root.name }
+func (s *avroSchema) name() string                         { return s.root.name[strings.LastIndexByte(s.root.name, '.')+1:] }
+
+// branch returns the type that a value of a union has, and the rest of its bytes. A null is skipped like a tombstone.
+func (s *avroSchema) branch(value []byte) (recordType, []byte, error) {
+	i, n := binary.Varint(value)
+	if n <= 0 || i < 0 || i >= int64(len(s.branches)) {
+		return nil, nil, fmt.Errorf("it does not begin with the index of one of the union's %d branches", len(s.branches))
+	}
+	switch t := s.branches[i]; t.root.kind {
+	case "record":
+		return t, value[n:], nil
+	case "null":
+		return nil, nil, skippedError(tidemill.Deleted)
+	}
+	return nil, nil, skippedError(tidemill.OtherType)
+}
+
+// record returns the schema's record type. Of a union, it returns the one with the given name, or the first one if name
+// is "".
+func (s *avroSchema) record(name string) (recordType, error) {
+	if s.branches == nil {
+		return s, nil
+	}
+	var names []string
+	for _, t := range s.branches {
+		if t.root.kind != "record" {
+			continue
+		}
+		if name == "" || isNamed(t, name) {
+			return t, nil
+		}
+		names = append(names, t.fullName())
+	}
+	return nil, tidemill.Invalid("the Avro schema has no record %q", "it has "+abbreviate(names), name)
+}
 
 // Limits on the size of a schema, far above those of any realistic schema.
 const (
@@ -47,10 +93,13 @@ const (
 type avroParser struct {
 	names map[string]*avroType
 	types int
+
+	current bool // whether to accept a union of records
+	keys    bool // whether to accept any type, as a record with one field
 }
 
-// parseAvro parses an Avro schema whose top-level type must be a record.
-func parseAvro(text string) (*avroSchema, error) {
+// parseAvro parses the Avro schema of a spec.
+func parseAvro(text string, current bool) (*avroSchema, error) {
 	const remedy = "give the record schema that the producers use, as JSON"
 	if text == "" {
 		return nil, tidemill.Invalid("format avro needs a schema", "write avro: with the record schema, as JSON")
@@ -58,28 +107,36 @@ func parseAvro(text string) (*avroSchema, error) {
 	if len(text) > maxAvroBytes {
 		return nil, tidemill.Invalid("the Avro schema has %d bytes", fmt.Sprintf("use one of at most %d", maxAvroBytes), len(text))
 	}
-	s, err := newAvroParser().record(text)
+	s, err := newAvroParser(current).record(text)
 	if err != nil {
 		return nil, tidemill.Invalid("the Avro schema cannot be used: %v", remedy, err)
 	}
 	return s, nil
 }
 
-func newAvroParser() *avroParser {
-	return &avroParser{names: map[string]*avroType{}}
+func newAvroParser(current bool) *avroParser {
+	return &avroParser{names: map[string]*avroType{}, current: current}
 }
 
-// record parses a schema whose top-level type must be a record.
+// record parses the schema of whole records.
 func (p *avroParser) record(text string) (*avroSchema, error) {
 	t, err := p.text(text)
 	if err != nil {
 		return nil, err
 	}
-	if t.kind != "record" {
+	hasRecord := slices.ContainsFunc(t.branches(), func(b *avroType) bool { return b.kind == "record" })
+	if !hasRecord && p.keys {
+		t = &avroType{kind: "record", fields: []avroField{{name: "value", t: t}}}
+	} else if !hasRecord || t.kind != "record" && !p.current {
 		return nil, fmt.Errorf("its top-level type is %s, not a record", t.kind)
 	}
 	t.describe()
-	return &avroSchema{t}, nil
+	s := &avroSchema{root: t, current: p.current}
+	for _, b := range t.of {
+		b.describe()
+		s.branches = append(s.branches, &avroSchema{root: b, current: p.current})
+	}
+	return s, nil
 }
 
 // define parses a referenced schema, so that later schemas can use its named types.
@@ -90,7 +147,9 @@ func (p *avroParser) define(text string) error {
 
 func (p *avroParser) text(text string) (*avroType, error) {
 	var v any
-	if err := json.Unmarshal([]byte(text), &v); err != nil {
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber() // a default may have 64 bits
+	if err := cmp.Or(json.Unmarshal([]byte(text), new(json.RawMessage)), d.Decode(&v)); err != nil {
 		return nil, fmt.Errorf("it is not JSON: %w", err)
 	}
 	return p.parse(v, "", 0)
@@ -137,6 +196,22 @@ func text(m map[string]any, key string) string {
 	return s
 }
 
+func number(m map[string]any, key string) (float64, bool) {
+	n, _ := m[key].(json.Number)
+	x, err := n.Float64()
+	return x, err == nil
+}
+
+func aliasesOf(m map[string]any) (names []string) {
+	list, _ := m["aliases"].([]any)
+	for _, alias := range list {
+		if s, ok := alias.(string); ok {
+			names = append(names, s)
+		}
+	}
+	return names
+}
+
 func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroType, error) {
 	kind, isName := m["type"].(string)
 	if !isName {
@@ -145,8 +220,8 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 		}
 		return p.parse(m["type"], space, depth+1)
 	}
-	t := &avroType{kind: kind, logical: text(m, "logicalType"), connect: text(m, "connect.name")}
-	if scale, ok := m["scale"].(float64); ok {
+	t := &avroType{kind: kind, logical: text(m, "logicalType"), connect: text(m, "connect.name"), source: m}
+	if scale, ok := number(m, "scale"); ok {
 		t.scale = int(max(-maxDecimal-1, min(scale, maxDecimal+1)))
 	}
 	full := ""
@@ -167,7 +242,7 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 		if p.names[full] != nil {
 			return nil, fmt.Errorf("type %q is defined twice", full)
 		}
-		p.names[full] = t
+		p.names[full], t.name, t.aliases = t, full, aliasesOf(m)
 		if full == variableDecimal {
 			t.connect = full
 		}
@@ -191,14 +266,7 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 			if ft == t {
 				return nil, fmt.Errorf("type %q contains itself", full)
 			}
-			field := avroField{name: name, t: ft}
-			aliases, _ := fm["aliases"].([]any)
-			for _, alias := range aliases {
-				if s, ok := alias.(string); ok {
-					field.aliases = append(field.aliases, s)
-				}
-			}
-			t.fields = append(t.fields, field)
+			t.fields = append(t.fields, avroField{name: name, aliases: aliasesOf(fm), t: ft, source: fm})
 		}
 	case "enum":
 		list, _ := m["symbols"].([]any)
@@ -207,13 +275,13 @@ func (p *avroParser) complex(m map[string]any, space string, depth int) (*avroTy
 			if !ok {
 				return nil, fmt.Errorf("enum %q has a symbol that is not a string", full)
 			}
-			t.symbols = append(t.symbols, sym)
+			t.symbols = append(t.symbols, []byte(sym))
 		}
 		if len(t.symbols) == 0 {
 			return nil, fmt.Errorf("enum %q has no symbols", full)
 		}
 	case "fixed":
-		size, ok := m["size"].(float64)
+		size, ok := number(m, "size")
 		if !ok || size < 0 || size > maxAvroBytes || size != float64(int64(size)) {
 			return nil, fmt.Errorf("fixed %q has no size", full)
 		}
@@ -280,10 +348,11 @@ func (t *avroType) describe() *shape {
 		s.kind, s.scale = kindDecimal, anyScale
 	case s.kind == kindRecord:
 		for _, f := range t.fields {
-			s.fields = append(s.fields, field{f.name, f.aliases, f.t.describe()})
+			s.fields = append(s.fields, field{name: f.name, aliases: f.aliases, shape: f.t.describe(), fill: f.filler()})
 		}
 	case s.kind == kindBytes && t.logical == "decimal":
-		s.kind, s.scale = kindDecimal, t.scale
+		precision, _ := number(t.source, "precision")
+		s.kind, s.scale, s.wide = kindDecimal, t.scale, isWide(t.scale, int64(precision))
 	case t.kind == "fixed" && t.logical == "uuid" && t.size == 16:
 		s.kind = kindText
 	case t.kind == "fixed" && t.logical == "duration":

@@ -77,7 +77,7 @@ func TestAvro(t *testing.T) {
 		{`{"type": "record", "name": "r", "fields": [{"type": "int"}]}`, "missing or duplicate name"},
 		{`{"type": "record", "name": "r", "fields": [{"name": "x", "type": ` + strings.Repeat(`{"type": "array", "items": `, 99) + `"int"` + strings.Repeat("}", 99) + `}]}`, "nests too deeply"},
 	} {
-		if _, err := parseAvro(tc.schema); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := parseAvro(tc.schema, false); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%.40s: %v, want %q", tc.schema, err, tc.want)
 		}
 	}
@@ -155,7 +155,7 @@ func TestAvroTypes(t *testing.T) {
 func TestFlatColumnsOfAvro(t *testing.T) {
 	s, err := parseAvro(avroRecord("r", `"day"`, `{"type": "int", "logicalType": "date"}`, `"ns"`, `{"type": "long", "logicalType": "timestamp-nanos"}`,
 		`"amount"`, `{"type": "bytes", "logicalType": "decimal", "scale": 2}`, `"n"`, `["int", "long"]`, `"in"`, avroRecord("i", `"a"`, `"int"`),
-		`"tags"`, `{"type": "array", "items": ["null", "string"]}`, `"at"`, `["null", {"type": "long", "logicalType": "timestamp-micros"}]`))
+		`"tags"`, `{"type": "array", "items": ["null", "string"]}`, `"at"`, `["null", {"type": "long", "logicalType": "timestamp-micros"}]`), false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,11 +166,11 @@ func TestFlatColumnsOfAvro(t *testing.T) {
 
 // A record that has a field under its former name is read through the aliases of the spec's schema.
 func TestAliasesOfTheReader(t *testing.T) {
-	reader, err := parseAvro(avroRecord("r", `"card"`, avroRecord("c", `"country"`, `"string", "aliases": ["land"]`)+`, "aliases": ["karte"]`))
+	reader, err := parseAvro(avroRecord("r", `"card"`, avroRecord("c", `"country"`, `"string", "aliases": ["land"]`)+`, "aliases": ["karte"]`), false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	writer, err := parseAvro(avroRecord("r", `"id"`, `"int"`, `"karte"`, avroRecord("c", `"land"`, `"string"`)))
+	writer, err := parseAvro(avroRecord("r", `"id"`, `"int"`, `"karte"`, avroRecord("c", `"land"`, `"string"`)), false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,6 +183,7 @@ func FuzzAvro(f *testing.F) {
 	f.Add(avroWide, wideRecord())
 	f.Add(`{"type": "record", "name": "r", "fields": [{"name": "x", "type": {"type": "array", "items": "null"}}, {"name": "y", "type": "int"}]}`, []byte{0xfe, 0xff, 0xff, 0xff, 0x0f})
 	f.Add(`{"type": "record", "name": "r", "fields": [{"name": "x", "type": [{"type": "map", "values": "int"}, "string"]}, {"name": "y", "type": "int"}]}`, []byte{2, 2, 'x'})
+	f.Add(`["null", `+avroRecord("r", `"a"`, `{"type": "array", "items": ["null", "long"]}, "default": [1]`)+`]`, slices.Concat(long(1), long(10_000), make([]byte, 10_001)))
 	f.Add(avroChange, changeRecord(tidemill.KafkaAvro, "u", 1, 2))
 	f.Add(avroRecord("r", `"a"`, `{"type": "bytes", "logicalType": "big-decimal"}`, `"r"`, `["null", "r"]`), []byte{6, 2, 1, 2, 0})
 	f.Fuzz(func(t *testing.T, schema string, record []byte) {

@@ -9,7 +9,10 @@ import (
 )
 
 func (s *avroSchema) read(record []byte, b *binding, values []value) error {
-	r := avroReader{b: record, slots: values}
+	r := avroReader{b: record, slots: values, current: s.current}
+	if err := r.defaults(b); err != nil {
+		return err
+	}
 	for i, f := range s.root.fields {
 		if err := r.field(f.t, b.field(i), 0); err != nil {
 			return fmt.Errorf("field %q, byte %d: %w", f.name, r.at, err)
@@ -23,14 +26,18 @@ func (s *avroSchema) read(record []byte, b *binding, values []value) error {
 
 // avroReader reads Avro's binary encoding. It never allocates memory based on a length read from the input.
 type avroReader struct {
-	b      []byte
-	at     int
-	values int     // number of values read so far
-	unused value   // receives the values that are skipped; its kind stays kindNone
-	slots  []value // destination values, indexed by binding.slots
+	b       []byte
+	at      int
+	values  int     // number of values read so far
+	unused  value   // receives the values that are skipped; its kind stays kindNone
+	slots   []value // destination values, indexed by binding.slots
+	current bool    // whether records are read with edition.RecordSchemas
 }
 
-var errShort = errors.New("the record is cut short, or was written with another schema")
+var (
+	errShort   = errors.New("the record is cut short, or was written with another schema")
+	errNotUTF8 = errors.New("the text is not UTF-8")
+)
 
 func (r *avroReader) long() (int64, error) {
 	v, n := binary.Varint(r.b[r.at:])
@@ -56,6 +63,16 @@ func (r *avroReader) bytes() ([]byte, error) {
 		return nil, err
 	}
 	return r.take(n)
+}
+
+// defaults stores the defaults of the fields that a record's schema lacks. b may be nil.
+func (r *avroReader) defaults(b *binding) error {
+	for i := 0; b != nil && i < len(b.defaults); i++ {
+		if err := b.defaults[i](r.slots); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // field decodes one field of a record, and stores its value in the decoder slots that b lists. If b is nil, the field
@@ -118,8 +135,12 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 			}
 		}
 	case "string":
-		if c.b, err = r.bytes(); err == nil && !utf8.Valid(c.b) {
-			err = errors.New("the text is not UTF-8")
+		switch c.b, err = r.bytes(); {
+		case err != nil, r.current && target == nil, utf8.Valid(c.b):
+		case r.current:
+			c.fault = errNotUTF8
+		default:
+			err = errNotUTF8
 		}
 	case "fixed":
 		if c.b, err = r.take(t.size); err == nil && c.kind == kindText {
@@ -131,7 +152,7 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 			if n < 0 || n >= int64(len(t.symbols)) {
 				return fmt.Errorf("enum index %d is out of range for %d symbols", n, len(t.symbols))
 			}
-			c.b = []byte(t.symbols[n])
+			c.b = t.symbols[n]
 		}
 	case "union":
 		var n int64
@@ -153,6 +174,7 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 				return err
 			}
 		}
+		return r.defaults(within)
 	case "array", "map":
 		return r.blocks(t, c, depth)
 	}
@@ -195,9 +217,7 @@ func (r *avroReader) blocks(t *avroType, c *value, depth int) error {
 			if err := r.value(t.elem, &item, nil, depth+1); err != nil {
 				return err
 			}
-			if err := c.add(&item); err != nil {
-				return err
-			}
+			c.add(&item)
 		}
 	}
 }

@@ -11,18 +11,24 @@ import (
 // operation on a table row, and "before" and "after" hold that row. Debezium can also flatten the envelope, and then
 // adds "__op" and "__deleted" to the row.
 
-// skippedError is returned for a record that is deliberately not turned into a row. Its text is the cause:
-// tidemill.Deleted or tidemill.Updated.
+// skippedError is returned for a record that is deliberately not turned into a row. Its text is the cause,
+// such as tidemill.Deleted.
 type skippedError string
 
 func (e skippedError) Error() string { return string(e) }
 
 // changePolicy holds KafkaSpec.Updates and KafkaSpec.Deletes.
-type changePolicy struct{ updates, deletes string }
+type changePolicy struct {
+	updates, deletes string
+	seen             func(op string) // is called with the operation of each record, or ""; may be nil
+}
 
 // check returns a skippedError if the policy skips records with this operation. readsRow is true if the job reads a
 // column from "after".
 func (p changePolicy) check(op []byte, readsRow bool) error {
+	if p.seen != nil {
+		p.seen(string(op))
+	}
 	applies := p.deletes != "" || readsRow
 	switch string(op) {
 	case "u":

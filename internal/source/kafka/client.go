@@ -76,6 +76,7 @@ func newClient(cfg *Config, secure []kgo.Opt, more ...kgo.Opt) (*client, error) 
 		kgo.RetryBackoffFn(func(n int) time.Duration { return min(10*time.Millisecond<<min(n, 7), time.Second) }),
 		kgo.MetadataMinAge(50 * time.Millisecond),
 		kgo.DisableClientMetrics(),
+		kgo.MaxDecompressBatchBytes(maxBatchBytes),
 		// The requests built in this package are valid up to Kafka 4.0. Some brokers close the connection on a request
 		// of a later version.
 		kgo.MaxVersions(kversion.V4_0_0()),

@@ -8,20 +8,20 @@ import (
 	"strings"
 	"time"
 
-	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/edition"
-	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/source/used"
 )
 
 // This file completes and checks a spec on a sample of its topic, before a job starts.
 
 const (
-	sampleRecords    = 500 // number of records sampled from the start of a topic, and also from its end
-	samplePartitions = 8
-	sampleTime       = 10 * time.Second
+	sampleRecords     = 500 // number of records sampled from the start of a topic, and also from its end
+	samplePartitions  = 8
+	sampleTime        = 10 * time.Second
+	maxSampledOffsets = 1 << 17 // limit on the tombstones that are read at the start of a partition, and on the steps back from its end
 	// enoughToRefuse is the smallest sample on which a job is refused if no record gives a usable row.
 	enoughToRefuse = 100
 )
@@ -29,8 +29,12 @@ const (
 // Complete implements source.Completer.
 func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
 	k, cfg := *job.Stream.Kafka, r.cfg
+	k.Schema = slices.Clone(k.Schema)
 	if cfg.Spec = &k; cfg.format() == tidemill.KafkaArrow {
 		return &k, nil, nil
+	}
+	if edition.RecordSchemas.In(job.Rules) {
+		k.Rules = job.Rules
 	}
 	current := edition.KafkaColumns.In(job.Rules)
 	if current && k.Deletes == "" && k.Format != tidemill.KafkaCSV {
@@ -45,29 +49,16 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 	if err != nil {
 		return nil, nil, err
 	}
-	f, notes := s.plain, []string(nil)
 	records, unread := t.(*plainTopic).sample(ctx)
-	if len(k.Schema) == 0 {
-		if unread != nil && f.ownType == nil {
-			return nil, nil, unread
-		}
-		of, err := f.shapeOf(ctx, job.Stream.Topic, records)
-		if err != nil {
-			return nil, nil, err
-		}
-		if edition.QuotedNumbers.In(job.Rules) {
-			of.readQuoted()
-		}
-		if own, ok := f.own.(*avroSchema); ok && !current {
-			notes = leftOut(of.leaves(), own.flatColumns())
-		} else {
-			var leaves []leaf
-			k.Schema, leaves = columnsOf(of, namesIn(job))
-			if notes = leftOut(leaves, k.Schema); len(k.Schema) == 0 {
-				return nil, nil, tidemill.Invalid("no field of the records can be a column", strings.Join(append(notes, "columns are numbers, texts, times and lists of numbers or texts"), "; "))
-			}
-		}
+	if len(k.Schema) == 0 && unread != nil && s.plain.ownType == nil {
+		return nil, nil, unread
 	}
+	c := completion{job: job, k: &k, f: s.plain, records: records, unread: unread != nil}
+	if err := c.chooseColumns(ctx); err != nil {
+		return nil, nil, err
+	}
+	f, notes := c.f, c.notes
+	k.Schema = used.Mark(&k, job).Schema
 	if err := f.setColumns(k.Schema); err != nil {
 		return nil, nil, err
 	}
@@ -84,7 +75,7 @@ func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.Ka
 			"correct stream.kafka; or skip these records with stream.from", len(records), job.Stream.Topic, tr.reason(f, records))
 	}
 	notes = append(notes, tr.notes(f, records)...)
-	if edition.LocalTimes.In(job.Rules) {
+	if edition.LocalTimes.In(k.Rules) {
 		if k.Schema, err = f.withZones(k.Schema, job.Time.Zone, records); err != nil {
 			return nil, nil, err
 		}
@@ -116,21 +107,20 @@ func (t *plainTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
 	var records []*kgo.Record
 	for _, p := range parts {
 		f, each := newFetcher(t.s.c, t.name, t.id, p, true), int64(sampleRecords/len(parts))
-		head := min(info.First[p]+each, info.Next[p])
-		for _, r := range []tidemill.Range{{First: info.First[p], Next: head}, {First: max(head, info.Next[p]-each), Next: info.Next[p]}} {
-			for at := r.First; at < r.Next; {
-				got, err := f.fetch(ctx, at)
-				if err != nil {
-					return nil, err
-				}
-				for _, rec := range got.records {
-					if rec.Offset < r.Next && !isTombstone(rec) {
-						records = append(records, rec)
-					}
-				}
-				at = got.next
-			}
+		head, next, err := f.sample(ctx, tidemill.Range{First: info.First[p], Next: info.Next[p]}, each)
+		if err != nil {
+			return nil, err
 		}
+		// Go back from the end in growing steps, because offsets may have no records.
+		var tail []*kgo.Record
+		for end, step := info.Next[p], each; end > next && int64(len(tail)) < each && step < maxSampledOffsets; end, step = end-step, 2*step {
+			got, _, err := f.sample(ctx, tidemill.Range{First: max(next, end-step), Next: end}, each-int64(len(tail)))
+			if err != nil {
+				return nil, err
+			}
+			tail = append(got, tail...)
+		}
+		records = slices.Concat(records, head, tail)
 	}
 	slices.SortStableFunc(records, func(a, b *kgo.Record) int { return a.Timestamp.Compare(b.Timestamp) })
 	if g := t.s.plain.registry; g != nil {
@@ -138,6 +128,27 @@ func (t *plainTopic) sample(ctx context.Context) ([]*kgo.Record, error) {
 		return records, g.fetchSchemas(ctx, records)
 	}
 	return records, nil
+}
+
+// sample returns the first n records of a range that are not tombstones, and the offset after the last one.
+func (f *fetcher) sample(ctx context.Context, r tidemill.Range, n int64) (records []*kgo.Record, next int64, err error) {
+	next = r.First
+	for read := 0; next < r.Next && read < maxSampledOffsets; {
+		got, err := f.fetch(ctx, next)
+		if err != nil {
+			return nil, 0, err
+		}
+		for _, rec := range got.records {
+			if rec.Offset < r.Next && !isTombstone(rec) {
+				records = append(records, rec)
+			}
+			if int64(len(records)) == n {
+				return records, rec.Offset + 1, nil
+			}
+		}
+		next, read = got.next, read+len(got.records)
+	}
+	return records, next, nil
 }
 
 // shapeOf returns the field structure (shape) of a topic's records. In order of preference, it uses the schema in the
@@ -153,14 +164,14 @@ func (f *recordFormat) shapeOf(ctx context.Context, topic string, records []*kgo
 	case f.registry == nil:
 		return nil, tidemill.Invalid("topic %q has no records from which to infer its columns", remedy, topic)
 	}
-	schema, err := f.registry.latest(ctx, topic+"-value")
+	schema, err := f.registry.latest(ctx, topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
 		return nil, tidemill.Invalid("topic %q has no records, and the registry has no subject %s-value", remedy, topic, topic)
 	}
 	if err != nil {
 		return nil, err
 	}
-	t, _, err := schema.pick(nil)
+	t, err := schema.record(f.message)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +191,7 @@ func (f *recordFormat) sampleShape(records []*kgo.Record) (s *shape, why error) 
 		for i, r := range records {
 			texts[i] = jsonValue(r)
 		}
-		if s = jsonShape(texts); len(s.fields) == 0 {
+		if s = jsonShape(texts, f.current); len(s.fields) == 0 {
 			return nil, errors.New("they are not JSON objects")
 		}
 		return s, nil
@@ -191,19 +202,10 @@ func (f *recordFormat) sampleShape(records []*kgo.Record) (s *shape, why error) 
 			return t.describe(), nil
 		}
 	}
+	if errors.Is(why, skippedError(tidemill.OtherType)) {
+		why = fmt.Errorf("none is of type %s; they are %s", f.message, describeTypes(f.countTypes(records)))
+	}
 	return nil, why
-}
-
-// namesIn lists the columns that a job's spec refers to.
-func namesIn(job *tidemill.Spec) []string {
-	names := append(expr.Names(job.Where), job.Label.Column, job.Time.Column, job.Weight)
-	for i := range job.Features {
-		names = append(names, job.Features[i].Column)
-	}
-	for i := range job.Columns {
-		names = append(names, expr.Names(job.Columns[i].Expr)...)
-	}
-	return names
 }
 
 // columnsOf returns the columns for records of shape s, and the fields that were considered. For a change record, these
@@ -249,86 +251,6 @@ func leftOut(leaves []leaf, columns []tidemill.ColumnSpec) (notes []string) {
 	return notes
 }
 
-// trial is the result of decoding a sample.
-type trial struct {
-	// rows counts the decoded rows, and bad the unreadable records. usable is the largest number of values that any one
-	// column has.
-	rows, usable, bad int
-	updates           int      // number of records that the setting "stream.kafka.updates: skip" would skip
-	firstBad          error    // error of the first unreadable record
-	empty             []string // columns without a value in any row
-}
-
-func (f *recordFormat) try(records []*kgo.Record) (tr trial, err error) {
-	strict := *f
-	strict.changes.updates = tidemill.ChangeSkip
-	d, err := f.decoder(memory.DefaultAllocator)
-	if err != nil {
-		return tr, err
-	}
-	defer d.Release()
-	finder, err := strict.decoder(memory.DefaultAllocator)
-	if err != nil {
-		return tr, err
-	}
-	defer finder.Release()
-	for _, r := range records {
-		if err := d.Add(r); err != nil && !errors.As(err, new(skippedError)) {
-			if tr.bad++; tr.firstBad == nil {
-				tr.firstBad = fmt.Errorf("offset %d of partition %d: %w", r.Offset, r.Partition, err)
-			}
-		}
-		if f.changes.updates == "" && errors.Is(finder.Add(r), skippedError(tidemill.Updated)) {
-			tr.updates++
-		}
-	}
-	rec := d.Take()
-	defer rec.Release()
-	tr.rows = int(rec.NumRows())
-	for i, c := range rec.Columns() {
-		if tr.usable = max(tr.usable, tr.rows-c.NullN()); tr.rows > 0 && c.NullN() == tr.rows {
-			tr.empty = append(tr.empty, rec.ColumnName(i))
-		}
-	}
-	return tr, nil
-}
-
-// reason explains why no record of the sample gives a usable row.
-func (tr *trial) reason(f *recordFormat, records []*kgo.Record) string {
-	if tr.bad >= tr.rows {
-		return tr.firstBad.Error()
-	}
-	return "they have no value in any of the columns, such as " + f.missing(tr.empty[0], records)
-}
-
-// missing formats the name of a column that has no value in the sample, for an error message. If the records have no
-// such field, it adds a suggestion based on the fields that they have.
-func (f *recordFormat) missing(column string, records []*kgo.Record) string {
-	if s, _ := f.sampleShape(records); s != nil {
-		if _, found, _ := s.locate(strings.TrimPrefix(column, "payload."), nil); found == nil {
-			return fmt.Sprintf("%q (%s)", column, s.suggest(column))
-		}
-	}
-	return fmt.Sprintf("%q", column)
-}
-
-func (tr *trial) notes(f *recordFormat, records []*kgo.Record) (notes []string) {
-	if tr.bad > 0 {
-		notes = append(notes, fmt.Sprintf("%d of %d sampled records cannot be read, such as %v", tr.bad, len(records), tr.firstBad))
-	}
-	if len(tr.empty) > 0 {
-		names := slices.Clone(tr.empty)
-		for i := range min(len(names), 3) {
-			names[i] = f.missing(names[i], records)
-		}
-		notes = append(notes, fmt.Sprintf("these columns have no value in any of %d sampled records: %s", tr.rows, abbreviate(names)))
-	}
-	if tr.updates > 0 {
-		notes = append(notes, fmt.Sprintf("%d of %d sampled records are updates. Each counts as a new row; stream.kafka.updates: skip leaves them out", tr.updates, len(records)))
-	}
-	return notes
-}
-
 // Detect returns the format of a topic, for a spec that names none: arrow if the topic has Tidemill's index, and otherwise the format
 // of its newest record.
 func Detect(ctx context.Context, cfg Config, topic string) (string, error) {
@@ -354,11 +276,11 @@ func Detect(ctx context.Context, cfg Config, topic string) (string, error) {
 	}
 	for _, r := range slices.Backward(records) {
 		if name, _, _, ok := named(r); ok && s.plain.registry != nil {
-			if format := s.plain.registry.formatOf(name); format != "" {
+			if format := s.plain.registry.formatOf(r.Topic, name); format != "" {
 				return format, nil
 			}
 		}
-		if len(jsonShape([][]byte{jsonValue(r)}).fields) > 0 {
+		if len(jsonShape([][]byte{jsonValue(r)}, true).fields) > 0 {
 			return tidemill.KafkaJSON, nil
 		}
 	}

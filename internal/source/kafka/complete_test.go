@@ -66,15 +66,15 @@ func TestComplete(t *testing.T) {
 		says  string // expected substring of a note or of the error
 		read  string // expected record counts by skip cause; the key "" counts rows
 	}{
-		{"changes", tidemill.KafkaSpec{Format: "json"}, 3, "[{id int64  }] skip", "100 of 300 sampled records are updates", "map[:200 deleted:200]"},
-		{"changes", tidemill.KafkaSpec{Format: "json", Updates: "skip", Schema: id}, 2, "[{id int64  }] ", "", "map[:100 deleted:200 updated:100]"},
+		{"changes", tidemill.KafkaSpec{Format: "json"}, 3, "[id:int64] skip", "100 of 300 sampled records are updates", "map[:200 deleted:200]"},
+		{"changes", tidemill.KafkaSpec{Format: "json", Updates: "skip", Schema: id}, 2, "[id:int64] ", "", "map[:100 deleted:200 updated:100]"},
 		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, 3, "refused", `such as "id" (did you mean "data.id"?)`, ""},
-		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, 2, "[{id int64  }] ", `no value in any of 1000 sampled records: "id"`, "map[:2000]"},
-		{"sales", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, 3, "[{price.cents int64  }] skip", "left out: m (map)", "map[:120]"},
+		{"wrapped", tidemill.KafkaSpec{Format: "json", Schema: id}, 2, "[id:int64] ", `no value in any of 1000 sampled records: "id"`, "map[:2000]"},
+		{"sales", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, 3, "[price.cents:int64] skip", "left out: m (map)", "map[:120]"},
 		{"sales", tidemill.KafkaSpec{Format: "avro", Registry: registry.URL, Schema: id}, 3, "refused", "it is a schema for protobuf", ""},
-		{"empty", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, 3, "[{cents int64  }] skip", "", "map[]"},
+		{"empty", tidemill.KafkaSpec{Format: "protobuf", Registry: registry.URL}, 3, "[cents:int64] skip", "", "map[]"},
 		{"empty", tidemill.KafkaSpec{Format: "json"}, 3, "refused", "no records from which to infer its columns", ""},
-		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, 3, "[{id int64  } {amount float64  }] skip", "", "map[]"},
+		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, 3, "[id:int64 amount:float64] skip", "", "map[]"},
 		{"empty", tidemill.KafkaSpec{Format: "avro", Avro: decimal}, 2, "[] ", "lists them: amount", "map[]"},
 	} {
 		t.Run(fmt.Sprint(tc.topic, " ", tc.k.Format, " ", tc.rules), func(t *testing.T) {
@@ -88,7 +88,11 @@ func TestComplete(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := fmt.Sprint(k.Schema, " ", k.Deletes); got != tc.want || (len(notes) == 0) != (tc.says == "") || !strings.Contains(strings.Join(notes, "\n"), tc.says) {
+			var columns []string
+			for _, c := range k.Schema {
+				columns = append(columns, c.Name+":"+c.Type)
+			}
+			if got := fmt.Sprint(columns, " ", k.Deletes); got != tc.want || (len(notes) == 0) != (tc.says == "") || !strings.Contains(strings.Join(notes, "\n"), tc.says) {
 				t.Errorf("got %s with notes %q; want %s and %q", got, notes, tc.want, tc.says)
 			}
 			topic, err := router.OpenSpec(within(t), &tidemill.StreamSpec{Topic: tc.topic, Kafka: k})

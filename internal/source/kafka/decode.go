@@ -22,12 +22,17 @@ type writerSchema interface {
 	// if the record has no schema registry prefix. n is the number of leading bytes of b that select the type and are
 	// not part of the record.
 	pick(b []byte) (t recordType, n int, err error)
+	// record returns the type with the given name, or the first one if name is "".
+	record(name string) (recordType, error)
 }
 
 // A recordType reads records of one Avro record type or Protobuf message type. Implementations must be comparable,
 // because they are used as map keys.
 type recordType interface {
 	describe() *shape
+	// name returns the type's name without its package or namespace, and fullName with it.
+	name() string
+	fullName() string
 	// read decodes a record. It stores each field that b selects in the elements of values that b assigns to that
 	// field.
 	read(record []byte, b *binding, values []value) error
@@ -38,9 +43,12 @@ type recordType interface {
 type binding struct {
 	slots  []int      // indexes of the decoder slots that receive the field's value
 	fields []*binding // the bindings of a record's fields, by position; trailing nils are omitted
+	// defaults store the default values of the fields that a record's schema lacks. They run if the record is not null.
+	defaults []func(values []value) error
 }
 
-func (b *binding) add(path []int, slot int) {
+// at returns the binding of the field at a path of positions, and creates it if needed.
+func (b *binding) at(path []int) *binding {
 	for _, i := range path {
 		for len(b.fields) <= i {
 			b.fields = append(b.fields, nil)
@@ -50,7 +58,32 @@ func (b *binding) add(path []int, slot int) {
 		}
 		b = b.fields[i]
 	}
+	return b
+}
+
+func (b *binding) add(path []int, slot int) {
+	b = b.at(path)
 	b.slots = append(b.slots, slot)
+}
+
+// addDefault binds a slot to the default that the reader's schema gives for a field that s lacks, if there is one. path
+// is the field's position in reader.
+func (b *binding) addDefault(s, reader *shape, path []int, slot int) {
+	var within []int
+	for k, at := range path {
+		f := &reader.fields[at]
+		i := s.index(f.name, reader)
+		if i >= 0 {
+			within, s, reader = append(within, i), s.fields[i].shape, f.shape
+			continue
+		}
+		if f.fill != nil && s.kind == kindRecord {
+			part, record := &binding{}, b.at(within)
+			part.add(path[k+1:], slot)
+			record.defaults = append(record.defaults, func(values []value) error { return f.fill(part, values) })
+		}
+		return
+	}
 }
 
 func (b *binding) field(i int) *binding {
@@ -83,22 +116,36 @@ func (f *recordFormat) newLayout(s, reader *shape) *layout {
 	l, n := &layout{}, f.schema.NumFields()
 	for i, c := range f.schema.Fields() {
 		path, found, inRow := s.locate(c.Name, reader)
+		if numbers := f.columns[i].Numbers; numbers != "" {
+			path, found = s.findNumbers(numbers)
+		}
+		bind := func(path []int, slot int) { l.root.add(path, slot) }
+		in := s
 		if found == nil {
 			l.missing = append(l.missing, c.Name)
+			if reader == nil || !f.current {
+				continue
+			}
+			in, bind = reader, func(path []int, slot int) { l.root.addDefault(s, reader, path, slot) }
+			if path, found, inRow = reader.locate(c.Name, nil); found == nil {
+				continue
+			}
+		}
+		if !found.fits(c.Type) && f.columns[i].Unused {
 			continue
 		}
 		if !found.fits(c.Type) {
 			l.err = typeMismatch(c, found)
 			return l
 		}
-		l.root.add(path, i)
+		bind(path, i)
 		if found.local {
 			l.local = append(l.local, i)
 		}
 		l.readsRow = l.readsRow || inRow || s.isChange() && strings.HasPrefix(c.Name, "after.")
 		if inRow && f.changes.deletes == tidemill.ChangeKeep {
-			if path, old := s.find("before."+c.Name, reader); old != nil && old.fits(c.Type) {
-				l.root.add(path, n+i)
+			if path, old := in.find("before."+c.Name, reader); old != nil && old.fits(c.Type) {
+				bind(path, n+i)
 				l.before = append(l.before, i)
 			}
 		}
@@ -129,11 +176,48 @@ func typeMismatch(c arrow.Field, found *shape) error {
 	return tidemill.Invalid("field %q, %s, cannot be a column of type %s", remedy, c.Name, found.name, rows.TypeName(c.Type))
 }
 
-// typeOf returns the type of an Avro or Protobuf record, and its bytes without the registry's prefix.
-func (f *recordFormat) typeOf(r *kgo.Record) (recordType, []byte, error) {
-	if !f.prefixed {
-		return f.ownType, r.Value, nil
+// typeOf returns the type of an Avro or Protobuf record, and its bytes without those that select the type. For a record
+// of a type that the job does not read, it returns a skippedError, along with the type if that is a record type.
+func (f *recordFormat) typeOf(r *kgo.Record) (t recordType, record []byte, err error) {
+	t, record = f.ownType, r.Value
+	if own, ok := f.own.(*avroSchema); ok {
+		t = own
 	}
+	if f.prefixed {
+		if t, record, err = f.namedType(r); err != nil {
+			return nil, nil, err
+		}
+	}
+	if s, ok := t.(*avroSchema); ok && s.branches != nil {
+		if t, record, err = s.branch(record); err != nil {
+			return nil, nil, err
+		}
+	} else if !f.prefixed {
+		return t, record, nil
+	}
+	if !f.selects(t) {
+		return t, nil, skippedError(tidemill.OtherType)
+	}
+	return t, record, nil
+}
+
+// selects reports whether records of type t are rows.
+func (f *recordFormat) selects(t recordType) bool {
+	if f.message == "" || isNamed(t, f.message) {
+		return true
+	}
+	own, ok := f.ownType.(*avroSchema)
+	return ok && slices.ContainsFunc(own.root.aliases, func(former string) bool { return isNamed(t, former) })
+}
+
+// isNamed reports whether name is the full name of t, or its last parts.
+func isNamed(t recordType, name string) bool {
+	rest, ok := strings.CutSuffix(t.fullName(), name)
+	return ok && (rest == "" || rest[len(rest)-1] == '.')
+}
+
+// namedType returns the type that a record's prefix or header names, and the record's bytes without that prefix.
+func (f *recordFormat) namedType(r *kgo.Record) (recordType, []byte, error) {
 	name, rest, inHeader, ok := named(r)
 	if !ok {
 		return nil, nil, errors.New("it does not begin with a schema registry's header; write confluent: false, and no registry")
@@ -141,7 +225,7 @@ func (f *recordFormat) typeOf(r *kgo.Record) (recordType, []byte, error) {
 	schema := f.own
 	if f.registry != nil {
 		var err error
-		if schema, err = f.registry.schema(name); err != nil {
+		if schema, err = f.registry.schema(r.Topic, name); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -152,7 +236,7 @@ func (f *recordFormat) typeOf(r *kgo.Record) (recordType, []byte, error) {
 	return t, rest[n:], err
 }
 
-// schemaDecoder implements recordDecoder for Avro and Protobuf.
+// schemaDecoder implements valueDecoder for Avro and Protobuf.
 type schemaDecoder struct {
 	f       *recordFormat
 	build   *array.RecordBuilder
@@ -170,14 +254,14 @@ func newSchemaDecoder(f *recordFormat, mem memory.Allocator) *schemaDecoder {
 	return d
 }
 
-// Take implements recordDecoder.
+// Take implements valueDecoder.
 func (d *schemaDecoder) Take() arrow.RecordBatch { return d.build.NewRecordBatch() }
 
-// Release implements recordDecoder.
+// Release implements valueDecoder.
 func (d *schemaDecoder) Release() { d.build.Release() }
 
-// Add implements recordDecoder.
-func (d *schemaDecoder) Add(r *kgo.Record) error {
+// Parse implements valueDecoder.
+func (d *schemaDecoder) Parse(r *kgo.Record) error {
 	t, record, err := d.f.typeOf(r)
 	if err != nil {
 		return err
@@ -214,17 +298,43 @@ func (d *schemaDecoder) Add(r *kgo.Record) error {
 			d.values[i].set(&d.values[n+i])
 		}
 	}
-	for i, t := range d.types {
-		v := &d.values[i]
-		if err := v.convert(t, d.f.units[i]); err != nil {
-			return fmt.Errorf("field %q: %w", d.f.schema.Field(i).Name, err)
+	for i := range d.types {
+		v, c := &d.values[i], &d.f.columns[i]
+		switch err := d.convert(i); {
+		case err != nil && c.Unused:
+			v.reset()
+		case errors.Is(err, skippedError(tidemill.Unavailable)):
+			return err
+		case err != nil:
+			return fmt.Errorf("field %q: %w", c.Name, err)
 		}
 		if clock := d.zones[i]; clock != nil && v.kind != kindNone && !v.local && !slices.Contains(l.local, i) {
 			v.i = clock.Shows(v.i)
 		}
 	}
+	return nil
+}
+
+// convert converts the value of a column to its type.
+func (d *schemaDecoder) convert(i int) error {
+	v, t, unit := &d.values[i], d.types[i], d.f.units[i]
+	switch {
+	case !d.f.current && v.holes:
+		return errListItem
+	case !d.f.current || v.fault != nil:
+	case v.isPlaceholder():
+		return skippedError(tidemill.Unavailable)
+	case v.isMissing(t, unit):
+		v.reset()
+	case v.kind == kindFloats && len(v.floats) == 0 && d.f.name == tidemill.KafkaProtobuf: // a repeated field cannot be null
+		v.reset()
+	}
+	return v.convert(t, unit)
+}
+
+// Append implements valueDecoder.
+func (d *schemaDecoder) Append() {
 	for i := range d.types {
 		d.values[i].appendTo(d.build.Field(i))
 	}
-	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // columnList reads columns written as "name:type name:type:unit".
@@ -88,14 +89,27 @@ func expect(t *testing.T, k tidemill.KafkaSpec, record []byte, want string) {
 }
 
 // fuzzDecoder checks that decoding a record deterministically adds one row or returns an error. It uses the columns
-// that submit would choose.
+// that submit would choose. The memory for a record must be in proportion to its size.
 func fuzzDecoder(t *testing.T, k tidemill.KafkaSpec, record []byte) {
+	for _, k.Rules = range []int{0, tidemill.RulesNow} {
+		fuzzEdition(t, k, record)
+	}
+}
+
+// perByte is the most that may be allocated in all for each byte of a record.
+const perByte = 256
+
+func fuzzEdition(t *testing.T, k tidemill.KafkaSpec, record []byte) {
 	f, err := newRecordFormat(&k, "")
 	if err != nil {
 		return
 	}
 	r := &kgo.Record{Value: record}
-	if s, _ := f.sampleShape([]*kgo.Record{r}); s != nil && k.Schema == nil {
+	var s *shape
+	if took := testrun.Allocated(func() { s, _ = f.sampleShape([]*kgo.Record{r}) }); took > 256<<10+perByte*len(record) {
+		t.Fatalf("the shape of %d bytes takes %d", len(record), took)
+	}
+	if s != nil && k.Schema == nil {
 		k.Schema, _ = columnsOf(s, nil)
 	}
 	if f.setColumns(k.Schema) != nil {
@@ -108,7 +122,11 @@ func fuzzDecoder(t *testing.T, k tidemill.KafkaSpec, record []byte) {
 	defer d.Release()
 	n := int64(0)
 	for range 2 {
-		if d.Add(r) == nil {
+		var err error
+		if took := testrun.Allocated(func() { err = d.Add(r) }); took > 1<<20+len(k.Schema)<<12+perByte*(len(record)+len(k.Avro)+len(k.Proto)) {
+			t.Fatalf("a record of %d bytes takes %d", len(record), took)
+		}
+		if err == nil {
 			n++
 		}
 	}
@@ -260,7 +278,7 @@ func TestColumnsOfJSON(t *testing.T) {
 		for r := range strings.SplitSeq(c.records, "#") {
 			records = append(records, []byte(r))
 		}
-		columns, leaves := columnsOf(jsonShape(records), nil)
+		columns, leaves := columnsOf(jsonShape(records, false), nil)
 		if notes := leftOut(leaves, columns); !slices.Equal(columns, columnList(c.want)) || len(notes) != 1 || !strings.HasSuffix(notes[0], c.note) {
 			t.Errorf("columns %v with notes %q; want %s and %s", columns, notes, c.want, c.note)
 		}
@@ -269,6 +287,7 @@ func TestColumnsOfJSON(t *testing.T) {
 
 func FuzzJSON(f *testing.F) {
 	f.Add([]byte(connectRecord))
+	f.Add([]byte(`{"` + strings.Repeat("n", 20_000) + `": {` + strings.Repeat(`"a": {"b": [1, null]}, `, 500) + `"z": "__debezium_unavailable_value"}}`))
 	f.Add(changeRecord("connect", "d", 1, 0))
 	f.Add(changeRecord(tidemill.KafkaJSON, "u", 1, 2))
 	f.Add([]byte(`{"day": 1706702400.5, "l": [1, 2.5], "__op": "c", "o": {"p": [], "q": "2024-01-31"}}`))

@@ -34,8 +34,32 @@ type fetcher struct {
 	unpack       kgo.Decompressor
 }
 
+// Limits on decompressed records. A larger batch is an error. Once a fetch has enough, it leaves its other batches to
+// the next one.
+const (
+	maxBatchBytes   = 256 << 20
+	enoughForAFetch = 32 << 20
+)
+
+// limitedDecompressor refuses further batches once it has produced enoughForAFetch bytes.
+type limitedDecompressor struct {
+	kgo.Decompressor
+	bytes int
+}
+
+// Decompress implements kgo.Decompressor.
+func (d *limitedDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if d.bytes >= enoughForAFetch {
+		return nil, errors.New("the fetch has enough records")
+	}
+	out, err := d.Decompressor.Decompress(src, codec)
+	d.bytes += len(out)
+	return out, err
+}
+
 func newFetcher(c *client, topic string, id topicID, p int, holes bool) *fetcher {
-	return &fetcher{c: c, topic: topic, id: id, p: p, holes: holes, maxBytes: 1 << 20, wait: shortWait, unpack: kgo.DefaultDecompressor()}
+	unpack, _ := c.OptValue(kgo.WithDecompressor).(kgo.Decompressor)
+	return &fetcher{c: c, topic: topic, id: id, p: p, holes: holes, maxBytes: 1 << 20, wait: shortWait, unpack: unpack}
 }
 
 // shortWait is the maximum wait of a fetch for records that should already exist. Some brokers return nothing if the
@@ -128,7 +152,7 @@ func (f *fetcher) read(part *kmsg.FetchResponseTopicPartition, offset int64) (fe
 		}
 	}
 	opts := kgo.ProcessFetchPartitionOpts{Offset: offset, IsolationLevel: kgo.ReadCommitted(), Topic: f.topic, Partition: int32(f.p)}
-	fp, next := kgo.ProcessFetchPartition(opts, part, f.unpack, nil)
+	fp, next := kgo.ProcessFetchPartition(opts, part, &limitedDecompressor{Decompressor: f.unpack}, nil)
 	if fp.Err != nil && next == offset {
 		return fetched{}, fmt.Errorf("topic %q partition %d offset %d: %w: %w", f.topic, f.p, offset, tidemill.ErrCorrupt, fp.Err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
@@ -105,7 +106,7 @@ type converters struct {
 // maxConnectSchemas limits the number of schemas whose converters a decoder caches.
 const maxConnectSchemas = 64
 
-// jsonDecoder implements recordDecoder for JSON. It unwraps Connect and Debezium envelopes, and file.Records parses the
+// jsonDecoder implements valueDecoder for JSON. It unwraps Connect and Debezium envelopes, and file.Records parses the
 // values.
 type jsonDecoder struct {
 	*file.Records
@@ -115,12 +116,13 @@ type jsonDecoder struct {
 	namesAfter   bool // whether a column name is a path in Debezium's envelope, such as after.amount
 	namesOther   bool // whether any column could be a field of the changed row
 
-	schemas map[string]*converters // cached converters, keyed by the text of the Connect schema
-	layers  []file.Layer
+	schemas     map[string]*converters // cached converters, keyed by the text of the Connect schema
+	layers      []file.Layer
+	unavailable bool // whether a used column of the current record holds the placeholder
 }
 
-func newJSONDecoder(f *recordFormat, records *file.Records) *jsonDecoder {
-	d := &jsonDecoder{Records: records, f: f, schemas: map[string]*converters{}}
+func newJSONDecoder(f *recordFormat, mem memory.Allocator) (_ *jsonDecoder, err error) {
+	d := &jsonDecoder{f: f, schemas: map[string]*converters{}}
 	for _, c := range f.schema.Fields() {
 		head, _, _ := strings.Cut(c.Name, ".")
 		name := strings.TrimPrefix(c.Name, "payload.")
@@ -128,11 +130,35 @@ func newJSONDecoder(f *recordFormat, records *file.Records) *jsonDecoder {
 		d.namesAfter = d.namesAfter || strings.HasPrefix(name, "after.")
 		d.namesOther = d.namesOther || !inEnvelope(name)
 	}
-	return d
+	d.Records, err = f.records(file.JSONL, mem, d.marker)
+	return d, err
 }
 
-// Add implements recordDecoder.
-func (d *jsonDecoder) Add(r *kgo.Record) error {
+// marker implements file.RecordRules.Marker.
+func (d *jsonDecoder) marker(column int, text []byte) bool {
+	if c := &d.f.columns[column]; (text[0] == '-' || text[0] == '9' || text[0] == '2') && c.Type != "text" {
+		if len(text) < len("9223372036825200000") && !bytes.HasPrefix(bytes.TrimPrefix(text, []byte("-")), []byte("214")) {
+			return false
+		}
+		n, err := strconv.ParseInt(string(text), 10, 64)
+		return err == nil && isInfinite(n, d.f.units[column])
+	}
+	is := isPlaceholder(text)
+	d.unavailable = d.unavailable || is && !d.f.columns[column].Unused
+	return is
+}
+
+// Parse implements valueDecoder.
+func (d *jsonDecoder) Parse(r *kgo.Record) error {
+	d.unavailable = false
+	err := d.parse(r)
+	if err == nil && d.unavailable {
+		return skippedError(tidemill.Unavailable)
+	}
+	return err
+}
+
+func (d *jsonDecoder) parse(r *kgo.Record) error {
 	record := jsonValue(r)
 	row, convert := record, &converters{}
 	d.layers = d.layers[:0]
@@ -150,7 +176,7 @@ func (d *jsonDecoder) Add(r *kgo.Record) error {
 		return err
 	}
 	if !c.enveloped && len(row) == len(record) {
-		return d.Records.Add(record)
+		return d.Records.Parse(record)
 	}
 	d.layers = append(d.layers, file.Layer{Object: row, Convert: convert.payload})
 	if c.after != nil {
@@ -158,7 +184,7 @@ func (d *jsonDecoder) Add(r *kgo.Record) error {
 	} else if c.before != nil && d.f.changes.deletes == tidemill.ChangeKeep {
 		d.layers = append(d.layers, file.Layer{Object: c.before, Convert: convert.before})
 	}
-	return d.Records.Add(record, d.layers...)
+	return d.Records.Parse(record, d.layers...)
 }
 
 func (d *jsonDecoder) convertersOf(schema []byte) *converters {
@@ -174,10 +200,10 @@ func (d *jsonDecoder) convertersOf(schema []byte) *converters {
 		for _, c := range d.f.schema.Fields() {
 			switch _, found := layer.find(c.Name, nil); {
 			case found == nil:
-			case found.kind == kindDecimal && (arrow.IsInteger(c.Type.ID()) || arrow.IsFloating(c.Type.ID())):
+			case found.kind == kindDecimal && (arrow.IsInteger(c.Type.ID()) || arrow.IsFloating(c.Type.ID()) || d.f.current):
 				out[c.Name] = found.connectDecimal
 			case found.kind == kindTime && found.unit > 0 && c.Type.ID() == arrow.TIMESTAMP:
-				out[c.Name] = found.connectTime
+				out[c.Name] = func(text []byte) ([]byte, error) { return found.connectTime(text, d.f.current) }
 			}
 		}
 		return out
@@ -210,11 +236,15 @@ func (s *shape) connectDecimal(text []byte) ([]byte, error) {
 	return decimalText(d.Value, d.Scale)
 }
 
-// connectTime converts a Unix time in the schema's unit to a JSON string in RFC 3339 format.
-func (s *shape) connectTime(text []byte) ([]byte, error) {
+// connectTime converts a Unix time in the schema's unit to a JSON string in RFC 3339 format. If current is true, an
+// infinite time becomes null.
+func (s *shape) connectTime(text []byte, current bool) ([]byte, error) {
 	n, notWhole := strconv.ParseInt(string(text), 10, 64)
 	if notWhole != nil {
 		return text, nil
+	}
+	if current && isInfinite(n, s.unit) {
+		return []byte("null"), nil
 	}
 	micros, err := file.UnixMicros(n, 0, s.unit)
 	layout := time.RFC3339Nano

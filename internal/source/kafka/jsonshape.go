@@ -20,24 +20,27 @@ type connectSchema struct {
 	Fields     []connectSchema `json:"fields"`
 	Items      *connectSchema  `json:"items"`
 	Parameters struct {
-		Scale json.Number `json:"scale"`
+		Scale     json.Number `json:"scale"`
+		Precision json.Number `json:"connect.decimal.precision"`
 	} `json:"parameters"`
 }
 
 // connectShape returns the shape of a Connect schema. If text is not such a schema, the shape has no fields.
 func connectShape(text []byte) *shape {
 	var c connectSchema
-	if json.Unmarshal(text, &c) != nil {
+	if bytes.Count(text, []byte("{")) > maxFields || json.Unmarshal(text, &c) != nil {
 		return &shape{}
 	}
 	return c.shape()
 }
 
+var connectKinds = map[string]kind{
+	"boolean": kindBool, "int8": kindInt32, "int16": kindInt32, "int32": kindInt32, "int64": kindInt64, "float": kindFloat32, "float32": kindFloat32,
+	"double": kindFloat64, "float64": kindFloat64, "string": kindText, "bytes": kindText, "struct": kindRecord,
+}
+
 func (c *connectSchema) shape() *shape {
-	s := &shape{name: c.Type, unit: timeUnit(c.Name), local: isLocalTime(c.Name), kind: map[string]kind{
-		"boolean": kindBool, "int8": kindInt32, "int16": kindInt32, "int32": kindInt32, "int64": kindInt64, "float": kindFloat32, "float32": kindFloat32,
-		"double": kindFloat64, "float64": kindFloat64, "string": kindText, "bytes": kindText, "struct": kindRecord,
-	}[c.Type]}
+	s := &shape{name: c.Type, unit: timeUnit(c.Name), local: isLocalTime(c.Name), kind: connectKinds[c.Type]}
 	switch {
 	case c.Name == "org.apache.kafka.connect.data.Decimal":
 		var err error
@@ -45,6 +48,8 @@ func (c *connectSchema) shape() *shape {
 		if s.scale, err = strconv.Atoi(string(c.Parameters.Scale)); err != nil {
 			s.scale = anyScale
 		}
+		precision, _ := c.Parameters.Precision.Int64()
+		s.wide = isWide(s.scale, precision)
 	case c.Name == variableDecimal:
 		s.kind, s.scale = kindDecimal, anyScale
 	case s.unit > 0 || isTimeText(c.Name):
@@ -60,9 +65,10 @@ func (c *connectSchema) shape() *shape {
 }
 
 // jsonShape returns the shape of JSON records, ignoring Connect's envelope. It uses the schema of the last record that
-// has one, and otherwise infers the shape from the values of all records.
-func jsonShape(records [][]byte) *shape {
-	inferred := &shape{kind: kindRecord, name: "object"}
+// has one, and otherwise infers the shape from the values of all records. If current is true, the markers
+// for missing values do not count.
+func jsonShape(records [][]byte, current bool) *shape {
+	inferred, o := &shape{kind: kindRecord, name: "object"}, observer{current: current, members: map[member]*shape{}}
 	for i := range records {
 		if schema, _, ok := connectParts(records[len(records)-1-i]); ok {
 			if s := connectShape(schema); len(s.fields) > 0 {
@@ -75,7 +81,7 @@ func jsonShape(records [][]byte) *shape {
 			record = payload
 		}
 		if record = bytes.TrimSpace(record); isObject(record) {
-			inferred.observe(record, 0)
+			o.observe(inferred, record, 0)
 		}
 	}
 	return inferred
@@ -84,8 +90,29 @@ func jsonShape(records [][]byte) *shape {
 // alwaysEmpty is the name of an inferred shape for which no value has been seen yet.
 const alwaysEmpty = "always null or empty"
 
+// observer infers a shape from JSON values.
+type observer struct {
+	current bool
+	members map[member]*shape // the fields of all inferred objects
+}
+
+type member struct {
+	of   *shape
+	name string
+}
+
+// marks reports whether a JSON value stands for no value, or fits a column of any type.
+func (o *observer) marks(text []byte) bool {
+	text = bytes.Trim(text, `"`)
+	return o.current && len(text) > 0 && (isPlaceholder(text) || file.Infinite(text) || bytes.EqualFold(text, []byte("NaN")))
+}
+
 // observe widens an inferred shape so that it holds a JSON value.
-func (s *shape) observe(text []byte, depth int) {
+func (o *observer) observe(s *shape, text []byte, depth int) {
+	if o.marks(text) {
+		s.marked = true
+		return
+	}
 	seen := jsonKind(text)
 	switch is := func(a, b kind) bool { return s.kind == a && seen == b || s.kind == b && seen == a }; {
 	case isNull(text) || string(text) == `""` || text[0] == '[' && string(bytes.TrimSpace(text[1:])) == "]":
@@ -110,13 +137,14 @@ func (s *shape) observe(text []byte, depth int) {
 		return
 	}
 	file.Members(text, func(name, value []byte) {
-		inner := s.member(string(name))
-		if inner == nil && len(name) > 0 && len(s.fields) <= maxAvroTypes {
+		key := member{s, string(name)}
+		inner := o.members[key]
+		if inner == nil && len(name) > 0 && len(s.fields) <= maxAvroTypes && len(o.members) < maxFields {
 			inner = &shape{name: alwaysEmpty}
-			s.fields = append(s.fields, field{name: string(name), shape: inner})
+			s.fields, o.members[key] = append(s.fields, field{name: key.name, shape: inner}), inner
 		}
 		if inner != nil {
-			inner.observe(value, depth+1)
+			o.observe(inner, value, depth+1)
 		}
 	})
 }
@@ -124,7 +152,9 @@ func (s *shape) observe(text []byte, depth int) {
 // readQuoted gives the inferred fields whose texts are all numbers, or all booleans, the kind that they have in a file.
 func (s *shape) readQuoted() {
 	for _, l := range s.leaves() {
-		if of := l.shape; of.values != nil && of.kind == kindText {
+		if of := l.shape; of.marked && of.name == alwaysEmpty {
+			of.kind, of.name = kindText, "value"
+		} else if of.values != nil && of.kind == kindText {
 			of.kind = cmp.Or(map[arrow.Type]kind{arrow.INT64: kindInt64, arrow.FLOAT64: kindFloat64, arrow.BOOL: kindBool}[of.values.Type().ID()], kindText)
 		}
 	}

@@ -1,11 +1,14 @@
 package kafka
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -22,6 +25,16 @@ type protoType struct {
 }
 
 func (t *protoType) describe() *shape { return t.shape }
+func (t *protoType) fullName() string { return string(t.message.FullName()) }
+func (t *protoType) name() string {
+	return strings.TrimPrefix(t.fullName(), string(t.message.ParentFile().Package())+".")
+}
+
+// positional reports whether Kafka Connect's converter has made the message. It numbers the fields by their position,
+// so a table's columns get other numbers when one is dropped.
+func (t *protoType) positional() bool {
+	return t.shape.isChange() || t.name() == "Value" || strings.HasPrefix(t.name(), "ConnectDefault")
+}
 
 // messageShape returns the shape of a message with all its fields. known caches the shapes by message name, which lets
 // recursive messages terminate.
@@ -40,7 +53,7 @@ func messageShape(m protoreflect.MessageDescriptor, known map[protoreflect.FullN
 		case fd.IsList():
 			inner = &shape{kind: listOf(inner.kind), name: "repeated " + inner.name}
 		}
-		s.fields = append(s.fields, field{name: string(fd.Name()), shape: inner})
+		s.fields = append(s.fields, field{name: string(fd.Name()), shape: inner, number: int(fd.Number())})
 	}
 	return s
 }
@@ -49,7 +62,7 @@ func messageShape(m protoreflect.MessageDescriptor, known map[protoreflect.FullN
 func itemShape(fd protoreflect.FieldDescriptor, known map[protoreflect.FullName]*shape) *shape {
 	m := fd.Message()
 	if m == nil {
-		return &shape{kind: scalarKind(fd.Kind()), name: fd.Kind().String()}
+		return &shape{kind: scalarKind(fd.Kind()), name: fd.Kind().String(), wide: fd.Kind() == protoreflect.Uint64Kind || fd.Kind() == protoreflect.Fixed64Kind}
 	}
 	switch name := string(m.FullName()); wellKnown(m) {
 	case protoWrapper:
@@ -108,7 +121,7 @@ func wellKnown(m protoreflect.MessageDescriptor) int {
 		return true
 	}
 	switch name := string(m.FullName()); name {
-	case "google.protobuf.Any", "google.protobuf.Struct", "google.protobuf.Value", "google.protobuf.ListValue":
+	case "google.protobuf.Any", "google.protobuf.Struct", "google.protobuf.Value", "google.protobuf.ListValue", "confluent.type.Variant":
 		return protoOpaque
 	case "google.protobuf.Timestamp", "google.protobuf.Duration":
 		if has(protoreflect.Int64Kind, "seconds") && has(protoreflect.Int32Kind, "nanos") {
@@ -134,10 +147,85 @@ func wellKnown(m protoreflect.MessageDescriptor) int {
 
 func (t *protoType) read(record []byte, b *binding, values []value) error {
 	m := dynamicpb.NewMessage(t.message)
-	if err := (proto.UnmarshalOptions{RecursionLimit: 4 * maxAvroDepth}).Unmarshal(record, m); err != nil {
+	selected, err := project(make([]byte, 0, min(len(record), 1<<10)), record, t.message, b, values)
+	if err == nil {
+		err = proto.UnmarshalOptions{RecursionLimit: 4 * maxAvroDepth, AllowPartial: true}.Unmarshal(selected, m)
+	}
+	if err != nil {
 		return fmt.Errorf("it is not a valid %s message: %w", t.message.FullName(), err)
 	}
 	return readMessage(m, t.shape, b, values)
+}
+
+// project appends the fields of an encoded message that b selects to dst. The library would decode all fields, and needs
+// hundreds of bytes for each nested message. A text that is not UTF-8 is left out, and marked as faulty in values.
+func project(dst, message []byte, md protoreflect.MessageDescriptor, b *binding, values []value) ([]byte, error) {
+	var required []protowire.Number
+	for len(message) > 0 {
+		number, wire, tag := protowire.ConsumeTag(message)
+		if tag < 0 {
+			return nil, protowire.ParseError(tag)
+		}
+		n := protowire.ConsumeFieldValue(number, wire, message[tag:])
+		if n < 0 {
+			return nil, protowire.ParseError(n)
+		}
+		whole, fd := message[:tag+n], md.Fields().ByNumber(number)
+		if message = message[tag+n:]; fd == nil {
+			continue
+		}
+		if !encodes(wire, fd) {
+			return nil, errWireType(fd)
+		}
+		if fd.Cardinality() == protoreflect.Required && !slices.Contains(required, number) {
+			required = append(required, number)
+		}
+		var content []byte
+		if wire == protowire.BytesType {
+			content, _ = protowire.ConsumeBytes(whole[tag:])
+		}
+		switch inner := b.field(fd.Index()); {
+		case inner == nil && fd.ContainingOneof() == nil:
+		case inner == nil && wire == protowire.BytesType: // keep it without content, because it clears the oneof's other fields
+			dst = append(append(dst, whole[:tag]...), 0)
+		case inner != nil && len(inner.slots) == 0 && wire == protowire.BytesType:
+			nested, err := project(nil, content, fd.Message(), inner, values)
+			if err != nil {
+				return nil, err
+			}
+			dst = protowire.AppendBytes(append(dst, whole[:tag]...), nested)
+		case inner != nil && fd.Kind() == protoreflect.StringKind && !utf8.Valid(content):
+			for _, slot := range inner.slots {
+				values[slot].fault = errNotUTF8
+			}
+		default:
+			dst = append(dst, whole...)
+		}
+	}
+	if len(required) < md.RequiredNumbers().Len() {
+		return nil, errors.New("a required field is missing")
+	}
+	return dst, nil
+}
+
+// encodes reports whether a field may be encoded with a wire type.
+func encodes(wire protowire.Type, fd protoreflect.FieldDescriptor) bool {
+	packed := wire == protowire.BytesType && fd.IsList()
+	switch fd.Kind() {
+	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.MessageKind:
+		return wire == protowire.BytesType
+	case protoreflect.GroupKind:
+		return wire == protowire.StartGroupType
+	case protoreflect.DoubleKind, protoreflect.Fixed64Kind, protoreflect.Sfixed64Kind:
+		return wire == protowire.Fixed64Type || packed
+	case protoreflect.FloatKind, protoreflect.Fixed32Kind, protoreflect.Sfixed32Kind:
+		return wire == protowire.Fixed32Type || packed
+	}
+	return wire == protowire.VarintType || packed
+}
+
+func errWireType(fd protoreflect.FieldDescriptor) error {
+	return fmt.Errorf("field %q is not encoded as %s: the record was written with another schema", fd.Name(), fd.Kind())
 }
 
 // readMessage copies the fields of the Protobuf message m that b selects into their elements of values.
@@ -153,14 +241,12 @@ func readMessage(m protoreflect.Message, s *shape, b *binding, values []value) e
 		if fd.HasPresence() && !fd.HasDefault() && !m.Has(fd) {
 			continue // an unset field with presence is null; a field without presence gets its zero value
 		}
-		var err error
-		if own := s.fields[i].shape; own.kind == kindRecord {
-			err = readMessage(m.Get(fd).Message(), own, inner, values)
-		} else {
-			err = values[inner.slots[0]].setField(fd, m.Get(fd), own)
+		own := s.fields[i].shape
+		if own.kind != kindRecord {
+			v := &values[inner.slots[0]]
+			v.fault = cmp.Or(v.fault, v.setField(fd, m.Get(fd), own))
 			inner.share(values)
-		}
-		if err != nil {
+		} else if err := readMessage(m.Get(fd).Message(), own, inner, values); err != nil {
 			return fmt.Errorf("field %q: %w", fd.Name(), err)
 		}
 	}
@@ -176,7 +262,7 @@ func checkWireTypes(m protoreflect.Message) error {
 			return protowire.ParseError(n)
 		}
 		if fd := m.Descriptor().Fields().ByNumber(number); fd != nil {
-			return fmt.Errorf("field %q is not encoded as %s: the record was written with another schema", fd.Name(), fd.Kind())
+			return errWireType(fd)
 		}
 		unknown = unknown[n:]
 	}
@@ -193,11 +279,11 @@ func (v *value) setField(fd protoreflect.FieldDescriptor, from protoreflect.Valu
 		if err := item.setProto(fd, from.List().Get(i)); err != nil {
 			return err
 		}
-		if err := v.add(&item); err != nil {
-			return err
+		if v.add(&item); v.fault != nil {
+			break
 		}
 	}
-	return nil
+	return v.fault
 }
 
 // setProto sets v to one value of a field.
@@ -221,7 +307,7 @@ func (v *value) setProto(fd protoreflect.FieldDescriptor, from protoreflect.Valu
 		v.f = from.Float()
 	case protoreflect.StringKind:
 		if v.b = []byte(from.String()); !utf8.Valid(v.b) {
-			return errors.New("the text is not UTF-8")
+			return errNotUTF8
 		}
 	case protoreflect.BytesKind:
 		v.b = from.Bytes()

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -50,7 +51,7 @@ const fullOrder = `label: 1 price: 0 status: PAID at {seconds: 1706702400 nanos:
 // order converts an Order message from the Protobuf text format to the binary format.
 func order(t testing.TB, text string) []byte {
 	t.Helper()
-	_, typ, err := parseProto(protoWide, "")
+	_, typ, err := parseProto(protoWide, "", true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +89,7 @@ func TestProtobuf(t *testing.T) {
 	expect(t, k, slices.Concat(prefix, long(1), long(2)), "error: a message that the schema lacks")
 	expect(t, tidemill.KafkaSpec{Format: k.Format, Proto: protoWide, Message: "Order.Card", Schema: columnList("country:text")}, []byte{0x0a, 1, 'F'}, "F")
 
-	_, typ, _ := parseProto(protoWide, "")
+	_, typ, _ := parseProto(protoWide, "", true)
 	columns, leaves := columnsOf(typ.describe(), nil)
 	const want = "tags (map), pairs (repeated message), extra (google.protobuf.Any), parent (a record that contains itself)"
 	if notes := leftOut(leaves, columns); len(notes) != 1 || !strings.HasSuffix(notes[0], want) {
@@ -97,7 +98,7 @@ func TestProtobuf(t *testing.T) {
 	for _, c := range [][3]string{
 		{"message {", "", "1:9: syntax error"}, {`import "go.mod";`, "", `"go.mod" is not known`}, {`syntax = "proto3";`, "", "no message"}, {protoWide, "rder", "it has shop.Order, shop.Refund"},
 	} {
-		if _, _, err := parseProto(c[0], c[1]); err == nil || !strings.Contains(err.Error(), c[2]) {
+		if _, _, err := parseProto(c[0], c[1], false); err == nil || !strings.Contains(err.Error(), c[2]) {
 			t.Errorf("%.20q: %v, want %q", c[0], err, c[2])
 		}
 	}
@@ -105,6 +106,7 @@ func TestProtobuf(t *testing.T) {
 
 func FuzzProtobuf(f *testing.F) {
 	f.Add(protoWide, slices.Concat(long(0), order(f, fullOrder)))
+	f.Add(protoWide, slices.Concat(long(0), bytes.Repeat([]byte{15<<3 | 2, 0}, 20_000)))
 	f.Add(protoChange, slices.Concat(long(1), long(0), changeRecord(tidemill.KafkaProtobuf, "d", 1, 0)))
 	f.Add(`message M { required int32 a = 1 [default = 3]; optional group G = 2 { repeated float b = 1; } }`, []byte{0, 8, 1, 19, 20})
 	f.Fuzz(func(t *testing.T, schema string, record []byte) {

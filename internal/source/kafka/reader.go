@@ -148,14 +148,14 @@ func (r *arrowReader) Close() error {
 
 // plainReader implements source.Reader for a topic of plain records.
 type plainReader struct {
-	p        int
-	a        *prefetcher
-	dec      recordDecoder // decoder of the records; used only by the prefetcher's goroutine
-	registry *registry     // schema registry; nil if none is used
-	cur      decoded
-	last     []int64 // the timestamps of the rows that Next returned last
-	pos      int64
-	name     string
+	p      int
+	a      *prefetcher
+	dec    recordDecoder // decoder of the records; used only by the prefetcher's goroutine
+	format *recordFormat
+	cur    decoded
+	last   []int64 // the timestamps of the rows that Next returned last
+	pos    int64
+	name   string
 	// quiet is true if tombstones are skipped without being counted. That applies to compacted topics whose spec does
 	// not set KafkaSpec.Deletes.
 	quiet bool
@@ -167,7 +167,7 @@ func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, erro
 		return nil, err
 	}
 	a := t.s.newPrefetcher(t.name, t.id, p, t.s.cfg.Spec.Compacted, offset, max(offset, end))
-	r := &plainReader{p: p, a: a, dec: dec, registry: t.s.plain.registry, pos: offset, name: t.name}
+	r := &plainReader{p: p, a: a, dec: dec, format: t.s.plain, pos: offset, name: t.name}
 	r.quiet = t.s.cfg.Spec.Compacted && t.s.cfg.Spec.Deletes == ""
 	a.decode, a.free = r.decode, dec.Release
 	a.start()
@@ -176,11 +176,9 @@ func newPlainReader(t *plainTopic, p int, offset, end int64) (*plainReader, erro
 
 // decode converts the records in [from, got.next) to one batch, which may have no rows.
 func (r *plainReader) decode(ctx context.Context, got fetched, from int64) ([]decoded, error) {
-	if r.registry != nil {
-		// Fetch the schemas before decoding, so that a registry outage causes a retry instead of bad records.
-		if err := r.registry.fetchSchemas(ctx, got.records); err != nil {
-			return nil, err
-		}
+	// Fetch the schemas before decoding, so that a registry outage causes a retry instead of bad records.
+	if err := r.format.fetchSchemas(ctx, got.records); err != nil {
+		return nil, err
 	}
 	b := tidemill.Batch{Partition: r.p, Range: tidemill.Range{First: from, Next: got.next}, Offsets: make([]int64, 0, len(got.records))}
 	times := make([]int64, 0, len(got.records))

@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/retry"
 )
 
@@ -28,15 +31,27 @@ type registry struct {
 	passwordFile string // path of the password file
 	format       string // format of the records, such as tidemill.KafkaAvro
 	http         *http.Client
+	current      bool // whether records are read with edition.RecordSchemas
+	keys         bool // whether the schemas are those of keys, which may have any format
 
 	maxWait time.Duration // how long to wait for a schema that the registry does not have yet
 
 	mu    sync.Mutex
-	known map[schemaName]schemaLookup // guarded by mu; cached results of schema lookups
+	known map[schemaKey]schemaLookup // guarded by mu; cached results of schema lookups
 }
 
 // schemaName identifies the schema of a record, in the form of its URL path in the registry.
 type schemaName string
+
+// schemaKey identifies a schema for the records of one topic. In a registry with contexts, an id may stand for
+// different schemas in different topics.
+type schemaKey struct {
+	topic string
+	name  schemaName
+}
+
+// maxLookups is the number of cached results above which those for unknown schemas are dropped.
+const maxLookups = 1 << 16
 
 // registryLag is how long records wait for a schema that the registry does not have, before they count as bad records.
 // A registry's replicas catch up with its leader within seconds.
@@ -68,7 +83,8 @@ func newRegistry(spec *tidemill.KafkaSpec, address string) (*registry, error) {
 	}
 	g := &registry{
 		url: strings.TrimRight(u.String(), "/"), user: spec.RegistryUser, passwordFile: spec.RegistryPasswordFile, format: spec.Format,
-		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[schemaName]schemaLookup{}, maxWait: registryLag,
+		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[schemaKey]schemaLookup{}, maxWait: registryLag,
+		current: edition.RecordSchemas.In(spec.Rules),
 	}
 	if g.passwordFile != "" {
 		if _, err := readFile("registry_password_file", g.passwordFile); err != nil {
@@ -105,7 +121,7 @@ func named(r *kgo.Record) (name schemaName, rest []byte, inHeader, ok bool) {
 func nameIn(b []byte) (name schemaName, size int, ok bool) {
 	switch {
 	case len(b) >= registryHeader && b[0] == 0:
-		return schemaName(fmt.Sprintf("/schemas/ids/%d", binary.BigEndian.Uint32(b[1:]))), registryHeader, true
+		return schemaName("/schemas/ids/" + strconv.FormatUint(uint64(binary.BigEndian.Uint32(b[1:])), 10)), registryHeader, true
 	case len(b) >= 1+16 && b[0] == 1:
 		g := b[1:17]
 		return schemaName(fmt.Sprintf("/schemas/guids/%x-%x-%x-%x-%x", g[:4], g[4:6], g[6:8], g[8:10], g[10:])), 17, true
@@ -117,84 +133,111 @@ func (n schemaName) String() string {
 	return "schema " + string(n[strings.LastIndexByte(string(n), '/')+1:])
 }
 
-// fetchSchemas fetches the records' schemas that are not cached yet. The error tidemill.ErrUnavailable is transient.
+// fetchSchemas fetches the records' schemas that are not cached yet. It waits up to maxWait in all for those that the
+// registry does not have. The error tidemill.ErrUnavailable is transient.
 func (g *registry) fetchSchemas(ctx context.Context, records []*kgo.Record) error {
-	asked := map[schemaName]bool{}
+	var pending []schemaKey
+	waited := map[schemaKey]bool{} // whether earlier records have waited for each schema
+	g.mu.Lock()
+	if len(g.known) > maxLookups {
+		maps.DeleteFunc(g.known, func(_ schemaKey, w schemaLookup) bool { return w.notFound })
+	}
 	for _, r := range records {
 		name, _, _, ok := named(r)
-		if !ok || asked[name] {
+		key := schemaKey{r.Topic, name}
+		if _, listed := waited[key]; !ok || listed {
 			continue
 		}
-		asked[name] = true
-		g.mu.Lock()
-		w, known := g.known[name]
-		g.mu.Unlock()
-		if known && !w.notFound {
-			continue
+		w, known := g.known[key]
+		if waited[key] = known; !known || w.notFound {
+			pending = append(pending, key)
 		}
-		maxWait := g.maxWait
-		if known {
-			maxWait = 0 // earlier records have already waited for this schema
+	}
+	g.mu.Unlock()
+	began := time.Now()
+	for pause := 50 * time.Millisecond; len(pending) > 0; pause = min(2*pause, time.Second) {
+		last, again := time.Since(began)+pause > g.maxWait, pending[:0]
+		for _, key := range pending {
+			w, err := g.lookUp(ctx, key)
+			if err != nil {
+				return err
+			}
+			if w.notFound && !last && !waited[key] {
+				again = append(again, key)
+				continue
+			}
+			g.mu.Lock()
+			g.known[key] = w
+			g.mu.Unlock()
 		}
-		w, err := g.await(ctx, name, maxWait)
-		if err != nil {
-			return err
+		if pending = again; len(pending) > 0 {
+			retry.Sleep(ctx, pause)
 		}
-		g.mu.Lock()
-		g.known[name] = w
-		g.mu.Unlock()
 	}
 	return nil
 }
 
-// await requests a schema repeatedly until the registry has it or maxWait has passed.
-func (g *registry) await(ctx context.Context, name schemaName, maxWait time.Duration) (w schemaLookup, err error) {
-	began := time.Now()
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		text, err := g.get(ctx, string(name))
-		if err == nil {
-			w.format = text.format()
-			if w.schema, w.why = g.parse(ctx, text); w.why != nil {
-				w.why = fmt.Errorf("%s: %w", name, w.why)
-			}
-			err = w.why
-		}
-		switch {
-		case err != nil && ctx.Err() != nil, errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, tidemill.ErrDenied):
-			return w, err
-		case !errors.Is(err, tidemill.ErrNotFound):
-			if w.why == nil && err != nil {
-				return w, err // the response did not come from a schema registry
-			}
-			return w, nil
-		case time.Since(began)+pause > maxWait:
-			w.why, w.notFound = fmt.Errorf("%s is not in the registry", name), true
-			return w, nil
-		}
-		if retry.Sleep(ctx, pause); ctx.Err() != nil {
-			return w, ctx.Err()
+// lookUp requests a schema once. It names the topic's subject, by which a registry finds the context of the id. If the
+// schema is registered under another subject, it asks again without one.
+func (g *registry) lookUp(ctx context.Context, key schemaKey) (w schemaLookup, err error) {
+	var text registered
+	err = tidemill.ErrNotFound
+	if g.current && strings.HasPrefix(string(key.name), "/schemas/ids/") {
+		text, err = g.get(ctx, string(key.name)+"?subject="+url.QueryEscape(g.subject(key.topic)))
+	}
+	if errors.Is(err, tidemill.ErrNotFound) {
+		text, err = g.get(ctx, string(key.name))
+	}
+	if err == nil {
+		w.format = text.format()
+		if w.schema, err = g.parse(ctx, text); err != nil {
+			w.why = fmt.Errorf("%s: %w", key.name, err)
 		}
 	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return w, ctx.Err()
+	case errors.Is(err, tidemill.ErrUnavailable), errors.Is(err, tidemill.ErrDenied):
+		return w, err
+	case errors.Is(err, tidemill.ErrNotFound):
+		w.why, w.notFound = key.name.notFound(), true
+	case w.why == nil:
+		return w, err // if there is an error, the response did not come from a schema registry
+	}
+	return w, nil
+}
+
+func (n schemaName) notFound() error { return fmt.Errorf("%s is not in the registry", n) }
+
+// subject returns the subject under which producers register a topic's schemas by default.
+func (g *registry) subject(topic string) string {
+	if g.keys {
+		return topic + "-key"
+	}
+	return topic + "-value"
 }
 
 // schema returns a schema that fetchSchemas has cached, or the reason why it cannot be used.
-func (g *registry) schema(name schemaName) (writerSchema, error) {
+func (g *registry) schema(topic string, name schemaName) (writerSchema, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	w := g.known[name]
+	w, ok := g.known[schemaKey{topic, name}]
+	if !ok {
+		return nil, name.notFound()
+	}
 	return w.schema, w.why
 }
 
 // formatOf returns the format of a cached schema, or "".
-func (g *registry) formatOf(name schemaName) string {
+func (g *registry) formatOf(topic string, name schemaName) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.known[name].format
+	return g.known[schemaKey{topic, name}].format
 }
 
-// latest returns the newest schema of a subject.
-func (g *registry) latest(ctx context.Context, subject string) (writerSchema, error) {
-	r, err := g.get(ctx, "/subjects/"+url.PathEscape(subject)+"/versions/latest")
+// latest returns the newest schema of a topic's subject.
+func (g *registry) latest(ctx context.Context, topic string) (writerSchema, error) {
+	r, err := g.get(ctx, "/subjects/"+url.PathEscape(g.subject(topic))+"/versions/latest")
 	if err != nil {
 		return nil, err
 	}
@@ -203,6 +246,7 @@ func (g *registry) latest(ctx context.Context, subject string) (writerSchema, er
 
 // registered is a schema in the form that the registry's API returns.
 type registered struct {
+	Subject    string `json:"subject"` // begins with :.CONTEXT: outside the default context; older registries omit it
 	Schema     string `json:"schema"`
 	Type       string `json:"schemaType"` // schema type; "" means Avro
 	References []struct {
@@ -259,17 +303,19 @@ func (g *registry) get(ctx context.Context, path string) (out registered, err er
 // parse parses a schema together with the schemas that it references. If the schema is invalid, its records become bad
 // records.
 func (g *registry) parse(ctx context.Context, r registered) (writerSchema, error) {
-	if format := r.format(); format != g.format {
+	format := r.format()
+	if format != g.format && (!g.keys || format == tidemill.KafkaJSON) {
 		return nil, fmt.Errorf("it is a schema for %s, and stream.kafka.format is %s", format, g.format)
 	}
-	if g.format == tidemill.KafkaProtobuf {
+	if format == tidemill.KafkaProtobuf {
 		imports := map[string]string{}
 		if err := g.visitReferences(ctx, r, func(name, text string) error { imports[name] = text; return nil }, map[string]bool{}, 0); err != nil {
 			return nil, err
 		}
-		return compileProto(ctx, r.Schema, imports)
+		return compileProto(ctx, r.Schema, imports, g.current)
 	}
-	p := newAvroParser()
+	p := newAvroParser(g.current)
+	p.keys = g.keys
 	if err := g.visitReferences(ctx, r, func(_, text string) error { return p.define(text) }, map[string]bool{}, 0); err != nil {
 		return nil, err
 	}
@@ -283,6 +329,9 @@ func (g *registry) visitReferences(ctx context.Context, r registered, add func(n
 		return errors.New("its references nest too deeply")
 	}
 	for _, ref := range r.References {
+		if parts := strings.SplitAfterN(r.Subject, ":", 3); g.current && len(parts) == 3 && parts[0] == ":" && !strings.HasPrefix(ref.Subject, ":") {
+			ref.Subject = parts[0] + parts[1] + ref.Subject // a reference is in the context of the schema that has it
+		}
 		path := fmt.Sprintf("/subjects/%s/versions/%d?deleted=true", url.PathEscape(ref.Subject), ref.Version)
 		if seen[path] || ref.Name != "" && seen[ref.Name] {
 			continue

@@ -1,8 +1,10 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -43,6 +45,8 @@ type shape struct {
 	local  bool          // whether a time that is written as a number is a local time without a zone
 	scale  int           // number of digits after the point in a decimal, or anyScale
 	values *file.Quoted  // the sampled values of an inferred JSON field; nil for other shapes
+	wide   bool          // whether a whole number may not fit into an int64
+	marked bool          // whether an inferred JSON field had a marker for a missing value
 	fields []field       // a record's fields, in the schema's order
 }
 
@@ -53,7 +57,15 @@ type field struct {
 	name    string
 	aliases []string // former names of the field
 	shape   *shape
+	number  int                                    // Protobuf field number
+	fill    func(b *binding, values []value) error // stores the parts of the field's Avro default that b selects; nil if it is null or absent
 }
+
+// maxFields limits the number of fields of a shape that are considered for columns, at all levels together.
+const maxFields = 4 * rows.MaxColumns
+
+// isWide reports whether a decimal is a whole number that may not fit into an int64. precision is 0 if it is unknown.
+func isWide(scale int, precision int64) bool { return scale == 0 && (precision == 0 || precision > 18) }
 
 // listOf returns the kind of a list whose elements have the given kind, or kindNone if no column can hold such a list.
 func listOf(item kind) kind {
@@ -91,7 +103,7 @@ func isLocalTime(logical string) bool {
 
 // isTimeText reports whether a logical type of Debezium is a time that is written as text.
 func isTimeText(logical string) bool {
-	return logical == "io.debezium.time.ZonedTimestamp" || logical == "io.debezium.time.IsoTimestamp"
+	return logical == "io.debezium.time.ZonedTimestamp" || logical == "io.debezium.time.IsoTimestamp" || logical == "io.debezium.time.IsoDate"
 }
 
 // variableDecimal is the name of Debezium's record type that holds a decimal's scale and digits.
@@ -163,13 +175,34 @@ func (s *shape) find(name string, reader *shape) (path []int, found *shape) {
 	return append([]int{i}, path...), found
 }
 
+// numbersAt returns the Protobuf field numbers along a path, as in ColumnSpec.Numbers.
+func (s *shape) numbersAt(path []int) string {
+	numbers := make([]string, len(path))
+	for k, i := range path {
+		numbers[k], s = strconv.Itoa(s.fields[i].number), s.fields[i].shape
+	}
+	return strings.Join(numbers, ".")
+}
+
+// findNumbers is like find, for the Protobuf field numbers in ColumnSpec.Numbers.
+func (s *shape) findNumbers(numbers string) (path []int, found *shape) {
+	for number := range strings.SplitSeq(numbers, ".") {
+		i := slices.IndexFunc(s.fields, func(f field) bool { return strconv.Itoa(f.number) == number })
+		if i < 0 {
+			return nil, nil
+		}
+		path, s = append(path, i), s.fields[i].shape
+	}
+	return path, s
+}
+
 // A leaf is a field that is not a record, with its full name.
 type leaf struct {
 	name  string
 	shape *shape
 }
 
-// leaves lists the fields of s and of the records within it, depth first. It stops after a few times rows.MaxColumns fields.
+// leaves lists the fields of s and of the records within it, depth first. It stops after maxFields fields.
 func (s *shape) leaves() []leaf {
 	var (
 		out     []leaf
@@ -179,8 +212,10 @@ func (s *shape) leaves() []leaf {
 	walk = func(prefix string, open []*shape) {
 		for _, f := range open[len(open)-1].fields {
 			switch visited++; {
-			case visited > 4*rows.MaxColumns:
+			case visited > maxFields:
 				return
+			case len(prefix)+len(f.name) > file.MaxName:
+				out = append(out, leaf{fmt.Sprintf("%.40s…", cmp.Or(prefix, f.name)), &shape{name: "its name is too long"}})
 			case f.shape.kind != kindRecord:
 				out = append(out, leaf{prefix + f.name, f.shape})
 			case slices.Contains(open, f.shape):

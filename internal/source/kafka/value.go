@@ -28,6 +28,10 @@ type value struct {
 	ints   []int64
 	floats []float64
 	texts  [][]byte
+
+	holes     bool  // null items were dropped from a list of integers
+	textBytes int   // total length of texts
+	fault     error // reason why the value cannot be read, although the rest of the record can
 }
 
 // reset makes v null, and keeps its buffers.
@@ -43,8 +47,8 @@ func (v *value) set(from *value) {
 // convert converts v to the column type t, in preparation for appendTo. v's shape must fit t. unit is the unit of the
 // column's Unix times, or 0.
 func (v *value) convert(t arrow.DataType, unit time.Duration) (err error) {
-	if v.kind == kindNone {
-		return nil
+	if v.kind == kindNone || v.fault != nil {
+		return v.fault
 	}
 	if v.kind == kindDecimal {
 		if v.b, err = decimalText(v.b, v.scale); err != nil {
@@ -174,20 +178,47 @@ func (v *value) appendTo(b array.Builder) {
 	}
 }
 
-// add appends an item to the list v. Positions matter in lists of numbers, so a null item becomes NaN among floats and
-// is an error among integers.
-func (v *value) add(item *value) error {
+// maxListBytes limits the texts of a list. Enum symbols could otherwise expand a small record without limit.
+const maxListBytes = 16 << 20
+
+// add appends an item to the list v. A null item becomes NaN among floats, and is otherwise dropped.
+func (v *value) add(item *value) {
 	switch {
+	case v.fault != nil:
+	case item.fault != nil:
+		v.fault = item.fault
 	case v.kind == kindTexts && item.kind != kindNone:
-		v.texts = append(v.texts, item.b)
+		v.texts, v.textBytes = append(v.texts, item.b), v.textBytes+len(item.b)
+		if v.textBytes > maxListBytes {
+			v.fault = fmt.Errorf("the list has more than %d bytes", maxListBytes)
+		}
 	case v.kind == kindFloats && item.kind == kindNone:
 		v.floats = append(v.floats, math.NaN())
 	case v.kind == kindFloats:
 		v.floats = append(v.floats, item.f)
-	case v.kind == kindInts && (item.kind == kindNone || item.kind == kindDecimal):
-		return errors.New("an item of the list is null, or not a whole number of 64 bits")
+	case v.kind == kindInts && item.kind == kindNone:
+		v.holes = true
+	case v.kind == kindInts && item.kind == kindDecimal:
+		v.fault = errListItem
 	case v.kind == kindInts:
 		v.ints = append(v.ints, item.i)
 	}
-	return nil
+}
+
+var errListItem = errors.New("an item of the list is null, or not a whole number of 64 bits")
+
+// isMissing reports whether v stands for a missing value in a column of type t: NaN, an infinite time, or a word such
+// as NA. unit is that of the column.
+func (v *value) isMissing(t arrow.DataType, unit time.Duration) bool {
+	switch {
+	case t.ID() == arrow.STRING:
+		return false
+	case v.kind == kindFloat32 || v.kind == kindFloat64:
+		return math.IsNaN(v.f)
+	case v.kind == kindText || v.kind == kindTime && v.unit == 0:
+		return file.Missing(t, v.b)
+	case v.kind == kindTime:
+		return isInfinite(v.i, v.unit)
+	}
+	return (v.kind == kindInt32 || v.kind == kindInt64) && isInfinite(v.i, unit)
 }
