@@ -68,7 +68,7 @@ test: ## all tests, or those of PKG=./ps
 FULL_SECONDS ?= 1800
 FULL_RATE ?=
 
-FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-speed
+FULL := full-go full-more full-python full-schedules full-mutants full-duckdb full-debezium full-fuzz full-clients full-ptx full-shap full-kubernetes full-s3 full-disk full-speed
 
 .PHONY: $(FULL)
 
@@ -98,6 +98,13 @@ full-mutants: ## all mutants of the protocol, each of which the simulator must c
 full-duckdb: ## windowed aggregates compared with DuckDB, which pip fetches
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" && "$$dir/bin/pip" install --quiet duckdb \
 		&& "$$dir/bin/python3" -c 'import duckdb' && PATH="$$dir/bin:$$PATH" TIDEMILL_TEST_LONG=1 go test -count=1 -v -run '^TestDuckDB$$' ./internal/windowed
+
+full-debezium: ## a PostgreSQL table through Debezium and Kafka Connect, compared with DuckDB; needs Java 17, Maven and micromamba
+	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && chmod a+x "$$dir" && $(PYTHON) -m venv "$$dir/venv" && "$$dir/venv/bin/pip" install --quiet duckdb \
+		&& micromamba create -q -y --always-copy -p "$$dir/postgres" -c conda-forge postgresql=17 \
+		&& mvn -q -f internal/source/kafka/testdata/connect/pom.xml dependency:copy-dependencies -DoutputDirectory="$$dir/jars" \
+		&& TIDEMILL_POSTGRES="$$dir/postgres/bin" TIDEMILL_KAFKA_JARS="$$dir/jars" TIDEMILL_TEST_PYTHON="$$dir/venv/bin/python" \
+			go test -count=1 -timeout 20m -v -run '^TestDebezium$$' ./internal/e2e/fleet
 
 full-fuzz: ## every fuzz target for five seconds
 	go run ./internal/fuzz -time 5s $(PKG)

@@ -38,7 +38,7 @@ jobs:
           fetch-depth: 0 # the downgrade tests build earlier releases
           persist-credentials: false
       - uses: ./.github/actions/prepare
-      - if: matrix.part == 'full-kubernetes' || matrix.part == 'full-s3'
+      - if: matrix.part == 'full-kubernetes' || matrix.part == 'full-s3' || matrix.part == 'full-debezium'
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/proctest"
@@ -45,7 +46,7 @@ func Start(t testing.TB) *Broker {
 		t.Skipf("%s names no directory with Kafka's jars", Jars)
 	}
 	b := &Broker{t: t, jars: jars, dir: t.TempDir()}
-	ports := freePorts(t, 2)
+	ports := FreePorts(t, 2)
 	b.Addr = "127.0.0.1:" + ports[0]
 	listeners := fmt.Sprintf("PLAINTEXT://127.0.0.1:%s,CONTROLLER://127.0.0.1:%s", ports[0], ports[1])
 	settings := strings.Join([]string{
@@ -76,7 +77,7 @@ func (b *Broker) settings() string { return filepath.Join(b.dir, "server.propert
 // tool runs Kafka's storage tool.
 func (b *Broker) tool(args ...string) string {
 	b.t.Helper()
-	cmd := process.Command("java", append([]string{"-cp", filepath.Join(b.jars, "*"), "kafka.tools.StorageTool"}, args...)...)
+	cmd := process.Command("java", append([]string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-cp", filepath.Join(b.jars, "*"), "kafka.tools.StorageTool"}, args...)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		b.t.Fatalf("storage tool %s: %v\n%s", args[0], err, out)
@@ -84,9 +85,9 @@ func (b *Broker) tool(args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// freePorts returns n ports that are currently unused. The ports are fixed before the broker starts, so that clients
+// FreePorts returns n ports that are currently unused. The ports are fixed before the broker starts, so that clients
 // can reconnect after a restart.
-func freePorts(t testing.TB, n int) []string {
+func FreePorts(t testing.TB, n int) []string {
 	t.Helper()
 	var out []string
 	for range n {
@@ -135,4 +136,21 @@ func (b *Broker) Kill() {
 		_ = b.cmd.Wait()
 		b.cmd = nil
 	}
+}
+
+// End returns the end offset of a topic's first partition, or -1 if it is not known.
+func (b *Broker) End(topic string) int64 {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer cl.Close()
+	req, partition := kmsg.NewPtrListOffsetsRequest(), kmsg.NewListOffsetsRequestTopicPartition()
+	partition.Timestamp = -1
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition}}}
+	resp, err := req.RequestWith(b.t.Context(), cl)
+	if err != nil || len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
+		return -1
+	}
+	return resp.Topics[0].Partitions[0].Offset
 }
