@@ -117,7 +117,11 @@ func TestMetadataHealthReflection(t *testing.T) {
 	check("", healthpb.HealthCheckResponse_NOT_SERVING)
 	rows := predicttest.Rows(1, 1)
 	defer rows.Release()
-	if _, err := w.client.ModelInfer(ctx, typed("m", rows)); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "has no published version yet") {
+	_, err := w.client.ModelInfer(ctx, typed("m", rows))
+	for err != nil && strings.Contains(err.Error(), "still loading") { // the replica has yet to read the store
+		_, err = w.client.ModelInfer(ctx, typed("m", rows))
+	}
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "has no published version yet") {
 		t.Fatal(err)
 	}
 	if r, err := w.client.ModelReady(ctx, &pb.ModelReadyRequest{Name: "m"}); err != nil || r.GetReady() {
