@@ -156,6 +156,8 @@ func TestConcurrentRequests(t *testing.T) {
 func FuzzRequest(f *testing.F) {
 	f.Add([]byte(`[{"ID":1,"x":{"y":[1.5]}},{"id":2.5}]`), false)
 	f.Add([]byte("id;day\n1,5;03.04.2026\n"), true)
+	f.Add([]byte("0\n0\n,"), true)
+	f.Add([]byte("a\n-\nb c"), true)
 	f.Fuzz(func(t *testing.T, body []byte, csv bool) {
 		s := mem.New(mem.Config{})
 		defer s.Close()

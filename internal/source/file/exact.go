@@ -21,10 +21,10 @@ func OpenExact(name string, text []byte, format Format, schema *arrow.Schema) (R
 	for range d.Columns {
 		d.readings = append(d.readings, reading{mark: '.', exact: true, lossless: true})
 	}
-	switch header, _, _ := bytes.Cut(text, []byte{'\n'}); {
+	switch {
 	case format == JSONL:
 		d.list = listed(text)
-	case format != CSV || bytes.Contains(header, []byte(", ")):
+	case format != CSV || !isPlainCSV(text):
 		return nil, tidemill.Invalid("%s is neither JSON nor plain CSV", "", name)
 	default:
 		d.Dialect = &Dialect{Separator: ',', Quotes: true, Header: true}
@@ -38,6 +38,15 @@ func OpenExact(name string, text []byte, format Format, schema *arrow.Schema) (R
 		return nil, err
 	}
 	return t, nil
+}
+
+// isPlainCSV reports whether OpenRows would take each line after the header for a row of comma-separated fields. In a
+// table of one column it may take a comma for part of a value, and it takes a second line of dashes for units.
+func isPlainCSV(text []byte) bool {
+	header, body, _ := bytes.Cut(text, []byte{'\n'})
+	first, _, _ := bytes.Cut(body, []byte{'\n'})
+	return !bytes.Contains(header, []byte(", ")) && (bytes.Contains(header, []byte(",")) || !bytes.Contains(body, []byte(","))) &&
+		len(bytes.Trim(first, "-–—, \t\r")) > 0
 }
 
 // exactParser is like parserOf, but accepts only numbers and times that are unambiguous without looking at other rows.
