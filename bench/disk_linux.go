@@ -60,7 +60,15 @@ func (d *disk) outside() string {
 }
 
 // fill shrinks the disk to its used size plus a few pages. Small writes succeed for a while, and then all writes fail.
-func (d *disk) fill(ctx context.Context) error { return d.leave(ctx, 64<<10) }
+// It tries again if the node has meanwhile written more than these pages, so that the disk cannot shrink.
+func (d *disk) fill(ctx context.Context) (err error) {
+	for range 20 {
+		if err = d.leave(ctx, 64<<10); err == nil {
+			break
+		}
+	}
+	return err
+}
 
 // crowd leaves no free space at all. The node may write meanwhile, so that the disk cannot shrink; that is no error.
 func (d *disk) crowd(ctx context.Context) { _ = d.leave(ctx, 0) }
