@@ -32,6 +32,8 @@ type Spec struct {
 	// Import is set in a version that was imported from another library's model file. Imports of earlier releases lack
 	// it.
 	Import *ImportSpec `json:"import,omitempty" yaml:"-"`
+	// Series is set if the job forecasts regular series.
+	Series SeriesSpec `json:"series,omitzero" yaml:"series"`
 	// Dedup makes the job skip events that were sent more than once.
 	Dedup DedupSpec `json:"dedup,omitzero" yaml:"dedup"`
 	// Updates is set if later records of the topic update a row, for example to bring its label.
@@ -91,7 +93,7 @@ func (s *Spec) Remembers() bool {
 			return true
 		}
 	}
-	return false
+	return s.Series.On()
 }
 
 // SameTask reports whether two specs predict the same label on the same rows with the same weights, so that their losses can be compared.
@@ -245,13 +247,16 @@ type MemorySpec struct {
 	// since the last row with a value in that column.
 	Since    string   `json:"since,omitempty" yaml:"since"`
 	Distinct string   `json:"distinct,omitempty" yaml:"distinct"` // column whose distinct values are counted, approximately
-	By       []string `json:"by,omitempty" yaml:"by"`             // key columns; if empty, all rows share one window
+	By       []string `json:"by,omitempty" yaml:"by"`             // key columns or expressions; if empty, all rows share one window
 	// Within is the length of the window in event time. The window may include older rows too, by up to its time
 	// resolution (Tile).
 	Within time.Duration `json:"within" yaml:"within"`
 	// Tile is the time resolution of the window. The default is the largest standard duration that is at most a twelfth
 	// of Within.
 	Tile time.Duration `json:"tile,omitempty" yaml:"tile"`
+	// Period makes the window seasonal. It then holds only the rows whose local time is a whole number of periods before
+	// the current row's. Within is one period by default.
+	Period time.Duration `json:"period,omitempty" yaml:"period"`
 	// Rows gives the length of a window over the label as a number of rows, instead of a duration (Within). Such a
 	// window needs no event time and has no key.
 	Rows int `json:"rows,omitempty" yaml:"rows"`

@@ -148,7 +148,7 @@ func (svc *Service) adoptSpec(ctx context.Context, o *Import, s *tidemill.Spec) 
 	if !s.SameTask(host) {
 		return tidemill.Invalid("%s cannot be compared with model %q: it predicts %s, and the model %s", remedy, o.File, o.Model, taskText(s), taskText(host))
 	}
-	if s.Remembers() && !reflect.DeepEqual(s.Columns, host.Columns) {
+	if s.Remembers() && !reflect.DeepEqual(windowed.Columns(s), windowed.Columns(host)) {
 		_, err := jobrecord.Read(ctx, svc.cfg.Records, o.Model)
 		if errors.Is(err, tidemill.ErrNotFound) && host.Remembers() || !host.Gate.Lined() && host.Gate.Mode != "off" {
 			return tidemill.Invalid("%s has other windows than model %q; comparing them needs a job with the default gate", remedy, o.File, o.Model)

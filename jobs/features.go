@@ -54,6 +54,9 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 					s.Rules = was.Rules
 				}
 				inheritColumns(s, was)
+				if !doc.Says("series") && s.Label.Delay.Time > 0 {
+					s.Series = was.Series
+				}
 				if s.Train.Batch == 0 && merged.InTimeOrder(s) == merged.InTimeOrder(was) {
 					s.Train.Batch = was.Train.Batch
 				}

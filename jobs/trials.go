@@ -42,6 +42,9 @@ func (j *newJob) tryColumns(ctx context.Context, s *tidemill.Spec) error {
 	from := s.Stream.FromEventTime // trials use the topic's first rows, regardless of where the job starts
 	s.Stream.FromEventTime = ""
 	defer func() { s.Stream.FromEventTime = from }()
+	if err := j.findSeries(ctx, s); err != nil || s.Series.On() { // the simple forecasts take the place of the trials' columns
+		return err
+	}
 	if err := j.svc.addCounts(ctx, s, j.topic, j.info); err != nil || !edition.ColumnTrials.In(j.rules()) {
 		return err
 	}
@@ -84,7 +87,7 @@ func (j *newJob) addTrend(ctx context.Context, s *tidemill.Spec) error {
 
 // readsLabel reports whether s has a windowed aggregate over the label.
 func readsLabel(s *tidemill.Spec) bool {
-	return slices.ContainsFunc(s.Columns, func(m tidemill.MemorySpec) bool { return windowed.OverLabel(s, &m) })
+	return slices.ContainsFunc(windowed.Columns(s), func(m tidemill.MemorySpec) bool { return windowed.OverLabel(s, &m) })
 }
 
 // knowsDelay reports whether the job has an explicit label delay (even 0) or an implied one.

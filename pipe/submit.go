@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/colname"
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/model"
@@ -500,23 +501,24 @@ func (s *submission) predictionType(ctx context.Context, i int, name string) (ar
 
 // needs returns the topic columns from which a job's features are computed.
 func needs(s *tidemill.Spec, topic *arrow.Schema) (names []string) {
+	columns := windowed.Columns(s)
 	column := func(name string) {
-		at := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
+		at := slices.IndexFunc(columns, func(m tidemill.MemorySpec) bool { return m.Name == name })
 		if at < 0 {
 			names = append(names, name)
 			return
 		}
-		m := &s.Columns[at]
+		m := &columns[at]
 		if m.Expr == "" && windowed.OverLabel(s, m) { // in a topic without labels, earlier labels are missing
-			names = append(names, m.By...)
+			names = append(names, windowed.KeyColumns(s, m.By, topic)...)
 		} else {
-			names = append(append(names, expr.Names(m.Expr)...), windowed.Reads(m, s.Stream.Topic, topic)...)
+			names = append(append(names, expr.Names(m.Expr)...), windowed.Reads(s, m, topic)...)
 		}
 		if m.Expr == "" && windowed.Timed(s) {
 			names = append(names, s.Time.Column)
 		}
 	}
-	for _, f := range s.Features {
+	for _, f := range feature.All(s) {
 		if f.Column != "" {
 			column(f.Column)
 		}

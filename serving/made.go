@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/jsonread"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/tensor"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // This file returns the columns that a version derives from a request's rows before it predicts: windowed aggregates
@@ -53,7 +54,7 @@ func madeBy(m *predict.Model) ([]Field, error) {
 		}
 	}
 	var all []Field
-	for _, c := range m.Spec().Columns {
+	for _, c := range windowed.Columns(m.Spec()) {
 		if t, ok := of[c.Name]; ok {
 			shape := []int64{-1}
 			if list, ok := t.(*arrow.ListType); ok {

@@ -165,7 +165,7 @@ func inputsOf(m *predict.Model) []inputOf {
 		}
 	}
 	if plan.Aggregates() {
-		for _, f := range plan.Needs() {
+		for _, f := range plan.Requested() {
 			add(f, roleSource)
 		}
 		for _, f := range plan.TimeFields() {

@@ -54,18 +54,21 @@ const (
 	KafkaColumns     Capability = 3 // Kafka records get nested columns, deletes are skipped, and an unusable sample is refused
 	ModelFileRules   Capability = 3 // model files of other libraries are read by the current rules; see foreign.Model.Former
 
-	EmptyIsNull    Capability = 4 // an empty text is also null in expressions, windows, ids and the keys of label joins
-	HiddenTies     Capability = 4 // a window over the label omits the rows with the current row's key and time
-	LabelSources   Capability = 4 // a window over a column that the label is computed from is a window over the label
-	UpdatedRows    Capability = 4 // updates.id: windows count a row once, at its first record
-	FollowedPipes  Capability = 4 // submit refuses windows that replicas cannot compute from the input of the job's pipes
-	LocalTimes     Capability = 4 // time.zone also applies to Kafka records and to the times of a label join
-	QuotedNumbers  Capability = 4 // a field of JSON records in Kafka whose texts are all numbers is a number, as in a file
-	SharedPages    Capability = 4 // a job with windows, histories or dedup may have several lanes
-	SteppedRounds  Capability = 4 // rounds of several lanes grow by one lane at a time
-	RecordSchemas  Capability = 4 // Kafka records: types, field numbers, defaults, keys and headers, and unused columns that cost no row
-	CheckedStamps  Capability = 4 // a Kafka timestamp that is later than those after it does not hold up its partition
-	EarlierRepeats Capability = 4 // a repeat is also found if its time is before that of its original
+	EmptyIsNull     Capability = 4 // an empty text is also null in expressions, windows, ids and the keys of label joins
+	HiddenTies      Capability = 4 // a window over the label omits the rows with the current row's key and time
+	LabelSources    Capability = 4 // a window over a column that the label is computed from is a window over the label
+	UpdatedRows     Capability = 4 // updates.id: windows count a row once, at its first record
+	FollowedPipes   Capability = 4 // submit refuses windows that replicas cannot compute from the input of the job's pipes
+	LocalTimes      Capability = 4 // time.zone also applies to Kafka records and to the times of a label join
+	QuotedNumbers   Capability = 4 // a field of JSON records in Kafka whose texts are all numbers is a number, as in a file
+	SharedPages     Capability = 4 // a job with windows, histories or dedup may have several lanes
+	SteppedRounds   Capability = 4 // rounds of several lanes grow by one lane at a time
+	RecordSchemas   Capability = 4 // Kafka records: types, field numbers, defaults, keys and headers, and unused columns that cost no row
+	CheckedStamps   Capability = 4 // a Kafka timestamp that is later than those after it does not hold up its partition
+	EarlierRepeats  Capability = 4 // a repeat is also found if its time is before that of its original
+	Series          Capability = 4 // the key series, and the search for series at submit
+	SeasonalWindows Capability = 4 // a window may have a period, and computed keys
+	Quantiles       Capability = 4 // a regression by architecture auto learns the distribution of its errors
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

@@ -1,6 +1,10 @@
 package engine
 
-import "github.com/tidemill/tidemill/ps/optim"
+import (
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/ps/optim"
+)
 
 // Learner is a Model that has learned state besides its parameters, such as weights solved from sums over rows, and
 // statistics that determine a row's ids. One parameter shard of the job, the home shard, owns that state and merges
@@ -67,4 +71,16 @@ type Deriver interface {
 	// Final sets whether subsequent Steps process the last batch of a partition, in a job that has an end
 	// (TrainSpec.End).
 	Final(last bool)
+}
+
+// HasQuantiles reports whether a job's model can give quantiles of the label. Its Stepper is then a Quantiler.
+func HasQuantiles(s *tidemill.Spec) bool {
+	return s.Architecture.Kind == tidemill.Auto && s.Label.Type == tidemill.Regression && edition.Quantiles.In(s.Rules)
+}
+
+// Quantiler is a Stepper that knows the distribution of its errors.
+type Quantiler interface {
+	// Quantiles writes the quantiles of the label around each prediction to dst [len(predictions) × len(levels)]. A level
+	// lies between 0 and 1. The quantiles are NaN while the model has seen too few rows.
+	Quantiles(dst []float64, predictions []float32, levels []float64)
 }

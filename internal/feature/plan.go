@@ -119,8 +119,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto
 	}
 	byName := make(map[string]int)
-	for i := range s.Features {
-		f := s.Features[i] // copy the feature, so that the spec is not modified
+	for _, f := range All(s) { // f is a copy, so that the spec is not modified
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		Defaults(&f)
 		if v := f.Vocabulary; v != nil && edition.ComposedAccents.In(s.Rules) {

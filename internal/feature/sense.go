@@ -92,8 +92,7 @@ func Senses(s *tidemill.Spec, schema *arrow.Schema) ([]Sense, error) {
 		}
 	}
 	var out []Sense
-	for i := range s.Features {
-		f := s.Features[i]
+	for i, f := range All(s) {
 		f.Bucketize, f.Vocabulary, f.MultiHot = clone(f.Bucketize), clone(f.Vocabulary), clone(f.MultiHot)
 		Defaults(&f)
 		if f.Part != "" && f.Zone == "" {
@@ -110,6 +109,8 @@ func Senses(s *tidemill.Spec, schema *arrow.Schema) ([]Sense, error) {
 		}
 		if m := windows[f.Column]; m != nil {
 			sense.Window = windowSense(m)
+		} else if i >= len(s.Features) {
+			sense.Window = fmt.Sprintf("forecast by %s in steps of %s", strings.Join(s.Series.By, " and "), s.Series.Step)
 		}
 		out = append(out, sense)
 	}
@@ -124,6 +125,9 @@ func windowSense(m *tidemill.MemorySpec) string {
 	}
 	if m.N > 0 {
 		what = fmt.Sprintf("%d %s", m.N, what)
+	}
+	if m.Period > 0 {
+		what = fmt.Sprintf("%s every %v", what, m.Period)
 	}
 	if m.Rows > 0 {
 		return fmt.Sprintf("%s in %d rows", what, m.Rows)

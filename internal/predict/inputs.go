@@ -63,7 +63,7 @@ func (m *Model) Reads() []string {
 		}
 	}
 	if plan := m.Memory(); plan.Aggregates() {
-		for _, f := range plan.Needs() {
+		for _, f := range plan.Requested() {
 			if !slices.ContainsFunc(plan.TimeFields(), func(t arrow.Field) bool { return t.Name == f.Name }) {
 				names = append(names, f.Name)
 			}

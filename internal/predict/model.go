@@ -116,8 +116,8 @@ func load(f *snapshot.VersionFiles, base *Model, isolator engine.Isolator) (*Mod
 		m.stream[f.Name] = true
 	}
 	names := colname.Of(schema)
-	for i := range spec.Columns {
-		names = append(names, spec.Columns[i].Name)
+	for _, c := range windowed.Columns(&spec) {
+		names = append(names, c.Name)
 	}
 	m.names = colname.NewSet(names...)
 	if m.compiled, err = model.CompileFor(&spec, schema, engine.Options{Graph: f.Graph, Isolator: isolator}); err != nil {

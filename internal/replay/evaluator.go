@@ -212,9 +212,9 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 	if e.inputs = e.Inputs(schema); e.Importance {
 		e.sample = attribution.NewSample(attribution.SampleRows(len(e.inputs)))
 		e.sample.Derived = map[string][]string{}
-		for i := range s.Columns {
-			if m := &s.Columns[i]; m.Expr == "" && slices.Contains(e.inputs, m.Name) {
-				for _, name := range windowed.Reads(m, s.Stream.Topic, schema) {
+		for _, m := range windowed.Columns(e.Spec) {
+			if m.Expr == "" && slices.Contains(e.inputs, m.Name) {
+				for _, name := range windowed.Reads(e.Spec, &m, schema) {
 					e.sample.Derived[name] = append(e.sample.Derived[name], m.Name)
 				}
 			}

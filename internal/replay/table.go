@@ -111,6 +111,7 @@ func (r *Replay) table(ctx context.Context, t Table, all bool, f Visitor) error 
 			return err
 		}
 	}
+	pages.LabelledAreFresh = all
 	if err := w.compute(ctx, pages, all); err != nil {
 		return err
 	}
@@ -128,7 +129,7 @@ func (r *Replay) tableWindows(ctx context.Context, t *Table) (plan *windowed.Pla
 	if id != "" && !hasIDs {
 		r.note("%s has no column %q, so repeated rows count again", t.Name, id)
 	}
-	if !hasIDs && !slices.ContainsFunc(r.Spec.Columns, func(m tidemill.MemorySpec) bool { return m.Expr == "" && !t.Schema.HasField(m.Name) }) {
+	if !hasIDs && !slices.ContainsFunc(windowed.Columns(r.Spec), func(m tidemill.MemorySpec) bool { return m.Expr == "" && !t.Schema.HasField(m.Name) }) {
 		return nil, nil, nil
 	}
 	schema := cmp.Or(r.Schema, t.Schema)

@@ -182,7 +182,7 @@ func reduce(p *wire.PipeStatus, needed []string) (step tidemill.PipeStep, reads 
 		case !slices.ContainsFunc(step.Columns, named):
 			m := &all.Columns[at]
 			step.Columns = append(step.Columns, *m)
-			reads = slices.Concat(reads, expr.Names(m.Expr), windowed.Reads(m, all.Topic, nil))
+			reads = slices.Concat(reads, expr.Names(m.Expr), windowed.Reads(&tidemill.Spec{Stream: tidemill.StreamSpec{Topic: all.Topic}, Columns: all.Columns, Rules: all.Rules}, m, nil))
 			if m.Expr == "" {
 				reads = append(reads, all.Time.Column)
 			}
@@ -219,7 +219,7 @@ func CheckLabel(s *tidemill.Spec, pipes []wire.PipeStatus) error {
 		}
 		measured := *m
 		measured.By = nil
-		labels, inputs := windowed.LabelSources(s), windowed.Reads(&measured, s.Stream.Topic, nil)
+		labels, inputs := windowed.LabelSources(s), windowed.Reads(s, &measured, nil)
 		for topic, depth := s.Stream.Topic, 0; depth < maxPipes; depth++ {
 			writers := writersOf(topic, pipes)
 			if len(writers) == 0 {

@@ -130,7 +130,7 @@ func (f *faults) emptyTexts(ctx context.Context) error {
 	readers := map[string]string{} // a computed column that reads each text column
 	for i := range s.Columns {
 		m := &s.Columns[i]
-		for _, name := range slices.Concat(expr.Names(m.Expr), windowed.Reads(m, s.Stream.Topic, schema)) {
+		for _, name := range slices.Concat(expr.Names(m.Expr), windowed.Reads(s, m, schema)) {
 			if found, _ := schema.FieldsByName(name); len(found) > 0 && feature.Text(found[0].Type) && m.Name != s.Label.Column && name != s.Label.Column {
 				readers[name] = cmp.Or(readers[name], m.Name)
 			}

@@ -52,6 +52,7 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	}
 	c.delay(schema != nil)
 	c.eventTime(schema != nil)
+	c.series(schema != nil)
 	c.architecture()
 	if s.Architecture.Kind == tidemill.Auto {
 		c.auto()

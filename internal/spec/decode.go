@@ -169,6 +169,10 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 		d.interval(path, n, v.Addr().Interface().(*tidemill.Interval))
 	case v.Type() == typeDelay:
 		d.delay(path, n, v.Addr().Interface().(*tidemill.Delay))
+	case v.Type() == typeSpan:
+		d.span(path, n, v)
+	case v.Type() == typeSeries:
+		d.series(path, n, v)
 	case v.Type() == typeBudget:
 		d.budget(path, n, v.Addr().Interface().(*tidemill.BadBudget))
 	case v.Type() == typeOptimizer:

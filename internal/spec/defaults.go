@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/series"
 )
 
 // Defaults fills in every default that s omits. If s names no edition of the learning rules (Spec.Rules), it gets the
@@ -23,6 +24,12 @@ func complete(s *tidemill.Spec) {
 	}
 	if s.Dedup.Column != "" {
 		or(&s.Dedup.Within, time.Hour)
+	}
+	if s.Series.On() && s.Series.Periods == nil {
+		s.Series.Periods = series.Periods(s.Series.Step)
+	}
+	for i := range s.Columns {
+		or(&s.Columns[i].Within, s.Columns[i].Period)
 	}
 	orText(&s.Label.Type, tidemill.Binary)
 	for i := range s.Features {

@@ -8,14 +8,18 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/series"
 )
 
-const delayForms = "write 0, a duration such as 7d, a number of rows such as 50 rows, or forever"
+const delayForms = "write 0, a duration such as 7d or 3 months, a number of rows such as 50 rows, or forever"
 
 // ParseDelay reads a value of label.delay.
 func ParseDelay(text string) (tidemill.Delay, error) {
 	if text == "forever" {
 		return tidemill.Delay{Forever: true}, nil
+	}
+	if span, ok := parseSpan(text); ok && span.Months > 0 { // a label is that many months old, however short they are
+		return tidemill.Delay{Time: series.Shortest(span.Months)}, nil
 	}
 	if m := rowsPattern.FindStringSubmatch(text); m != nil {
 		if rows, ok := whole(m[1]); ok {

@@ -113,6 +113,12 @@ func flow(v reflect.Value) string {
 		return x.String()
 	case tidemill.Delay:
 		return x.String()
+	case tidemill.Span:
+		return x.String()
+	case tidemill.SeriesSpec:
+		if x.Off {
+			return seriesOff
+		}
 	case tidemill.BadBudget:
 		return x.String()
 	case tidemill.Interval:
@@ -222,13 +228,16 @@ func pairs(path []string, v reflect.Value, zero bool) []Pair {
 	if v.IsZero() && !zero {
 		return nil
 	}
-	whole := []reflect.Type{typeInterval, typeBudget, typeDelay, typeOptimizer, typeDuration}
+	whole := []reflect.Type{typeInterval, typeBudget, typeDelay, typeOptimizer, typeDuration, typeSpan}
+	if s, ok := v.Interface().(tidemill.SeriesSpec); ok && s.Off {
+		return []Pair{{Path: path, Value: seriesOff, Text: true}}
+	}
 	if v.Kind() != reflect.Struct || slices.Contains(whole, v.Type()) {
 		p := Pair{Path: path, Value: flow(v)}
 		switch {
 		case v.Kind() == reflect.String:
 			p.Text, p.Value = true, v.String()
-		case v.Type() == typeBudget, v.Type() == typeDelay, v.Type() == typeDuration:
+		case v.Type() == typeBudget, v.Type() == typeDelay, v.Type() == typeDuration, v.Type() == typeSpan:
 			p.Text = true
 		}
 		return []Pair{p}

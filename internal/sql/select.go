@@ -138,7 +138,7 @@ func (r *reader) aggregate(s *statement) item {
 			r.Next()
 			r.Next()
 		} else if r.Is(",") {
-			r.Fail(r.Peek().At, "write LAG(amount): it returns the previous row's value", "%s takes one value", it.fn)
+			r.Fail(r.Peek().At, "write LAG(amount) for the previous row's value; for the value one week earlier, give its window the frame "+seasonalFrame, "%s takes one value", it.fn)
 		}
 		it.ignoreNulls = r.Accept("IGNORE", "NULLS")
 		r.Accept("RESPECT", "NULLS")

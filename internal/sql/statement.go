@@ -66,8 +66,9 @@ type window struct {
 	by      []name
 	order   name
 	within  time.Duration
-	exclude int    // byte offset of EXCLUDE CURRENT ROW; 0 if the window includes the row
-	key     string // the PARTITION BY columns as a YAML list, cached on first use
+	period  time.Duration // how long before the row the frame ends; 0 if it ends at the row
+	exclude int           // byte offset of EXCLUDE CURRENT ROW; 0 if the window includes the row
+	key     string        // the PARTITION BY columns as a YAML list, cached on first use
 }
 
 // example is a complete window definition, for error messages.

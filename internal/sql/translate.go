@@ -240,6 +240,9 @@ func (r *reader) column(s *statement, it *item, columns, features, label *node) 
 				within = unboundedLag
 			}
 			c.add("within", within.String(), w.at)
+			if w.period > 0 {
+				c.add("period", w.period.String(), w.at)
+			}
 		}
 	}
 	if isLabel {

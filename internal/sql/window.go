@@ -34,10 +34,11 @@ func (r *reader) window(at int) *window {
 		r.Expect("BY", "write PARTITION BY card")
 		for {
 			p := r.part()
+			key := p.node.Name
 			if p.node.Op != expr.OpColumn {
-				r.Fail(p.from, "produce it as a column of its own", "PARTITION BY takes columns of the topic, not expressions")
+				key = "(" + p.node.String() + ")"
 			}
-			w.by = append(w.by, name{p.node.Name, p.from})
+			w.by = append(w.by, name{key, p.from})
 			if !r.Accept(",") {
 				break
 			}
@@ -97,12 +98,7 @@ func (r *reader) frame(w *window, at int) {
 	r.Expect("PRECEDING", "write "+form)
 	if between {
 		r.Expect("AND", "write "+form)
-		if t = r.Peek(); !r.Accept("CURRENT", "ROW") {
-			if t.Kind == expr.Word && strings.EqualFold(t.Text, "INTERVAL") {
-				r.Fail(t.At, "write AND CURRENT ROW", "a window must end at the current row")
-			}
-			r.Fail(t.At, "write AND CURRENT ROW", "a window cannot include future rows")
-		}
+		r.frameEnd(w)
 	}
 	if t = r.Peek(); r.Accept("EXCLUDE", "CURRENT", "ROW") {
 		w.exclude = t.At
@@ -111,6 +107,27 @@ func (r *reader) frame(w *window, at int) {
 	}
 	r.Expect(")", "write "+form+")")
 }
+
+// frameEnd parses the end of a frame. A frame that ends where it begins holds the rows of that time.
+func (r *reader) frameEnd(w *window) {
+	t := r.Peek()
+	if r.Accept("CURRENT", "ROW") {
+		return
+	}
+	if r.Is("INTERVAL") {
+		w.period = r.interval()
+	}
+	if w.period == 0 || !r.Accept("PRECEDING") {
+		r.Fail(t.At, "write AND CURRENT ROW", "a window cannot include future rows")
+	}
+	if w.period != w.within {
+		r.Fail(t.At, "write AND CURRENT ROW, or the same interval twice for the value of that time. For one hour of each week, add EXTRACT(DOW FROM ts), EXTRACT(HOUR FROM ts) to PARTITION BY",
+			"a window must end at the current row, or where it begins")
+	}
+}
+
+// seasonalFrame is the frame of the value one week earlier.
+const seasonalFrame = "RANGE BETWEEN INTERVAL '7' DAY PRECEDING AND INTERVAL '7' DAY PRECEDING"
 
 // units maps the units of an interval to their durations.
 var units = map[string]time.Duration{"SECOND": time.Second, "MINUTE": time.Minute, "HOUR": time.Hour, "DAY": 24 * time.Hour, "WEEK": 7 * 24 * time.Hour}

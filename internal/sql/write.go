@@ -70,7 +70,12 @@ func normal(s *tidemill.Spec) string {
 	for i := range c.Columns {
 		m := &c.Columns[i]
 		m.Expr = canonical(m.Expr, s.Stream.Topic)
-		for _, of := range []*string{&m.Count, &m.Sum, &m.Mean, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent} {
+		texts := []*string{&m.Count, &m.Sum, &m.Mean, &m.Min, &m.Max, &m.Distinct, &m.First, &m.Last, &m.Lag, &m.Since, &m.Recent}
+		m.By = slices.Clone(m.By)
+		for k := range m.By {
+			texts = append(texts, &m.By[k])
+		}
+		for _, of := range texts {
 			if n := windowed.Expression(*of, s.Stream.Topic, nil); n != nil {
 				*of = "(" + n.String() + ")"
 			}
@@ -179,11 +184,21 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 		return
 	}
 	w.order = w.s.Time.Column
+	of := func(text string) string {
+		if n := windowed.Expression(text, w.s.Stream.Topic, nil); n != nil {
+			return n.String()
+		}
+		return expr.Quote(text)
+	}
 	var by []string
 	for _, c := range m.By {
-		by = append(by, expr.Quote(c))
+		by = append(by, of(c))
 	}
-	over := "ORDER BY " + expr.Quote(w.order) + " RANGE BETWEEN " + interval(m.Within) + " PRECEDING AND CURRENT ROW"
+	end := "CURRENT ROW"
+	if m.Period > 0 {
+		end = interval(m.Period) + " PRECEDING"
+	}
+	over := "ORDER BY " + expr.Quote(w.order) + " RANGE BETWEEN " + interval(m.Within) + " PRECEDING AND " + end
 	if by != nil {
 		over = "PARTITION BY " + strings.Join(by, ", ") + " " + over
 	}
@@ -195,12 +210,7 @@ func (w *writer) add(m *tidemill.MemorySpec) {
 		at, w.windows = len(w.windows), append(w.windows, over)
 		w.numbers[over] = at
 	}
-	of := func(text string) string {
-		if n := windowed.Expression(text, w.s.Stream.Topic, nil); n != nil {
-			return n.String()
-		}
-		return expr.Quote(text)
-	}
+
 	x := m.Measures()[0]
 	what, nulls := "*", ""
 	if x.Of != "*" {

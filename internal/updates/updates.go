@@ -146,8 +146,8 @@ func newTopic(s *tidemill.Spec, schema *arrow.Schema) *topic {
 	for i := range s.Features {
 		read = append(read, s.Features[i].Column)
 	}
-	for i := range s.Columns {
-		read = slices.Concat(read, expr.Names(s.Columns[i].Expr), windowed.Reads(&s.Columns[i], s.Stream.Topic, schema))
+	for _, m := range windowed.Columns(s) {
+		read = slices.Concat(read, expr.Names(m.Expr), windowed.Reads(s, &m, schema))
 	}
 	for _, f := range schema.Fields() {
 		if slices.Contains(labels, f.Name) || strings.HasPrefix(f.Name, "before.") || !feature.Keyed(f.Type) {

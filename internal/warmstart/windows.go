@@ -39,7 +39,7 @@ func (p *Plan) planWindows(from Source, to Target) {
 		return
 	}
 	s := *p.to.Spec
-	s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" && !slices.Contains(names, m.Name) })
+	s = *windowed.Keeping(&s, func(m *tidemill.MemorySpec) bool { return slices.Contains(names, m.Name) })
 	var err error
 	if p.backfill, err = windowed.Compile(&s, p.to.Schema, nil); err != nil { // not expected, because the full spec has already compiled
 		p.add(Refused, "windowed aggregates", "%v", err)

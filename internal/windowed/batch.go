@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/feature"
 	source "github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // Counts counts the cases in which aggregates are missing or incomplete.
@@ -46,6 +47,11 @@ type batchState struct {
 	kepts   []kept
 	records records
 	spans   []span // cached page range of the most recent row, indexed by group
+	// LabelledAreFresh keeps rows that have a label from counting as stale (horizon.go). Such rows are then history, and
+	// only the others are requests.
+	LabelledAreFresh bool
+	// Stale counts the stale rows of the last batch.
+	Stale int
 	// readOnly is set if the rows are not added to any page, as for requests.
 	readOnly bool
 }
@@ -101,8 +107,11 @@ type groupInput struct {
 	labels []float64   // row labels, for a group over the label
 	copies *output     // how often each row's id has occurred; nil in the dedup group itself, and in jobs without dedup
 
-	omitted []bool    // whether the group omits each row because of updates.id; nil in a job without that key
-	scratch []float32 // a copy of a page, from group.withoutTies
+	omitted    []bool      // whether the group omits each row because of updates.id; nil in a job without that key
+	zone       *zone.Clock // the job's time zone, if the group's tiles are in local time
+	forecaster *forecaster // nil unless the group holds the job's series
+	pages      [][]float32 // buffer for the pages that a row reads
+	scratch    []float32   // a copy of a page, from group.withoutTies
 
 	history values
 	text    []byte // backing memory for the texts in groupInput.history
@@ -235,8 +244,12 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 		m.outputs, m.groups, m.spans = make([]output, len(p.columns)), make([]groupInput, len(p.groups)), make([]span, len(p.groups))
 		for i := range m.groups {
 			m.groups[i].reader.rules = p.spec.Rules
+			if g := &p.groups[i]; g.series || g.seasonal() {
+				m.groups[i].zone, _ = zone.New(p.spec.Time.Zone) // Compile has checked the zone
+			}
 		}
 	}
+	m.Stale = 0
 	var (
 		labels []float64
 		err    error
@@ -265,8 +278,11 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 			r.setNoIDs(n)
 			continue
 		}
-		if r.keys, err = r.reader.keys(g.by, g.seed, rows); err != nil {
+		if r.keys, err = r.reader.keys(g, g.seed, rows); err != nil {
 			return err
+		}
+		if g.seasonal() {
+			r.addPhases(g, m.times)
 		}
 		if g.history != nil {
 			if err := p.prepareHistory(m, i, rows, labels); err != nil {
@@ -276,7 +292,7 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 		}
 		if g.label {
 			err = r.setLabels(g, m, rows, labels)
-		} else {
+		} else if !m.readOnly || !g.seasonal() { // a request adds nothing to a seasonal window, and need not have its column
 			err = r.readMeasures(g, rows, m.times)
 		}
 		if err != nil {

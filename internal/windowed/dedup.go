@@ -25,13 +25,13 @@ func NeedsOneLane(s *tidemill.Spec) bool {
 	return Needed(s) && (!edition.SharedPages.In(s.Rules) || s.Train.Staleness != 0)
 }
 
-// columnsOf returns the job's columns, preceded by the id count if the job has dedup.
+// columnsOf returns the columns that Columns returns, preceded by the id count if the job has dedup.
 func columnsOf(s *tidemill.Spec) []tidemill.MemorySpec {
 	id := s.Dedup.Column
 	if id == "" {
-		return s.Columns
+		return Columns(s)
 	}
-	return slices.Concat([]tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: id, By: []string{id}, Within: s.Dedup.Within}}, s.Columns)
+	return slices.Concat([]tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: id, By: []string{id}, Within: s.Dedup.Within}}, Columns(s))
 }
 
 // IDColumns returns the columns by which the plan finds duplicates and updates. If rows lack such a column, none of them
@@ -51,7 +51,7 @@ func (g *group) aggregates() bool { return !g.ids && g.wait == 0 }
 // CompileIDs returns the plan by which a pipe finds repeats: it counts the values of the column d.Column within each
 // group of the further key columns. It counts all rows, whatever the condition of s.
 func CompileIDs(s tidemill.Spec, d tidemill.DedupSpec, schema *arrow.Schema, further ...string) (*Plan, error) {
-	s.Where = ""
+	s.Where, s.Series = "", tidemill.SeriesSpec{}
 	s.Columns = []tidemill.MemorySpec{{Name: feature.CopiesColumn, Count: d.Column, By: append([]string{d.Column}, further...), Within: d.Within}}
 	return Compile(&s, schema, nil)
 }

@@ -92,8 +92,8 @@ func (p *Plan) listNeeded(a *Asked, k int, least need) {
 		}
 		key, x := e.groups[k].keys[i], p.pagesAt(&e.batchState, k, ms)
 		a.sets[k].place(ids, pageID(key, x.own)^mix)
-		for n := x.first; n <= x.last; n++ {
-			a.sets[k].place(ids, pageID(key, n)^mix)
+		for j := range x.count() {
+			a.sets[k].place(ids, pageID(key, x.page(j))^mix)
 		}
 	}
 }
@@ -115,7 +115,7 @@ func (p *Plan) listHits(a *Asked, k int) []hit {
 func (p *Plan) pagesAt(m *batchState, k int, ms int64) labelSpan {
 	g := &p.groups[k]
 	if g.readsFirst() {
-		return p.labelSpan(g, ms)
+		return p.labelSpan(m, k, ms)
 	}
 	x := m.span(k, g, ms)
 	return labelSpan{own: x.last, slot: x.tile - x.last*pageTiles, first: x.first, last: x.last + x.later, tile: x.tile}
@@ -179,8 +179,8 @@ func (p *Plan) addHits(a *Asked, k int, all []float32) {
 		x := p.pagesAt(m, k, e.times[i])
 		own := a.open(all, dim, h.place, g.until(x.own))
 		if e.needs[i] >= least {
-			var buffer [maxPages][]float32
-			pages := p.pulledPages(buffer[:0], a, k, r.keys[i], x, all)
+			r.pages = p.pulledPages(r.pages[:0], a, k, r.keys[i], x, all)
+			pages := r.pages
 			if !g.readsFirst() {
 				p.processRow(m, k, i, pages, x.first, x.tile)
 				continue
@@ -211,12 +211,12 @@ func (e *earlier) skipHistory(g *group, i int) {
 	}
 }
 
-// pulledPages appends the pages x.first to x.last of a key in group k to dst, with nil for those that were never written.
+// pulledPages appends the pages that span x lists for a key in group k to dst, with nil for those that were never written.
 func (p *Plan) pulledPages(dst [][]float32, a *Asked, k int, key uint64, x labelSpan, all []float32) [][]float32 {
 	t := p.groups[k].table
 	dim, mix := p.tables[t].Dim, salt(a.partition)
-	for n := x.first; n <= x.last; n++ {
-		place, _ := a.sets[k].find(a.IDs[t], pageID(key, n)^mix)
+	for j := range x.count() {
+		place, _ := a.sets[k].find(a.IDs[t], pageID(key, x.page(j))^mix)
 		page := all[int(place)*dim:][:dim]
 		if !begun(page) {
 			page = nil

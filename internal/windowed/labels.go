@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/series"
 )
 
 // Windows over the label differ from other windows in two ways. First, a row reads them before its own label is added.
@@ -92,7 +93,7 @@ type labels struct {
 
 func newLabels(s *tidemill.Spec, schema *arrow.Schema) (*labels, error) {
 	own := *s
-	own.Weight, own.Where = "", ""
+	own.Weight, own.Where, own.Series = "", "", tidemill.SeriesSpec{}
 	own.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" || m.Name != s.Label.Column })
 	l := &labels{sources: []string{s.Label.Column}, delay: s.Label.Delay}
 	l.meaning = fmt.Sprintf("%q %q %q %q", s.Label.Column, s.Label.Type, s.Label.Positive, s.Label.Negative)
@@ -163,18 +164,61 @@ type labelSpan struct {
 	own, slot   int64
 	first, last int64 // numbers of the first and last page that the row reads
 	tile        int64 // number of the newest tile that the row reads
+	// listed replaces first and last for the group of the series. It holds the numbers of the pages in ascending order.
+	listed []int64
 }
 
-func (p *Plan) labelSpan(g *group, ms int64) (x labelSpan) {
-	if g.history != nil {
+// count returns the number of pages that the row reads.
+func (x *labelSpan) count() int {
+	if x.listed != nil {
+		return len(x.listed)
+	}
+	return int(x.last - x.first + 1)
+}
+
+// page returns the number of the j-th page that the row reads.
+func (x *labelSpan) page(j int) int64 {
+	if x.listed != nil {
+		return x.listed[j]
+	}
+	return x.first + int64(j)
+}
+
+// ownTile returns the number of the tile that the row is added to.
+func (x *labelSpan) ownTile() int64 { return x.own*pageTiles + x.slot }
+
+// find returns the pages of table t that a row with the given key reads, and reports whether any exists. The result is
+// valid until the next call.
+func (r *groupInput) find(t *table, key uint64, x *labelSpan) (pages [][]float32, found bool) {
+	r.pages = resize(r.pages, x.count())
+	for j := range r.pages {
+		r.pages[j] = t.find(pageID(key, x.page(j)))
+		found = found || r.pages[j] != nil
+	}
+	return r.pages, found
+}
+
+// labelSpan returns the pages of group k that a row at time ms reads and writes.
+func (p *Plan) labelSpan(m *batchState, k int, ms int64) (x labelSpan) {
+	g := &p.groups[k]
+	switch {
+	case g.history != nil:
 		return g.history.span(g, ms)
-	}
-	if g.ring > 0 || g.wait > 0 {
+	case g.ring > 0 || g.wait > 0:
 		return x
+	case g.series:
+		return p.seriesSpan(&m.groups[k], ms)
 	}
-	tile := floor(ms, g.tile)
+
+	tile := floor(series.Local(m.groups[k].zone, ms), g.tile)
 	x.own = floor(tile, pageTiles)
-	if x.slot = tile - x.own*pageTiles; p.labels.age > 0 {
+	x.slot = tile - x.own*pageTiles
+	switch {
+	case g.seasonal():
+		tile -= g.skipped
+	case p.series != nil && p.series.StepMillis() >= g.tile: // a tile holds no later step, so a label that is exactly one delay old counts
+		tile = floor(ms-p.labels.age, g.tile)
+	case p.labels.age > 0:
 		tile = floor(ms-p.labels.age+1, g.tile) - 1
 	}
 	x.tile, x.first, x.last = g.span(tile * g.tile)
@@ -191,6 +235,10 @@ func (p *Plan) readLabels(m *batchState, k, i int, x labelSpan, pages [][]float3
 	}
 	if g.history != nil {
 		p.readHistory(m, k, i, x, pages)
+		return
+	}
+	if g.series {
+		p.readForecasts(m, k, i, x, pages)
 		return
 	}
 	if own := len(pages) - 1; g.ties > 0 && pages[own] != nil {
@@ -224,6 +272,9 @@ func (g *group) addLabel(page []float32, x labelSpan, r *groupInput, i int, ms i
 		addToRing(page, g.ring, r.labels[i])
 		return 0
 	}
+	if g.series {
+		putKept(pageNumber(page), uint64(x.own), false) //nolint:gosec // the bits are converted back when they are read
+	}
 	return g.add(page, int(x.slot), r, i)
 }
 
@@ -239,12 +290,15 @@ func (p *Plan) delayRows() int {
 // aggregate the label.
 func (p *Plan) ingestLabel(m *Pages, k, i int) {
 	g := &p.groups[k]
-	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labelSpan(g, m.times[i])
-	var pages [maxPages][]float32
-	for n := x.first; n <= x.last; n++ {
-		pages[n-x.first] = t.find(pageID(key, n))
+	t, key, x := &m.tables[g.table], m.groups[k].keys[i], p.labelSpan(&m.batchState, k, m.times[i])
+	pages, _ := m.groups[k].find(t, key, &x)
+	p.readLabels(&m.batchState, k, i, x, pages, p.delayRows())
+	if k == p.horizon {
+		p.noteHorizon(&m.batchState, i, x, p.newestLabel(m))
+		if isNumber(m.groups[k].labels[i]) && !m.groups[k].repeats(i) {
+			m.labelled.add(x.ownTile())
+		}
 	}
-	p.readLabels(&m.batchState, k, i, x, pages[:x.last-x.first+1], p.delayRows())
 	if own := t.open(pageID(key, x.own), g.until(x.own), &m.clock); own != nil {
 		m.Beyond += g.addLabel(own, x, &m.groups[k], i, m.times[i])
 	} else {
@@ -259,24 +313,32 @@ func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 		return
 	}
 	g := &p.groups[k]
-	x, skip := p.labelSpan(g, l.times[i]), p.delayRows()
+	x, skip := p.labelSpan(&l.batchState, k, l.times[i]), p.delayRows()
 	// If label.delay is measured in rows, it has fully elapsed for the last row of a request, which therefore sees the
 	// newest label. Each earlier row of the request ignores one more of the newest labels, up to the delay.
 	if l.Request {
 		skip = max(0, min(len(l.times), skip+1)-1-i)
 	}
-	var pages [maxPages][]float32
+	r := &l.groups[k]
+	r.pages = resize(r.pages, x.count())
+	clear(r.pages)
 	for _, m := range of {
-		found := false
-		for n := x.first; n <= x.last; n++ {
-			pages[n-x.first] = m.tables[g.table].find(pageID(l.groups[k].keys[i], n))
-			found = found || pages[n-x.first] != nil
-		}
-		if found {
+		if _, found := r.find(&m.tables[g.table], r.keys[i], &x); found {
 			break
 		}
 	}
-	p.readLabels(&l.batchState, k, i, x, pages[:x.last-x.first+1], skip)
+	p.readLabels(&l.batchState, k, i, x, r.pages, skip)
+
+	if k == p.horizon {
+		newest := int64(noLabel)
+		if !g.series && l.LabelsUpTo != 0 {
+			newest = floor(l.LabelsUpTo, g.tile)
+		}
+		for _, m := range of {
+			newest = max(newest, p.newestLabel(m))
+		}
+		p.noteHorizon(&l.batchState, i, x, newest)
+	}
 }
 
 // listLabelPages lists in a all pages of group k that each row reads. The group must be a history or aggregate the
@@ -284,9 +346,9 @@ func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 func (p *Plan) listLabelPages(a *Asked, k int, mix uint64) {
 	g := &p.groups[k]
 	for i, ms := range a.times {
-		x := p.labelSpan(g, ms)
-		for n := x.first; n <= x.last; n++ {
-			a.before = append(a.before, a.sets[k].place(&a.IDs[g.table], pageID(a.groups[k].keys[i], n)^mix))
+		x := p.labelSpan(&a.batchState, k, ms)
+		for j := range x.count() {
+			a.before = append(a.before, a.sets[k].place(&a.IDs[g.table], pageID(a.groups[k].keys[i], x.page(j))^mix))
 		}
 	}
 }
@@ -297,16 +359,18 @@ func (p *Plan) answerLabels(a *Asked, w *answerScratch, k int, all []float32) {
 	dim, places := p.tables[g.table].Dim, a.before[a.begin[k]:a.begin[k+1]]
 	at := func(place int32) []float32 { return all[int(place)*dim:][:dim] }
 	for i, ms := range a.times {
-		x := p.labelSpan(g, ms)
-		var pages [maxPages][]float32
-		n := int(x.last - x.first + 1)
+		x := p.labelSpan(&a.batchState, k, ms)
+		n := x.count()
+		pages := resize(a.groups[k].pages, n)
+		a.groups[k].pages = pages
+		clear(pages)
 		for j, place := range places[:n] {
 			if begun(at(place)) {
 				pages[j] = at(place)
 			}
 		}
 		places = places[n:]
-		p.readLabels(&a.batchState, k, i, x, pages[:n], p.delayRows())
+		p.readLabels(&a.batchState, k, i, x, pages, p.delayRows())
 		own := a.open(all, dim, a.last[k*len(a.times)+i], g.until(x.own))
 		if own == nil {
 			w.Forgotten += int64(len(g.columns))
@@ -341,9 +405,8 @@ func (p *Plan) LabelColumns() []string {
 // no windows. Both use the same page ids as p.
 func (p *Plan) Split() (overLabel, others *Plan, err error) {
 	part := func(label bool) (*Plan, error) {
-		s := *p.spec
-		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Expr == "" && OverLabel(p.spec, &m) != label })
-		plan, err := Compile(&s, arrow.NewSchema(p.schema.Fields()[:p.base], nil), nil)
+		s := Keeping(p.spec, func(m *tidemill.MemorySpec) bool { return OverLabel(p.spec, m) == label })
+		plan, err := Compile(s, arrow.NewSchema(p.schema.Fields()[:p.base], nil), nil)
 		if err != nil || !plan.Aggregates() {
 			return nil, err
 		}
@@ -366,4 +429,5 @@ func (p *Plan) TakeLabels(m, from *Pages) {
 			m.tables[i] = from.tables[i]
 		}
 	}
+	m.labelled = from.labelled
 }

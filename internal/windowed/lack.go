@@ -32,6 +32,6 @@ func (p *Plan) Key() string {
 	if p.labels != nil {
 		label = &s.Label
 	}
-	key, _ := json.Marshal([]any{s.Columns, s.Where, s.Dedup, s.Updates, s.Time, s.Stream.Topic, s.Stream.Kafka, label, s.Rules, Limit(s)}) // a spec always marshals
+	key, _ := json.Marshal([]any{s.Columns, s.Series, s.Where, s.Dedup, s.Updates, s.Time, s.Stream.Topic, s.Stream.Kafka, label, s.Rules, Limit(s)}) // a spec always marshals
 	return string(key)
 }

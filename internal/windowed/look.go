@@ -16,13 +16,16 @@ type Looker struct {
 	// Request indicates that the rows are one prediction request, and that the pages hold only labels that have
 	// arrived. If label.delay is measured in rows, it then counts as elapsed for the request's last row.
 	Request bool
-	own     []float32 // copy of the row's own page, with the row added
+	// LabelsUpTo is a time up to which the topic is known to have labels, in Unix milliseconds, or 0. Pages that were
+	// restored from a snapshot do not know their newest label, unless they belong to series.
+	LabelsUpTo int64
+	own        []float32 // copy of the row's own page, with the row added
 }
 
 // Look returns rows with the aggregates that they lack, each computed as if the row came next in the log. The slice
 // named "of" holds the pages of all partitions. Look does not change them, so concurrent calls may share them as long
 // as there is no writer. A row without a time gets the value of the argument now, in Unix milliseconds. rows needs only
-// the columns that Needs returns, and is not changed. The caller releases the result.
+// the columns that Requested returns, and is not changed. The caller releases the result.
 func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (arrow.RecordBatch, error) {
 	n := int(rows.NumRows())
 	if l.times = p.Times(l.times, rows); len(l.times) != n {
@@ -102,13 +105,19 @@ func (p *Plan) Look(l *Looker, of []*Pages, rows arrow.RecordBatch, now int64) (
 }
 
 // Needs returns the distinct columns of the topic that the plan reads, apart from the rows' time, label and id.
-func (p *Plan) Needs() []arrow.Field {
+func (p *Plan) Needs() []arrow.Field { return p.needs(false) }
+
+// Requested returns those columns of Needs that Look reads.
+func (p *Plan) Requested() []arrow.Field { return p.needs(true) }
+
+func (p *Plan) needs(request bool) []arrow.Field {
 	var names []string
 	for i := range p.groups {
 		if !p.groups[i].aggregates() {
 			continue
 		}
-		if names = append(names, p.groups[i].by...); p.groups[i].label {
+		names = append(names, p.groups[i].keyColumns()...)
+		if p.groups[i].label || request && p.groups[i].seasonal() {
 			continue
 		}
 		for _, m := range p.groups[i].measures {

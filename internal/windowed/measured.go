@@ -2,7 +2,6 @@ package windowed
 
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -27,8 +26,8 @@ func Expression(of, topic string, schema *arrow.Schema) *expr.Node {
 }
 
 // Reads returns the topic's columns that a windowed aggregate reads, apart from the time column.
-func Reads(m *tidemill.MemorySpec, topic string, schema *arrow.Schema) []string {
-	names := slices.Clone(m.By)
+func Reads(s *tidemill.Spec, m *tidemill.MemorySpec, schema *arrow.Schema) []string {
+	names, topic := KeyColumns(s, m.By, schema), s.Stream.Topic
 	for _, x := range m.Measures() {
 		if n := Expression(x.Of, topic, schema); n != nil {
 			names = append(names, n.Columns()...)

@@ -27,6 +27,9 @@ type Pages struct {
 	batchState
 	tables []table // page storage, one entry per table of the plan
 	clock  clock
+
+	labelled labelledTiles // the newest labels of the plan's horizon group
+	series   int           // index of the table of the job's series; -1 if there is none
 }
 
 // mostPages is the number of pages in each table if the job sets no lower limit.
@@ -46,7 +49,7 @@ func (p *Plan) Pages() *Pages { return p.PagesUpTo(Limit(p.spec)) }
 
 // PagesUpTo is like Pages, but with another limit. The aggregates may then differ from the job's.
 func (p *Plan) PagesUpTo(most int) *Pages {
-	m := &Pages{}
+	m := &Pages{series: slices.IndexFunc(p.tables, func(t Table) bool { return t.Name == seriesTable })}
 	for i := range p.tables {
 		limit := most
 		if p.tables[i].Lasts == ringLasts {

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/series"
 )
 
 // Plan is a job's windowed aggregates, compiled against a topic's schema. It is immutable and safe for concurrent use.
@@ -26,6 +27,8 @@ type Plan struct {
 	counts  string         // describes which rows are counted and by which time column, for comparing plans
 	counted *condition     // selects the rows that windows read
 	trained *condition     // selects the rows that the job trains on; it differs from counted only with updates.id
+	series  *series.Layout // nil if the job has no series
+	horizon int            // index of the group that decides whether a row is beyond the label delay (horizon.go); -1 if there is none
 	columns []column
 	groups  []group
 	tables  []Table
@@ -42,15 +45,16 @@ const (
 
 // column is one aggregate column of a plan.
 type column struct {
-	name    string
-	kind    kind
-	group   int
-	measure int   // index into the group's measures
-	tiles   int64 // number of tiles that the window covers before the row's own
-	whole   bool  // whether the column's sum is an integer
-	window  int   // index into the group's windows
-	rows    int   // window length, if it is measured in rows; the fields measure and window are then unused
-	keep    keep  // which value to keep, if the window is measured in rows
+	name     string
+	kind     kind
+	group    int
+	measure  int   // index into the group's measures
+	tiles    int64 // number of tiles that the window covers before the row's own
+	whole    bool  // whether the column's sum is an integer
+	window   int   // index into the group's windows
+	rows     int   // window length, if it is measured in rows; the fields measure and window are then unused
+	keep     keep  // which value to keep, if the window is measured in rows
+	forecast int   // index of the column in seriesColumns, in the group of a job's series
 }
 
 // window is a measure over a given number of tiles. Columns share it if they differ only in kind, such as the sum and
@@ -65,10 +69,11 @@ type window struct {
 // group is the set of aggregates with the same key columns and tile length. They share pages.
 type group struct {
 	by       []string
-	tile     int64 // tile length, in milliseconds
-	tiles    int64 // number of tiles in the group's longest window
-	ahead    int64 // as in window; only a group that counts ids looks ahead
-	horizon  int64 // how long after its end a page is still read, in milliseconds
+	computed []*expr.Program // the expression of each key in by, or nil for a column of the topic; nil if there are none
+	tile     int64           // tile length, in milliseconds
+	tiles    int64           // number of tiles in the group's longest window
+	ahead    int64           // as in window; only a group that counts ids looks ahead
+	horizon  int64           // how long after its end a page is still read, in milliseconds
 	seed     uint64
 	measures []measure
 	words    int // number of float32 words per page, excluding the two at its end that hold the expiry time and the owner
@@ -80,11 +85,13 @@ type group struct {
 	ring     int      // number of ring slots if the windows are in rows, in which case there are no tiles
 	history  *history // layout of a history group; nil for other groups
 	ties     int      // offset of the words that hide rows with equal times (ties.go); 0 if there are none
+	series   bool     // whether the group holds the labels of the job's series (series.go)
+	skipped  int64    // number of periods before the row at which a seasonal group's windows end (season.go); 0 for other groups
 	wait     int64    // how long a first record is remembered, in milliseconds (updates.go); 0 for other groups
 }
 
 // readsFirst reports whether a row reads the group's pages before it is added to one. labels.go has the steps for such groups.
-func (g *group) readsFirst() bool { return g.label || g.history != nil || g.wait > 0 }
+func (g *group) readsFirst() bool { return g.label || g.history != nil || g.wait > 0 || g.seasonal() }
 
 // measure is the part of a page for one input column. For each tile it holds the number of values and, if a column
 // needs it, their sum.
@@ -115,7 +122,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 	if errs != nil {
 		return nil, errors.Join(errs...)
 	}
-	p := &Plan{spec: s, schema: Extend(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder}
+	p := &Plan{spec: s, schema: Extend(s, schema), base: schema.NumFields(), slack: s.Time.MaxOutOfOrder, series: series.Of(s)}
 	if Timed(s) {
 		p.time = feature.NewClock(s, schema)
 	}
@@ -139,7 +146,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		c := &p.columns[i]
 		g := &p.groups[c.group]
 		g.columns = append(g.columns, i)
-		if g.tiles = max(g.tiles, c.tiles); g.ring > 0 || g.history != nil {
+		if g.tiles = max(g.tiles, c.tiles); g.ring > 0 || g.history != nil || g.series {
 			continue
 		}
 		if c.window = found.indexOf(len(g.windows), "window %d %d %d", c.group, c.measure, c.tiles); c.window == len(g.windows) {
@@ -148,12 +155,16 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		g.windows[c.window].summed = g.windows[c.window].summed || c.kind == kindSum || c.kind == kindMean
 	}
 	for i := range p.groups {
+		if err := p.compileKeys(&p.groups[i], schema); err != nil {
+			return nil, err
+		}
 		p.layOut(&p.groups[i])
 	}
 	if HasUpdates(s) && p.Aggregates() {
 		p.addUpdates()
 	}
 	p.assignTables()
+	p.horizon = p.horizonGroup()
 	return p, nil
 }
 
@@ -188,6 +199,8 @@ func (p *Plan) assignTables() {
 		switch {
 		case g.ids:
 			name = idTable
+		case g.series:
+			name = seriesTable
 		case g.wait > 0:
 			name = fmt.Sprintf("%s%d", updatesTable, g.words)
 		case g.ring > 0 && g.ties > 0:
@@ -234,6 +247,10 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 			return err
 		}
 	}
+	if at := slices.Index(seriesColumns(p.spec, p.series), m.Name); at >= 0 {
+		p.addForecast(m, at, found)
+		return nil
+	}
 	if historyType(p.spec, m, x, schema) != nil {
 		return p.addHistory(m, schema, label)
 	}
@@ -250,7 +267,11 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 	if tile == 0 {
 		tile, _ = Tile(m.Within)
 	}
-	c.tiles = int64(m.Within / tile)
+	skipped := int64(0)
+	if m.Period > 0 {
+		tile, skipped = m.Period, periodsSkipped(p.spec, m)
+	}
+	c.tiles = int64(m.Within/tile) - skipped
 	var computed *expr.Program
 	x.Known = x.Known || label // skip rows without a label
 	itself := ofLabel(p.spec, m)
@@ -267,8 +288,8 @@ func (p *Plan) add(m *tidemill.MemorySpec, topic string, schema *arrow.Schema, f
 		c.whole = of == AllRows || feature.Whole(schema.Field(schema.FieldIndices(of)[0]).Type)
 	}
 	ids := m.Name == feature.CopiesColumn && p.spec.Dedup.Column != ""
-	if c.group = found.indexOf(len(p.groups), "group %d %q %v %v", tile.Milliseconds(), m.By, label, ids); c.group == len(p.groups) {
-		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids})
+	if c.group = found.indexOf(len(p.groups), "group %d %q %v %v %d", tile.Milliseconds(), m.By, label, ids, skipped); c.group == len(p.groups) {
+		p.groups = append(p.groups, group{by: m.By, tile: tile.Milliseconds(), label: label, ids: ids, skipped: skipped})
 	}
 	g := &p.groups[c.group]
 	if m.Name == feature.CopiesColumn && edition.EarlierRepeats.In(p.spec.Rules) {
@@ -289,6 +310,12 @@ func (p *Plan) layOut(g *group) {
 	if g.ids {
 		what = append(what, " ids"...)
 	}
+	if g.computed != nil {
+		what = fmt.Appendf(what, " computed %q", p.keyMeanings(g))
+	}
+	if g.series || g.seasonal() {
+		what = fmt.Appendf(what, " local %q %v", p.spec.Time.Zone, g.series)
+	}
 	if g.label {
 		what = fmt.Appendf(what, " label %s %d", p.labels.meaning, g.ring)
 	}
@@ -301,7 +328,7 @@ func (p *Plan) layOut(g *group) {
 	}
 	for i := range g.measures {
 		m := &g.measures[i]
-		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.label && edition.OrderedLag.In(p.spec.Rules)
+		m.at, m.ordered = g.words, m.keep.excludesCurrentRow() && !g.readsFirst() && edition.OrderedLag.In(p.spec.Rules)
 		g.words += pageTiles
 		if m.summed {
 			g.words += 2 * pageTiles
@@ -315,7 +342,10 @@ func (p *Plan) layOut(g *group) {
 			what = append(what, " ordered"...)
 		}
 	}
-	if g.label && g.history == nil && hidesTies(p.spec) {
+	if g.series {
+		g.words += pageNumberWords
+	}
+	if g.label && g.history == nil && !g.seasonal() && hidesTies(p.spec) {
 		g.layOutTies()
 		what = append(what, " ties"...)
 	}
@@ -338,6 +368,12 @@ func (p *Plan) Made() []string {
 func (p *Plan) reach(g *group) int64 {
 	if g.wait > 0 {
 		return g.wait
+	}
+	if g.series {
+		return p.series.Reach().Milliseconds()
+	}
+	if g.seasonal() { // local time is less than a day from UTC
+		return (g.tiles+g.skipped)*g.tile + day.Milliseconds()
 	}
 	if h := g.history; h != nil {
 		return h.within + h.age - h.ties

@@ -32,6 +32,7 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	c := checker{s: s, schema: schema, first: map[string]int{}}
 	c.dedup()
 	c.updates()
+	c.series()
 	if s.Time.Column == "" && timed(s.Columns) {
 		c.add("columns", "add time: {column: NAME}, the column with the event's time", "a window needs the rows' time, and the job names no time column")
 	}
@@ -48,6 +49,9 @@ func Problems(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 // need.
 func check(s *tidemill.Spec, schema *arrow.Schema) []feature.Problem {
 	all := Problems(s, schema)
+	if s.Series.On() && s.Time.Column == "" {
+		all = append(all, feature.Problem{Path: "series", What: "series needs a column with the rows' event time", Remedy: "name the column in time.column"})
+	}
 	if s.Dedup.Column != "" && s.Time.Column == "" {
 		all = append(all, feature.Problem{Path: "dedup.column", What: "dedup.column needs a column with the rows' event time", Remedy: "name the column in time.column"})
 	}
@@ -90,19 +94,7 @@ func (c *checker) column(i int) {
 	}
 	c.first[m.Name] = i
 	c.measure(path, m)
-	if len(m.By) > MaxBy {
-		c.add(path+".by", fmt.Sprintf("name %d columns or fewer", MaxBy), "a key of %d columns is too long", len(m.By))
-	}
-	for k, name := range m.By[:min(len(m.By), MaxBy)] {
-		at := fmt.Sprintf("%s.by[%d]", path, k)
-		if slices.Contains(m.By[:k], name) {
-			c.add(at, "name it once", "column %q is in the key twice", name)
-		} else if edition.LabelSources.In(c.s.Rules) && determinesLabel(c.s, name) {
-			c.add(at, "leave it out: it would leak the label", "the label is computed from column %q, which is not known when predicting", name)
-		} else if t := c.inputType(at, name); t != nil && !feature.Keyed(t) {
-			c.add(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.Holds(t))
-		}
-	}
+	c.key(path+".by", m.By)
 	c.window(path, m)
 }
 
@@ -237,6 +229,8 @@ func (c *checker) value(path, of string) arrow.DataType {
 // window validates the settings that say how far back an aggregate looks.
 func (c *checker) window(path string, m *tidemill.MemorySpec) {
 	switch {
+	case m.Period != 0:
+		c.season(path, m)
 	case m.Recent != "" && m.Rows != 0:
 		c.add(path+".rows", "write n for the number of values, and within for their age", "a history has no window in rows")
 	case m.Recent != "" && m.Tile != 0:

@@ -23,32 +23,8 @@ type reader struct {
 	amounts   [][]float64
 	wholes    []int64
 	computing []*expr.Evaluator // expression evaluators, indexed by measure
-}
 
-// keys returns the hashed key of each row. Equal values give equal keys, whatever the columns' types. Null is treated
-// as a value.
-func (r *reader) keys(by []string, seed uint64, rows arrow.RecordBatch) ([]uint64, error) {
-	n := int(rows.NumRows())
-	r.all, r.part = resize(r.all, n), resize(r.part, n)
-	for i := range r.all {
-		r.all[i] = tidemill.Mix(seed)
-	}
-	for k, name := range by {
-		at := rows.Schema().FieldIndices(name)
-		if len(at) == 0 {
-			return nil, missing(name)
-		}
-		col := r.normal(rows.Column(at[0]))
-		err := r.Keys(r.part, tidemill.Mix(seed+uint64(k)+1), col)
-		col.Release()
-		if err != nil {
-			return nil, err
-		}
-		for i, id := range r.part {
-			r.all[i] = tidemill.Mix(r.all[i] ^ id)
-		}
-	}
-	return r.all, nil
+	keyEvaluators map[*expr.Program]*expr.Evaluator // evaluators of computed keys
 }
 
 // normal returns a column with the missing values that the job's edition sees in it. The caller releases the result.

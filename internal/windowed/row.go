@@ -54,6 +54,9 @@ func (m *Pages) Restore(table int, id uint64, row []float32) {
 		if page := m.tables[table].open(id^salt(Owner(row)), Until(row)*hour, &m.clock); page != nil {
 			copy(page, row)
 		}
+		if table == m.series {
+			m.labelled.restore(row)
+		}
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // maxKeys is the number of key values that a Spread tracks per set of key columns. If there are more, it tracks a
@@ -27,7 +26,7 @@ type Spread struct {
 }
 
 type spreadSet struct {
-	by       []string
+	*group
 	column   string // name of an aggregate that uses this key, for error messages
 	mask     uint64 // sampling mask: a key is not tracked if its hash has any of these bits set
 	home     map[uint64]int
@@ -44,7 +43,7 @@ func (p *Plan) Spread(topic string) *Spread {
 			column = p.columns[g.columns[0]].name
 		}
 		if !slices.ContainsFunc(s.sets, func(x *spreadSet) bool { return slices.Equal(x.by, g.by) }) {
-			s.sets = append(s.sets, &spreadSet{by: g.by, column: column, home: map[uint64]int{}})
+			s.sets = append(s.sets, &spreadSet{group: g, column: column, home: map[uint64]int{}})
 		}
 	}
 	return s
@@ -54,7 +53,7 @@ func (p *Plan) Spread(topic string) *Spread {
 // key are in a different partition than the key's first row. A smaller share is tolerated as a producer's stray rows.
 func (s *Spread) See(partition int, batch arrow.RecordBatch) error {
 	for _, x := range s.sets {
-		keys, err := s.reader.keys(x.by, 0, batch)
+		keys, err := s.reader.keys(x.group, 0, batch)
 		if err != nil {
 			return err
 		}
@@ -99,15 +98,19 @@ func (s *Spread) refuse(x *spreadSet, partition int, batch arrow.RecordBatch, i 
 		return tidemill.Invalid("column %q aggregates all rows, but topic %q has several partitions, and aggregates are computed per partition",
 			"add by: [COLUMN], or produce the rows into a topic with one partition", x.column, s.topic)
 	}
-	var values []string
-	for _, name := range x.by {
-		col := batch.Column(batch.Schema().FieldIndices(name)[0])
-		values = append(values, fmt.Sprintf("%s %s", name, rows.AppendJSONValue(nil, col, i)))
+	key := x.by[0]
+	if x.computed != nil {
+		at := slices.Index(x.computed, nil)
+		if at < 0 {
+			return tidemill.Invalid("column %q aggregates by a computed key, but topic %q has several partitions, and aggregates are computed per partition",
+				"add a column of the topic to the key, or produce the rows into a topic with one partition", x.column, s.topic)
+		}
+		key = x.by[at]
 	}
 	return tidemill.Invalid("column %q aggregates by %s, but topic %q has rows of one key in several partitions (%s in %d, among others), and aggregates are computed per partition",
 		fmt.Sprintf("produce the rows into a topic of their own with --key %[1]s, or repartition them with a statement: INSERT INTO %[2]s WITH (key = '%[1]s') SELECT * FROM %[3]s",
-			x.by[0], expr.Quote(s.topic+"_by_"+x.by[0]), expr.Quote(s.topic)),
-		x.column, strings.Join(x.by, " and "), s.topic, strings.Join(values, ", "), partition)
+			key, expr.Quote(s.topic+"_by_"+key), expr.Quote(s.topic)),
+		x.column, strings.Join(x.by, " and "), s.topic, s.reader.describeKey(x.group, batch, i), partition)
 }
 
 // Strays estimates how many rows per thousand are in a different partition than their key's first row.

@@ -119,7 +119,7 @@ func (p *Plan) prepareUpdates(m *batchState, rows arrow.RecordBatch, labels []fl
 		feature.FillNulls(u.anonymous, col, true)
 		col.Release()
 	}
-	r.keys, err = r.reader.keys(g.by, g.seed, rows)
+	r.keys, err = r.reader.keys(g, g.seed, rows)
 	return err
 }
 

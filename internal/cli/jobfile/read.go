@@ -77,9 +77,8 @@ func Columns(s *tidemill.Spec) []string {
 	}
 	made := map[string]bool{"": true, "*": true}
 	var read []string // columns that expressions read; these are input columns even if a computed column has the same name
-	for i := range s.Columns {
-		m := &s.Columns[i]
-		names = append(names, windowed.Reads(m, s.Stream.Topic, nil)...)
+	for _, m := range windowed.Columns(s) {
+		names = append(names, windowed.Reads(s, &m, nil)...)
 		made[m.Name] = true
 		read = append(read, expr.Names(m.Expr)...)
 	}

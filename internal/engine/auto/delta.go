@@ -18,6 +18,10 @@ type delta struct {
 	// only with a label delay.
 	time      int64
 	partition int
+	// The following fields are used only with series. blend holds the sums of all rows of the batch; the other fields
+	// of a delta describe only those that are trained on.
+	blend blendState
+	bases []float32 // base of each row, which has been subtracted from its label
 }
 
 // classDelta is the part of a delta that belongs to one class.
@@ -72,6 +76,10 @@ func (d *delta) walk(p *plan, c *codec) {
 	if p.embargo() {
 		c.int64(&d.time)
 		c.count(&d.partition, mostClocks)
+	}
+	if p.forecasts > 0 {
+		d.blend.walk(c, p.forecasts)
+		c.sized32(&d.bases, d.rows)
 	}
 	if d.unset || d.rows == 0 || c.err != nil {
 		return

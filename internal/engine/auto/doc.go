@@ -28,6 +28,9 @@
 // ensembles also take earlier labels as inputs (earlier.go). A job with a label delay has no fast weights and only the
 // served ensemble, and its table rows hold back their newest labels (embargo.go, epochs.go).
 //
+// From edition 4 on, a regression keeps histograms of its errors (quantiles.go), and a job with series learns the
+// difference from a blend of simple forecasts (forecast.go).
+//
 // plan.go lays out a model. view.go defines the public part of the state, and learned.go the whole state. inputs.go
 // builds x, stepper.go computes a batch, and delta.go defines the update that a batch sends. loops.go holds the
 // inner loops that have an assembly version.

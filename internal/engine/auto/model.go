@@ -84,6 +84,9 @@ func (m *Model) NewStepper() engine.Stepper {
 	for i, t := range m.plan.tensors() {
 		s.res.DenseGrads[i] = make([]float32, t.Len())
 	}
+	if m.plan.forecasts > 0 {
+		return &forecaster{stepper: s}
+	}
 	return s
 }
 

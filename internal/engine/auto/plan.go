@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/series"
 )
 
 // Fixed hyperparameters of the learner. None needs a setting: scaling one by a factor between 1/4 and 10 changes the
@@ -61,8 +62,12 @@ type plan struct {
 	delay tidemill.Delay // the job's label.delay
 	// renews is true from edition 3 of the training rules on. A rise of the loss then makes the job adapt as quickly as
 	// a young one (renew.go), and the total learning rate of its final trees is limited (final.go).
-	renews  bool
-	earlier []earlier // dense numbers that hold earlier labels; in both ensembles their inputs follow the base learners' scores
+	renews    bool
+	forecasts int       // number of simple forecasts among the dense numbers (forecast.go); 0 without series
+	halfLife  int64     // half-life of the forecasts' errors, in milliseconds
+	quantiles bool      // true if the job keeps histograms of its errors (quantiles.go)
+	offset    float64   // the job's label.offset
+	earlier   []earlier // dense numbers that hold earlier labels; in both ensembles their inputs follow the base learners' scores
 }
 
 // embargo reports whether the job has a label delay, so that its table rows hide their newest labels (embargo.go).
@@ -128,6 +133,10 @@ func newPlan(s *tidemill.Spec, shape engine.Shape) (*plan, error) {
 	if edition.LabelWindows.In(s.Rules) {
 		p.earlier = earlierLabels(s, shape)
 	}
+	if layout := series.Of(s); layout != nil {
+		p.forecasts, p.halfLife = len(layout.Names()), layout.HalfLife()
+	}
+	p.quantiles, p.offset = engine.HasQuantiles(s), s.Label.Offset
 	p.renews = edition.Renewal.In(s.Rules)
 	p.nowSize, p.servedSize = p.parts+1+len(p.earlier), p.parts+len(p.earlier)
 	for _, name := range append(append([]string(nil), shape.DenseNames...), shape.FieldNames...) {

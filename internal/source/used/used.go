@@ -16,9 +16,16 @@ func Columns(job *tidemill.Spec) []string {
 	for i := range job.Features {
 		names = append(names, job.Features[i].Column)
 	}
+	addKey := func(by []string) {
+		for _, part := range by {
+			names = append(append(names, part), expr.Names(part)...)
+		}
+	}
+	addKey(job.Series.By)
 	for i := range job.Columns {
 		c := &job.Columns[i]
-		names = append(names, slices.Concat(expr.Names(c.Expr), c.By, c.Inputs)...)
+		names = append(names, slices.Concat(expr.Names(c.Expr), c.Inputs)...)
+		addKey(c.By)
 		for _, m := range c.Measures() {
 			names = append(append(names, m.Of), expr.Names(m.Of)...)
 		}

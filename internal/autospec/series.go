@@ -1,0 +1,206 @@
+package autospec
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/series"
+	"github.com/tidemill/tidemill/internal/windowed"
+	"github.com/tidemill/tidemill/internal/zone"
+)
+
+// MayForecast reports whether series are looked for in the rows of a job whose features Choose has inferred.
+func MayForecast(s *tidemill.Spec) bool {
+	return edition.Series.In(s.Rules) && !s.Series.Off && s.Label.Type == tidemill.Regression && s.Architecture.Kind == tidemill.Auto
+}
+
+// SeriesSample holds the rows in which series are looked for.
+type SeriesSample struct {
+	s     *tidemill.Spec
+	table series.Table
+}
+
+// NewSeriesSample takes the labelled rows of log that satisfy the job's condition. It keeps the job's series.by, or else
+// every column that may identify a series. The job must have a time column.
+func NewSeriesSample(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (*SeriesSample, error) {
+	plain := *s
+	plain.Weight = ""
+	truth, err := feature.NewTruth(&plain, schema)
+	if err != nil {
+		return nil, err
+	}
+	sample := &SeriesSample{s: s}
+	t := &sample.table
+	if t.Clock, err = zone.New(s.Time.Zone); err != nil {
+		return nil, err
+	}
+	for _, name := range keyCandidates(s, schema) {
+		t.Columns = append(t.Columns, series.Column{Name: name})
+	}
+
+	clock, computed := feature.NewClock(s, schema), feature.NewRows(s, schema)
+	for _, batch := range log {
+		rows, err := computed.Of(batch)
+		if err != nil {
+			return nil, err
+		}
+		labels, _, err := truth.Read(rows)
+		if err == nil {
+			err = sample.add(rows, labels, clock.Times(nil, rows))
+		}
+		rows.Release()
+		if err != nil {
+			return nil, err
+		}
+	}
+	return sample, nil
+}
+
+// keyCandidates returns the columns that a SeriesSample keeps.
+func keyCandidates(s *tidemill.Spec, schema *arrow.Schema) (names []string) {
+	if s.Series.By != nil {
+		return slices.DeleteFunc(slices.Clone(s.Series.By), func(name string) bool { return !feature.Extend(s, schema).HasField(name) })
+	}
+	others := append(windowed.LabelSources(s), s.Time.Column, s.Weight)
+	for _, u := range s.Choice.Columns {
+		fields, ok := schema.FieldsByName(u.Name)
+		if !ok || Ignored(u) || HoldsTimes(u) || u.As == tidemill.AsDate || computed(s, u.Name) || slices.Contains(others, u.Name) {
+			continue
+		}
+		if t := fields[0].Type; feature.Text(t) || feature.Whole(t) || t.ID() == arrow.BOOL {
+			names = append(names, u.Name)
+		}
+	}
+	return names
+}
+
+// add appends the rows that have a label and a time.
+func (x *SeriesSample) add(rows arrow.RecordBatch, labels []float64, times []int64) error {
+	usable := func(i int) bool { return times[i] != feature.NoTime && !math.IsNaN(labels[i]) }
+	for i, ms := range times {
+		if usable(i) {
+			x.table.Times = append(x.table.Times, ms)
+		}
+	}
+	var reader feature.Reader
+	ids := make([]uint64, len(times))
+	for k := range x.table.Columns {
+		c := &x.table.Columns[k]
+		if err := reader.Keys(ids, 1, rows.Column(rows.Schema().FieldIndices(c.Name)[0])); err != nil {
+			return err
+		}
+		for i, id := range ids {
+			if usable(i) {
+				c.Values = append(c.Values, id)
+			}
+		}
+	}
+	return nil
+}
+
+// Short reports whether the sample has too few distinct times to be sure of a step.
+func (x *SeriesSample) Short() bool {
+	return len(slices.Compact(slices.Sorted(slices.Values(x.table.Times)))) < series.EnoughTimes
+}
+
+// Grouped reports whether the rows go back to their first times, as those of a table that lists one series after another.
+func (x *SeriesSample) Grouped() bool {
+	times := x.table.Times
+	for i := 1; i < len(times); i++ {
+		if times[i] <= times[0] && times[i] < times[i-1] {
+			return true
+		}
+	}
+	return false
+}
+
+// Find returns the series in the sample, completing the settings that the job states. The result is not On if there are
+// none. The note, which may be empty, is for the user.
+func (x *SeriesSample) Find() (found tidemill.SeriesSpec, note string, err error) {
+	found = x.s.Series
+	stated := found.On() || found.By != nil || found.Periods != nil
+	if !found.On() {
+		step, ok := x.table.FindStep()
+		if !ok {
+			return found, "", nil
+		}
+		found.Step = step
+	}
+	if len(x.table.Times) == 0 {
+		return found, "", nil
+	}
+
+	key, ok := x.table.FindKey(found.Step)
+	if found.By != nil {
+		key, ok = x.table.CheckKey(found.Step)
+		key.By = found.By
+	}
+	switch {
+	case stated && !ok && len(x.table.Columns) >= len(found.By) && !x.single(found.Step):
+		return found, "", tidemill.Invalid("the topic has several rows per step of %s in one series", "name all columns that identify a series in series.by, or write a shorter series.step", found.Step)
+	case !stated && !ok:
+		return tidemill.SeriesSpec{}, "", nil
+	case !stated && !key.Regular:
+		return tidemill.SeriesSpec{}, fmt.Sprintf("the rows look like %s series%s, but many steps have no row. If a missing row means 0, add those rows to get a forecast",
+			adjective(found.Step), byText(key.By)), nil
+	}
+	found.By = key.By
+	what := fmt.Sprintf("%s %s series", numtext.Count(int64(key.Series)), adjective(found.Step))
+	if key.Series <= 1 {
+		what = "one " + adjective(found.Step) + " series"
+	}
+	return found, fmt.Sprintf("the rows are %s%s. The model forecasts up to %s after the newest label", what, byText(key.By), tidemill.Span{Time: x.s.Label.Delay.Time}), nil
+}
+
+// single reports whether the sample has one row per step without any key.
+func (x *SeriesSample) single(step tidemill.Span) bool {
+	whole := series.Table{Times: x.table.Times, Clock: x.table.Clock}
+	_, ok := whole.CheckKey(step)
+	return ok
+}
+
+// Constant returns the columns that have one value in the sample, and other values in the sample named later.
+func (x *SeriesSample) Constant(later *SeriesSample) (names []string) {
+	for k, c := range x.table.Columns {
+		differs := func(id uint64) bool { return id != c.Values[0] }
+		if len(c.Values) > 0 && !slices.ContainsFunc(c.Values, differs) && slices.ContainsFunc(later.table.Columns[k].Values, differs) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// UseKey makes an input of each column that identifies the job's series and that Choose has left out. The ids of many
+// series look like row numbers in a small sample.
+func UseKey(s *tidemill.Spec) {
+	for i := range s.Choice.Columns {
+		u := &s.Choice.Columns[i]
+		if u.As == tidemill.AsLeftOut && !Ignored(*u) && valid(u.Name) && slices.Contains(s.Series.By, u.Name) {
+			u.As, u.Why = tidemill.AsCategory, "it identifies a series"
+			s.Features = append(s.Features, tidemill.FeatureSpec{Column: u.Name, Hash: &tidemill.HashSpec{}})
+		}
+	}
+}
+
+func byText(by []string) string {
+	if len(by) == 0 {
+		return ""
+	}
+	return ", by " + listed(by)
+}
+
+// adjective returns a word such as "daily" for a step.
+func adjective(step tidemill.Span) string {
+	words := map[string]string{"1h": "hourly", "1d": "daily", "7d": "weekly", "1 month": "monthly", "3 months": "quarterly", "12 months": "yearly"}
+	if word, ok := words[step.String()]; ok {
+		return word
+	}
+	return step.String() + "-step"
+}

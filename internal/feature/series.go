@@ -1,0 +1,21 @@
+package feature
+
+import (
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/series"
+)
+
+// All returns the job's features, followed by those that its series imply: one number for each simple forecast, and one
+// that the engine replaces with their blend. They are the last dense numbers.
+func All(s *tidemill.Spec) []tidemill.FeatureSpec {
+	all, names := slices.Clip(s.Features), series.Of(s).Names()
+	if names == nil {
+		return all
+	}
+	for _, name := range names {
+		all = append(all, tidemill.FeatureSpec{Name: name + " - base", Column: name, Subtract: s.Label.Offset})
+	}
+	return append(all, tidemill.FeatureSpec{Name: s.Label.Column + ".base", Column: names[series.LongMean]})
+}

@@ -1,0 +1,238 @@
+package windowed
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/edition"
+	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/source/rows"
+)
+
+// keyExpression returns the expression behind a part of a window's key, which may be an expression or the name of a
+// computed column. It returns nil for a column of the topic. schema may be nil.
+func keyExpression(s *tidemill.Spec, by string, schema *arrow.Schema) *expr.Node {
+	if !edition.SeasonalWindows.In(s.Rules) || schema != nil && schema.HasField(by) {
+		return nil
+	}
+	at := slices.IndexFunc(s.Columns, func(m tidemill.MemorySpec) bool { return m.Name == by && m.Expr != "" })
+	if at < 0 {
+		return Expression(by, s.Stream.Topic, schema)
+	}
+	n, err := expr.Parse(s.Columns[at].Expr, s.Stream.Topic)
+	if err != nil {
+		return nil
+	}
+	return n
+}
+
+// KeyColumns returns the topic's columns that a window's key reads. schema may be nil.
+func KeyColumns(s *tidemill.Spec, by []string, schema *arrow.Schema) (names []string) {
+	for _, name := range by {
+		if n := keyExpression(s, name, schema); n != nil {
+			names = append(names, n.Columns()...)
+		} else {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// compileKeys compiles the computed parts of a group's key.
+func (p *Plan) compileKeys(g *group, schema *arrow.Schema) (err error) {
+	for k, name := range g.by {
+		n := keyExpression(p.spec, name, schema)
+		if n == nil {
+			continue
+		}
+		if g.computed == nil {
+			g.computed = make([]*expr.Program, len(g.by))
+		}
+		if g.computed[k], err = expr.Compile(n, schema, p.spec.Rules); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keyMeanings returns the canonical text of each computed part of a group's key.
+func (p *Plan) keyMeanings(g *group) (texts []string) {
+	for k, name := range g.by {
+		if g.computed[k] != nil {
+			texts = append(texts, keyExpression(p.spec, name, nil).Meaning())
+		}
+	}
+	return texts
+}
+
+// keyColumns returns the topic's columns that the group's key reads.
+func (g *group) keyColumns() (names []string) {
+	for k, name := range g.by {
+		if g.computed != nil && g.computed[k] != nil {
+			names = append(names, g.computed[k].Columns()...)
+		} else {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// keys returns the hashed key of each row in group g. Equal values give equal keys, whatever the columns' types. Null is
+// treated as a value.
+func (r *reader) keys(g *group, seed uint64, rows arrow.RecordBatch) ([]uint64, error) {
+	n := int(rows.NumRows())
+	r.all, r.part = resize(r.all, n), resize(r.part, n)
+	for i := range r.all {
+		r.all[i] = tidemill.Mix(seed)
+	}
+
+	for k := range g.by {
+		col, err := r.keyColumn(g, k, rows)
+		if err != nil {
+			return nil, err
+		}
+		err = r.Keys(r.part, tidemill.Mix(seed+uint64(k)+1), col) //nolint:gosec // k is an index
+		col.Release()
+		if err != nil {
+			return nil, err
+		}
+		for i, id := range r.part {
+			r.all[i] = tidemill.Mix(r.all[i] ^ id)
+		}
+	}
+	return r.all, nil
+}
+
+// keyColumn returns the values of part k of a group's key. The caller releases them.
+func (r *reader) keyColumn(g *group, k int, rows arrow.RecordBatch) (arrow.Array, error) {
+	if g.computed == nil || g.computed[k] == nil {
+		at := rows.Schema().FieldIndices(g.by[k])
+		if len(at) == 0 {
+			return nil, missing(g.by[k])
+		}
+		return r.normal(rows.Column(at[0])), nil
+	}
+
+	program := g.computed[k]
+	if r.keyEvaluators[program] == nil {
+		if r.keyEvaluators == nil {
+			r.keyEvaluators = map[*expr.Program]*expr.Evaluator{}
+		}
+		r.keyEvaluators[program] = program.NewEvaluator()
+	}
+	col, _, err := r.keyEvaluators[program].Column(rows)
+	if err != nil {
+		return nil, err
+	}
+	defer col.Release()
+	return r.normal(col), nil
+}
+
+// labelKey returns the group whose key identifies the job's series. Without series, it returns a group over the label if
+// all of them have the same key. Otherwise it returns nil.
+func (p *Plan) labelKey() (found *group) {
+	if at := slices.IndexFunc(p.groups, func(g group) bool { return g.series }); at >= 0 {
+		return &p.groups[at]
+	}
+	for i := range p.groups {
+		g := &p.groups[i]
+		if !g.label {
+			continue
+		}
+		if found != nil && !slices.Equal(found.by, g.by) {
+			return nil
+		}
+		found = g
+	}
+	return found
+}
+
+// SeriesKey returns the key under which the plan holds earlier labels: that of the job's series, or the one that all
+// windows over the label share. p may be nil.
+func (p *Plan) SeriesKey() []string {
+	if p == nil || p.labelKey() == nil {
+		return nil
+	}
+	return p.labelKey().by
+}
+
+// SeriesOf returns a hash of each row's value of SeriesKey, which must not be empty.
+func (p *Plan) SeriesOf(rows arrow.RecordBatch) ([]uint64, error) {
+	r := reader{rules: p.spec.Rules}
+	return r.keys(p.labelKey(), 0, rows)
+}
+
+// SeriesName returns the values of SeriesKey in row i, as text.
+func (p *Plan) SeriesName(rows arrow.RecordBatch, i int) string {
+	if len(p.SeriesKey()) == 0 {
+		return ""
+	}
+	r := reader{rules: p.spec.Rules}
+	return r.describeKey(p.labelKey(), rows, i)
+}
+
+// describeKey returns the key of row i as text, such as: store "north", product 7.
+func (r *reader) describeKey(g *group, batch arrow.RecordBatch, i int) string {
+	row := batch.NewSlice(int64(i), int64(i)+1)
+	defer row.Release()
+	var values []string
+	for k, name := range g.by {
+		if col, err := r.keyColumn(g, k, row); err == nil {
+			values = append(values, fmt.Sprintf("%s %s", name, rows.AppendJSONValue(nil, col, 0)))
+			col.Release()
+		}
+	}
+	return strings.Join(values, ", ")
+}
+
+// key checks the key of a window or of the job's series.
+func (c *checker) key(path string, by []string) {
+	if len(by) > MaxBy {
+		c.add(path, fmt.Sprintf("name %d columns or fewer", MaxBy), "a key of %d columns is too long", len(by))
+	}
+	for k, name := range by[:min(len(by), MaxBy)] {
+		at := fmt.Sprintf("%s[%d]", path, k)
+		if slices.Contains(by[:k], name) {
+			c.add(at, "name it once", "column %q is in the key twice", name)
+		} else if t := c.keyType(at, name); t != nil && !feature.Keyed(t) {
+			c.add(at, "use a number, a text or a time", "column %q is %s and cannot be a key", name, feature.Holds(t))
+		}
+	}
+}
+
+// keyType returns the type of one part of a key. It returns nil if the schema is unknown, or after reporting a problem.
+func (c *checker) keyType(path, name string) arrow.DataType {
+	const leak = "leave it out: it would leak the label"
+	n := keyExpression(c.s, name, c.schema)
+	if name == c.s.Label.Column {
+		n = nil
+	}
+	for _, column := range KeyColumns(c.s, []string{name}, c.schema) {
+		switch {
+		case name == c.s.Label.Column:
+		case edition.LabelSources.In(c.s.Rules) && determinesLabel(c.s, column):
+			c.add(path, leak, "the label is computed from column %q, which is not known when predicting", column)
+			return nil
+		case n != nil && strings.EqualFold(column, c.s.Label.Column):
+			c.add(path, leak, "column %q is the label, which is not known when predicting", column)
+			return nil
+		}
+	}
+	switch {
+	case n == nil:
+		return c.inputType(path, name)
+	case c.schema == nil:
+		return nil
+	}
+	p, bad := program(n, path, name, c.schema, c.s.Rules)
+	if bad != nil {
+		c.add(path, bad.Remedy, "%s", bad.What)
+		return nil
+	}
+	return p.Type.Arrow()
+}

@@ -1,0 +1,45 @@
+package tidemill
+
+import (
+	"strconv"
+	"strings"
+	"time"
+)
+
+// SeriesSpec describes a topic that holds regular series: one row for each key and step of time. A job with series
+// forecasts the label up to LabelSpec.Delay after the newest label.
+type SeriesSpec struct {
+	By   []string `json:"by,omitempty" yaml:"by"`    // columns that identify a series; if empty, the topic is one series
+	Step Span     `json:"step,omitzero" yaml:"step"` // time from one row of a series to the next
+	// Periods are the lengths of the seasons, as multiples of Step. If the slice is nil, they follow from Step.
+	Periods []Span `json:"periods,omitzero" yaml:"periods"`
+	// Off is set by "series: off", which keeps submit from looking for series.
+	Off bool `json:"off,omitempty" yaml:"-"`
+}
+
+// On reports whether the job has series.
+func (s *SeriesSpec) On() bool { return s.Step != Span{} }
+
+// Span is a length of local time: a duration, or a number of calendar months. At most one field is set.
+type Span struct {
+	Time   time.Duration `json:"time,omitempty"`
+	Months int           `json:"months,omitempty"`
+}
+
+// String returns the span in the syntax of a job file, such as 30m, 7d or 3 months.
+func (s Span) String() string {
+	switch {
+	case s.Months == 1:
+		return "1 month"
+	case s.Months != 0:
+		return strconv.Itoa(s.Months) + " months"
+	}
+	text := Delay{Time: s.Time}.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
+}
