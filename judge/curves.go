@@ -95,6 +95,9 @@ func (j *Judge) evaluateRecent(ctx context.Context, model string, importance boo
 // versions up to the newest.
 func (j *Judge) versionWithUnseenRows(ctx context.Context, log *replay.Log, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
 	wanted := min(max(log.Info.Next.Rows()/20, 5*minCurveRows), wantedCurveRows)
+	if newest.Spec.Series.On() { // series have few rows, and a version far back would forecast much worse than the champion
+		wanted = min(max(log.Info.Next.Rows()/20, minCurveRows), wantedCurveRows)
+	}
 	v, last := newest, len(numbers)-1
 	for back := 1; log.Unseen(&v.Version) < wanted && !newest.Version.Outside() && back <= min(maxVersionsBack, 2*last-1); back *= 2 {
 		m, err := snapshot.ReadVersionManifest(ctx, j.cfg.Bucket, newest.Version.Model, numbers[max(0, last-back)])
@@ -140,6 +143,16 @@ func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot
 		Inputs:  func(*arrow.Schema) []string { return inputs },
 		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			return m.NewScorer().Predict(nil, rows)
+		},
+		Named: func(_ context.Context, rows arrow.RecordBatch, names []string) (predictions []float32, named []arrow.Array, err error) {
+			s := m.NewScorer()
+			if predictions, err = s.Predict(nil, rows); err != nil {
+				return nil, nil, err
+			}
+			for _, name := range names {
+				named = append(named, m.Output(s, name, rows, predictions))
+			}
+			return predictions, named, nil
 		},
 	}
 	return evaluator.OnUnseen(ctx, log, rows)

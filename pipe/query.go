@@ -89,7 +89,8 @@ type transformer struct {
 type modelState struct {
 	v          *version // the version that the scorer was made for; no reference is held between batches
 	scorer     *predict.Scorer
-	times      *replay.Times // converts the source's times to those of the model's topic
+	times      *replay.Times  // converts the source's times to those of the model's topic
+	plan       *windowed.Plan // the version's windows that are computed from the source; may be nil
 	windows    *windowState
 	windowsKey string // identifies the aggregate definitions for which the window state was built
 	columns    []arrow.Array
@@ -194,7 +195,7 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels se
 	if len(kept) == 0 {
 		return output{leftOut: m.leftOut}, nil
 	}
-	m.rows, m.notNumbers, err = h.project(b.Rows, own, kept, results)
+	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, own, kept, results)
 	return m, err
 }
 
@@ -234,9 +235,15 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 		h.models[name] = x
 	}
 	if x.v != v {
-		x.v, x.scorer, x.times = v, v.model.NewScorer(), replay.NewTimes(v.model.Spec(), v.model.Schema(), h.q.input)
+		plan := v.model.Memory()
+		if followsLabels(v.model.Spec(), &h.q.spec.Stream) {
+			if _, plan, err = plan.Split(); err != nil {
+				return err
+			}
+		}
+		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), replay.NewTimes(v.model.Spec(), v.model.Schema(), h.q.input)
 	}
-	plan := v.model.Memory()
+	plan := x.plan
 	if !plan.Aggregates() {
 		x.windows, x.windowsKey = nil, ""
 		return nil
@@ -250,7 +257,7 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 			return out, nil
 		}
 		job := ""
-		if s := &v.model.Spec().Stream; s.Topic == h.q.spec.Stream.Topic && (s.Kafka == nil) == (h.q.spec.Stream.Kafka == nil) {
+		if sameTopic(&v.model.Spec().Stream, &h.q.spec.Stream) {
 			job = v.model.Version().Job
 		}
 		if x.windows, err = h.windowsAt(ctx, &windowState{plan: plan, without: excluded, times: x.times}, v.windowsKey, job, b.Range.First); err != nil {
@@ -303,7 +310,7 @@ func (h *transformer) windowsAt(ctx context.Context, m *windowState, of, job str
 // project builds the target's columns for the rows whose indices are in kept, and counts the non-numeric results by
 // column. The argument own holds the statement's windowed columns for all rows, and the argument labels holds the join
 // results for the kept rows.
-func (h *transformer) project(all arrow.RecordBatch, own []arrow.Array, kept []int, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
+func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []arrow.Array, kept []int, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.windows != nil {
 		remembered = h.q.windows.Made()
@@ -324,10 +331,10 @@ func (h *transformer) project(all arrow.RecordBatch, own []arrow.Array, kept []i
 			none[name] = int64(odd[i])
 		}
 	}
-	answers := map[string]arrow.Array{}
+	answers := map[string]*scored{}
 	defer func() {
 		for _, a := range answers {
-			a.Release()
+			a.rows.Release()
 		}
 	}()
 	columns, schema := make([]arrow.Array, 0, len(h.q.rec.Select)), h.q.schema
@@ -346,11 +353,16 @@ func (h *transformer) project(all arrow.RecordBatch, own []arrow.Array, kept []i
 			held = append(held, a)
 		case it.Model != "":
 			if answers[it.Model] == nil {
-				if answers[it.Model], err = h.models[it.Model].predict(few, kept, t); err != nil {
+				got, err := h.predict(ctx, h.models[it.Model], few, kept)
+				if err != nil {
 					return nil, nil, fmt.Errorf("PREDICT(%s): %w", it.Model, err)
 				}
+				answers[it.Model] = got
 			}
-			a = answers[it.Model]
+			if a, err = answers[it.Model].column(it.Output, t); err != nil {
+				return nil, nil, fmt.Errorf("PREDICT(%s): %w", it.Model, err)
+			}
+			held = append(held, a)
 		case it.Column != "":
 			at := few.Schema().FieldIndices(it.Column)
 			if len(at) == 0 {
@@ -402,13 +414,55 @@ func numbers(v int64, n int) arrow.Array {
 	return b.NewArray()
 }
 
-// predict scores the kept rows, with one number per row or one per class. Rows that the model rejects get null.
-func (x *modelState) predict(few arrow.RecordBatch, kept []int, t arrow.DataType) (arrow.Array, error) {
-	m := x.v.model
-	list, several := t.(*arrow.FixedSizeListType)
-	if n := m.Outputs(); !several && n != 1 || several && int(list.Len()) != n && m.Spec().Label.MaxClasses == 0 {
-		return nil, tidemill.Invalid("version %d has %d outputs, which does not match the target column", "submit the pipe again, into another topic", m.Version().Number, n)
+// scored holds a model's predictions for some rows.
+type scored struct {
+	*modelState
+	n       int               // number of rows, including the bad ones
+	bad     []feature.BadRow  // the rows that the model rejects
+	rows    arrow.RecordBatch // the other rows, with their windowed aggregates
+	answers []float32
+}
+
+// column returns the predictions as a column of type t, or the named output if output is not empty. Rows that the model
+// rejects get null. The caller releases the result.
+func (s *scored) column(output string, t arrow.DataType) (arrow.Array, error) {
+	m := s.v.model
+	if output == "" {
+		list, several := t.(*arrow.FixedSizeListType)
+		if n := m.Outputs(); !several && n != 1 || several && int(list.Len()) != n && m.Spec().Label.MaxClasses == 0 {
+			return nil, tidemill.Invalid("version %d has %d outputs, which does not match the target column", "submit the pipe again, into another topic", m.Version().Number, n)
+		}
+		return column(s.answers, m.Spec().Label.Offset, m.Outputs(), s.n, s.bad, t), nil
 	}
+
+	scorer := s.scorer
+	if s.v.constant != nil {
+		scorer = nil
+	}
+	good := m.Output(scorer, output, s.rows, s.answers)
+	if len(s.bad) == 0 {
+		return good, nil
+	}
+	null := array.MakeArrayOfNull(memory.DefaultAllocator, good.DataType(), 1)
+	defer release([]arrow.Array{good, null})
+	both, err := array.Concatenate([]arrow.Array{good, null}, memory.DefaultAllocator)
+	if err != nil {
+		return nil, err
+	}
+	defer both.Release()
+	places, bad := make([]int, s.n), s.bad
+	for i := range places {
+		places[i] = i - (len(s.bad) - len(bad))
+		if len(bad) > 0 && bad[0].Row == i {
+			places[i], bad = good.Len(), bad[1:]
+		}
+	}
+	return pick(both, places)
+}
+
+// predict scores the kept rows. The caller releases the result's rows.
+func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.RecordBatch, kept []int) (*scored, error) {
+	m := x.v.model
 	few, err := x.times.Convert(few)
 	if err != nil {
 		return nil, err
@@ -431,19 +485,22 @@ func (x *modelState) predict(few arrow.RecordBatch, kept []int, t arrow.DataType
 		input = array.NewRecordBatch(arrow.NewSchema(fields, nil), columns, few.NumRows())
 		defer input.Release()
 	}
-	bad := m.Features().Check(input, false)
-	good := feature.Drop(input, bad)
-	defer good.Release()
-	var answers []float32
-	if x.v.constant != nil {
-		answers = slices.Repeat(x.v.constant, int(good.NumRows()))
-	} else {
-		var err error
-		if answers, err = x.scorer.Predict(nil, good); err != nil {
+	if followsLabels(m.Spec(), &h.q.spec.Stream) {
+		if input, err = h.score.addLabels(ctx, x.v, input); err != nil {
 			return nil, err
 		}
+		defer input.Release()
 	}
-	return column(answers, m.Spec().Label.Offset, m.Outputs(), int(few.NumRows()), bad, t), nil
+
+	out := &scored{modelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
+	out.rows = feature.Drop(input, out.bad)
+	if x.v.constant != nil {
+		out.answers = slices.Repeat(x.v.constant, int(out.rows.NumRows()))
+	} else if out.answers, err = x.scorer.Predict(nil, out.rows); err != nil {
+		out.rows.Release()
+		return nil, err
+	}
+	return out, nil
 }
 
 // column builds the prediction column for n rows, with null for the bad rows. offset is the model's label.offset.

@@ -167,6 +167,8 @@ type Item struct {
 	// Version is set if the column holds the number of the version that made the prediction, instead of the prediction
 	// itself.
 	Version bool `json:"version,omitempty"`
+	// Output is set if the column holds one of the model's named outputs, such as quantile_0.9 or stale.
+	Output string `json:"output,omitempty"`
 	// Label is set if the column holds the result of the label join in Reads.Labels.
 	Label bool `json:"label,omitempty"`
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/source"
 )
 
 // version is a loaded model version. It is reference-counted; call release when done.
@@ -38,6 +39,7 @@ const refreshEvery = time.Second
 // champions caches the serving version of each model, for all pipes of a process.
 type champions struct {
 	store    *blob.Bucket
+	source   source.Stream
 	tables   *snapshot.Cache
 	isolator engine.Isolator
 	log      *slog.Logger
@@ -53,6 +55,7 @@ type championSlot struct {
 	seq       int64 // sequence number of the loaded champion record
 	checkedAt time.Time
 	users     int // number of registered users of the model; guarded by champions.mu
+	labels    followedLabels
 }
 
 // join registers a user of a model. Each call must be matched by a call to leave.

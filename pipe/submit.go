@@ -23,6 +23,7 @@ import (
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -342,10 +343,7 @@ func (s *submission) columns(ctx context.Context) (*arrow.Schema, error) {
 				err = add(i, Item{Name: it.Name, Label: true}, it.Later.Query.Function.Type())
 			}
 		case it.Model != "":
-			var t arrow.DataType
-			if t, err = s.predictionType(ctx, i, it.Model); err == nil {
-				err = errors.Join(add(i, Item{Name: it.Name, Model: it.Model}, t), add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64))
-			}
+			err = s.predictionItems(ctx, i, add)
 		default:
 			made := remembered
 			if slices.ContainsFunc(s.spec.Columns, func(m tidemill.MemorySpec) bool { return m.Name == it.Name && m.Expr != "" }) {
@@ -436,9 +434,50 @@ func find(schema *arrow.Schema, name string) (f arrow.Field, remedy string) {
 	return f, "there are " + strings.Join(names, ", ")
 }
 
-// predictionType returns the type of a model's predictions. It checks that the topic has the columns that the model's
-// newest version needs. A model without a version is accepted, and the pipe waits for one.
-func (s *submission) predictionType(ctx context.Context, i int, name string) (arrow.DataType, error) {
+// predictionItems calls add with the columns of item i, a call of PREDICT. A prediction is followed by its version and, for
+// a model with series, by its mark for stale rows. So is a quantile, if it is the model's only kind of item and the first.
+func (s *submission) predictionItems(ctx context.Context, i int, add func(int, Item, arrow.DataType) error) error {
+	it := s.stmt.Items[i]
+	m, err := s.scoringSpec(ctx, i, it.Model)
+	if err != nil {
+		return err
+	}
+	own, t := Item{Name: it.Name, Model: it.Model}, predictionType(m)
+	if it.Quantile > 0 {
+		own.Output = predict.QuantileOutput(it.Quantile)
+		t, err = predict.OutputType(m, own.Output)
+		if in := (*tidemill.InputError)(nil); errors.As(err, &in) {
+			return s.stmt.WrongItem(i, in.What, in.Remedy)
+		}
+	}
+	if err := add(i, own, t); err != nil {
+		return err
+	}
+
+	first := slices.IndexFunc(s.stmt.Items, func(o sql.Item) bool { return o.Model == it.Model })
+	if it.Quantile > 0 && (i != first || slices.ContainsFunc(s.stmt.Items, func(o sql.Item) bool { return o.Model == it.Model && o.Quantile == 0 })) {
+		return nil
+	}
+	err = add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64)
+	if err == nil && m.Series.On() {
+		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
+	}
+	return err
+}
+
+// predictionType returns the type of a model's predictions.
+func predictionType(m *tidemill.Spec) arrow.DataType {
+	if m.Label.Type == tidemill.Multiclass {
+		return arrow.FixedSizeListOf(int32(len(m.Label.Classes)), arrow.PrimitiveTypes.Float32)
+	}
+	if m.Label.Offset != 0 {
+		return arrow.PrimitiveTypes.Float64
+	}
+	return arrow.PrimitiveTypes.Float32
+}
+
+// scoringSpec returns the spec of a model. It checks that the topic has the columns that the model's features need.
+func (s *submission) scoringSpec(ctx context.Context, i int, name string) (*tidemill.Spec, error) {
 	wrong := func(remedy, what string, args ...any) error {
 		return s.stmt.WrongItem(i, fmt.Sprintf(what, args...), remedy)
 	}
@@ -480,7 +519,8 @@ func (s *submission) predictionType(ctx context.Context, i int, name string) (ar
 		s.notes = append(s.notes, fmt.Sprintf("model %s has no version yet: the pipe waits for one that serves", name))
 	}
 	// A job that sets train.lanes computes its windows over all partitions, but a pipe computes them per partition.
-	if plan, err := windowed.Compile(m, s.info.Schema, nil); err == nil && m.Remembers() && m.Train.Lanes > 0 {
+	own := windowsOfInput(m, &s.spec.Stream)
+	if plan, err := windowed.Compile(own, s.info.Schema, nil); err == nil && own.Remembers() && m.Train.Lanes > 0 {
 		if err := s.checkPartitioning(ctx, plan, func(in *tidemill.InputError) error { return wrong(in.Remedy, "model %s: %s", name, in.What) }); err != nil {
 			return nil, err
 		}
@@ -490,13 +530,7 @@ func (s *submission) predictionType(ctx context.Context, i int, name string) (ar
 			return nil, wrong("read a topic that has all the columns that the model was trained on", "model %s needs the column %q, which topic %s does not have", name, column, s.info.Name)
 		}
 	}
-	if m.Label.Type == tidemill.Multiclass {
-		return arrow.FixedSizeListOf(int32(len(m.Label.Classes)), arrow.PrimitiveTypes.Float32), nil
-	}
-	if m.Label.Offset != 0 {
-		return arrow.PrimitiveTypes.Float64, nil
-	}
-	return arrow.PrimitiveTypes.Float32, nil
+	return m, nil
 }
 
 // needs returns the topic columns from which a job's features are computed.

@@ -60,6 +60,7 @@ func (v *version) answer(ctx context.Context, model string, client any, c *Call,
 	if v.windows != nil {
 		a.MemoryThrough, a.Stale = v.windows.newestAppend(), v.windows.stale()
 	}
+	a.Stale = a.Stale || c.stale > 0 && v.model.Memory().Forecasts()
 	a.queued, a.computed = began.Sub(start), q.now().Sub(began)
 	for i, p := range a.Values {
 		if p-p != 0 {
@@ -87,16 +88,14 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 	if c.tally.model != nil {
 		h.values = c.tally.count(v, c, batch, place, h.values)
 	}
-	if v.windows != nil && (v.constant == nil || len(c.Made) > 0) && !v.bringsMade(place) {
-		if batch, err = v.windows.addAggregates(batch, now); err != nil {
+	if v.windows != nil && (v.constant == nil || len(c.Made) > 0 || v.model.Memory().Forecasts()) && !v.bringsMade(place) {
+		if batch, c.stale, err = v.windows.addAggregates(batch, now, v.model.Version().Watermark); err != nil {
 			return nil, err
 		}
 		defer batch.Release()
 	}
-	if len(c.Made) > 0 {
-		if c.made, err = v.madeColumns(batch, c.Made); err != nil {
-			return nil, err
-		}
+	if err := v.checkHorizon(c, batch, now); err != nil {
+		return nil, err
 	}
 	if c.sampled {
 		for i := range rows {
@@ -107,6 +106,9 @@ func (v *version) compute(ctx context.Context, c *Call, place []int, rows int, t
 		values = slices.Repeat(v.constant, rows)
 	} else {
 		values, err = h.scorer.PredictParts(make([]float32, 0, rows*v.model.Outputs()), batch, func(done int) error { return t.next(ctx, done) })
+	}
+	if err == nil && len(c.Made) > 0 {
+		c.made, err = v.madeColumns(batch, c.Made, h.scorer, values)
 	}
 	if err == nil && c.explains {
 		var m *Made

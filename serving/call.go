@@ -23,7 +23,7 @@ type Call struct {
 	Client   string // identifies the client's connection; not needed for gRPC
 	ID       string // request ID given by the client; may be empty
 	Inputs   []Input
-	Made     []string // extra outputs to return: columns of Description.Made, or ContributionsName
+	Made     []string // extra outputs to return: columns of Description.Made, ContributionsName, "stale", or a quantile such as "quantile_0.9"
 	// Others names columns that the client has, and would send if the version read them.
 	Others []string
 
@@ -32,6 +32,7 @@ type Call struct {
 	background *background // background rows for contributions; nil if the constant baseline answers
 	made       []Made
 	tally      tally // its field model is nil if the request is not counted
+	stale      int   // number of rows beyond the label delay, if the replica has computed their aggregates
 	sampled    bool
 	features   []string // for a sampled request, each row as a JSON object
 }
@@ -61,7 +62,7 @@ type Answer struct {
 	// has no windowed aggregates or they include no row.
 	MemoryThrough time.Time
 	// Created and Watermark describe the version; see Description. Stale is true if the version is older than
-	// Config.MaxStaleness, or if its windowed aggregates are no longer being updated.
+	// Config.MaxStaleness, or if its windowed aggregates are no longer being updated, or if a row is beyond a forecast's horizon.
 	Created, Watermark time.Time
 	Stale              bool
 
@@ -155,7 +156,8 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	grown := s.Growth()
 	defer grown.Release()
 	added := func(name string) (string, bool) { return s.addedColumn(ctx, m, v, name) }
-	if a, err = v.answer(ctx, m.name, from, c, s.queue, &grown, added); err == nil {
+	a, err = v.answerWithNewLabels(ctx, c, func() (*Answer, error) { return v.answer(ctx, m.name, from, c, s.queue, &grown, added) })
+	if err == nil {
 		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale
 		if c.sampled {
 			s.cfg.OnSampled(Sampled{At: s.cfg.Now(), ID: c.ID, Features: c.features, Answer: a})

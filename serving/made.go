@@ -72,9 +72,26 @@ func madeBy(m *predict.Model) ([]Field, error) {
 	return all, nil
 }
 
-// checkMade returns an error if one of names is not a derived column of the version.
+// isNamedOutput reports whether name refers to one of the named outputs of package predict. A derived column of that
+// name takes precedence.
+func (v *version) isNamedOutput(name string) bool {
+	return predict.IsOutput(name) && !slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name })
+}
+
+// checkMade returns an error if one of names is neither a derived column nor a named output of the version.
 func (v *version) checkMade(names []string) error {
+	named := 0
 	for _, name := range names {
+		if v.isNamedOutput(name) {
+			if _, err := predict.OutputType(v.model.Spec(), name); err != nil {
+				return err
+			}
+			named++
+			if named > predict.MaxQuantiles+1 {
+				return tidemill.Invalid("the request asks for too many quantiles", "ask for at most 100")
+			}
+			continue
+		}
 		if slices.ContainsFunc(v.made, func(f Field) bool { return f.Name == name }) {
 			continue
 		}
@@ -91,19 +108,24 @@ func (v *version) checkMade(names []string) error {
 	return nil
 }
 
-// madeColumns returns the named derived columns for rows. rows must already contain the windowed aggregates.
-func (v *version) madeColumns(rows arrow.RecordBatch, names []string) ([]Made, error) {
+// madeColumns returns the derived columns and named outputs of rows, which must already contain the windowed aggregates.
+// The Scorer s has computed their predictions; it is nil for the constant baseline.
+func (v *version) madeColumns(rows arrow.RecordBatch, names []string, s *predict.Scorer, predictions []float32) ([]Made, error) {
 	plan, out := v.model.Features(), make([]Made, len(names))
 	computed := plan.Computed()
 	for i, name := range names {
 		var col arrow.Array
-		if slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == name }) {
+		switch {
+		case v.isNamedOutput(name):
+			col = v.model.Output(s, name, rows, predictions)
+			defer col.Release()
+		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == name }):
 			var err error
 			if col, err = plan.Compute(rows, name); err != nil {
 				return nil, err
 			}
 			defer col.Release()
-		} else {
+		default:
 			col = rows.Column(rows.Schema().FieldIndices(name)[0])
 		}
 		var width []int64

@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/skew"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // served is the state of one model. Only the goroutine that follows the model changes which version it serves.
@@ -140,6 +141,7 @@ const (
 	roleTime        // optional event time of windowed aggregates; defaults to the present
 	roleNow         // optional event time that features read; filled in with the time of the request
 	roleMade        // optional windowed aggregate; computed by the server if omitted
+	roleBeyond      // optional windowed.BeyondColumn, with which a request that brings its aggregates marks stale rows
 )
 
 // optional reports whether a request may omit the column without supplying anything in its place.
@@ -171,6 +173,9 @@ func inputsOf(m *predict.Model) []inputOf {
 		for _, f := range plan.TimeFields() {
 			add(f, roleTime)
 		}
+	}
+	if plan.Forecasts() {
+		add(arrow.Field{Name: windowed.BeyondColumn(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
 	}
 	return all
 }

@@ -47,8 +47,10 @@ type windowState struct {
 	identity string
 
 	// Requests read the following fields.
-	through      atomic.Int64 // append time of the newest included row, in Unix milliseconds; 0 if none
-	disconnected atomic.Bool  // the topic cannot be read at present
+	through      atomic.Int64                 // append time of the newest included row, in Unix milliseconds; 0 if none
+	disconnected atomic.Bool                  // the topic cannot be read at present
+	opened       atomic.Pointer[follow.Log]   // the topic while it is being read
+	next         atomic.Pointer[tidemill.Cut] // position up to which the topic has been read; set before opened
 	ready        chan struct{}
 	grown        chan struct{} // signals that the job has more partitions; capacity 1
 	lookers      sync.Pool     // pool of *windowed.Looker
@@ -255,11 +257,15 @@ func (f *windowState) read(ctx context.Context) error {
 
 	f.disconnected.Store(false)
 	noteProgress := func() {
-		if next := f.follower.Next; next.Max(l.Info.Next).Rows() == next.Rows() {
+		next := f.follower.Next.Clone()
+		f.next.Store(&next)
+		if next.Max(l.Info.Next).Rows() == next.Rows() {
 			f.caughtUp()
 		}
 	}
 	noteProgress()
+	f.opened.Store(l)
+	defer f.opened.Store(nil)
 	for piece, err := range f.follower.Read(ctx, nil, followRows) {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
@@ -323,22 +329,23 @@ func (f *windowState) noteAppended(appended time.Time) {
 	}
 }
 
-// addAggregates returns a request's rows with the windowed aggregates that they lack. The caller releases both rows and
-// the result.
-func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time) (arrow.RecordBatch, error) {
+// addAggregates returns a request's rows with the windowed aggregates that they lack, and the number of rows that lie
+// beyond the label delay. watermark is that of the answering version. The caller releases both rows and the result.
+func (f *windowState) addAggregates(rows arrow.RecordBatch, now time.Time, watermark int64) (_ arrow.RecordBatch, stale int, err error) {
 	if f.labels != nil {
-		with, err := f.labels.addAggregates(rows, now)
-		if err != nil {
-			return nil, err
+		if rows, stale, err = f.labels.addAggregates(rows, now, watermark); err != nil {
+			return nil, 0, err
 		}
-		defer with.Release()
-		rows = with
+		defer rows.Release()
 	}
+
 	l := f.lookers.Get().(*windowed.Looker)
 	defer f.lookers.Put(l)
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.part.Plan.Look(l, f.pages, rows, now.UnixMilli())
+	l.LabelsUpTo = watermark
+	with, err := f.part.Plan.Look(l, f.pages, rows, now.UnixMilli())
+	return with, stale + l.Stale, err
 }
 
 // newestAppend returns the append time of the newest row in the state, or zero if there is none.

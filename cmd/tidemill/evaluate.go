@@ -35,6 +35,7 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 	fl.Float64SliceVar(&f.precision, "precision", nil, "find the threshold with the highest recall at this precision, such as 0.9")
 	fl.Float64SliceVar(&f.recall, "recall", nil, "find the highest threshold with this recall, such as 0.8")
 	fl.Float64SliceVar(&f.share, "share", nil, "find the lowest threshold that flags at most this share of the rows, such as 0.01")
+	quantilesFlag(cmd, &f.Quantiles, "for a regression, the quantiles to measure (default: 0.025,0.1,0.9,0.975)")
 	for _, name := range []string{"precision", "recall", "share"} {
 		fl.Lookup(name).DefValue = "" // otherwise the help would show [] as the default
 	}

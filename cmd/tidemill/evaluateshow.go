@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/replay"
 )
@@ -38,6 +39,11 @@ func showEvaluation(w io.Writer, e *replay.Evaluation) {
 	line("mean error", e.MeanError, nil)
 	line("R²", e.R2, nil)
 	display.Table(w, "METRIC MODEL BASELINE", lines)
+	if q := e.Quantiles; q != nil {
+		fmt.Fprintln(w)
+		display.Grid(w, []string{"RANGE", "EXPECTED", "COVERAGE", "MEAN-WIDTH"}, chart.CoverageRows(q))
+		fmt.Fprintf(w, "mean pinball loss: %s\n", display.Figure(&q.Pinball))
+	}
 	showThresholds(w, e)
 	if len(e.Calibration) > 0 {
 		lines = nil

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"sync"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -43,6 +43,7 @@ topic's rows before it, as tidemill evaluate does.`,
   tidemill predict clicks --file new.csv --json
   tidemill predict clicks --file new.csv --output scored.parquet
   tidemill predict fraud --file yesterday.csv --replay
+  tidemill predict sales --file next-week.csv --quantiles 0.1,0.9
   tail -n 5 events.jsonl | tidemill predict clicks@7 --format jsonl`,
 		Args: args(1, 1, "MODEL[@V]"),
 		RunE: func(cmd *cobra.Command, given []string) error {
@@ -56,9 +57,17 @@ topic's rows before it, as tidemill evaluate does.`,
 	readFlags(cmd, &r.Read)
 	cmd.Flags().StringVar(&output, "output", "", "write the rows with their predictions to this table instead: .csv, .parquet or .arrow")
 	cmd.Flags().BoolVar(&r.Replay, "replay", false, "compute windowed aggregates along the rows, so that each row counts the earlier ones")
+	quantilesFlag(cmd, &r.Quantiles, "for a regression, also return these quantiles of the label, such as 0.1,0.9")
+	cmd.Flags().BoolVar(&r.Stale, "stale", false, "answer rows beyond a forecast's horizon, and mark them as stale")
 	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
 	cmd.ValidArgsFunction = completeModel(&r.Target)
 	return cmd
+}
+
+// quantilesFlag adds the flag that lists the levels of quantiles.
+func quantilesFlag(cmd *cobra.Command, levels *[]float64, usage string) {
+	cmd.Flags().Float64SliceVar(levels, "quantiles", nil, usage)
+	cmd.Flags().Lookup("quantiles").DefValue = "" // otherwise the help would show [] as the default
 }
 
 // rowFlags adds the flags that select a serving node and the rows to send to it.
@@ -87,14 +96,28 @@ func (a *app) predict(ctx context.Context, o predict.Options, output string) err
 		return predict.Run(ctx, o, func(p predict.Prediction) error { return a.printJSON(p) })
 	}
 	// Print the header only with the first prediction, so that an error does not appear below an empty table.
-	header := sync.OnceFunc(func() { fmt.Fprintln(a.out, "PREDICTION  VERSION") })
+	begun := false
+	header := func(named []predict.Named) {
+		if !begun {
+			fmt.Fprint(a.out, "PREDICTION  ")
+			for _, n := range named {
+				fmt.Fprintf(a.out, "%-10s  ", strings.ToUpper(n.Name))
+			}
+			fmt.Fprintln(a.out, "VERSION")
+		}
+		begun = true
+	}
 	err := predict.Run(ctx, o, func(p predict.Prediction) error {
-		header()
-		fmt.Fprintf(a.out, "%-10s  %d\n", p.Text, p.Version)
+		header(p.Named)
+		fmt.Fprintf(a.out, "%-10s  ", p.Text)
+		for _, n := range p.Named {
+			fmt.Fprintf(a.out, "%-*s  ", max(10, len(n.Name)), n.Text)
+		}
+		fmt.Fprintln(a.out, p.Version)
 		return nil
 	})
 	if err == nil {
-		header()
+		header(nil)
 	}
 	return err
 }

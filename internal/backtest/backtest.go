@@ -87,6 +87,9 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 		players = append(players, p)
 	}
 	board := newScores(r, players, period)
+	if board.baselines.series, err = newSeriesBaselines(r, players); err != nil {
+		return nil, err
+	}
 	if err := r.play(ctx, players, board); err != nil {
 		return nil, err
 	}

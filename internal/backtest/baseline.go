@@ -35,12 +35,13 @@ func newConstant(job *tidemill.Spec, loss string) *predict.Constant {
 	return predict.NewConstant(&s, make([]float32, max(1, len(s.Label.Classes))), 0)
 }
 
-// baselines are the two predictors that need no model. They receive each label at the same time as the contenders.
+// baselines are the predictors that need no model. They receive each label at the same time as the contenders.
 //
 // The constant baseline predicts the mean of the known labels. The last-label baseline repeats the last known label.
 // For classification it needs probabilities, so it predicts the class frequencies seen earlier while that label was the
-// last known one.
+// last known one. If the rows are series, each has its own last label.
 type baselines struct {
+	series   *seriesBaselines // nil if the rows are not series
 	spec     *tidemill.Spec
 	constant *predict.Constant
 	after    map[float32]*predict.Constant // class frequencies, keyed by the last known label; unused in regression
@@ -51,6 +52,13 @@ type baselines struct {
 type waitingLabel struct {
 	rank                int64
 	label, weight, last float32
+	place               seriesPlace
+}
+
+// seriesPlace identifies a row's series and its step. It is zero if the rows are not series.
+type seriesPlace struct {
+	key  uint64
+	step int64
 }
 
 func newBaselines(s *tidemill.Spec) *baselines {
@@ -65,7 +73,7 @@ func (b *baselines) newConstant() *predict.Constant {
 
 // losses returns the baselines' losses on a row. The argument known is the number of rows whose labels have arrived. If
 // this row's label will arrive later, the caller must then pass it to b.wait.
-func (b *baselines) losses(label float32, known int64) (constant, last float64) {
+func (b *baselines) losses(label float32, known int64, at seriesPlace) (constant, last, naive float64) {
 	regression := b.spec.Label.Type == tidemill.Regression
 	for ; len(b.waiting) > 0 && b.waiting[0].rank < known; b.waiting = b.waiting[1:] {
 		w := &b.waiting[0]
@@ -77,22 +85,33 @@ func (b *baselines) losses(label float32, known int64) (constant, last float64) 
 			b.after[w.last].Losses(labels, weights, 0)
 		}
 		b.last = w.label
+		if b.series != nil {
+			b.series.learn(w.place.key, w.place.step, w.label)
+		}
 	}
 	labels := []float32{label}
 	if regression {
-		if constant = lossOf(&b.spec.Label, b.constant.Values(), label); math.IsNaN(float64(b.last)) {
-			return constant, constant
+		constant = lossOf(&b.spec.Label, b.constant.Values(), label)
+		loss := func(repeated float32) float64 {
+			if math.IsNaN(float64(repeated)) {
+				return constant
+			}
+			return lossOf(&b.spec.Label, []float32{repeated}, label)
 		}
-		return constant, lossOf(&b.spec.Label, []float32{b.last}, label)
+		if b.series == nil {
+			return constant, loss(b.last), 0
+		}
+		own, seasonal := b.series.predict(at.key, at.step)
+		return constant, loss(own), loss(seasonal)
 	}
 	constant = float64(b.constant.Losses(labels, nil, 1)[0])
 	if after := b.after[b.last]; after != nil {
-		return constant, float64(after.Losses(labels, nil, 1)[0])
+		return constant, float64(after.Losses(labels, nil, 1)[0]), 0
 	}
-	return constant, constant
+	return constant, constant, 0
 }
 
 // wait queues the label of the row that b.losses scored last. The baselines learn the label once it has arrived.
-func (b *baselines) wait(rank int64, label, weight float32) {
-	b.waiting = append(b.waiting, waitingLabel{rank, label, weight, b.last})
+func (b *baselines) wait(rank int64, label, weight float32, at seriesPlace) {
+	b.waiting = append(b.waiting, waitingLabel{rank, label, weight, b.last, at})
 }

@@ -18,7 +18,7 @@
 //	learner.go   its worker and parameter server
 //	judge.go     its gate; versions.go decides when it makes versions
 //	pace.go      how often its served model is updated
-//	scores.go    sums the losses of all contenders; baseline.go adds the two baselines
+//	scores.go    sums the losses of all contenders; baseline.go and series.go add the baselines
 //	result.go    the result; page.go draws it
 //
 // Memory holds the models, their windows, and the rows of one delay. It does not grow with the length of the history.

@@ -108,3 +108,8 @@ func (l *learner) version() (*predict.Model, error) {
 	files.Graph = l.graph
 	return predict.Load(files)
 }
+
+// Quantiles returns the quantiles around the predictions of the last call of Evaluate.
+func (l *learner) Quantiles(predictions []float32, levels []float64) []float64 {
+	return l.live.Quantiles(predictions, levels)
+}

@@ -110,7 +110,7 @@ func (d *Difference) interval() string {
 	return signed(d.Interval[0]) + " to " + signed(d.Interval[1])
 }
 
-// Tables returns three tables: the overall losses, their differences, and the losses by period.
+// Tables returns the overall losses, their differences, the losses by period, and the coverage of intervals.
 func (r *Result) Tables() []chart.Table {
 	all := &r.All
 	name := r.unit().Name()
@@ -125,8 +125,15 @@ func (r *Result) Tables() []chart.Table {
 			differences.Rows = append(differences.Rows, []string{c.Name, shownName(d.Against), signed(d.Mean), d.interval(), d.Verdict()})
 		}
 	}
+	if naive := all.SeasonalNaive; naive != nil {
+		losses.Rows = append(losses.Rows, []string{AgainstSeasonalNaive, amount(r.shown(*naive)), r.ratio(*naive, all.Constant)})
+	}
+	last := AgainstLastLabel
+	if r.BySeries {
+		last += " of the series"
+	}
 	losses.Rows = append(losses.Rows,
-		[]string{AgainstLastLabel, amount(r.shown(all.LastLabel)), r.ratio(all.LastLabel, all.Constant)},
+		[]string{last, amount(r.shown(all.LastLabel)), r.ratio(all.LastLabel, all.Constant)},
 		[]string{baselineName, amount(r.shown(all.Constant)), r.ratio(all.Constant, all.Constant)})
 	periods := chart.Table{
 		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (± is the 95 % interval of the difference from the constant baseline)",
@@ -146,7 +153,24 @@ func (r *Result) Tables() []chart.Table {
 		}
 		periods.Rows = append(periods.Rows, row)
 	}
-	return []chart.Table{losses, differences, periods}
+	return append([]chart.Table{losses, differences, periods}, r.intervals()...)
+}
+
+// intervals returns the table of the prediction intervals, if a contender has any.
+func (r *Result) intervals() []chart.Table {
+	t := chart.Table{Title: "Prediction intervals", Head: []string{"of", "interval", "coverage", "mean width"}}
+	for _, c := range r.All.Contenders {
+		if c.Quantiles == nil {
+			continue
+		}
+		for _, in := range c.Quantiles.Intervals {
+			t.Rows = append(t.Rows, []string{c.Name, fmt.Sprintf("%.0f %%", 100*in.Share), fmt.Sprintf("%.1f %%", 100*in.Coverage), amount(in.Width)})
+		}
+	}
+	if t.Rows == nil {
+		return nil
+	}
+	return []chart.Table{t}
 }
 
 // Page returns the result as a page with charts.
@@ -156,6 +180,7 @@ func (r *Result) Page() *chart.Page {
 		r.figure("loss", "Loss by period", "The "+r.metricName()+" of the answers in each period. Triangles mark takeovers.", false),
 		r.figure("total", "Loss so far", "The "+r.metricName()+" of all answers up to the end of each period.", true),
 	}
+	page.Figures = append(chart.Forecasts(r.Label, r.Tracks, trackShare), page.Figures...)
 	for _, replay := range r.Replays {
 		t := chart.Table{Title: "Decisions of the gate for " + replay.Name, Head: []string{"from", "serves", "why"}}
 		for _, c := range replay.Takeovers {

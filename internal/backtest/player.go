@@ -64,6 +64,9 @@ type answers struct {
 type answer struct {
 	served, ungated float64
 	by              int // predictor that served: byConstant, byAnchor or byNewest
+	// For a regression, forecast is the served prediction. quantiles has its quantiles at evaluate.DefaultLevels, or is nil.
+	forecast  float64
+	quantiles []float64
 }
 
 // The predictors that can serve.

@@ -80,10 +80,14 @@ func (q *queue) blockOf(row int64) block {
 // evaluator is the part of predict.Scorer and predict.Live that scores rows.
 type evaluator interface {
 	Evaluate(rows arrow.RecordBatch) (predictions, losses []float32, err error)
+	Quantiles(predictions []float32, levels []float64) []float64
 }
 
 // outputs are a model's predictions and losses on consecutive rows.
-type outputs struct{ predictions, losses []float32 }
+type outputs struct {
+	predictions, losses []float32
+	by                  evaluator // the model that has computed them
+}
 
 // of returns the predictions for the i-th row.
 func (o *outputs) of(i int) []float32 {
@@ -93,7 +97,7 @@ func (o *outputs) of(i int) []float32 {
 
 // evaluate scores the rows from first up to next and stores the results in out, reusing its memory.
 func (q *queue) evaluate(out *outputs, by evaluator, first, next int64) error {
-	out.predictions, out.losses = out.predictions[:0], out.losses[:0]
+	out.predictions, out.losses, out.by = out.predictions[:0], out.losses[:0], by
 	for first < next {
 		b := q.blockOf(first)
 		end := min(next, b.first+b.rows.NumRows())

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/evaluate"
 )
 
 // Result is the outcome of a backtest.
@@ -25,6 +26,10 @@ type Result struct {
 	Periods []Score  `json:"periods"`
 	Replays []Replay `json:"replays"` // details of the replay, one per contender
 	Notes   []string `json:"notes,omitempty"`
+	// BySeries is set if the last known label is that of the row's own series.
+	BySeries bool `json:"by_series,omitempty"`
+	// Tracks holds the newest forecasts of the first contender that has series, for Page.
+	Tracks []evaluate.Track `json:"-"`
 }
 
 // Values of Result.Metric.
@@ -41,12 +46,15 @@ type Place struct {
 
 // A Score holds the weighted mean losses on a range of rows.
 type Score struct {
-	First      Place   `json:"first"`
-	Last       Place   `json:"last"`
-	Rows       int64   `json:"rows"`
-	Constant   float64 `json:"constant"`
-	LastLabel  float64 `json:"last_label"`
-	Contenders []Loss  `json:"contenders"`
+	First     Place   `json:"first"`
+	Last      Place   `json:"last"`
+	Rows      int64   `json:"rows"`
+	Constant  float64 `json:"constant"`
+	LastLabel float64 `json:"last_label"`
+	// SeasonalNaive is the loss of the series' newest known label from a whole number of seasons earlier. It is nil
+	// unless a contender has series with a period.
+	SeasonalNaive *float64 `json:"seasonal_naive,omitempty"`
+	Contenders    []Loss   `json:"contenders"`
 }
 
 // A Loss is one contender's part of a Score.
@@ -61,8 +69,10 @@ type Loss struct {
 	ConstantShare float64 `json:"constant_share"`
 	EarlierShare  float64 `json:"earlier_share"`
 	// Differences compares Loss with the constant baseline, with the last-label baseline, and with each earlier
-	// contender, in this order.
+	// contender, and with seasonal naive if there is one, in this order.
 	Differences []Difference `json:"differences"`
+	// Quantiles measures the intervals that clients would have got. It is nil if the contender has none.
+	Quantiles *evaluate.Quantiles `json:"quantiles,omitempty"`
 }
 
 // A Difference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.
@@ -75,8 +85,9 @@ type Difference struct {
 
 // Values of Difference.Against for the baselines.
 const (
-	AgainstConstant  = "constant"
-	AgainstLastLabel = "last known label"
+	AgainstConstant      = "constant"
+	AgainstLastLabel     = "last known label"
+	AgainstSeasonalNaive = "seasonal naive"
 )
 
 // Verdict returns "better" or "worse" if the interval excludes 0, and otherwise "unclear".
@@ -162,6 +173,9 @@ func (r *replay) result(players []*player, board *scores) (*Result, error) {
 	if r.backlog == 0 {
 		r.note("no label is known at --from, so the first rows are answered by the constant baseline")
 	}
+	if b := board.baselines.series; b != nil {
+		out.BySeries, out.Tracks = true, b.tracks.Result()
+	}
 	out.All, out.Notes = board.score(board.all), r.notes
 	return out, nil
 }
@@ -185,7 +199,7 @@ func (p *player) caveats() (notes []string) {
 	if !p.atOwnDelay() {
 		notes = append(notes, fmt.Sprintf("the job has a label.delay of %s, and is replayed with a delay of %s", s.Label.Delay, delay))
 	}
-	if p.windows != nil && !delay.IsZero() && !delay.Forever && !p.follows {
+	if p.windows.ReadsEvents() && !delay.IsZero() && !delay.Forever && !p.follows {
 		notes = append(notes, "its windowed aggregates count each row at once, before its label arrives; in a cluster this needs stream.follow or a label join")
 	}
 	if c := &p.pace; p.updates && !c.fixed && !c.exact && c.labels > 2*c.updates*max(1, c.least) {

@@ -2,15 +2,18 @@ package backtest
 
 import (
 	"math"
+	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
-// Indexes of the predictors in a tally: the two baselines come first, followed by the contenders.
+// Indexes of the predictors in a tally: the baselines come first, followed by the contenders.
 const (
 	constantAt = iota
 	lastAt
+	naiveAt // seasonal naive; used only for series
 	contendersAt
 )
 
@@ -32,10 +35,11 @@ type tally struct {
 	first, last Place
 	rows        int64
 	weight      float64
-	losses      []float64     // weighted sums of losses, indexed by predictor
-	ungated     []float64     // weighted sums of the losses without the gate, indexed by contender
-	servedBy    [][3]int64    // row counts, indexed by contender and then by byConstant, byAnchor or byNewest
-	leads       [][]gate.Lead // for each contender, its loss differences from each predictor listed before it
+	losses      []float64                 // weighted sums of losses, indexed by predictor
+	ungated     []float64                 // weighted sums of the losses without the gate, indexed by contender
+	servedBy    [][3]int64                // row counts, indexed by contender and then by byConstant, byAnchor or byNewest
+	quantiles   []*evaluate.QuantileSheet // indexed by contender
+	leads       [][]gate.Lead             // for each contender, its loss differences from each predictor listed before it
 }
 
 func newScores(r *replay, players []*player, period tidemill.Delay) *scores {
@@ -50,6 +54,7 @@ func newTally(contenders int) *tally {
 	t := &tally{losses: make([]float64, contendersAt+contenders), ungated: make([]float64, contenders), servedBy: make([][3]int64, contenders)}
 	for k := range contenders {
 		t.leads = append(t.leads, make([]gate.Lead, contendersAt+k))
+		t.quantiles = append(t.quantiles, evaluate.NewQuantileSheet(evaluate.DefaultLevels()))
 	}
 	return t
 }
@@ -58,11 +63,21 @@ func newTally(contenders int) *tally {
 // that the first of them could use.
 func (s *scores) add(c *chunk) error {
 	first, at := &s.players[0].out, make([]int, len(s.players))
+	ofSeries := s.baselines.series
+	if ofSeries != nil {
+		if err := ofSeries.read(c.rows); err != nil {
+			return err
+		}
+	}
 	for i, rank := range first.ranks {
-		label, weight := first.labels[i], first.weights[i]
-		s.losses[constantAt], s.losses[lastAt] = s.baselines.losses(label, c.known[rank-c.first])
+		label, weight, row := first.labels[i], first.weights[i], int(rank-c.first)
+		var place seriesPlace
+		if ofSeries != nil {
+			place = seriesPlace{ofSeries.keys[row], ofSeries.stepOf(c.times[row])}
+		}
+		s.losses[constantAt], s.losses[lastAt], s.losses[naiveAt] = s.baselines.losses(label, c.known[row], place)
 		if !s.r.delay.Forever || rank < s.r.backlog {
-			s.baselines.wait(rank, label, weight)
+			s.baselines.wait(rank, label, weight, place)
 		}
 		common := rank >= s.r.from
 		for k, p := range s.players {
@@ -79,10 +94,15 @@ func (s *scores) add(c *chunk) error {
 			s.answers[k] = out.scored[at[k]-len(out.ranks)+len(out.scored)]
 			s.losses[contendersAt+k] = s.answers[k].served
 		}
-		if common {
-			if err := s.count(rank, c.times[rank-c.first], float64(weight)); err != nil {
-				return err
-			}
+		if !common {
+			continue
+		}
+		actual := s.players[0].spec.Label.Offset + float64(label)
+		if err := s.count(rank, c.times[row], actual, float64(weight)); err != nil {
+			return err
+		}
+		if ofSeries != nil && ofSeries.owner >= 0 {
+			ofSeries.draw(c, row, actual, &s.answers[ofSeries.owner])
 		}
 	}
 	return nil
@@ -100,7 +120,7 @@ func sameLabel(a *tidemill.LabelSpec, x float32, b *tidemill.LabelSpec, y float3
 const monday = 4 * 24 * 3600 * 1000
 
 // count adds one row, whose losses are in s.losses and s.answers, to the overall tally and to that of its period.
-func (s *scores) count(rank, time int64, weight float64) error {
+func (s *scores) count(rank, time int64, label, weight float64) error {
 	var number int64
 	if s.period.Rows > 0 {
 		number = (rank - s.r.from) / s.period.Rows
@@ -125,6 +145,9 @@ func (s *scores) count(rank, time int64, weight float64) error {
 		for k, a := range s.answers {
 			t.ungated[k] += weight * a.ungated
 			t.servedBy[k][a.by]++
+			if a.quantiles != nil {
+				t.quantiles[k].Add(label, weight, a.quantiles)
+			}
 			for other := range t.leads[k] {
 				t.leads[k][other].Add(weight * (a.served - s.losses[other]))
 			}
@@ -145,10 +168,14 @@ func (s *scores) closePeriod() {
 func (s *scores) score(t *tally) Score {
 	mean := func(k int) float64 { return t.losses[k] / t.weight }
 	out := Score{First: t.first, Last: t.last, Rows: t.rows, Constant: mean(constantAt), LastLabel: mean(lastAt)}
-	names := []string{constantAt: AgainstConstant, lastAt: AgainstLastLabel}
+	names := []string{constantAt: AgainstConstant, lastAt: AgainstLastLabel, naiveAt: AgainstSeasonalNaive}
+	if s.baselines.series.seasonal() {
+		naive := mean(naiveAt)
+		out.SeasonalNaive = &naive
+	}
 	for k, p := range s.players {
 		l := Loss{
-			Name: p.name, Loss: mean(contendersAt + k), Ungated: t.ungated[k] / t.weight,
+			Name: p.name, Loss: mean(contendersAt + k), Ungated: t.ungated[k] / t.weight, Quantiles: t.quantiles[k].Result(),
 			ConstantShare: float64(t.servedBy[k][byConstant]) / float64(t.rows), EarlierShare: float64(t.servedBy[k][byAnchor]) / float64(t.rows),
 		}
 		for other, name := range names {
@@ -157,6 +184,11 @@ func (s *scores) score(t *tally) Score {
 				d.Interval = []float64{d.Mean - margin/t.weight, d.Mean + margin/t.weight}
 			}
 			l.Differences = append(l.Differences, d)
+		}
+		naive := l.Differences[naiveAt]
+		l.Differences = slices.Delete(l.Differences, naiveAt, naiveAt+1)
+		if out.SeasonalNaive != nil {
+			l.Differences = append(l.Differences, naive)
 		}
 		out.Contenders, names = append(out.Contenders, l), append(names, p.name)
 	}

@@ -2,6 +2,8 @@ package backtest
 
 import (
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -59,8 +61,21 @@ func (p *player) predict(first, next int64) error {
 		}
 		return lossOf(&p.spec.Label, constant, label)
 	}
+	var quantiles []float64
+	levels := evaluate.DefaultLevels()
+	if served != nil && engine.HasQuantiles(p.spec) {
+		quantiles = served.by.Quantiles(served.predictions, levels)
+	}
 	for i, label := range q.span(q.labels, first, next) {
-		a := answer{served: loss(served, i, label), by: by}
+		a := answer{served: loss(served, i, label), by: by, forecast: p.spec.Label.Offset}
+		if quantiles != nil {
+			a.quantiles = quantiles[i*len(levels):][:len(levels)]
+		}
+		if served != nil {
+			a.forecast += float64(served.of(i)[0])
+		} else {
+			a.forecast += float64(constant[0])
+		}
 		if a.ungated = a.served; ungated != served {
 			a.ungated = loss(ungated, i, label)
 		}

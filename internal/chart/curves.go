@@ -12,11 +12,12 @@ import (
 )
 
 // Curves returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
-// regression gets a chart of actual against predicted values, and a histogram of errors.
+// regression gets a chart of actual against predicted values, a histogram of errors and the coverage of its
+// intervals, and series get their forecasts over time.
 func Curves(e *history.Evaluation) []Figure {
 	d := &e.Diagnostics
 	if len(d.Fit) > 0 {
-		return present(fit(e), errorHistogram(e))
+		return append(Forecasts(e.Label.Column, d.Tracks, d.TrackShare), present(fit(e), errorHistogram(e), coverage(e.Quantiles))...)
 	}
 	if len(d.Confidence) > 0 {
 		roc, pr := classCurves(e)

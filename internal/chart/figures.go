@@ -24,8 +24,10 @@ type Figure struct {
 	Bars      *Bars
 	Histogram *Histogram
 	Wide      bool // the figure spans the whole page
-	Head      []string
-	Rows      [][]string
+	// Choice, if set, is the name by which the reader selects the figure. Of consecutive such figures, one is shown.
+	Choice string
+	Head   []string
+	Rows   [][]string
 }
 
 // CSS classes of lines.
@@ -33,6 +35,7 @@ const (
 	served   = "served"
 	learner  = "learner"
 	constant = "constant"
+	interval = "interval"
 )
 
 // Figures returns all charts that a model's history has data for. Times are formatted in zone.

@@ -24,32 +24,49 @@ func HTML(figures []Figure, widths ...float64) string {
 	var b strings.Builder
 	perRow := maxPerRow(figures)
 	fmt.Fprintf(&b, `<div class="figures"><div class="charts by%g">`, perRow)
+	chosen := func(i int) bool { return i >= 0 && i < len(figures) && figures[i].Choice != "" }
 	for i := range figures {
-		f := &figures[i]
-		class := ""
-		if f.Wide {
-			class = ` class="whole"`
+		f, checked := &figures[i], ""
+		if chosen(i) && !chosen(i-1) {
+			b.WriteString(`<div class="choices whole" role="radiogroup" aria-label="Series">`)
+			checked = " checked"
 		}
-		fmt.Fprintf(&b, `<figure%s data-key="%s"><figcaption><b>%s</b> %s`, class, html.EscapeString(f.ID), html.EscapeString(f.Title), html.EscapeString(f.Says))
-		f.key(&b)
-		b.WriteString(`</figcaption>`)
-		if f.Plot == nil && f.Bars == nil && f.Histogram == nil {
-			f.list(&b)
-			continue
+		if chosen(i) {
+			fmt.Fprintf(&b, `<label><input type="radio" name="series" value="%s"%s> %[1]s</label>`, html.EscapeString(f.Choice), checked)
 		}
-		if len(widths) == 1 {
-			b.WriteString(f.svg(widths[0], perRow))
-		} else {
-			for _, width := range widths {
-				fmt.Fprintf(&b, `<div class="for%g">%s</div>`, columns(width), f.svg(width, perRow))
-			}
+		f.write(&b, widths, perRow)
+		if chosen(i) && !chosen(i+1) {
+			b.WriteString(`</div>`)
 		}
-		b.WriteString(`<output></output>`) // scripts write the values under the pointer into this element
-		f.table(&b)
-		b.WriteString(`</figure>`)
 	}
 	b.WriteString(`</div></div>`)
 	return b.String()
+}
+
+// write renders one figure of HTML.
+func (f *Figure) write(b *strings.Builder, widths []float64, perRow float64) {
+	class := ""
+	if f.Wide {
+		class = ` class="whole"`
+	}
+	fmt.Fprintf(b, `<figure%s data-key="%s"><figcaption><b>%s</b> %s`, class, html.EscapeString(f.ID), html.EscapeString(f.Title), html.EscapeString(f.Says))
+	f.key(b)
+	b.WriteString(`</figcaption>`)
+	if f.Plot == nil && f.Bars == nil && f.Histogram == nil {
+		f.list(b)
+		return
+	}
+
+	if len(widths) == 1 {
+		b.WriteString(f.svg(widths[0], perRow))
+	} else {
+		for _, width := range widths {
+			fmt.Fprintf(b, `<div class="for%g">%s</div>`, columns(width), f.svg(width, perRow))
+		}
+	}
+	b.WriteString(`<output></output>`) // scripts write the values under the pointer into this element
+	f.table(b)
+	b.WriteString(`</figure>`)
 }
 
 // maxPerRow returns the number of figures per row on a wide screen, chosen so that the last row is full where possible.
@@ -123,6 +140,8 @@ func (f *Figure) key(b *strings.Builder) {
 			sign = `<circle class="dot served" cx="9" cy="6" r="5"/>`
 		case constant + " square", learner + " square":
 			sign = `<rect class="bar ` + l.Class + `" x="4" y="1" width="10" height="10" rx="2"/>`
+		case interval:
+			sign = `<rect class="interval" x="0" y="1" width="18" height="10"/>`
 		case "versions":
 			sign = `<path class="versions" d="M5 3v6M9 3v6M13 3v6"/>`
 		case "change":

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"html"
 	"math"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -35,6 +36,7 @@ type Line struct {
 	Name   string
 	Class  string // CSS class: served, learner, constant, last, or a result of Series
 	X, Y   []float64
+	Upper  []float64 // if set, the area between Y and Upper is filled, and no line is drawn
 	Dotted bool      // the points are drawn without a line between them
 	Size   []float64 // relative area of each point, 0 to 1; optional
 }
@@ -171,6 +173,9 @@ func (p *Plot) bounds() (lowX, highX, lowY, highY float64) {
 		for i, y := range l.Y {
 			lowX, highX, lowY, highY = min(lowX, l.X[i]), max(highX, l.X[i]), min(lowY, y), max(highY, y)
 		}
+		for _, y := range l.Upper {
+			highY = max(highY, y)
+		}
 	}
 	for _, x := range p.Marks {
 		lowX, highX = min(lowX, x), max(highX, x)
@@ -245,6 +250,17 @@ func thin(values []float64, x func(float64) float64, gap float64) []float64 {
 
 // draw writes the line, or its points if it is Dotted. markEnd adds a dot at the end of any line but the baseline.
 func (l *Line) draw(b *strings.Builder, x, y func(float64) float64, markEnd bool) {
+	if l.Upper != nil {
+		fmt.Fprintf(b, `<polygon class="%s" points="`, l.Class)
+		for i := range l.Y {
+			fmt.Fprintf(b, "%.1f,%.1f ", x(l.X[i]), y(l.Y[i]))
+		}
+		for i, upper := range slices.Backward(l.Upper) {
+			fmt.Fprintf(b, "%.1f,%.1f ", x(l.X[i]), y(upper))
+		}
+		b.WriteString(`"/>`)
+		return
+	}
 	if !l.Dotted && len(l.Y) > 1 {
 		fmt.Fprintf(b, `<path class="line %s" d="`, l.Class)
 		for i := range l.Y {

@@ -21,6 +21,8 @@ type Report struct {
 	Serves     string // a sentence that names the serving version
 	Zone       *time.Location
 	Evaluation *Evaluation // nil if no labelled rows were given
+	// Forecasts holds the charts of a recent version's series, for a report without an Evaluation.
+	Forecasts []Figure
 }
 
 // Evaluation has the metrics of a version on labelled rows.
@@ -79,7 +81,7 @@ func (r *Report) Figures() (rows, past []Figure) {
 	past = Figures(r.Model, r.Zone)
 	e, l := r.Evaluation, r.Model.Label
 	if e == nil {
-		return nil, past
+		return nil, append(slices.Clip(r.Forecasts), past...)
 	}
 	rows = Curves(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
 	if len(e.Calibration) > 0 { // drop the calibration chart from training, because two such charts would confuse readers

@@ -19,6 +19,10 @@ type Diagnostics struct {
 	Fit []FitBin `json:"fit,omitempty"`
 	// Errors is the histogram of prediction minus label. The first and the last bin also count the rows beyond their bounds.
 	Errors []ErrorBin `json:"errors,omitempty"`
+	// Tracks is set by the caller, for a job with series. TrackShare is the share of the labels that their intervals are
+	// meant to hold, or 0 if they have none.
+	Tracks     []Track `json:"tracks,omitempty"`
+	TrackShare float64 `json:"track_share,omitempty"`
 }
 
 // A ClassCurve is the curve of one class against all others.

@@ -112,6 +112,8 @@ type Result struct {
 	R2           *float64 `json:"r2,omitempty"`
 	MeanError    *float64 `json:"mean_error,omitempty"` // mean of prediction minus label; positive if predictions are too high
 	ConstantRMSE *float64 `json:"constant_rmse,omitempty"`
+	// Quantiles is set by the caller, for a model that has them.
+	Quantiles *Quantiles `json:"quantiles,omitempty"`
 }
 
 // A Threshold holds the metrics when rows with a probability of at least At are predicted as positive.

@@ -111,10 +111,22 @@ type Answer struct {
 	// Wide holds the predictions as float64 if the model's label has an offset, because float32 then has too few
 	// digits. Otherwise it is nil.
 	Wide []float64
+	// Named holds the named outputs that were requested, in their order. They need not be released.
+	Named []arrow.Array
 }
 
-// Predict requests predictions for rows, sending only the named columns. Version "" means the champion.
-func (c *Client) Predict(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch) (Answer, error) {
+// Predict requests predictions for rows, sending only the given columns. Version "" means the champion. named lists
+// further outputs, such as quantiles; see package predict.
+func (c *Client) Predict(ctx context.Context, model, version string, columns []string, rows arrow.RecordBatch, named ...string) (Answer, error) {
+	if len(named) > 0 {
+		e, err := c.Explain(ctx, model, version, columns, rows, named, 0)
+		if err != nil {
+			return Answer{}, err
+		}
+		e.Named = e.Made.Columns()
+		return e.Answer, nil
+	}
+
 	req, err := request(model, version, columns, rows)
 	if err != nil {
 		return Answer{}, err

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -98,37 +100,49 @@ func (p *Pinned) Answered(version int64) error {
 	return nil
 }
 
-// Predict returns the predictions for one or more rows, in as many requests as it takes.
-func (p *Pinned) Predict(ctx context.Context, rows arrow.RecordBatch) (Answer, error) {
+// Predict returns the predictions for one or more rows, in as many requests as it takes. named is as for
+// Client.Predict.
+func (p *Pinned) Predict(ctx context.Context, rows arrow.RecordBatch, named ...string) (Answer, error) {
 	columns, step := p.Columns(rows.Schema()), int64(p.RequestRows())
 	var all Answer
+	parts := make([][]arrow.Array, len(named))
 	for from := int64(0); from < rows.NumRows(); from += step {
 		part := rows.NewSlice(from, min(from+step, rows.NumRows()))
-		a, err := p.request(ctx, columns, part)
+		a, err := p.request(ctx, columns, part, named)
 		part.Release()
 		if err != nil {
 			return all, err
 		}
 		all.Version, all.Outputs = a.Version, a.Outputs
 		all.Predictions, all.Wide = append(all.Predictions, a.Predictions...), append(all.Wide, a.Wide...)
+		for k, col := range a.Named {
+			parts[k] = append(parts[k], col)
+		}
+	}
+	for _, cols := range parts {
+		col, err := array.Concatenate(cols, memory.DefaultAllocator)
+		if err != nil {
+			return all, err
+		}
+		all.Named = append(all.Named, col)
 	}
 	return all, nil
 }
 
-func (p *Pinned) request(ctx context.Context, columns []string, rows arrow.RecordBatch) (Answer, error) {
+func (p *Pinned) request(ctx context.Context, columns []string, rows arrow.RecordBatch, named []string) (Answer, error) {
 	n := int(rows.NumRows())
 	p.mu.Lock()
 	name, constant := p.name, p.constant
 	p.mu.Unlock()
-	if constant != nil { // reuse the first answer, because the replica's constant baseline may have changed since
+	if constant != nil && named == nil { // reuse the first answer, because the replica's constant baseline may have changed since
 		return Answer{Outputs: constant.Outputs, Predictions: slices.Repeat(constant.Predictions, n), Wide: slices.Repeat(constant.Wide, n)}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
-	a, err := p.client.Predict(ctx, p.model, name, columns, rows)
+	a, err := p.client.Predict(ctx, p.model, name, columns, rows, named...)
 	for errors.Is(err, tidemill.ErrNotReady) && time.Since(begin) < readyTimeout && wait.Wait(ctx) {
-		a, err = p.client.Predict(ctx, p.model, name, columns, rows)
+		a, err = p.client.Predict(ctx, p.model, name, columns, rows, named...)
 	}
 	if err != nil {
 		return a, err

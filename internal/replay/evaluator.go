@@ -29,7 +29,8 @@ type Options struct {
 	Bins       int    // number of bins for a By column of numbers or times; see evaluate.Grouping.Groups
 	Goals      []evaluate.Goal
 	Importance bool
-	All        bool // if set, rows of the job's topic that the version was trained on are counted too
+	Quantiles  []float64 // levels of the quantiles to measure; nil means evaluate.DefaultLevels, if the model has quantiles
+	All        bool      // if set, rows of the job's topic that the version was trained on are counted too
 }
 
 // Evaluation is the quality of one version on labelled rows.
@@ -50,8 +51,10 @@ type Evaluation struct {
 	// in Result.
 	Unlabelled int64 `json:"unlabelled"`
 	Skipped
-	Refused int64  `json:"refused,omitempty"` // number of topic rows with a value that the model cannot accept
-	Where   string `json:"where,omitempty"`   // the job's where condition
+	Refused int64 `json:"refused,omitempty"` // number of topic rows with a value that the model cannot accept
+	// Stale counts the rows in Result that lie more than the label delay after the newest label of a job's series.
+	Stale int64  `json:"stale,omitempty"`
+	Where string `json:"where,omitempty"` // the job's where condition
 
 	By     string           `json:"by,omitempty"`
 	Slices []evaluate.Group `json:"slices,omitempty"`
@@ -74,6 +77,9 @@ func (e *Evaluation) Remarks(count func(int64) string) []string {
 	add(e.Untimed, "have no time, which the model's windows need")
 	add(e.Repeated, "repeat the id of an earlier row")
 	add(e.Refused, "have a value that the model cannot take")
+	if e.Stale > 0 {
+		out = append(out, count(e.Stale)+" of the rows are stale: they lie more than label.delay after the newest earlier label, and a request for them would be refused")
+	}
 	return append(out, e.Notes...)
 }
 
@@ -89,22 +95,25 @@ type Evaluator struct {
 	Version  tidemill.Version
 	Constant bool
 	Predict  attribution.Predict
+	// Named is like Predict, and also returns named outputs of package predict. If it is nil, none are measured.
+	Named func(ctx context.Context, rows arrow.RecordBatch, names []string) ([]float32, []arrow.Array, error)
 	// Inputs returns the columns that Predict reads from rows with the given schema.
 	Inputs func(*arrow.Schema) []string
 	// Format formats a value of the By column.
 	Format func(column arrow.Array, row int) string
 
-	out      Evaluation
-	lenient  bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
-	truth    *feature.Truth
-	sheet    *evaluate.Sheet
-	computed *expr.Maker
-	grouping evaluate.Grouping
-	byTime   bool
-	inputs   []string
-	sample   *attribution.Sample
-	clock    *feature.Clock // reads event times; set only if rows may be from the version's training period
-	old      int64          // number of rows from the period that the version was trained on
+	out       Evaluation
+	lenient   bool // if set, rows that the model refuses are skipped, just as the job skips bad rows
+	truth     *feature.Truth
+	sheet     *evaluate.Sheet
+	computed  *expr.Maker
+	grouping  evaluate.Grouping
+	byTime    bool
+	inputs    []string
+	sample    *attribution.Sample
+	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
+	forecasts forecasts
+	old       int64 // number of rows from the period that the version was trained on
 }
 
 // OnTopic evaluates the version on a topic. In the job's own topic it uses only the rows that the version was not
@@ -156,6 +165,9 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 	}
 	if e.Importance && e.Constant {
 		return nil, tidemill.Invalid("model %s has no column importance, because the constant baseline answers in its place", "name a version, as in "+e.Version.Model+"@7, which `tidemill versions` lists", e.Version.Model)
+	}
+	if err := e.beginForecasts(); err != nil {
+		return nil, err
 	}
 	e.sheet = evaluate.New(label)
 	e.out = Evaluation{Model: e.Version.Model, Label: label.Column, Positive: evaluate.Positive(label), Where: e.Spec.Where, By: e.By}
@@ -209,7 +221,11 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 			return tidemill.Invalid("the rows have no column %q for --by", nearby(e.By, all), e.By)
 		}
 	}
-	if e.inputs = e.Inputs(schema); e.Importance {
+	if e.Spec.Series.On() {
+		e.forecasts.keys, _ = windowed.NewSeriesReader(e.Spec, schema) // rows that bring their aggregates may lack the key
+	}
+	e.inputs = slices.DeleteFunc(slices.Clone(e.Inputs(schema)), e.marksStale)
+	if e.Importance {
 		e.sample = attribution.NewSample(attribution.SampleRows(len(e.inputs)))
 		e.sample.Derived = map[string][]string{}
 		for _, m := range windowed.Columns(e.Spec) {
@@ -266,7 +282,9 @@ func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
 		return err
 	}
 	defer labelled.Release()
-	return e.score(ctx, labelled, y, w)
+	unmarked := e.withoutStaleMarks(labelled)
+	defer unmarked.Release()
+	return e.score(ctx, unmarked, y, w)
 }
 
 // score records the predictions for labelled rows. If e.lenient is set, it isolates the rows that the model refuses by
@@ -274,7 +292,7 @@ func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
 func (e *Evaluator) score(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) error {
 	const maxRefusedFirst = 100 // If the model refuses this many rows before it accepts any, the problem is not in individual rows.
 	n := len(labels)
-	got, err := e.Predict(ctx, batch)
+	got, err := e.predict(ctx, batch, labels, weights)
 	if e.lenient && errors.Is(err, tidemill.ErrInvalid) && (e.sheet.Rows() > 0 || e.out.Refused < maxRefusedFirst) {
 		if n == 1 {
 			if e.out.Refused++; e.out.Refused == 1 {
@@ -377,7 +395,8 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 		return nil, tidemill.Invalid("no row has a label that %s knows", "evaluate on rows with known labels", out.Model)
 	}
 	out.Result, out.Skipped = e.sheet.Result(), e.Skipped
-	out.Diagnostics = e.sheet.Diagnostics()
+	out.Quantiles, out.Diagnostics = e.forecasts.sheet.Result(), e.sheet.Diagnostics()
+	out.Diagnostics.Tracks, out.Diagnostics.TrackShare = e.forecasts.tracks.Result(), e.forecasts.share
 	curve := e.sheet.Curve()
 	out.LowThresholds, out.Curve = curve.Low(), curve.Thin(curvePoints)
 	for _, g := range e.Goals {

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/follow"
+	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -111,6 +112,9 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	if c := w.windows; c != nil && c.Share >= MaxDiffering {
 		out.Notices = append(out.Notices, windowsNotice(s, c))
 	}
+	if requests != nil && requests.Stale > maxStale*requests.Weight {
+		out.Notices = append(out.Notices, staleNotice(s, requests))
+	}
 	if incomplete && w.presence != nil {
 		for _, l := range requests.Lacking(requests.Reads, w.presence) {
 			out.Notices = append(out.Notices, wire.Notice{
@@ -120,6 +124,18 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 		}
 	}
 	return out
+}
+
+// maxStale is the share of the recent requests that may lie beyond the label delay without a notice.
+const maxStale = 0.01
+
+func staleNotice(s *tidemill.Spec, r *Requests) wire.Notice {
+	share := min(1, r.Stale/r.Weight)
+	return wire.Notice{
+		Kind: wire.NoticeRequests, Column: s.Label.Column, Share: share,
+		What: fmt.Sprintf("%s requested rows, %s of the recent ones, lay more than label.delay (%s) after the newest label, so they read older labels than the model expects. "+
+			"Append labels sooner, or raise label.delay", numtext.Count(r.StaleRows), Percent(share), tidemill.Span{Time: s.Label.Delay.Time}),
+	}
 }
 
 func windowsNotice(s *tidemill.Spec, c *wire.WindowCheck) wire.Notice {

@@ -20,6 +20,9 @@ type Requests struct {
 	Total   float64           `json:"total"`  // total weight of all requests
 	Reads   []string          `json:"reads"`  // columns that the serving version needs from requests
 	Columns map[string]Counts `json:"columns"`
+	// StaleRows is the number of rows that were beyond the label delay, and Stale their part of Weight.
+	StaleRows int64   `json:"stale_rows,omitempty"`
+	Stale     float64 `json:"stale,omitempty"`
 }
 
 // Counts holds the weights of the requests that had one column.
@@ -42,6 +45,9 @@ type Counter struct {
 	weight, total float64
 	slots         map[string]int // index into the field counts, by column
 	counts        []slot
+
+	staleRows int64
+	stale     float64
 }
 
 type slot struct {
@@ -77,6 +83,7 @@ func (c *Counter) Add(rows int, values []Value) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for ; c.weight > horizon; c.weight /= 2 {
+		c.stale /= 2
 		for i := range c.counts {
 			c.counts[i].any /= 2
 			c.counts[i].values /= 2
@@ -94,6 +101,14 @@ func (c *Counter) Add(rows int, values []Value) {
 	}
 }
 
+// AddStale records that some rows of a counted request were beyond the label delay.
+func (c *Counter) AddStale(rows, stale int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.staleRows += int64(stale)
+	c.stale += (1 + float64(rows)/rowsPerWeight) * float64(stale) / float64(rows)
+}
+
 // Rows returns the number of rows counted.
 func (c *Counter) Rows() int64 {
 	c.mu.Lock()
@@ -105,7 +120,7 @@ func (c *Counter) Rows() int64 {
 func (c *Counter) Requests() *Requests {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := &Requests{Rows: c.rows, Weight: c.weight, Total: c.total, Columns: map[string]Counts{}}
+	r := &Requests{Rows: c.rows, Weight: c.weight, Total: c.total, StaleRows: c.staleRows, Stale: c.stale, Columns: map[string]Counts{}}
 	for name, at := range c.slots {
 		if s := c.counts[at]; s.lastSeen > 0 {
 			r.Columns[name] = Counts{Any: s.any, Values: s.values, Gone: c.total - s.lastSeen}
@@ -137,6 +152,8 @@ func merge(reports []*Requests) *Requests {
 		sum.Rows += r.Rows
 		sum.Weight += r.Weight
 		sum.Total += r.Total
+		sum.StaleRows += r.StaleRows
+		sum.Stale += r.Stale
 		for name := range r.Columns {
 			sum.Columns[name] = Counts{}
 		}

@@ -36,11 +36,12 @@ type Pipe struct {
 // Item is an element of a pipe's SELECT list. If Column, Model and Later are all unset, it is one of the job's computed
 // columns.
 type Item struct {
-	Name   string
-	Column string // column of the input topic; "*" for all columns
-	Model  string // name of the model, for a PREDICT item
-	Later  *Later // the label subquery, for a delayed label
-	at     int
+	Name     string
+	Column   string  // column of the input topic; "*" for all columns
+	Model    string  // name of the model, for a PREDICT item
+	Quantile float64 // level of the quantile that a PREDICT item asks for; 0 for the prediction
+	Later    *Later  // the label subquery, for a delayed label
+	at       int
 }
 
 // Selected returns the input columns that the select list and the options name. all is true if the pipe may read others
@@ -113,7 +114,7 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 			}
 			item.Later = it.late
 		case it.model.text != "":
-			item.Model, item.at = it.model.text, it.model.at
+			item.Model, item.Quantile, item.at = it.model.text, it.quantile, it.model.at
 		case it.node != nil && it.node.Op == expr.OpColumn:
 			item.Column = it.node.Name
 		default:

@@ -3,6 +3,7 @@ package sql
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tidemill/tidemill"
@@ -28,7 +29,7 @@ func (r *reader) item(s *statement) {
 	case r.Is("*"):
 		r.Fail(t.At, "name the columns that the model is to learn from", "there is no SELECT *")
 	case r.Is("PREDICT", "(") && s.into:
-		it.model = r.predict()
+		it.model, it.quantile = r.predict()
 	case r.Is("PREDICT", "("):
 		r.Fail(t.At, "leave it out; a topic is scored by INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "a model does not learn from predictions")
 	case r.atLater():
@@ -65,19 +66,29 @@ func (r *reader) item(s *statement) {
 	s.items = append(s.items, it)
 }
 
-// predict parses a call such as PREDICT(fraud), and returns the model's name.
-func (r *reader) predict() name {
+// predict parses a call such as PREDICT(fraud) or PREDICT(sales, 0.9). It returns the model's name, and the level of
+// the quantile or 0.
+func (r *reader) predict() (name, float64) {
 	r.Next()
 	r.Next()
 	if r.Is("MODEL") && r.PeekAt(1).Text != ")" { // other dialects write PREDICT(MODEL fraud, …)
 		r.Fail(r.Peek().At, "write PREDICT(fraud)", "PREDICT takes only the name of a model")
 	}
 	n := r.name("the model", "write PREDICT(fraud) AS risk")
+	var level float64
+	if r.Is(",") && r.PeekAt(1).Kind == expr.Number {
+		r.Next()
+		t := r.Next()
+		level, _ = strconv.ParseFloat(t.Text, 64)
+		if !(level > 0 && level < 1) {
+			r.Fail(t.At, "write a share, such as PREDICT(sales, 0.9)", "the quantile %s does not lie between 0 and 1", t.Text)
+		}
+	}
 	if r.Is(",") {
-		r.Fail(r.Peek().At, "leave the rest out: the model takes its columns from the row", "PREDICT takes only the name of a model")
+		r.Fail(r.Peek().At, "leave the rest out: the model takes its columns from the row", "PREDICT takes only the name of a model, and a quantile")
 	}
 	r.Expect(")", "write PREDICT(fraud) AS risk")
-	return n
+	return n, level
 }
 
 // as parses the AS clause that names an item of the SELECT list. A plain column needs no AS and keeps its own name.

@@ -56,6 +56,7 @@ type item struct {
 	newest      name    // the column that orders a history's values
 	all         bool    // whether the item is *
 	model       name    // name of the model, for a PREDICT item
+	quantile    float64 // level of the quantile that a PREDICT item asks for; 0 for the prediction
 	late        *Later  // the subquery, if the item is a label from another topic
 }
 

@@ -65,9 +65,9 @@ func (p *Plan) Aggregates() bool {
 	return p != nil && slices.ContainsFunc(p.groups, func(g group) bool { return g.aggregates() })
 }
 
-// ReadsEvents reports whether the plan has aggregates that are not over the label.
+// ReadsEvents reports whether the plan has aggregates that are not over the label. p may be nil.
 func (p *Plan) ReadsEvents() bool {
-	return slices.ContainsFunc(p.groups, func(g group) bool { return g.aggregates() && !g.label })
+	return p != nil && slices.ContainsFunc(p.groups, func(g group) bool { return g.aggregates() && !g.label })
 }
 
 // repeats reports whether the group omits row i, as a duplicate or an update. The row's id must have been looked up.

@@ -81,7 +81,10 @@ func (p *Plan) newestLabel(m *Pages) int64 {
 // BeyondColumn returns the name of the column that a job with series has for stale rows. It holds the number of steps
 // by which a row's origin is later than the newest label: 0 unless the row is stale, and null if there is no label. Only
 // Batch and Look compute it; in training it is 0.
-func BeyondColumn(s *tidemill.Spec) string { return s.Label.Column + ".steps_beyond" }
+func BeyondColumn(s *tidemill.Spec) string { return s.Label.Column + BeyondSuffix }
+
+// BeyondSuffix is the end of the name of BeyondColumn.
+const BeyondSuffix = ".steps_beyond"
 
 // noteHorizon records whether row i, which reads the span x, is stale. Events have no grid, so their newest label is
 // always somewhat old; a job without series allows a quarter of its delay for that.

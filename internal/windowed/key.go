@@ -11,7 +11,9 @@ import (
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/series"
 	"github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/zone"
 )
 
 // keyExpression returns the expression behind a part of a window's key, which may be an expression or the name of a
@@ -44,16 +46,16 @@ func KeyColumns(s *tidemill.Spec, by []string, schema *arrow.Schema) (names []st
 }
 
 // compileKeys compiles the computed parts of a group's key.
-func (p *Plan) compileKeys(g *group, schema *arrow.Schema) (err error) {
+func (g *group) compileKeys(s *tidemill.Spec, schema *arrow.Schema) (err error) {
 	for k, name := range g.by {
-		n := keyExpression(p.spec, name, schema)
+		n := keyExpression(s, name, schema)
 		if n == nil {
 			continue
 		}
 		if g.computed == nil {
 			g.computed = make([]*expr.Program, len(g.by))
 		}
-		if g.computed[k], err = expr.Compile(n, schema, p.spec.Rules); err != nil {
+		if g.computed[k], err = expr.Compile(n, schema, s.Rules); err != nil {
 			return err
 		}
 	}
@@ -133,47 +135,61 @@ func (r *reader) keyColumn(g *group, k int, rows arrow.RecordBatch) (arrow.Array
 	return r.normal(col), nil
 }
 
-// labelKey returns the group whose key identifies the job's series. Without series, it returns a group over the label if
-// all of them have the same key. Otherwise it returns nil.
-func (p *Plan) labelKey() (found *group) {
-	if at := slices.IndexFunc(p.groups, func(g group) bool { return g.series }); at >= 0 {
-		return &p.groups[at]
-	}
-	for i := range p.groups {
-		g := &p.groups[i]
-		if !g.label {
+// A SeriesReader reads which series each row belongs to. It is not safe for concurrent use.
+type SeriesReader struct {
+	key    group
+	reader reader
+	clock  *feature.Clock // nil if the job has no time column
+	zone   *zone.Clock
+}
+
+// NewSeriesReader returns a reader of the job's series.by. For a job without series, it reads the key that all windows
+// over the label share. It returns nil if there is no such key.
+func NewSeriesReader(s *tidemill.Spec, schema *arrow.Schema) (*SeriesReader, error) {
+	by := s.Series.By
+	for i := range s.Columns {
+		m := &s.Columns[i]
+		if s.Series.On() || m.Expr != "" || !ofLabel(s, m) {
 			continue
 		}
-		if found != nil && !slices.Equal(found.by, g.by) {
-			return nil
+		if len(m.By) == 0 || by != nil && !slices.Equal(by, m.By) {
+			return nil, nil
 		}
-		found = g
+		by = m.By
 	}
-	return found
+	if by == nil && !s.Series.On() {
+		return nil, nil
+	}
+
+	for _, name := range KeyColumns(s, by, schema) {
+		if !schema.HasField(name) {
+			return nil, missing(name)
+		}
+	}
+	r := &SeriesReader{key: group{by: by}, reader: reader{rules: s.Rules}}
+	if feature.Extend(s, schema).HasField(s.Time.Column) {
+		r.clock = feature.NewClock(s, schema)
+	}
+	r.zone, _ = zone.New(s.Time.Zone) // submit has checked the zone
+	return r, r.key.compileKeys(s, schema)
 }
 
-// SeriesKey returns the key under which the plan holds earlier labels: that of the job's series, or the one that all
-// windows over the label share. p may be nil.
-func (p *Plan) SeriesKey() []string {
-	if p == nil || p.labelKey() == nil {
-		return nil
+// Read returns a hash of each row's key, and its local time as Unix milliseconds of a clock in UTC. The times are empty
+// if the rows have none. The keys are valid until the next call.
+func (r *SeriesReader) Read(rows arrow.RecordBatch) (keys []uint64, local []int64, err error) {
+	if r.clock != nil {
+		local = r.clock.Times(nil, rows)
 	}
-	return p.labelKey().by
+	for i, ms := range local {
+		local[i] = series.Local(r.zone, ms)
+	}
+	keys, err = r.reader.keys(&r.key, 0, rows)
+	return keys, local, err
 }
 
-// SeriesOf returns a hash of each row's value of SeriesKey, which must not be empty.
-func (p *Plan) SeriesOf(rows arrow.RecordBatch) ([]uint64, error) {
-	r := reader{rules: p.spec.Rules}
-	return r.keys(p.labelKey(), 0, rows)
-}
-
-// SeriesName returns the values of SeriesKey in row i, as text.
-func (p *Plan) SeriesName(rows arrow.RecordBatch, i int) string {
-	if len(p.SeriesKey()) == 0 {
-		return ""
-	}
-	r := reader{rules: p.spec.Rules}
-	return r.describeKey(p.labelKey(), rows, i)
+// Name returns the key of row i as text.
+func (r *SeriesReader) Name(rows arrow.RecordBatch, i int) string {
+	return strings.ReplaceAll(r.reader.describeKey(&r.key, rows, i), `"`, "")
 }
 
 // describeKey returns the key of row i as text, such as: store "north", product 7.

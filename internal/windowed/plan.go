@@ -155,7 +155,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		g.windows[c.window].summed = g.windows[c.window].summed || c.kind == kindSum || c.kind == kindMean
 	}
 	for i := range p.groups {
-		if err := p.compileKeys(&p.groups[i], schema); err != nil {
+		if err := p.groups[i].compileKeys(s, schema); err != nil {
 			return nil, err
 		}
 		p.layOut(&p.groups[i])

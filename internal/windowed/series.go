@@ -138,3 +138,6 @@ func (c *checker) series() {
 		}
 	}
 }
+
+// Forecasts reports whether the plan computes the forecasts of series. p may be nil.
+func (p *Plan) Forecasts() bool { return p != nil && p.horizon >= 0 && p.groups[p.horizon].series }

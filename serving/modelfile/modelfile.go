@@ -12,9 +12,12 @@ import (
 	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/exported"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/tensor"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -95,7 +98,20 @@ func (m *Model) Predict(ctx context.Context, rows ...Row) ([][]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.predict(ctx, columns, len(rows))
+	return m.predict(ctx, columns, len(rows), nil)
+}
+
+// Quantiles returns the quantiles of the label at the given levels for each row, for a regression by architecture auto.
+// They are NaN if the model was trained on too few rows. The rows are as for Replay.
+func (m *Model) Quantiles(ctx context.Context, levels []float64, rows ...Row) ([][]float64, error) {
+	names, err := predict.QuantileOutputs(levels)
+	if err != nil {
+		return nil, err
+	}
+	if len(names) == 0 {
+		return nil, tidemill.Invalid("no quantile is given", "give levels such as 0.1 and 0.9")
+	}
+	return m.replay(ctx, rows, names)
 }
 
 // columns converts rows to one slice of values per column, keyed by the model's spelling of the column's name.
@@ -128,7 +144,8 @@ func isNaN(value any) bool {
 	return math.IsNaN(wide) || math.IsNaN(float64(narrow))
 }
 
-func (m *Model) predict(ctx context.Context, columns map[string][]any, rows int) ([][]float64, error) {
+// predict returns the predictions of each row or, if quantiles is not nil, the values of these named outputs.
+func (m *Model) predict(ctx context.Context, columns map[string][]any, rows int, quantiles []string) ([][]float64, error) {
 	select {
 	case m.turns <- struct{}{}:
 		defer func() { <-m.turns }()
@@ -137,11 +154,17 @@ func (m *Model) predict(ctx context.Context, columns map[string][]any, rows int)
 	}
 	out := make([][]float64, 0, rows)
 	for from := 0; from < rows; from += m.about.MaxRows {
-		a, err := m.call(ctx, columns, from, min(rows, from+m.about.MaxRows))
+		a, err := m.call(ctx, columns, from, min(rows, from+m.about.MaxRows), quantiles)
 		if err != nil && from > 0 {
 			return nil, fmt.Errorf("counting from row %d: %w", from, err)
 		} else if err != nil {
 			return nil, err
+		}
+		if quantiles != nil {
+			if out, err = appendQuantiles(out, a); err != nil {
+				return nil, err
+			}
+			continue
 		}
 		values := make([]float64, len(a.Values))
 		for i, x := range a.Values {
@@ -152,9 +175,29 @@ func (m *Model) predict(ctx context.Context, columns map[string][]any, rows int)
 	return out, nil
 }
 
-// call predicts the rows [from, to).
-func (m *Model) call(ctx context.Context, columns map[string][]any, from, to int) (*serving.Answer, error) {
-	c := serving.Call{Protocol: "go", Model: m.about.Model}
+// appendQuantiles appends the quantiles of each row of an answer.
+func appendQuantiles(out [][]float64, a *serving.Answer) ([][]float64, error) {
+	rows := make([][]float64, a.Rows)
+	for _, made := range a.Made {
+		col, err := tensor.Decode(made.Datatype, made.Raw, made.Nulls, a.Rows)
+		if err != nil {
+			return nil, err
+		}
+		for i := range rows {
+			value := math.NaN()
+			if numbers, ok := col.(*array.Float64); ok && col.IsValid(i) {
+				value = numbers.Value(i)
+			}
+			rows[i] = append(rows[i], value)
+		}
+		col.Release()
+	}
+	return append(out, rows...), nil
+}
+
+// call predicts the rows [from, to), with the given named outputs.
+func (m *Model) call(ctx context.Context, columns map[string][]any, from, to int, named []string) (*serving.Answer, error) {
+	c := serving.Call{Protocol: "go", Model: m.about.Model, Made: named}
 	for _, f := range m.about.Takes() {
 		values, ok := columns[f.Name]
 		if !ok {

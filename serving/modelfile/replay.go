@@ -19,12 +19,17 @@ import (
 // lack, each from the rows before it. The windows start empty in each call: begin one window before the first row of
 // interest.
 func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
-	if len(rows) == 0 || !m.spec.Remembers() {
-		return m.Predict(ctx, rows...)
-	}
+	return m.replay(ctx, rows, nil)
+}
+
+// replay implements Replay and Quantiles.
+func (m *Model) replay(ctx context.Context, rows []Row, quantiles []string) ([][]float64, error) {
 	columns, err := m.columns(rows)
 	if err != nil {
 		return nil, err
+	}
+	if len(rows) == 0 || !m.spec.Remembers() {
+		return m.predict(ctx, columns, len(rows), quantiles)
 	}
 	batch, err := m.batch(columns, len(rows))
 	if err != nil {
@@ -45,7 +50,7 @@ func (m *Model) Replay(ctx context.Context, rows ...Row) ([][]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.predict(ctx, columns, len(rows))
+	return m.predict(ctx, columns, len(rows), quantiles)
 }
 
 // batch returns the given columns that the topic has, with the topic's types. It reads the values as a topic reads

@@ -380,9 +380,9 @@ func fromParameter(p *pb.InferParameter) parameter {
 		}
 		return parameter{kind: 'i', i: int64(x.Uint64Param)}
 	case *pb.InferParameter_DoubleParam:
-		return parameter{kind: 'f'}
+		return parameter{kind: 'f', s: strconv.FormatFloat(x.DoubleParam, 'f', -1, 64)}
 	case *pb.InferParameter_StringParam:
-		return parameter{kind: 's'}
+		return parameter{kind: 's', s: x.StringParam}
 	}
 	return parameter{}
 }

@@ -249,10 +249,10 @@ func (p *parser) parameter() (parameter, error) {
 		if i, perr := strconv.ParseInt(string(text), 10, 64); err == nil && whole && perr == nil {
 			return parameter{kind: 'i', i: i}, nil
 		}
-		return parameter{kind: 'f'}, err
+		return parameter{kind: 'f', s: string(text)}, err
 	}
-	_, err := p.Skip()
-	return parameter{}, err
+	text, err := p.Skip()
+	return parameter{s: string(text)}, err
 }
 
 // encodeInfer encodes a response as JSON, followed by the outputs that were requested in binary form.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -48,6 +49,7 @@ type request struct {
 	call    serving.Call
 	timeout time.Duration
 	outputs []string // names of the requested outputs; empty means only the prediction
+	implied []string // outputs that the parameters quantiles and stale ask for
 	classes int      // number of most likely classes to return as strings; 0 returns the predictions
 	fresh   bool     // include the version's creation time and watermark in the response
 }
@@ -57,7 +59,8 @@ type request struct {
 const paramConstant = "constant"
 
 // The request parameter paramFresh adds paramCreated and paramWatermark, in Unix milliseconds, to the response. The
-// model metadata always has them. paramStale is set on every stale response.
+// model metadata always has them. paramStale is set on every stale response; in a request, it asks for an
+// answer to rows beyond a forecast's horizon.
 const (
 	paramFresh     = "freshness"
 	paramCreated   = "created_ms"
@@ -121,6 +124,15 @@ func isBoolParam(name string) bool { return name == paramConstant || name == par
 // answer runs a request. protocol is the label for metrics.
 func (e *edge) answer(ctx context.Context, protocol string, r *request) (*answer, error) {
 	start := time.Now()
+	slices.Sort(r.implied) // the parameters of a gRPC request have no order
+	for _, name := range r.implied {
+		if r.outputs == nil {
+			r.outputs = []string{serving.OutputName}
+		}
+		if !slices.Contains(r.outputs, name) {
+			r.outputs = append(r.outputs, name)
+		}
+	}
 	for i, o := range r.outputs {
 		if slices.Contains(r.outputs[:i], o) {
 			err := tidemill.Invalid("output %s is requested twice", "", serving.Quote(o))
@@ -154,12 +166,13 @@ func noDatatype(input string) error {
 
 // Parameters that clients may send. Unknown ones are ignored, as the protocol requires.
 const (
-	paramTimeout  = "timeout" // request timeout in microseconds
-	paramPriority = "priority"
-	paramOthers   = "other_columns"  // comma-separated columns that the client has, but does not send
-	paramLengths  = "lengths"        // parameter of a list input: the length of each row
-	paramNulls    = "nulls"          // parameter of an input: the positions of its missing elements
-	paramClasses  = "classification" // parameter of an output: the number of most likely classes to return
+	paramTimeout   = "timeout" // request timeout in microseconds
+	paramPriority  = "priority"
+	paramOthers    = "other_columns"  // comma-separated columns that the client has, but does not send
+	paramQuantiles = "quantiles"      // comma-separated levels; the response gets an output for each
+	paramLengths   = "lengths"        // parameter of a list input: the length of each row
+	paramNulls     = "nulls"          // parameter of an input: the positions of its missing elements
+	paramClasses   = "classification" // parameter of an output: the number of most likely classes to return
 )
 
 // parameter is the value of a request parameter, from either gRPC or HTTP.
@@ -167,7 +180,7 @@ type parameter struct {
 	kind byte // type of the value: 'b' for a boolean, 'i' for an integer, 's' for a string, 'f' for another number
 	i    int64
 	b    bool
-	s    string
+	s    string // the string, or the JSON of another value
 }
 
 // take validates and applies a request parameter.
@@ -196,6 +209,18 @@ func (r *request) take(name string, p parameter) error {
 			return nil
 		}
 		want = "a whole number or a string"
+	case paramQuantiles:
+		names, err := predict.ParseQuantiles(p.s)
+		r.implied = append(slices.DeleteFunc(r.implied, func(name string) bool { return name != predict.StaleOutput }), names...)
+		return err
+	case paramStale:
+		if p.kind == 'b' {
+			if p.b && !slices.Contains(r.implied, predict.StaleOutput) {
+				r.implied = append(r.implied, predict.StaleOutput)
+			}
+			return nil
+		}
+		want = "true or false"
 	case paramFresh:
 		if p.kind == 'b' {
 			r.fresh = p.b

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rpc"
+	"github.com/tidemill/tidemill/internal/tensor"
 	"github.com/tidemill/tidemill/serving"
 	pb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
@@ -63,7 +64,7 @@ func versionSpec(model string, version int64) *pb.ModelSpec {
 
 // answer looks up the requested version, builds the inputs with the given callback, and predicts. The callback's second
 // argument is a function to which it reports the memory that the inputs need in addition to the message.
-func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
+func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method string, outputs []string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
@@ -90,17 +91,16 @@ func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method 
 		return nil, nil, err
 	}
 	made = true
-	a, err = p.s.Call(ctx, &serving.Call{Protocol: protocolGRPC, Model: model, Version: version, Inputs: inputs})
+	a, err = p.s.Call(ctx, &serving.Call{Protocol: protocolGRPC, Model: model, Version: version, Inputs: inputs, Made: outputs})
 	return d, a, err
 }
 
 func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) (*pb.PredictResponse, error) {
-	for i, name := range in.GetOutputFilter() {
-		if name != "prediction" || i > 0 {
-			return nil, tidemill.Invalid("output_filter %s", "the one output is called prediction", strconv.Quote(shorten(name)))
-		}
+	named, err := namedOutputs(in.GetOutputFilter())
+	if err != nil {
+		return nil, err
 	}
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "predict", func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
+	d, a, err := p.answer(ctx, in.GetModelSpec(), "predict", named, func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
 		if len(in.GetInputs()) > maxNames {
 			return nil, manyNames()
 		}
@@ -132,7 +132,16 @@ func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) 
 	if a.Outputs > 1 {
 		out.TensorShape.Dim = append(out.TensorShape.Dim, &pb.TensorShapeProto_Dim{Size: int64(a.Outputs)})
 	}
-	return &pb.PredictResponse{Outputs: map[string]*pb.TensorProto{d.Output.Name: out}, ModelSpec: versionSpec(d.Model, a.Version)}, nil
+	outputs := map[string]*pb.TensorProto{d.Output.Name: out}
+	for _, m := range a.Made {
+		col, err := tensor.Decode(m.Datatype, m.Raw, m.Nulls, a.Rows)
+		if err != nil {
+			return nil, err
+		}
+		outputs[m.Name] = outputTensor(col)
+		col.Release()
+	}
+	return &pb.PredictResponse{Outputs: outputs, ModelSpec: versionSpec(d.Model, a.Version)}, nil
 }
 
 // fromTensor reads the elements of a tensor. It keeps the message's slices.
@@ -171,7 +180,7 @@ func fromTensor(t *pb.TensorProto) *values {
 }
 
 func (p *predictionService) Classify(ctx context.Context, in *pb.ClassificationRequest) (*pb.ClassificationResponse, error) {
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "classify", examples(in.GetInput()))
+	d, a, err := p.answer(ctx, in.GetModelSpec(), "classify", nil, examples(in.GetInput()))
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +200,7 @@ func classifications(d *serving.Description, a *serving.Answer) *pb.Classificati
 }
 
 func (p *predictionService) Regress(ctx context.Context, in *pb.RegressionRequest) (*pb.RegressionResponse, error) {
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "regress", examples(in.GetInput()))
+	d, a, err := p.answer(ctx, in.GetModelSpec(), "regress", nil, examples(in.GetInput()))
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jsonread"
+	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -27,6 +28,8 @@ type body struct {
 	inputs    json.RawMessage   // an object of columns, or a single column
 	examples  []json.RawMessage // one object per row
 	context   json.RawMessage   // an object of values that all examples share
+	quantiles json.RawMessage   // levels of the quantiles to return
+	stale     bool              // whether rows beyond a forecast's horizon are answered
 	rows      int               // maximum number of rows in a request
 }
 
@@ -44,6 +47,8 @@ func parse(data []byte, rows int) (*body, error) {
 			b.inputs, err = r.Skip()
 		case "examples":
 			b.examples, err = elements(&r, rows)
+		case "quantiles", predict.StaleOutput:
+			err = b.readOutputs(&r, key)
 		case "context":
 			b.context, err = r.Skip()
 		default:

@@ -96,6 +96,13 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (an
 	if err := checkMethod(d, verb); err != nil {
 		return nil, err
 	}
+	outputs, err := b.outputs()
+	if err != nil {
+		return nil, err
+	}
+	if outputs != nil && verb != "predict" {
+		return nil, tidemill.Invalid("the method %s has no quantiles and no stale answers", "use the method predict", verb)
+	}
 	rows := true
 	var inputs []serving.Input
 	if verb == "predict" {
@@ -109,7 +116,7 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (an
 		return nil, err
 	}
 	made = true
-	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs})
+	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs})
 	if err != nil {
 		return nil, err
 	}
@@ -118,6 +125,12 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (an
 		return map[string]any{"results": classified(d, a)}, nil
 	case verb == "regress":
 		return map[string]any{"results": predictions(a)}, nil
+	case outputs != nil && rows:
+		all, err := withOutputs(a, true)
+		return map[string]any{"predictions": all}, err
+	case outputs != nil:
+		all, err := withOutputs(a, false)
+		return map[string]any{"outputs": all}, err
 	case rows:
 		return map[string]any{"predictions": predictions(a)}, nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Exported is the result of export.
@@ -71,7 +72,7 @@ func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exporte
 	}
 	out := &Exported{Model: model, Version: m.Version.Number, File: f.Path}
 	out.Probes = slices.ContainsFunc(m.Blobs, func(b snapshot.Blob) bool { return b.Kind == snapshot.KindProbes })
-	for _, column := range m.Spec.Columns {
+	for _, column := range windowed.Columns(&m.Spec) {
 		if column.Expr == "" {
 			out.Windows = append(out.Windows, column.Name)
 		}

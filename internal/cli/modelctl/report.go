@@ -51,6 +51,12 @@ func NewReport(ctx context.Context, o predict.Options, metrics replay.Options) (
 		}
 	}
 	drawn := out.page(o.Path)
+	if o.Path == "" && out.History.Label.Type == tidemill.Regression {
+		// The report is complete without these charts, so a model that cannot be evaluated is no error.
+		if e, err := c.History.Curves(ctx, model); err == nil {
+			drawn.Forecasts = chart.Forecasts(e.Label.Column, e.Diagnostics.Tracks, e.Diagnostics.TrackShare)
+		}
+	}
 	rows, past := drawn.Figures()
 	out.Figures = slices.Concat(rows, past)
 	out.Page = drawn

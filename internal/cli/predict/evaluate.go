@@ -42,6 +42,10 @@ func Evaluate(ctx context.Context, o Options, metrics replay.Options) (*replay.E
 			ans, err := q.pinned.Predict(ctx, rows)
 			return ans.Less(r.Spec.Label.Offset), q.addRemedy(ctx, err)
 		},
+		Named: func(ctx context.Context, rows arrow.RecordBatch, names []string) ([]float32, []arrow.Array, error) {
+			ans, err := q.pinned.Predict(ctx, rows, names...)
+			return ans.Less(r.Spec.Label.Offset), ans.Named, q.addRemedy(ctx, err)
+		},
 	}
 	if onTopic {
 		return e.OnTopic(requests, o.Path)

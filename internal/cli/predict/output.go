@@ -34,6 +34,7 @@ func Write(ctx context.Context, o Options, path string, newParquet input.NewParq
 	if err != nil {
 		return Written{}, err
 	}
+	out.named = q.named
 	err = out.close(q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
 		ans, err := q.request(ctx, columns, c)
 		if err != nil {
@@ -53,6 +54,7 @@ type output struct {
 	w          file.Writer // nil until the first rows are added
 	schema     *arrow.Schema
 	rows       int64
+	named      []string // names of the named outputs
 }
 
 // newOutput creates an output table. The extension of name selects the format.
@@ -69,7 +71,7 @@ func newOutput(name string, newParquet input.NewParquet) (*output, error) {
 }
 
 // add writes rows with the added columns prediction and version. A multiclass model has prediction_0, prediction_1 and so
-// on instead of prediction.
+// on instead of prediction. The named outputs precede the version.
 func (s *output) add(c file.Chunk, ans oipclient.Answer) error {
 	if s.w == nil {
 		if err := s.begin(c.Rows.Schema(), ans); err != nil {
@@ -81,6 +83,7 @@ func (s *output) add(c file.Chunk, ans oipclient.Answer) error {
 	for k := range ans.Outputs {
 		columns = append(columns, predictionColumn(ans, k))
 	}
+	columns = append(columns, ans.Named...)
 	b := array.NewInt64Builder(memory.DefaultAllocator)
 	for range n {
 		b.Append(ans.Version)
@@ -135,6 +138,10 @@ func (s *output) begin(rows *arrow.Schema, first oipclient.Answer) (err error) {
 		if outputs > 1 {
 			add(fmt.Sprintf("prediction_%d", k), arrow.PrimitiveTypes.Float32)
 		}
+	}
+	for k, col := range first.Named {
+		add(s.named[k], col.DataType())
+		fields[len(fields)-1].Nullable = true
 	}
 	add("version", arrow.PrimitiveTypes.Int64)
 	s.schema = arrow.NewSchema(fields, nil)

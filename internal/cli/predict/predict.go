@@ -2,16 +2,23 @@ package predict
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
+
+	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/oipclient"
+	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source/file"
+	source "github.com/tidemill/tidemill/internal/source/rows"
+	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Options selects a model and the rows to predict.
@@ -35,6 +42,10 @@ type Options struct {
 	// Replay, if true, computes windowed aggregates from the input itself, so that a row's aggregates include the input
 	// rows before it.
 	Replay bool
+	// Quantiles lists the levels of the label's quantiles to request.
+	Quantiles []float64
+	// Stale asks for answers to rows beyond a forecast's horizon.
+	Stale bool
 
 	Console display.Console
 }
@@ -50,6 +61,39 @@ type Prediction struct {
 	Prediction any `json:"prediction"`
 	// Text is Prediction formatted for people.
 	Text string `json:"-"`
+	// Named holds the further outputs that were requested. Each is a field of the JSON object.
+	Named []Named `json:"-"`
+}
+
+// Named is the value of a named output, such as a quantile, for one row.
+type Named struct {
+	Name, Text string
+	JSON       []byte
+}
+
+// MarshalJSON implements json.Marshaler.
+func (p Prediction) MarshalJSON() ([]byte, error) {
+	type plain Prediction
+	b, err := json.Marshal(plain(p))
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range p.Named {
+		b = fmt.Appendf(b[:len(b)-1], ",%q:%s}", n.Name, n.JSON)
+	}
+	return b, nil
+}
+
+// namedOf returns the named outputs of row i.
+func (q *session) namedOf(ans oipclient.Answer, i int) (all []Named) {
+	for k, col := range ans.Named {
+		n := Named{Name: q.named[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
+		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
+			n.Text = fmt.Sprintf("%.4g", numbers.Value(i))
+		}
+		all = append(all, n)
+	}
+	return all
 }
 
 // Run requests a prediction for each row. It calls the function each once per prediction, in the order of the rows.
@@ -65,7 +109,7 @@ func Run(ctx context.Context, o Options, each func(Prediction) error) error {
 			return err
 		}
 		for i := range int(c.Rows.NumRows()) {
-			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: jsonValue(ans, i), Text: formatPrediction(ans, i)}
+			p := Prediction{Row: c.First + int64(i), Version: ans.Version, Cut: ans.Cut, Prediction: jsonValue(ans, i), Text: formatPrediction(ans, i), Named: q.namedOf(ans, i)}
 			if err := each(p); err != nil {
 				return err
 			}
@@ -79,10 +123,18 @@ func open(ctx context.Context, o *Options) (context.Context, *session, error) {
 	if len(o.Rows) > 0 && o.Path != "" {
 		return ctx, nil, tidemill.Invalid("--row and --file cannot be combined", "give one or the other")
 	}
+	named, err := predict.QuantileOutputs(o.Quantiles)
+	if err != nil {
+		return ctx, nil, err
+	}
+	if o.Stale {
+		named = append(named, predict.StaleOutput)
+	}
 	ctx, q, err := newSession(ctx, o)
 	if err != nil {
 		return ctx, nil, err
 	}
+	q.named = named
 	if err := q.openInput(); err != nil {
 		q.close()
 		return ctx, nil, err
@@ -108,7 +160,8 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 		return err
 	}
 	defer rows.Close()
-	if windows := q.signature.Windows(rows.Schema()); len(windows) > 0 && name != "--row" && !q.explains && q.file == nil {
+	forecasts := slices.ContainsFunc(q.signature.Fills, func(in oipclient.Input) bool { return strings.HasSuffix(in.Name, windowed.BeyondSuffix) })
+	if windows := q.signature.Windows(rows.Schema()); len(windows) > 0 && !forecasts && name != "--row" && !q.explains && q.file == nil {
 		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.Clip(strings.Join(windows, ", "), 80))
 	}
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {

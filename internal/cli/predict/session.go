@@ -36,6 +36,7 @@ type session struct {
 	in   io.Reader
 	opts file.Options // Options.Read, completed with the input's format and the types of the model's columns
 
+	named     []string              // named outputs to request besides the prediction
 	explains  bool                  // whether the requests are for explanations
 	pins      bool                  // whether one stored version answers all rows
 	pinned    *oipclient.Pinned     // the version that predicts all rows, if the session pins one; set by describe
@@ -157,13 +158,13 @@ func (q *session) describe(ctx context.Context) error {
 // request returns the predictions of one chunk of rows.
 func (q *session) request(ctx context.Context, columns []string, c file.Chunk) (oipclient.Answer, error) {
 	if q.pins {
-		ans, err := q.pinned.Predict(ctx, c.Rows)
+		ans, err := q.pinned.Predict(ctx, c.Rows, q.named...)
 		return ans, q.addRemedy(ctx, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 	defer cancel()
 	ans, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.Answer, error) {
-		return q.client.Predict(ctx, q.model, q.version, columns, c.Rows)
+		return q.client.Predict(ctx, q.model, q.version, columns, c.Rows, q.named...)
 	})
 	if err != nil {
 		return ans, q.addRemedy(ctx, err)

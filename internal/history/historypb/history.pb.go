@@ -1156,6 +1156,7 @@ type Evaluation struct {
 	Curve           []*Point     `protobuf:"bytes,25,rep,name=curve,proto3" json:"curve,omitempty"`                                           // empty unless the label is binary and both classes occur
 	Diagnostics     *Diagnostics `protobuf:"bytes,26,opt,name=diagnostics,proto3" json:"diagnostics,omitempty"`
 	Notes           []string     `protobuf:"bytes,27,rep,name=notes,proto3" json:"notes,omitempty"`
+	Quantiles       *Quantiles   `protobuf:"bytes,28,opt,name=quantiles,proto3" json:"quantiles,omitempty"` // unset unless the model has quantiles
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1375,6 +1376,13 @@ func (x *Evaluation) GetDiagnostics() *Diagnostics {
 func (x *Evaluation) GetNotes() []string {
 	if x != nil {
 		return x.Notes
+	}
+	return nil
+}
+
+func (x *Evaluation) GetQuantiles() *Quantiles {
+	if x != nil {
+		return x.Quantiles
 	}
 	return nil
 }
@@ -1735,6 +1743,8 @@ type Diagnostics struct {
 	Confidence    []*Bin                 `protobuf:"bytes,2,rep,name=confidence,proto3" json:"confidence,omitempty"`                      // calibration of the most probable class
 	Fit           []*FitBin              `protobuf:"bytes,3,rep,name=fit,proto3" json:"fit,omitempty"`                                    // the rows of a regression, grouped by their prediction
 	Errors        []*ErrorBin            `protobuf:"bytes,4,rep,name=errors,proto3" json:"errors,omitempty"`                              // histogram of prediction minus label
+	Tracks        []*Track               `protobuf:"bytes,5,rep,name=tracks,proto3" json:"tracks,omitempty"`                              // forecasts of a job's series
+	TrackShare    float64                `protobuf:"fixed64,6,opt,name=track_share,json=trackShare,proto3" json:"track_share,omitempty"`  // share of the labels that the tracks' intervals are meant to hold
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1797,6 +1807,328 @@ func (x *Diagnostics) GetErrors() []*ErrorBin {
 	return nil
 }
 
+func (x *Diagnostics) GetTracks() []*Track {
+	if x != nil {
+		return x.Tracks
+	}
+	return nil
+}
+
+func (x *Diagnostics) GetTrackShare() float64 {
+	if x != nil {
+		return x.TrackShare
+	}
+	return 0
+}
+
+type Track struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Points        []*TrackPoint          `protobuf:"bytes,2,rep,name=points,proto3" json:"points,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Track) Reset() {
+	*x = Track{}
+	mi := &file_history_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Track) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Track) ProtoMessage() {}
+
+func (x *Track) ProtoReflect() protoreflect.Message {
+	mi := &file_history_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Track.ProtoReflect.Descriptor instead.
+func (*Track) Descriptor() ([]byte, []int) {
+	return file_history_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Track) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Track) GetPoints() []*TrackPoint {
+	if x != nil {
+		return x.Points
+	}
+	return nil
+}
+
+type TrackPoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Time          int64                  `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"` // local time, in milliseconds
+	Actual        float64                `protobuf:"fixed64,2,opt,name=actual,proto3" json:"actual,omitempty"`
+	Forecast      float64                `protobuf:"fixed64,3,opt,name=forecast,proto3" json:"forecast,omitempty"`
+	Low           float64                `protobuf:"fixed64,4,opt,name=low,proto3" json:"low,omitempty"`
+	High          float64                `protobuf:"fixed64,5,opt,name=high,proto3" json:"high,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrackPoint) Reset() {
+	*x = TrackPoint{}
+	mi := &file_history_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrackPoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrackPoint) ProtoMessage() {}
+
+func (x *TrackPoint) ProtoReflect() protoreflect.Message {
+	mi := &file_history_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrackPoint.ProtoReflect.Descriptor instead.
+func (*TrackPoint) Descriptor() ([]byte, []int) {
+	return file_history_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *TrackPoint) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *TrackPoint) GetActual() float64 {
+	if x != nil {
+		return x.Actual
+	}
+	return 0
+}
+
+func (x *TrackPoint) GetForecast() float64 {
+	if x != nil {
+		return x.Forecast
+	}
+	return 0
+}
+
+func (x *TrackPoint) GetLow() float64 {
+	if x != nil {
+		return x.Low
+	}
+	return 0
+}
+
+func (x *TrackPoint) GetHigh() float64 {
+	if x != nil {
+		return x.High
+	}
+	return 0
+}
+
+type Quantiles struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          int64                  `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
+	Pinball       float64                `protobuf:"fixed64,2,opt,name=pinball,proto3" json:"pinball,omitempty"`
+	Levels        []*QuantileLevel       `protobuf:"bytes,3,rep,name=levels,proto3" json:"levels,omitempty"`
+	Intervals     []*QuantileInterval    `protobuf:"bytes,4,rep,name=intervals,proto3" json:"intervals,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Quantiles) Reset() {
+	*x = Quantiles{}
+	mi := &file_history_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Quantiles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Quantiles) ProtoMessage() {}
+
+func (x *Quantiles) ProtoReflect() protoreflect.Message {
+	mi := &file_history_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Quantiles.ProtoReflect.Descriptor instead.
+func (*Quantiles) Descriptor() ([]byte, []int) {
+	return file_history_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Quantiles) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *Quantiles) GetPinball() float64 {
+	if x != nil {
+		return x.Pinball
+	}
+	return 0
+}
+
+func (x *Quantiles) GetLevels() []*QuantileLevel {
+	if x != nil {
+		return x.Levels
+	}
+	return nil
+}
+
+func (x *Quantiles) GetIntervals() []*QuantileInterval {
+	if x != nil {
+		return x.Intervals
+	}
+	return nil
+}
+
+type QuantileLevel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Level         float64                `protobuf:"fixed64,1,opt,name=level,proto3" json:"level,omitempty"`
+	Below         float64                `protobuf:"fixed64,2,opt,name=below,proto3" json:"below,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuantileLevel) Reset() {
+	*x = QuantileLevel{}
+	mi := &file_history_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuantileLevel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuantileLevel) ProtoMessage() {}
+
+func (x *QuantileLevel) ProtoReflect() protoreflect.Message {
+	mi := &file_history_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuantileLevel.ProtoReflect.Descriptor instead.
+func (*QuantileLevel) Descriptor() ([]byte, []int) {
+	return file_history_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *QuantileLevel) GetLevel() float64 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *QuantileLevel) GetBelow() float64 {
+	if x != nil {
+		return x.Below
+	}
+	return 0
+}
+
+type QuantileInterval struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Share         float64                `protobuf:"fixed64,1,opt,name=share,proto3" json:"share,omitempty"`
+	Coverage      float64                `protobuf:"fixed64,2,opt,name=coverage,proto3" json:"coverage,omitempty"`
+	Width         float64                `protobuf:"fixed64,3,opt,name=width,proto3" json:"width,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuantileInterval) Reset() {
+	*x = QuantileInterval{}
+	mi := &file_history_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuantileInterval) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuantileInterval) ProtoMessage() {}
+
+func (x *QuantileInterval) ProtoReflect() protoreflect.Message {
+	mi := &file_history_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuantileInterval.ProtoReflect.Descriptor instead.
+func (*QuantileInterval) Descriptor() ([]byte, []int) {
+	return file_history_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *QuantileInterval) GetShare() float64 {
+	if x != nil {
+		return x.Share
+	}
+	return 0
+}
+
+func (x *QuantileInterval) GetCoverage() float64 {
+	if x != nil {
+		return x.Coverage
+	}
+	return 0
+}
+
+func (x *QuantileInterval) GetWidth() float64 {
+	if x != nil {
+		return x.Width
+	}
+	return 0
+}
+
 type ClassCurve struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Class         string                 `protobuf:"bytes,1,opt,name=class,proto3" json:"class,omitempty"`
@@ -1807,7 +2139,7 @@ type ClassCurve struct {
 
 func (x *ClassCurve) Reset() {
 	*x = ClassCurve{}
-	mi := &file_history_proto_msgTypes[23]
+	mi := &file_history_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +2151,7 @@ func (x *ClassCurve) String() string {
 func (*ClassCurve) ProtoMessage() {}
 
 func (x *ClassCurve) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[23]
+	mi := &file_history_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +2164,7 @@ func (x *ClassCurve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClassCurve.ProtoReflect.Descriptor instead.
 func (*ClassCurve) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{23}
+	return file_history_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClassCurve) GetClass() string {
@@ -1860,7 +2192,7 @@ type FitBin struct {
 
 func (x *FitBin) Reset() {
 	*x = FitBin{}
-	mi := &file_history_proto_msgTypes[24]
+	mi := &file_history_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1872,7 +2204,7 @@ func (x *FitBin) String() string {
 func (*FitBin) ProtoMessage() {}
 
 func (x *FitBin) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[24]
+	mi := &file_history_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1885,7 +2217,7 @@ func (x *FitBin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FitBin.ProtoReflect.Descriptor instead.
 func (*FitBin) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{24}
+	return file_history_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FitBin) GetRows() int64 {
@@ -1920,7 +2252,7 @@ type ErrorBin struct {
 
 func (x *ErrorBin) Reset() {
 	*x = ErrorBin{}
-	mi := &file_history_proto_msgTypes[25]
+	mi := &file_history_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2264,7 @@ func (x *ErrorBin) String() string {
 func (*ErrorBin) ProtoMessage() {}
 
 func (x *ErrorBin) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[25]
+	mi := &file_history_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2277,7 @@ func (x *ErrorBin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorBin.ProtoReflect.Descriptor instead.
 func (*ErrorBin) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{25}
+	return file_history_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ErrorBin) GetFrom() float64 {
@@ -1978,7 +2310,7 @@ type ContenderList struct {
 
 func (x *ContenderList) Reset() {
 	*x = ContenderList{}
-	mi := &file_history_proto_msgTypes[26]
+	mi := &file_history_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2322,7 @@ func (x *ContenderList) String() string {
 func (*ContenderList) ProtoMessage() {}
 
 func (x *ContenderList) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[26]
+	mi := &file_history_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2335,7 @@ func (x *ContenderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ContenderList.ProtoReflect.Descriptor instead.
 func (*ContenderList) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{26}
+	return file_history_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ContenderList) GetContenders() []*Contender {
@@ -2028,7 +2360,7 @@ type Contender struct {
 
 func (x *Contender) Reset() {
 	*x = Contender{}
-	mi := &file_history_proto_msgTypes[27]
+	mi := &file_history_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2372,7 @@ func (x *Contender) String() string {
 func (*Contender) ProtoMessage() {}
 
 func (x *Contender) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[27]
+	mi := &file_history_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2385,7 @@ func (x *Contender) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contender.ProtoReflect.Descriptor instead.
 func (*Contender) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{27}
+	return file_history_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Contender) GetModel() string {
@@ -2119,7 +2451,7 @@ type Quality struct {
 
 func (x *Quality) Reset() {
 	*x = Quality{}
-	mi := &file_history_proto_msgTypes[28]
+	mi := &file_history_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +2463,7 @@ func (x *Quality) String() string {
 func (*Quality) ProtoMessage() {}
 
 func (x *Quality) ProtoReflect() protoreflect.Message {
-	mi := &file_history_proto_msgTypes[28]
+	mi := &file_history_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +2476,7 @@ func (x *Quality) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quality.ProtoReflect.Descriptor instead.
 func (*Quality) Descriptor() ([]byte, []int) {
-	return file_history_proto_rawDescGZIP(), []int{28}
+	return file_history_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Quality) GetRows() int64 {
@@ -2269,7 +2601,8 @@ const file_history_proto_rawDesc = "" +
 	"\x04list\x18\x05 \x01(\v2\x1e.tidemill.history.v1.ValueListH\x00R\x04listB\x05\n" +
 	"\x03any\"=\n" +
 	"\tValueList\x120\n" +
-	"\x05items\x18\x01 \x03(\v2\x1a.tidemill.history.v1.ValueR\x05items\"\xe9\t\n" +
+	"\x05items\x18\x01 \x03(\v2\x1a.tidemill.history.v1.ValueR\x05items\"\xa7\n" +
+	"\n" +
 	"\n" +
 	"Evaluation\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x03R\aversion\x120\n" +
@@ -2303,7 +2636,8 @@ const file_history_proto_rawDesc = "" +
 	"\rconstant_rmse\x18\x18 \x01(\x01H\x0fR\fconstantRmse\x88\x01\x01\x120\n" +
 	"\x05curve\x18\x19 \x03(\v2\x1a.tidemill.history.v1.PointR\x05curve\x12B\n" +
 	"\vdiagnostics\x18\x1a \x01(\v2 .tidemill.history.v1.DiagnosticsR\vdiagnostics\x12\x14\n" +
-	"\x05notes\x18\x1b \x03(\tR\x05notesB\v\n" +
+	"\x05notes\x18\x1b \x03(\tR\x05notes\x12<\n" +
+	"\tquantiles\x18\x1c \x01(\v2\x1e.tidemill.history.v1.QuantilesR\tquantilesB\v\n" +
 	"\t_log_lossB\x14\n" +
 	"\x12_constant_log_lossB\x06\n" +
 	"\x04_aucB\x14\n" +
@@ -2356,14 +2690,39 @@ const file_history_proto_rawDesc = "" +
 	"\tprecision\x18\x02 \x01(\x01R\tprecision\x12\x16\n" +
 	"\x06recall\x18\x03 \x01(\x01R\x06recall\x12.\n" +
 	"\x13false_positive_rate\x18\x04 \x01(\x01R\x11falsePositiveRate\x12\x14\n" +
-	"\x05share\x18\x05 \x01(\x01R\x05share\"\xf1\x01\n" +
+	"\x05share\x18\x05 \x01(\x01R\x05share\"\xc6\x02\n" +
 	"\vDiagnostics\x12B\n" +
 	"\fclass_curves\x18\x01 \x03(\v2\x1f.tidemill.history.v1.ClassCurveR\vclassCurves\x128\n" +
 	"\n" +
 	"confidence\x18\x02 \x03(\v2\x18.tidemill.history.v1.BinR\n" +
 	"confidence\x12-\n" +
 	"\x03fit\x18\x03 \x03(\v2\x1b.tidemill.history.v1.FitBinR\x03fit\x125\n" +
-	"\x06errors\x18\x04 \x03(\v2\x1d.tidemill.history.v1.ErrorBinR\x06errors\"T\n" +
+	"\x06errors\x18\x04 \x03(\v2\x1d.tidemill.history.v1.ErrorBinR\x06errors\x122\n" +
+	"\x06tracks\x18\x05 \x03(\v2\x1a.tidemill.history.v1.TrackR\x06tracks\x12\x1f\n" +
+	"\vtrack_share\x18\x06 \x01(\x01R\n" +
+	"trackShare\"T\n" +
+	"\x05Track\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x127\n" +
+	"\x06points\x18\x02 \x03(\v2\x1f.tidemill.history.v1.TrackPointR\x06points\"z\n" +
+	"\n" +
+	"TrackPoint\x12\x12\n" +
+	"\x04time\x18\x01 \x01(\x03R\x04time\x12\x16\n" +
+	"\x06actual\x18\x02 \x01(\x01R\x06actual\x12\x1a\n" +
+	"\bforecast\x18\x03 \x01(\x01R\bforecast\x12\x10\n" +
+	"\x03low\x18\x04 \x01(\x01R\x03low\x12\x12\n" +
+	"\x04high\x18\x05 \x01(\x01R\x04high\"\xba\x01\n" +
+	"\tQuantiles\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x18\n" +
+	"\apinball\x18\x02 \x01(\x01R\apinball\x12:\n" +
+	"\x06levels\x18\x03 \x03(\v2\".tidemill.history.v1.QuantileLevelR\x06levels\x12C\n" +
+	"\tintervals\x18\x04 \x03(\v2%.tidemill.history.v1.QuantileIntervalR\tintervals\";\n" +
+	"\rQuantileLevel\x12\x14\n" +
+	"\x05level\x18\x01 \x01(\x01R\x05level\x12\x14\n" +
+	"\x05below\x18\x02 \x01(\x01R\x05below\"Z\n" +
+	"\x10QuantileInterval\x12\x14\n" +
+	"\x05share\x18\x01 \x01(\x01R\x05share\x12\x1a\n" +
+	"\bcoverage\x18\x02 \x01(\x01R\bcoverage\x12\x14\n" +
+	"\x05width\x18\x03 \x01(\x01R\x05width\"T\n" +
 	"\n" +
 	"ClassCurve\x12\x14\n" +
 	"\x05class\x18\x01 \x01(\tR\x05class\x120\n" +
@@ -2415,37 +2774,42 @@ func file_history_proto_rawDescGZIP() []byte {
 	return file_history_proto_rawDescData
 }
 
-var file_history_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_history_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_history_proto_goTypes = []any{
-	(*ModelRequest)(nil),  // 0: tidemill.history.v1.ModelRequest
-	(*JobRequest)(nil),    // 1: tidemill.history.v1.JobRequest
-	(*JudgedRequest)(nil), // 2: tidemill.history.v1.JudgedRequest
-	(*JudgedReply)(nil),   // 3: tidemill.history.v1.JudgedReply
-	(*Label)(nil),         // 4: tidemill.history.v1.Label
-	(*Version)(nil),       // 5: tidemill.history.v1.Version
-	(*Served)(nil),        // 6: tidemill.history.v1.Served
-	(*Change)(nil),        // 7: tidemill.history.v1.Change
-	(*LearningCurve)(nil), // 8: tidemill.history.v1.LearningCurve
-	(*Window)(nil),        // 9: tidemill.history.v1.Window
-	(*WeightedBin)(nil),   // 10: tidemill.history.v1.WeightedBin
-	(*Importance)(nil),    // 11: tidemill.history.v1.Importance
-	(*Column)(nil),        // 12: tidemill.history.v1.Column
-	(*Dependence)(nil),    // 13: tidemill.history.v1.Dependence
-	(*Value)(nil),         // 14: tidemill.history.v1.Value
-	(*ValueList)(nil),     // 15: tidemill.history.v1.ValueList
-	(*Evaluation)(nil),    // 16: tidemill.history.v1.Evaluation
-	(*MatrixRow)(nil),     // 17: tidemill.history.v1.MatrixRow
-	(*Threshold)(nil),     // 18: tidemill.history.v1.Threshold
-	(*Bin)(nil),           // 19: tidemill.history.v1.Bin
-	(*Class)(nil),         // 20: tidemill.history.v1.Class
-	(*Point)(nil),         // 21: tidemill.history.v1.Point
-	(*Diagnostics)(nil),   // 22: tidemill.history.v1.Diagnostics
-	(*ClassCurve)(nil),    // 23: tidemill.history.v1.ClassCurve
-	(*FitBin)(nil),        // 24: tidemill.history.v1.FitBin
-	(*ErrorBin)(nil),      // 25: tidemill.history.v1.ErrorBin
-	(*ContenderList)(nil), // 26: tidemill.history.v1.ContenderList
-	(*Contender)(nil),     // 27: tidemill.history.v1.Contender
-	(*Quality)(nil),       // 28: tidemill.history.v1.Quality
+	(*ModelRequest)(nil),     // 0: tidemill.history.v1.ModelRequest
+	(*JobRequest)(nil),       // 1: tidemill.history.v1.JobRequest
+	(*JudgedRequest)(nil),    // 2: tidemill.history.v1.JudgedRequest
+	(*JudgedReply)(nil),      // 3: tidemill.history.v1.JudgedReply
+	(*Label)(nil),            // 4: tidemill.history.v1.Label
+	(*Version)(nil),          // 5: tidemill.history.v1.Version
+	(*Served)(nil),           // 6: tidemill.history.v1.Served
+	(*Change)(nil),           // 7: tidemill.history.v1.Change
+	(*LearningCurve)(nil),    // 8: tidemill.history.v1.LearningCurve
+	(*Window)(nil),           // 9: tidemill.history.v1.Window
+	(*WeightedBin)(nil),      // 10: tidemill.history.v1.WeightedBin
+	(*Importance)(nil),       // 11: tidemill.history.v1.Importance
+	(*Column)(nil),           // 12: tidemill.history.v1.Column
+	(*Dependence)(nil),       // 13: tidemill.history.v1.Dependence
+	(*Value)(nil),            // 14: tidemill.history.v1.Value
+	(*ValueList)(nil),        // 15: tidemill.history.v1.ValueList
+	(*Evaluation)(nil),       // 16: tidemill.history.v1.Evaluation
+	(*MatrixRow)(nil),        // 17: tidemill.history.v1.MatrixRow
+	(*Threshold)(nil),        // 18: tidemill.history.v1.Threshold
+	(*Bin)(nil),              // 19: tidemill.history.v1.Bin
+	(*Class)(nil),            // 20: tidemill.history.v1.Class
+	(*Point)(nil),            // 21: tidemill.history.v1.Point
+	(*Diagnostics)(nil),      // 22: tidemill.history.v1.Diagnostics
+	(*Track)(nil),            // 23: tidemill.history.v1.Track
+	(*TrackPoint)(nil),       // 24: tidemill.history.v1.TrackPoint
+	(*Quantiles)(nil),        // 25: tidemill.history.v1.Quantiles
+	(*QuantileLevel)(nil),    // 26: tidemill.history.v1.QuantileLevel
+	(*QuantileInterval)(nil), // 27: tidemill.history.v1.QuantileInterval
+	(*ClassCurve)(nil),       // 28: tidemill.history.v1.ClassCurve
+	(*FitBin)(nil),           // 29: tidemill.history.v1.FitBin
+	(*ErrorBin)(nil),         // 30: tidemill.history.v1.ErrorBin
+	(*ContenderList)(nil),    // 31: tidemill.history.v1.ContenderList
+	(*Contender)(nil),        // 32: tidemill.history.v1.Contender
+	(*Quality)(nil),          // 33: tidemill.history.v1.Quality
 }
 var file_history_proto_depIdxs = []int32{
 	4,  // 0: tidemill.history.v1.JudgedReply.label:type_name -> tidemill.history.v1.Label
@@ -2466,28 +2830,33 @@ var file_history_proto_depIdxs = []int32{
 	20, // 15: tidemill.history.v1.Evaluation.classes:type_name -> tidemill.history.v1.Class
 	21, // 16: tidemill.history.v1.Evaluation.curve:type_name -> tidemill.history.v1.Point
 	22, // 17: tidemill.history.v1.Evaluation.diagnostics:type_name -> tidemill.history.v1.Diagnostics
-	23, // 18: tidemill.history.v1.Diagnostics.class_curves:type_name -> tidemill.history.v1.ClassCurve
-	19, // 19: tidemill.history.v1.Diagnostics.confidence:type_name -> tidemill.history.v1.Bin
-	24, // 20: tidemill.history.v1.Diagnostics.fit:type_name -> tidemill.history.v1.FitBin
-	25, // 21: tidemill.history.v1.Diagnostics.errors:type_name -> tidemill.history.v1.ErrorBin
-	21, // 22: tidemill.history.v1.ClassCurve.curve:type_name -> tidemill.history.v1.Point
-	27, // 23: tidemill.history.v1.ContenderList.contenders:type_name -> tidemill.history.v1.Contender
-	28, // 24: tidemill.history.v1.Contender.recent:type_name -> tidemill.history.v1.Quality
-	2,  // 25: tidemill.history.v1.History.Judged:input_type -> tidemill.history.v1.JudgedRequest
-	1,  // 26: tidemill.history.v1.History.Learned:input_type -> tidemill.history.v1.JobRequest
-	0,  // 27: tidemill.history.v1.History.Matters:input_type -> tidemill.history.v1.ModelRequest
-	0,  // 28: tidemill.history.v1.History.Curves:input_type -> tidemill.history.v1.ModelRequest
-	0,  // 29: tidemill.history.v1.History.Rivals:input_type -> tidemill.history.v1.ModelRequest
-	3,  // 30: tidemill.history.v1.History.Judged:output_type -> tidemill.history.v1.JudgedReply
-	8,  // 31: tidemill.history.v1.History.Learned:output_type -> tidemill.history.v1.LearningCurve
-	11, // 32: tidemill.history.v1.History.Matters:output_type -> tidemill.history.v1.Importance
-	16, // 33: tidemill.history.v1.History.Curves:output_type -> tidemill.history.v1.Evaluation
-	26, // 34: tidemill.history.v1.History.Rivals:output_type -> tidemill.history.v1.ContenderList
-	30, // [30:35] is the sub-list for method output_type
-	25, // [25:30] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	25, // 18: tidemill.history.v1.Evaluation.quantiles:type_name -> tidemill.history.v1.Quantiles
+	28, // 19: tidemill.history.v1.Diagnostics.class_curves:type_name -> tidemill.history.v1.ClassCurve
+	19, // 20: tidemill.history.v1.Diagnostics.confidence:type_name -> tidemill.history.v1.Bin
+	29, // 21: tidemill.history.v1.Diagnostics.fit:type_name -> tidemill.history.v1.FitBin
+	30, // 22: tidemill.history.v1.Diagnostics.errors:type_name -> tidemill.history.v1.ErrorBin
+	23, // 23: tidemill.history.v1.Diagnostics.tracks:type_name -> tidemill.history.v1.Track
+	24, // 24: tidemill.history.v1.Track.points:type_name -> tidemill.history.v1.TrackPoint
+	26, // 25: tidemill.history.v1.Quantiles.levels:type_name -> tidemill.history.v1.QuantileLevel
+	27, // 26: tidemill.history.v1.Quantiles.intervals:type_name -> tidemill.history.v1.QuantileInterval
+	21, // 27: tidemill.history.v1.ClassCurve.curve:type_name -> tidemill.history.v1.Point
+	32, // 28: tidemill.history.v1.ContenderList.contenders:type_name -> tidemill.history.v1.Contender
+	33, // 29: tidemill.history.v1.Contender.recent:type_name -> tidemill.history.v1.Quality
+	2,  // 30: tidemill.history.v1.History.Judged:input_type -> tidemill.history.v1.JudgedRequest
+	1,  // 31: tidemill.history.v1.History.Learned:input_type -> tidemill.history.v1.JobRequest
+	0,  // 32: tidemill.history.v1.History.Matters:input_type -> tidemill.history.v1.ModelRequest
+	0,  // 33: tidemill.history.v1.History.Curves:input_type -> tidemill.history.v1.ModelRequest
+	0,  // 34: tidemill.history.v1.History.Rivals:input_type -> tidemill.history.v1.ModelRequest
+	3,  // 35: tidemill.history.v1.History.Judged:output_type -> tidemill.history.v1.JudgedReply
+	8,  // 36: tidemill.history.v1.History.Learned:output_type -> tidemill.history.v1.LearningCurve
+	11, // 37: tidemill.history.v1.History.Matters:output_type -> tidemill.history.v1.Importance
+	16, // 38: tidemill.history.v1.History.Curves:output_type -> tidemill.history.v1.Evaluation
+	31, // 39: tidemill.history.v1.History.Rivals:output_type -> tidemill.history.v1.ContenderList
+	35, // [35:40] is the sub-list for method output_type
+	30, // [30:35] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_history_proto_init() }
@@ -2505,14 +2874,14 @@ func file_history_proto_init() {
 	file_history_proto_msgTypes[16].OneofWrappers = []any{}
 	file_history_proto_msgTypes[18].OneofWrappers = []any{}
 	file_history_proto_msgTypes[20].OneofWrappers = []any{}
-	file_history_proto_msgTypes[28].OneofWrappers = []any{}
+	file_history_proto_msgTypes[33].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_history_proto_rawDesc), len(file_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

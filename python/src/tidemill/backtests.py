@@ -16,6 +16,7 @@ from . import _deadline
 from ._program import failure, find_binary
 from ._stream import schema
 from .columns import to_table, write_arrow
+from .evaluated import coverage_of
 from .spec import JobSpec, Spec, document
 
 
@@ -40,6 +41,8 @@ class BacktestLoss:
     """The share of the rows that the constant baseline answered."""
     against: dict[str, Difference]
     """The differences to `"constant"`, to `"last known label"`, and to each earlier contender by its name."""
+    coverage: dict[float, float] = field(default_factory=dict, kw_only=True)
+    """For a model with quantiles: the share of the labels in the prediction intervals of 0.8 and 0.95."""
 
 
 @dataclass(frozen=True)
@@ -54,6 +57,8 @@ class BacktestScore:
     last_label: float
     contenders: dict[str, BacktestLoss]
     """The result of each contender by name, in the order in which they were given."""
+    seasonal_naive: float | None = field(default=None, kw_only=True)
+    """For series with a period: the loss of the label from one season earlier."""
 
 
 @dataclass(frozen=True)
@@ -172,5 +177,6 @@ def score(o: dict[str, Any]) -> BacktestScore:
     contenders = {}
     for c in o["contenders"]:
         against = {d["against"]: Difference(d["mean"], d["interval"] and tuple(d["interval"])) for d in c["differences"]}
-        contenders[c["name"]] = BacktestLoss(c["loss"], c["ungated"], c["constant_share"], against)
-    return BacktestScore(place(o["first"]), place(o["last"]), o["rows"], o["constant"], o["last_label"], contenders)
+        contenders[c["name"]] = BacktestLoss(c["loss"], c["ungated"], c["constant_share"], against, coverage=coverage_of(c))
+    first, last, naive = place(o["first"]), place(o["last"]), o.get("seasonal_naive")
+    return BacktestScore(first, last, o["rows"], o["constant"], o["last_label"], contenders, seasonal_naive=naive)

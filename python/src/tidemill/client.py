@@ -49,7 +49,7 @@ from .job import Job, JobStatus
 from .learned import Learned, learn
 from .models import Champion, Contender, Explanation, Version
 from .plots import plot
-from .predict import Predictions, Predictor, Question
+from .predict import Predictions, Predictor, Question, named_outputs
 from .remembered import plain, remembered
 from .spec import Spec, document
 
@@ -602,6 +602,8 @@ class Client:
         batch_rows: int = 256,
         explain: bool = False,
         context: Mapping[str, Any] | None = None,
+        quantiles: Sequence[float] | None = None,
+        stale: bool = False,
         timeout: float | None = None,
     ) -> Predictions:
         """Requests predictions for rows that have the topic's columns, or for one row given as a dict of values. Columns that
@@ -612,8 +614,12 @@ class Client:
         `batch_rows` is the number of rows per request; a model may allow fewer than 1024. With `explain`, the result's `made`
         holds the computed columns of each row, such as a card's number of payments in the last hour. `context` holds the
         columns that all rows share, such as the user for whom the rows are candidates; it is sent once per request.
+
+        For a regression, `quantiles` such as `[0.1, 0.9]` adds these quantiles of the label. A forecast refuses rows beyond its
+        horizon, unless `stale` is set; it then marks them. Both are in the result's `outputs`.
         """
-        return self._serving().ask(Question(model, version, rows, batch_rows, explain, context=context))
+        named = named_outputs(quantiles, stale)
+        return self._serving().ask(Question(model, version, rows, batch_rows, explain, context=context, named=named))
 
     @limited
     def contributions(
@@ -634,11 +640,14 @@ class Client:
         batch_rows: int = 256,
         explain: bool = False,
         context: Mapping[str, Any] | None = None,
+        quantiles: Sequence[float] | None = None,
+        stale: bool = False,
         timeout: float | None = None,
     ) -> Predictions:
         """Like `predict`, but runs in the caller's event loop."""
+        question = Question(model, version, rows, batch_rows, explain, context=context, named=named_outputs(quantiles, stale))
         with within(timeout):
-            return await self._serving().ask_async(Question(model, version, rows, batch_rows, explain, context=context))
+            return await self._serving().ask_async(question)
 
     @limited
     def inputs(self, model: str, version: int | None = None, *, timeout: float | None = None) -> dict[str, str]:

@@ -55,6 +55,8 @@ class Evaluation:
     """Warnings about the rows, such as windows that had no history."""
     group_auc: float | None = field(default=None, kw_only=True)
     """With `by`: the mean of the AUCs within each group of equal values, weighted by the groups' row counts."""
+    coverage: dict[float, float] = field(default_factory=dict, kw_only=True)
+    """For a model with quantiles: the share of the labels in the prediction intervals of 0.8 and 0.95."""
 
 
 @dataclass(frozen=True)
@@ -100,7 +102,13 @@ def evaluate(
         curve=tuple(threshold(p) for p in o.get("curve", ())),
         chosen={c["metric"]: threshold(c["threshold"]) if c["threshold"] else None for c in o.get("chosen_thresholds", ())},
         notes=tuple(o.get("notes", ())),
+        coverage=coverage_of(o),
     )
+
+
+def coverage_of(figures: dict[str, Any]) -> dict[float, float]:
+    """Returns the coverage of each prediction interval in the figures of an evaluation or a backtest."""
+    return {i["share"]: i["coverage"] for i in figures.get("quantiles", {}).get("intervals", ())}
 
 
 def threshold(point: dict[str, float]) -> Threshold:

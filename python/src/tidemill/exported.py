@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 import threading
 import weakref
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +28,7 @@ from .columns import Rows, is_row
 from .contributions import BATCH_ROWS, Contributions
 from .errors import CorruptError, InvalidError, NotFoundError
 from .evaluated import Evaluation, Importance, evaluate, importance, rows_file
-from .predict import Predictions, Predictor, Question
+from .predict import QUANTILE, STALE, Predictions, Predictor, Question, named_outputs
 
 MAGIC = b"\x89TMMODEL"
 
@@ -176,13 +176,15 @@ class ExportedModel:
         replay: bool = False,
         batch_rows: int = 256,
         context: Mapping[str, Any] | None = None,
+        quantiles: Sequence[float] | None = None,
+        stale: bool = False,
         timeout: float | None = None,
     ) -> Predictions:
         """Like `Client.predict`. If the model has windowed aggregates, the rows must contain them. With `replay`, the
         aggregates are instead computed from the rows, starting with empty windows; so begin one window before the first row
         of interest."""
         s = self._server()
-        q = Question(s.model, None, rows, batch_rows, context=context)
+        q = Question(s.model, None, rows, batch_rows, context=context, named=named_outputs(quantiles, stale))
         if not replay:
             return s.predictor.ask(q)
         if context:
@@ -190,12 +192,15 @@ class ExportedModel:
         empty = q.answer(s.predictor.inputs(s.model, None), [], s.version)
         with tempfile.TemporaryDirectory(prefix="tidemill-replay-") as folder:
             source, out = rows_file([rows] if is_row(rows) else rows, folder), str(Path(folder) / "scored.arrow")
-            if not run("predict", str(s.path), "--replay", "--file", source, "--output", out)["rows"]:
+            asked = [f"--{STALE}" if name == STALE else f"--quantiles={name.removeprefix(QUANTILE)}" for name in q.named]
+            if not run("predict", str(s.path), "--replay", "--file", source, "--output", out, *asked)["rows"]:
                 return empty
             with pa.OSFile(out) as f:
-                columns = pa.ipc.open_file(f).read_all().columns[-1 - len(empty.names()) : -1]  # the last column is the version
-        values = np.column_stack([c.to_numpy() for c in columns])
-        return dataclasses.replace(empty, values=values.reshape(-1, *empty.values.shape[1:]))
+                columns = pa.ipc.open_file(f).read_all().columns[:-1]  # the last column is the version
+        first = len(columns) - len(q.named)
+        values = np.column_stack([c.to_numpy() for c in columns[first - len(empty.names()) : first]])
+        outputs = pa.table(columns[first:], names=q.named) if q.named else None
+        return dataclasses.replace(empty, values=values.reshape(-1, *empty.values.shape[1:]), outputs=outputs)
 
     @limited
     def contributions(self, rows: Rows, *, words: bool = False, timeout: float | None = None) -> Contributions:

@@ -49,7 +49,7 @@ class _Cluster(Node, Protocol):
 
     def loaded(self, model: str, version: int) -> bool: ...
 
-    def predict(self, model: str, rows: Any) -> Predictions: ...
+    def predict(self, model: str, rows: Any, *, quantiles: Sequence[float] | None, stale: bool) -> Predictions: ...
 
     def contributions(self, model: str, rows: Any, *, words: bool) -> Contributions: ...
 
@@ -148,15 +148,23 @@ class Learned:
         return self._cluster._jobs.spec(self.model)
 
     @limited
-    def predict(self, rows: Any, *, replay: bool = False, timeout: float | None = None) -> Predictions:
+    def predict(
+        self,
+        rows: Any,
+        *,
+        replay: bool = False,
+        quantiles: Sequence[float] | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
+    ) -> Predictions:
         """Returns the predicted numbers for a regression, the probability of the second of two `classes`, or the
         probabilities of all classes. With `replay`, windowed aggregates are computed from these rows alone; see
-        `ExportedModel.predict`."""
+        `ExportedModel.predict`. `quantiles` and `stale` are as for `Client.predict`."""
         if self._file is not None or replay:
-            return self._exported().predict(rows, replay=replay)
+            return self._exported().predict(rows, replay=replay, quantiles=quantiles, stale=stale)
         if not self.served_version:
             self.check()
-        return self._cluster.predict(self.model, rows)
+        return self._cluster.predict(self.model, rows, quantiles=quantiles, stale=stale)
 
     def check(self) -> None:
         """Raises NotReadyError with the reason if no version serves."""

@@ -8,7 +8,7 @@ import json
 import math
 import time
 import unicodedata
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
@@ -27,6 +27,7 @@ from .errors import CorruptError, InvalidError, NotFoundError
 WHO = "serving node"
 KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
 MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
+QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the output that marks stale rows
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 
@@ -50,6 +51,15 @@ class Predictions:
     """The contribution of each column, if contributions were requested."""
     classes: tuple[str, ...] = field(default=(), kw_only=True)
     """For a multiclass model: the classes along the last axis of `values`. A later version may append further classes."""
+    outputs: pa.Table | None = field(default=None, kw_only=True)
+    """The further outputs that were requested: a column such as `quantile_0.9` for each of `quantiles`, and `stale`."""
+
+    @property
+    def quantiles(self) -> npt.NDArray[np.float64]:
+        """The requested quantiles of the label, with shape `[rows, quantiles]`. They are NaN if the model has none yet."""
+        table = pa.table({}) if self.outputs is None else self.outputs
+        columns = [table[name].to_numpy() for name in table.column_names if name.startswith(QUANTILE)]
+        return np.column_stack(columns) if columns else np.zeros((len(self), 0))
 
     def __len__(self) -> int:
         return len(self.values)
@@ -72,11 +82,13 @@ class Predictions:
         return [f"prediction_{k}" for k in range(self.values.shape[1])]
 
     def to_arrow(self) -> pa.Table:
-        """Returns the predictions and a column `version`."""
+        """Returns the predictions, the columns of `outputs`, and a column `version`."""
         columns = self.values.reshape(len(self.values), -1)
         arrays = [pa.array(np.ascontiguousarray(columns[:, k])) for k in range(columns.shape[1])]
-        arrays.append(pa.array(np.full(len(self.values), self.version, dtype=np.int64)))
-        return pa.table(dict(zip([*self.names(), "version"], arrays, strict=True)))
+        table = dict(zip(self.names(), arrays, strict=True))
+        if self.outputs is not None:
+            table.update(zip(self.outputs.column_names, self.outputs.columns, strict=True))
+        return pa.table({**table, "version": pa.array(np.full(len(self.values), self.version, dtype=np.int64))})
 
     def to_pandas(self) -> Any:
         """Returns the columns of `to_arrow` as a DataFrame, with the index of the request's rows."""
@@ -108,7 +120,9 @@ class Question:
         *,
         words: bool = False,
         context: Mapping[str, Any] | None = None,
+        named: Sequence[str] = (),
     ) -> None:
+        self.named = list(named)
         self.contributions, self.words, self.context = contributions, words, dict(context or {})
         if batch_rows < 1:
             raise InvalidError(f"batch_rows is {batch_rows} (give 1 or more)")
@@ -122,7 +136,7 @@ class Question:
 
     def row_request(self, meta: inference_pb2.ModelMetadataResponse) -> inference_pb2.ModelInferRequest | None:
         """Returns the request for one row of plain values, or None if `requests` is needed."""
-        row = None if self.explain or self.contributions or self.context else _row.single(self.rows)
+        row = None if self.explain or self.contributions or self.context or self.named else _row.single(self.rows)
         if row is None:
             return None
         inputs = {i.name: i for i in (*meta.inputs, *meta.optional_inputs)}
@@ -185,8 +199,8 @@ class Question:
                     tensor.parameters["nulls"].string_param = nulls
                 req.inputs.append(tensor)
                 req.raw_input_contents.append(data)
-            if self.explain:
-                for name in ["prediction", *(o.name for o in meta.optional_outputs)]:
+            if self.explain or self.named:
+                for name in ["prediction", *(o.name for o in meta.optional_outputs if self.explain), *self.named]:
                     req.outputs.add(name=name)
             if self.contributions:
                 req.outputs.add(name="prediction")
@@ -220,7 +234,26 @@ class Question:
         adds = contributed(self.model, version, answers, index, words=words) if self.contributions else None
         outputs = answers[0].outputs if answers else meta.outputs
         named = outputs[0].parameters["classes"].string_param if outputs and "classes" in outputs[0].parameters else "[]"
-        return Predictions(self.model, version, values, index, made, memory, adds, classes=tuple(json.loads(named)))
+        classes = tuple(json.loads(named))
+        return Predictions(self.model, version, values, index, made, memory, adds, classes=classes, outputs=self.outputs(answers))
+
+    def outputs(self, answers: Sequence[inference_pb2.ModelInferResponse]) -> pa.Table | None:
+        """Returns the named outputs, which are the last of each answer."""
+        if not self.named:
+            return None
+        columns = {}
+        for k, name in enumerate(self.named):
+            chunks = [column(a, len(a.outputs) - len(self.named) + k, a.outputs[0].shape[0]) for a in answers]
+            columns[name] = pa.chunked_array(chunks, pa.bool_() if name == STALE else pa.float64())
+        return pa.table(columns)
+
+
+def named_outputs(quantiles: Iterable[float] | None, stale: bool) -> list[str]:
+    """Returns the names of the outputs that the arguments `quantiles` and `stale` of `predict` ask for."""
+    levels = [] if quantiles is None else [float(level) for level in quantiles]
+    if not all(0 < level < 1 for level in levels) or len(set(levels)) < len(levels):
+        raise InvalidError(f"quantiles is {levels} (give different shares between 0 and 1, such as [0.1, 0.9])")
+    return [QUANTILE + np.format_float_positional(level) for level in levels] + [STALE] * stale
 
 
 def is_pandas(rows: Rows) -> bool:

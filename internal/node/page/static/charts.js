@@ -28,7 +28,7 @@ async function loadCharts(panel, path, parameters, revision) {
   }
 }
 
-// replaceCharts replaces a panel's content. It preserves open tables, their scroll position and the keyboard focus.
+// replaceCharts replaces a panel's content. It preserves the chosen series, open tables, their scroll position and the keyboard focus.
 function replaceCharts(panel, content) {
   const focusable = ["summary", ".values", ":scope > svg"];
   const before = new Map([...panel.querySelectorAll("figure")].map((figure) => [figure.dataset.key, {
@@ -36,7 +36,14 @@ function replaceCharts(panel, content) {
     scrollTop: figure.querySelector(".values")?.scrollTop,
     focus: focusable.find((selector) => figure.querySelector(selector) === document.activeElement),
   }]));
+  const series = panel.querySelector(".choices :checked");
+  const choosing = series === document.activeElement;
   panel.replaceChildren(content);
+  for (const choice of panel.querySelectorAll(".choices input")) {
+    if (choice.value !== series?.value) continue;
+    choice.checked = true;
+    if (choosing) choice.focus({ preventScroll: true });
+  }
   for (const figure of panel.querySelectorAll("figure")) {
     const svg = figure.querySelector(":scope > svg");
     if (svg?.dataset.at) addTooltip(figure, svg);
