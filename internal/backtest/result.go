@@ -192,6 +192,9 @@ func (p *player) caveats() (notes []string) {
 	if p.pages != nil && p.pages.Forgotten > 0 {
 		notes = append(notes, fmt.Sprintf("%d windowed values are missing, because there were more keys than train.max_rows allows", p.pages.Forgotten))
 	}
+	if s := &p.spec.Series; s.On() {
+		notes = append(notes, fmt.Sprintf("it forecasts with series: {by: [%s], step: %s}", strings.Join(s.By, ", "), s.Step))
+	}
 	if p.learner == nil {
 		return append(notes, "the result holds only if the file was not trained on the scored rows")
 	}

@@ -22,6 +22,7 @@ type delta struct {
 	// of a delta describe only those that are trained on.
 	blend blendState
 	bases []float32 // base of each row, which has been subtracted from its label
+	past  []float32 // scores of the base learners named slow and pairs with their past weights, [rows × 2]
 }
 
 // classDelta is the part of a delta that belongs to one class.
@@ -80,6 +81,7 @@ func (d *delta) walk(p *plan, c *codec) {
 	if p.forecasts > 0 {
 		d.blend.walk(c, p.forecasts)
 		c.sized32(&d.bases, d.rows)
+		c.sized32(&d.past, 2*d.rows)
 	}
 	if d.unset || d.rows == 0 || c.err != nil {
 		return

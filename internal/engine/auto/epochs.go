@@ -97,6 +97,9 @@ func (l *learned) advance(d *delta) {
 
 // nextEpoch makes the labels of all rows so far visible.
 func (l *learned) nextEpoch() {
+	if l.plan.forecasts > 0 {
+		l.past = append(append(l.past[:0], l.heads[0].slow...), l.heads[0].pairs...)
+	}
 	l.epoch++
 	l.epochs = epochs{began: l.rows, clocks: l.epochs.clocks[:0]}
 }

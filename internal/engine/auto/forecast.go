@@ -186,10 +186,10 @@ func (f *forecaster) Evaluate(in *engine.Inputs, look []engine.Lookup, params *e
 func (f *forecaster) answer(labels []float32) *engine.Result {
 	res, floor := &f.result, f.plan.floor(f.view.blend.labels.least)
 	res.Predictions, res.Losses = grow(res.Predictions, len(f.bases)), grow(res.Losses, len(labels))
-	next := 0
+	next, share := 0, f.view.errors.learnerShare()
 	for i, value := range f.bases {
 		if next < len(f.trained) && f.trained[next] == i {
-			value += f.mixed[next]
+			value += share * f.mixed[next]
 			next++
 		}
 		value = max(value, floor)
@@ -200,4 +200,31 @@ func (f *forecaster) answer(labels []float32) *engine.Result {
 		}
 	}
 	return res
+}
+
+// halfShareRows is the number of independent errors after which half of the learner's score is added to the base.
+const halfShareRows = 20
+
+// learnerShare returns the factor of the learner's score. It is well below 1 for a short series whose errors come in
+// long runs, because the learner fits single runs.
+func (e *errorState) learnerShare() float64 {
+	rows := float64(e.rows) * e.independence()
+	return rows / (rows + halfShareRows)
+}
+
+// A forecast is made one delay before its label is learned. Consecutive rows of a series have similar errors, so a base
+// learner that has seen the rows just before looks much better in training than it does in serving. The ensemble is
+// therefore fitted to the scores of the weights with which the epoch began. The network has no such copy, and is not used.
+
+// scorePast writes the scores of those weights to the delta. forward must have run.
+func (s *stepper) scorePast(n int) {
+	p, d, past := s.plan, &s.delta, s.view.past
+	d.past = grow(d.past, 2*n)
+	for i := range n {
+		var z [headSize]float64
+		copy(z[:], s.z[i*headSize:])
+		score := dot(past[:p.inputs], s.x[i*p.inputs:][:p.inputs])
+		z[1] = score / s.view.heads[0].sd
+		d.past[2*i], d.past[2*i+1] = float32(score), float32(score+dot(past[p.inputs:], z[:]))
+	}
 }

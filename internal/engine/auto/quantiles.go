@@ -34,18 +34,14 @@ var errorEdges = func() (edges [errorBins + 1]float64) {
 	return edges
 }()
 
-// keptPerRow and keptPerAging are the factors by which the running means and the counts forget.
-var (
-	keptPerRow   = kernel.Exp(-math.Ln2 / errorHalfLife)
-	keptPerAging = float32(kernel.Exp(-math.Ln2 * agedEvery / errorHalfLife))
-)
-
 // errorState holds the histograms, and the running means that scale them.
 type errorState struct {
 	rows           int64
 	weight         float64 // total weight behind the running means
 	unit           float64 // mean absolute error
 	mean, variance float64 // of the predictions
+	last           float64 // the previous error, in units
+	square, cross  float64 // means of an error's square, and of its product with the previous error
 	counts         [(len(sizeEdges) + 1) * errorBins]float32
 }
 
@@ -55,6 +51,9 @@ func (e *errorState) walk(c *codec) {
 	c.float(&e.unit)
 	c.float(&e.mean)
 	c.float(&e.variance)
+	c.float(&e.last)
+	c.float(&e.square)
+	c.float(&e.cross)
 	c.floats32(e.counts[:])
 }
 
@@ -75,7 +74,7 @@ func (e *errorState) add(prediction, label, weight float64) {
 		return
 	}
 	size, from := e.size(prediction), prediction-e.mean
-	e.weight = e.weight*keptPerRow + weight
+	e.weight = e.weight*(1-math.Ln2/e.halfLife()) + weight
 	share := weight / e.weight
 	e.unit += share * (math.Abs(miss) - e.unit)
 	e.mean += share * from
@@ -84,14 +83,19 @@ func (e *errorState) add(prediction, label, weight float64) {
 	bin := errorBins / 2
 	if e.unit > 0 {
 		bin, _ = slices.BinarySearch(errorEdges[1:errorBins], miss/e.unit)
+		z := clip(miss/e.unit, maxDeviations)
+		e.square += share * (z*z - e.square)
+		e.cross += share * (z*e.last - e.cross)
+		e.last = z
 	}
 	e.counts[size*errorBins+bin] += float32(weight)
 	e.rows++
 	if e.rows%agedEvery != 0 {
 		return
 	}
+	kept := float32(kernel.Exp(-math.Ln2 * agedEvery / min(errorHalfLife, 3*e.halfLife())))
 	for i, count := range e.counts {
-		e.counts[i] = count * keptPerAging
+		e.counts[i] = count * kept
 		if count < 1e-20 { // denormal numbers are slow
 			e.counts[i] = 0
 		}
@@ -136,7 +140,7 @@ func (s *stepper) Quantiles(dst []float64, predictions []float32, levels []float
 		}
 		size := e.size(float64(p))
 		for _, level := range levels[len(known[size]):] {
-			known[size] = append(known[size], e.unit*e.quantile(size, level))
+			known[size] = append(known[size], e.unit*e.widening()*e.quantile(size, level))
 		}
 		for k, miss := range known[size] {
 			out[k] = max(float64(p)+miss, floor)
@@ -161,7 +165,7 @@ func (l *learned) countErrors(d *delta) {
 		prediction, label := min(max(prediction, h.least), h.greatest), float64(d.labels[i])
 		if p.forecasts > 0 {
 			base := float64(d.bases[i])
-			prediction, label = max(prediction+base, p.floor(l.leastLabel())), label+base
+			prediction, label = max(base+l.errors.learnerShare()*prediction, p.floor(l.leastLabel())), label+base
 		}
 		l.errors.add(prediction, label, d.weights[i])
 	}
@@ -189,3 +193,22 @@ func (v *view) walkErrors(c *codec) {
 		v.blend.errors = make(series.Blend, series.BlendSize(v.plan.forecasts))
 	}
 }
+
+// halfLife returns the number of rows in which the running means halve; the counts take three times as many, up to the
+// same limit. A young job forgets faster, because its first errors are much larger than later ones. A unit that still
+// carried them would make the intervals too narrow as it falls.
+func (e *errorState) halfLife() float64 { return min(errorHalfLife, agedEvery+float64(e.rows)/16) }
+
+// independence returns the share of an independent error that each error is worth, given its correlation with the
+// previous one.
+func (e *errorState) independence() float64 {
+	if !(e.cross > 0) {
+		return 1
+	}
+	r := min(e.cross/e.square, 0.999)
+	return (1 - r) / (1 + r)
+}
+
+// widening returns the factor by which quantiles allow for the few independent errors behind the histograms, as Student's
+// distribution does for a small sample.
+func (e *errorState) widening() float64 { return min(1+2/(e.independence()*e.weight), 1.5) }
