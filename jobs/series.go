@@ -42,7 +42,7 @@ func (j *newJob) findSeries(ctx context.Context, s *tidemill.Spec) error {
 	if note != "" {
 		s.Choice.Notes = append(s.Choice.Notes, note)
 	}
-	autospec.UseKey(s)
+	autospec.UseSeries(s)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -177,16 +178,39 @@ func (x *SeriesSample) Constant(later *SeriesSample) (names []string) {
 	return names
 }
 
-// UseKey makes an input of each column that identifies the job's series and that Choose has left out. The ids of many
-// series look like row numbers in a small sample.
-func UseKey(s *tidemill.Spec) {
+// UseSeries makes inputs of the key and the time of the job's series, if Choose has left them out. In a small sample,
+// the ids of many series look like row numbers, and weekly times look as if they never changed.
+func UseSeries(s *tidemill.Spec) {
 	for i := range s.Choice.Columns {
 		u := &s.Choice.Columns[i]
-		if u.As == tidemill.AsLeftOut && !Ignored(*u) && valid(u.Name) && slices.Contains(s.Series.By, u.Name) {
+		switch {
+		case !s.Series.On() || u.As != tidemill.AsLeftOut || Ignored(*u) || !valid(u.Name+".weekday"):
+		case slices.Contains(s.Series.By, u.Name):
 			u.As, u.Why = tidemill.AsCategory, "it identifies a series"
 			s.Features = append(s.Features, tidemill.FeatureSpec{Column: u.Name, Hash: &tidemill.HashSpec{}})
+		case u.Name == s.Time.Column:
+			parts := calendarParts(s.Series.Step)
+			u.As, u.Why = tidemill.AsTime, "times: uses the "+listed(parts)+partsOnly
+			for _, part := range parts {
+				s.Features = append(s.Features, tidemill.FeatureSpec{Name: u.Name + "." + part, Column: u.Name, Part: part})
+			}
 		}
 	}
+}
+
+// calendarParts returns the parts of a time that vary from step to step.
+func calendarParts(step tidemill.Span) []string {
+	const day = 24 * time.Hour
+	parts := []string{tidemill.PartHour, tidemill.PartWeekday, tidemill.PartWeek, tidemill.PartMonth}
+	switch {
+	case step.Months > 0:
+		return parts[3:]
+	case step.Time >= 7*day:
+		return parts[2:]
+	case step.Time >= day:
+		return parts[1:]
+	}
+	return parts
 }
 
 func byText(by []string) string {
