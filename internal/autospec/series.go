@@ -184,6 +184,9 @@ func UseSeries(s *tidemill.Spec) {
 	for i := range s.Choice.Columns {
 		u := &s.Choice.Columns[i]
 		switch {
+		case u.As == tidemill.AsNumber && slices.Contains(s.Series.By, u.Name) && valid(u.Name+"="):
+			u.As, u.Why = tidemill.AsBoth, "it identifies a series"
+			s.Features = append(s.Features, tidemill.FeatureSpec{Name: u.Name + "=", Column: u.Name, Hash: &tidemill.HashSpec{}})
 		case !s.Series.On() || u.As != tidemill.AsLeftOut || Ignored(*u) || !valid(u.Name+".weekday"):
 		case slices.Contains(s.Series.By, u.Name):
 			u.As, u.Why = tidemill.AsCategory, "it identifies a series"

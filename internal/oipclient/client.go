@@ -21,6 +21,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/tensor"
+	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/serving/servingpb"
 )
 
@@ -71,6 +72,13 @@ type Description struct {
 	MaxRows int
 	// Time names the optional input column that holds the event time. It is "" if there is no such column.
 	Time string
+	// Watermark is the event time up to which the version was trained, in Unix milliseconds; 0 if it is unknown.
+	Watermark int64
+}
+
+// Forecasts reports whether the version forecasts series.
+func (d *Description) Forecasts() bool {
+	return slices.ContainsFunc(d.Fills, func(in Input) bool { return strings.HasSuffix(in.Name, windowed.BeyondSuffix) })
 }
 
 // Describe returns the Description of a model version. Version "" means the champion.
@@ -86,7 +94,7 @@ func (c *Client) Describe(ctx context.Context, model, version string) (Descripti
 		}
 		return in
 	}
-	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), ""}
+	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param()}
 	if v := m.Parameters["version"]; v != nil {
 		d.Version = v.GetInt64Param()
 	}

@@ -78,7 +78,7 @@ func (e *Evaluation) Remarks(count func(int64) string) []string {
 	add(e.Repeated, "repeat the id of an earlier row")
 	add(e.Refused, "have a value that the model cannot take")
 	if e.Stale > 0 {
-		out = append(out, count(e.Stale)+" of the rows are stale: they lie more than label.delay after the newest earlier label, and a request for them would be refused")
+		out = append(out, "the metrics include "+count(e.Stale)+" stale rows, which a request would have refused: no label was known that was just label.delay older")
 	}
 	return append(out, e.Notes...)
 }

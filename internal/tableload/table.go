@@ -39,6 +39,8 @@ type Config struct {
 	Seed  uint64 // seed for shuffling the rows
 	// KeepOrder keeps the files' order even if it seems to reveal the label.
 	KeepOrder bool
+	// InTime sorts rows that are not in time order, such as those of one series after another.
+	InTime bool
 	// Progress, if set, is called with the number of rows read so far.
 	Progress func(rows int64)
 }
@@ -143,7 +145,11 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 		err = &tidemill.InputError{Place: tidemill.Place{File: cfg.Files[0]}, What: "there are no rows", Remedy: "give a file with a row for each example"}
 	}
 	if err == nil && !cfg.KeepOrder {
-		if t.Order = t.order.Judge(t.labels, t.task()); t.Order.By != "" {
+		t.Order = t.order.Judge(t.labels, t.task())
+		if cfg.InTime && t.Order.Time == "" {
+			t.Order = cmp.Or(t.order.InTime(), t.Order)
+		}
+		if t.Order.By != "" {
 			if t.TooLarge = size > maxShuffled; !t.TooLarge {
 				err = t.arrange(ctx)
 			}

@@ -35,8 +35,24 @@ func (p *Plan) horizonGroup() int {
 // labelledTiles holds the newest tiles that have a label, in ascending order.
 type labelledTiles []int64
 
-// mostLabelled is the number of tiles in a labelledTiles. It bounds the number of wrong times that can be ignored.
-const mostLabelled = 32
+// mostLabelled is the number of tiles in a labelledTiles: more than two weeks of half hours.
+const mostLabelled = 1024
+
+func (l labelledTiles) has(tile int64) bool {
+	_, found := slices.BinarySearch(l, tile)
+	return found
+}
+
+// pastGaps returns the last step of the regular gap that follows a step with a label, or that step itself. A gap is
+// regular if the last two seasons had it too, as a weekend is in series of working days. No label is missing there.
+func (l labelledTiles) pastGaps(step, season int64) int64 {
+	for end := step + season - 1; step < end; step++ {
+		if next := step + 1; next-2*season < l[0] || l.has(next-season) || l.has(next-2*season) {
+			break
+		}
+	}
+	return step
+}
 
 func (l *labelledTiles) add(tile int64) {
 	at, found := slices.BinarySearch(*l, tile)
@@ -45,7 +61,7 @@ func (l *labelledTiles) add(tile int64) {
 	}
 	*l = slices.Insert(*l, at, tile)
 	if len(*l) > mostLabelled {
-		*l = slices.Delete(*l, 0, 1)
+		*l = (*l)[1:]
 	}
 }
 
@@ -62,20 +78,43 @@ func (l *labelledTiles) restore(page []float32) {
 // noLabel is the newest tile of a log without labels.
 const noLabel = math.MinInt64 / 2
 
-// newestLabel returns the newest tile with a label in m. It ignores a tile in the future that no other precedes closely,
-// because one wrong time would otherwise make every row look answerable.
-func (p *Plan) newestLabel(m *Pages) int64 {
+// newestLabel returns the newest tile up to which m has labels. It ignores those after the tile upTo.
+func (p *Plan) newestLabel(m *Pages, upTo int64) int64 {
 	g := &p.groups[p.horizon]
-	near := g.tiles
+	near, season := g.tiles, int64(0)
 	if g.series {
-		near = p.series.Long()
+		near, season = p.series.Long(), p.series.Season()
 	}
-	for at, tile := range slices.Backward(m.labelled) {
+	n, _ := slices.BinarySearch(m.labelled, upTo+1)
+	if n == 0 && len(m.labelled) == mostLabelled { // such old labels are no longer listed
+		return upTo
+	}
+	for at, tile := range slices.Backward(m.labelled[:n]) {
+		// A lone tile in the future is ignored, because one wrong time would make every row look answerable.
 		if at == 0 || tile-m.labelled[at-1] <= near || tile <= floor(time.Now().Add(day).UnixMilli(), g.tile) {
-			return tile
+			return m.labelled.pastGaps(tile, season)
 		}
 	}
 	return noLabel
+}
+
+// everyLabel is the value of newestLabel's argument upTo for a request.
+const everyLabel = math.MaxInt64 / 2
+
+// ingestHorizon records whether row i of the log is stale, and then that its label is known.
+func (p *Plan) ingestHorizon(m *Pages, i int, x labelSpan) {
+	r := &m.groups[p.horizon]
+	labelled := isNumber(r.labels[i])
+	switch {
+	case !p.groups[p.horizon].series:
+	case !labelled:
+		p.noteHorizon(&m.batchState, i, x, p.newestLabel(m, everyLabel))
+	case !m.LabelledAreFresh: // the row was forecast before any label after its origin had arrived
+		p.noteHorizon(&m.batchState, i, x, p.newestLabel(m, x.tile))
+	}
+	if labelled && !r.repeats(i) {
+		m.labelled.add(x.ownTile())
+	}
 }
 
 // BeyondColumn returns the name of the column that a job with series has for stale rows. It holds the number of steps
@@ -93,7 +132,7 @@ func (p *Plan) noteHorizon(m *batchState, i int, x labelSpan, newest int64) {
 	if !g.series {
 		newest += max(1, p.labels.age/4/g.tile)
 	}
-	if x.tile <= newest || m.LabelledAreFresh && isNumber(m.groups[p.horizon].labels[i]) {
+	if x.tile <= newest {
 		return
 	}
 	m.Stale++

@@ -294,10 +294,7 @@ func (p *Plan) ingestLabel(m *Pages, k, i int) {
 	pages, _ := m.groups[k].find(t, key, &x)
 	p.readLabels(&m.batchState, k, i, x, pages, p.delayRows())
 	if k == p.horizon {
-		p.noteHorizon(&m.batchState, i, x, p.newestLabel(m))
-		if isNumber(m.groups[k].labels[i]) && !m.groups[k].repeats(i) {
-			m.labelled.add(x.ownTile())
-		}
+		p.ingestHorizon(m, i, x)
 	}
 	if own := t.open(pageID(key, x.own), g.until(x.own), &m.clock); own != nil {
 		m.Beyond += g.addLabel(own, x, &m.groups[k], i, m.times[i])
@@ -335,7 +332,7 @@ func (p *Plan) lookupLabel(l *Looker, of []*Pages, k, i int) {
 			newest = floor(l.LabelsUpTo, g.tile)
 		}
 		for _, m := range of {
-			newest = max(newest, p.newestLabel(m))
+			newest = max(newest, p.newestLabel(m, everyLabel))
 		}
 		p.noteHorizon(&l.batchState, i, x, newest)
 	}

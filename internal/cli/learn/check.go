@@ -27,6 +27,9 @@ func (l *learner) check() error {
 	switch t.Order.By {
 	case t.Order.Time:
 		order = fmt.Sprintf("the table was sorted by %q, newest row first", t.Order.By)
+		if l.Table.InTime {
+			order = "the table was not in time order"
+		}
 	case l.Job.Label:
 		order = fmt.Sprintf("the table was grouped or sorted by the label %q, unlike future rows", t.Order.By)
 	}

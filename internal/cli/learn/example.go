@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
@@ -30,11 +31,15 @@ func (l *learner) examples(ctx context.Context, model string) (predict, curlLine
 		return "", "", err
 	}
 	defer conn.Close()
-	inputs, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() ([]oipclient.Input, error) { return oipclient.New(conn).Inputs(ctx, model, "") })
+	about, err := connect.WhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.Description, error) { return oipclient.New(conn).Describe(ctx, model, "") })
 	if err != nil {
 		return "", "", err
 	}
-	row := l.table.Example()
+	inputs, row := about.Wants, l.table.Example()
+	if about.Forecasts() && about.Time != "" { // without a time the request would be for the present, which may be beyond the horizon
+		at := time.UnixMilli(about.Watermark).Add(l.Job.Delay.Time).UTC().Format(time.RFC3339)
+		inputs, row[about.Time] = append(inputs, oipclient.Input{Name: about.Time, Datatype: "BYTES"}), strings.TrimSuffix(at, "T00:00:00Z")
+	}
 	var fields []string
 	type tensor struct {
 		Name     string `json:"name"`

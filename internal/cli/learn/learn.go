@@ -71,6 +71,7 @@ func Run(ctx context.Context, o Options, report func(*Result) error) error {
 func (l *learner) run(ctx context.Context) error {
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
+	l.Table.InTime = l.Job.Delay.Time > 0
 	table, err := tableload.Open(ctx, l.Table)
 	b.Done()
 	if err != nil {

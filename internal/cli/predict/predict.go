@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -18,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source/file"
 	source "github.com/tidemill/tidemill/internal/source/rows"
-	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Options selects a model and the rows to predict.
@@ -160,8 +158,7 @@ func (q *session) eachChunk(ctx context.Context, send func(columns []string, c f
 		return err
 	}
 	defer rows.Close()
-	forecasts := slices.ContainsFunc(q.signature.Fills, func(in oipclient.Input) bool { return strings.HasSuffix(in.Name, windowed.BeyondSuffix) })
-	if windows := q.signature.Windows(rows.Schema()); len(windows) > 0 && !forecasts && name != "--row" && !q.explains && q.file == nil {
+	if windows := q.signature.Windows(rows.Schema()); len(windows) > 0 && !q.signature.Forecasts() && name != "--row" && !q.explains && q.file == nil {
 		con.Notef("the rows are sent as independent requests, so they do not count in each other's windows (%s); add --replay to count them", display.Clip(strings.Join(windows, ", "), 80))
 	}
 	if at := q.signature.Time; at != "" && !rows.Schema().HasField(at) && name != "--row" {

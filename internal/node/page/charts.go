@@ -125,7 +125,7 @@ func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 	if s := m.Now.Served; s != nil && s.Version > e.Version {
 		note += " Later versions have too few such rows."
 	}
-	if s := m.Now.Served; s != nil && s.Delay != (tidemill.Delay{}).String() {
+	if s := m.Now.Served; s != nil && s.Delay != (tidemill.Delay{}).String() && e.Diagnostics.Tracks == nil {
 		note += " Unlike the served loss, these curves ignore the label delay."
 	}
 	if e.Positives != nil && len(e.Curve) == 0 {
