@@ -1,5 +1,5 @@
 // Package peers embeds the scripts that run other systems on the benchmark's rows, and the lock files that pin their
-// versions. Each system has its own lock file, and all are installed into one Python environment.
+// versions. Each system has its own lock file, and all but forecast.lock are installed into one Python environment.
 //
 // Each script runs one system once, in its own process, and prints one line of JSON. Their shared code is in peer.py.
 // The distributed peers run as several processes, as delayed.py describes. lock.py generates the lock files.
@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 )
 
-//go:embed peer.py vw.py tf.py tf_bare.py torch_peer.py torch_history.py delayed.py tf_ps.py torch_ddp.py parquet_rows.py onnx_peer.py openblas.py quality.py boosting.py streams.py sets.py whole_file.py *.lock
+//go:embed peer.py vw.py tf.py tf_bare.py torch_peer.py torch_history.py delayed.py tf_ps.py torch_ddp.py parquet_rows.py onnx_peer.py openblas.py quality.py boosting.py streams.py forecast.py sets.py whole_file.py *.lock
 var files embed.FS
 
 // Unpack writes all scripts and lock files to dir, which must exist.

@@ -2,8 +2,10 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,7 +29,7 @@ func newBenchQuality(a *app) *cobra.Command {
 		Use:   "quality [FILE --label COLUMN]",
 		Short: "Compare the model quality of Tidemill with online learners and gradient boosting",
 		Long: `Train on tables, given only the name of the label column, and compare the losses with those of other
-learners on the same rows. --protocols chooses among three comparisons.
+learners on the same rows. --protocols chooses among these comparisons.
 
   online   tidemill learn, Vowpal Wabbit (the best of three configurations) and River make one pass,
            and predict each row before training on it.
@@ -35,6 +37,8 @@ learners on the same rows. --protocols chooses among three comparisons.
            rest. Boosting is the best of HistGradientBoosting, LightGBM and CatBoost on validation rows.
   stream   After 2,000 rows, each chunk of rows is predicted and then appended to an endless job. The
            peers are the last label, River, and LightGBM retrained every 1,000 rows.
+  forecast A job with only a label and a delay is backtested on five sets of series. The peers are
+           statsforecast and LightGBM with lags. This comparison runs alone, and prints each RMSE.
 
 Losses are means: log loss, or half the squared error. With --json the output is a list of objects.
 The table of the first two protocols has these columns.
@@ -99,6 +103,9 @@ package index.`,
 			defer os.RemoveAll(cfg.Dir)
 			cfg.Read.Parquet = parquet.Open
 			cfg.Say = func(s string) { a.notef("%s", s) }
+			if slices.Equal(cfg.Protocols, []string{"forecast"}) {
+				return a.benchForecasts(cmd.Context(), cfg)
+			}
 			results, err := bench.Quality(cmd.Context(), cfg)
 			if err != nil {
 				return err
@@ -126,7 +133,7 @@ package index.`,
 	fl.IntVar(&cfg.Rate, "rate", 0, "rows per second to replay to a serving node (default 0: train at full speed)")
 	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
 	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
-	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream")
+	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast")
 	fl.IntVar(&cfg.Chunk, "chunk", 50, "stream: rows that are predicted before their labels are appended")
 	fl.IntVar(&cfg.StreamRows, "stream-rows", 10_000, "stream: rows of a table to use, including the first 2,000")
 	fl.StringVar(&cfg.Cache, "cache", "", "folder that keeps the peers' results, so that a later run measures only Tidemill")
@@ -197,4 +204,26 @@ func printQuality(w io.Writer, results []bench.QualityResult) {
 		rows = append(rows, append(row, loss(r.NewestLoss), behind, loss(r.LaterLoss), loss(r.BoostingLoss), loss(r.PeerLoss), strings.TrimSpace(r.Peer+" "+r.Error)))
 	}
 	display.Table(w, head, rows)
+}
+
+// benchForecasts runs and prints the comparison "forecast".
+func (a *app) benchForecasts(ctx context.Context, cfg bench.QualityConfig) error {
+	results, err := bench.Forecasts(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.result(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			row := []string{r.Set, r.Delay, display.Count(r.Rows)}
+			for _, loss := range []float64{r.Loss, r.Peers["statsforecast"], r.Peers["LightGBM"], r.Naive} {
+				row = append(row, display.Short(math.Sqrt(loss)))
+			}
+			for _, share := range r.Coverage {
+				row = append(row, fmt.Sprintf("%.0f %%", 100*share))
+			}
+			rows = append(rows, row)
+		}
+		display.Table(w, "SET HORIZON ROWS TIDEMILL STATSFORECAST LIGHTGBM SEASONAL-NAIVE IN-80% IN-95%", rows)
+	})
 }

@@ -17,7 +17,7 @@ const (
 	errorBins     = 128
 	errorHalfLife = 2000 // number of rows in which the counts and the running means halve
 	agedEvery     = 64   // number of rows between two agings of the counts
-	pooledRows    = 64   // number of rows, spread like those of all histograms, that each histogram is smoothed with
+	pooledRows    = 16   // number of rows, spread like those of all histograms, that each histogram is smoothed with
 	leastErrors   = 40   // number of rows before the first quantile
 )
 

@@ -1,0 +1,92 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backtest"
+	"github.com/tidemill/tidemill/internal/peerenv"
+)
+
+// ForecastResult holds the mean squared errors on one set of series.
+type ForecastResult struct {
+	Set   string             `json:"set"`
+	Delay string             `json:"delay"` // the horizon
+	Rows  int64              `json:"rows"`  // number of scored rows
+	Loss  float64            `json:"loss"`  // of the answers that clients would have got from Tidemill
+	Naive float64            `json:"seasonal_naive"`
+	Peers map[string]float64 `json:"peers"`
+	// Coverage holds the shares of the labels in Tidemill's intervals of 80 and 95 %.
+	Coverage []float64 `json:"coverage"`
+}
+
+// Forecasts backtests a job that states only its label and delay on public series, and has statsforecast and LightGBM
+// forecast the same rows. Of cfg, it uses Binary, Dir, Venv, Python, Sets and Say.
+func Forecasts(ctx context.Context, cfg QualityConfig) ([]ForecastResult, error) {
+	const lock = "forecast"
+	if cfg.File != "" {
+		return nil, tidemill.Invalid("the protocol forecast has its own series", "use tidemill backtest for a file")
+	}
+	env, err := setUp(ctx, cfg.Venv+"-"+lock, cfg.Python, filepath.Join(cfg.Dir, "scripts"), []string{lock}, cfg.Say)
+	if err != nil {
+		return nil, err
+	}
+	if err := env.missing[lock]; err != nil {
+		return nil, err
+	}
+
+	args := []string{filepath.Join(env.scripts, "forecast.py"), cfg.Dir}
+	if len(cfg.Sets) > 0 {
+		args = append(append(args, "--sets"), cfg.Sets...)
+	}
+	var sets []struct {
+		ForecastResult
+		File, From string
+	}
+	if err := outputOf(ctx, &sets, env.python, args...); err != nil {
+		return nil, err
+	}
+
+	var out []ForecastResult
+	for _, s := range sets {
+		job := filepath.Join(cfg.Dir, "forecast.yaml")
+		text := fmt.Appendf(nil, "model: forecast\nstream: {topic: rows}\nlabel: {column: y, type: regression, delay: %s}\n", s.Delay)
+		if err := os.WriteFile(job, text, 0o600); err != nil {
+			return nil, err
+		}
+		var got backtest.Result
+		if err := outputOf(ctx, &got, cfg.Binary, "backtest", job, s.File, "--from", s.From, "--json"); err != nil {
+			return nil, err
+		}
+		if got.All.Rows != s.Rows || got.All.SeasonalNaive == nil {
+			return nil, fmt.Errorf("%s: the backtest did not score %d rows as series", s.Set, s.Rows)
+		}
+		own := got.All.Contenders[0]
+		s.Loss, s.Naive = own.Loss, *got.All.SeasonalNaive
+		if own.Quantiles != nil {
+			for _, in := range own.Quantiles.Intervals {
+				s.Coverage = append(s.Coverage, in.Coverage)
+			}
+		}
+		out = append(out, s.ForecastResult)
+	}
+	return out, nil
+}
+
+// outputOf runs a program on one thread, and decodes the JSON that it prints into out.
+func outputOf(ctx context.Context, out any, program string, args ...string) error {
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env, cmd.Stderr = append(os.Environ(), "OMP_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1"), &stderr
+	text, err := cmd.Output()
+	if err != nil {
+		return fmt.Errorf("%s: %w: %s", filepath.Base(args[0]), err, peerenv.LastLine(stderr.String()))
+	}
+	return json.Unmarshal(text, out)
+}
