@@ -16,10 +16,10 @@ import (
 
 // This file deals with rows that lie more than the label delay after the newest label.
 
-// beyondHorizon is the refusal of such a row by a model with series.
-type beyondHorizon struct{ error }
+// horizonError is the refusal of such a row by a model with series.
+type horizonError struct{ error }
 
-func (e beyondHorizon) Unwrap() error { return e.error }
+func (e horizonError) Unwrap() error { return e.error }
 
 // checkHorizon refuses stale rows of a model with series, unless the request asks for them. For another model, it counts
 // them.
@@ -36,7 +36,7 @@ func (v *version) checkHorizon(c *Call, batch arrow.RecordBatch, now time.Time) 
 		return nil
 	}
 	if err := plan.Refusal(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
-		return beyondHorizon{err}
+		return horizonError{err}
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ const labelsWait = time.Second
 // stale row only after the replica has read the topic to its end.
 func (v *version) answerWithNewLabels(ctx context.Context, c *Call, answer func() (*Answer, error)) (*Answer, error) {
 	a, err := answer()
-	if err == nil || c.stale == 0 || !errors.As(err, new(beyondHorizon)) {
+	if err == nil || c.stale == 0 || !errors.As(err, new(horizonError)) {
 		return a, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, labelsWait)

@@ -61,7 +61,7 @@ func collect(of reflect.Type, path string, keys *[]string) {
 				collect(kind, "", keys)
 			}
 			continue
-		case kind == reflect.TypeFor[map[string]tidemill.OptimizerChoice]():
+		case kind == reflect.TypeFor[map[string]tidemill.OptimizerChoice](), kind == reflect.TypeFor[tidemill.Span](), kind == reflect.TypeFor[[]tidemill.Span]():
 			*keys = append(*keys, at)
 			continue
 		case kind.Kind() == reflect.Map:

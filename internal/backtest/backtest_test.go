@@ -158,7 +158,7 @@ func TestDelayExposesALeak(t *testing.T) {
 	if c := late.Contenders[0]; c.Differences[constantAt].Verdict() != "worse" || c.ConstantShare > 0.1 {
 		t.Errorf("a job without label.delay should fool its gate: %+v", c)
 	}
-	if c := late.Contenders[1]; c.ConstantShare < 0.8 || c.Loss > 0.8*c.Ungated || c.Differences[contendersAt].Verdict() != "better" {
+	if c := late.Contenders[1]; c.ConstantShare < 0.8 || c.Loss > 0.8*c.Ungated || c.Differences[len(c.Differences)-1].Verdict() != "better" {
 		t.Errorf("a job with label.delay should be withdrawn: %+v beside %v", c, late.Constant)
 	}
 }
@@ -321,7 +321,7 @@ func TestLiveStateEqualsItsVersion(t *testing.T) {
 			check(t, err)
 			var live, frozen outputs
 			check(t, errors.Join(p.q.evaluate(&live, p.learner, p.learned, p.q.end), p.q.evaluate(&frozen, version.NewScorer(), p.learned, p.q.end)))
-			if len(live.losses) < 20 || !reflect.DeepEqual(live, frozen) {
+			if len(live.losses) < 20 || !slices.Equal(live.predictions, frozen.predictions) || !slices.Equal(live.losses, frozen.losses) {
 				t.Errorf("live %v, version %v", live.predictions, frozen.predictions)
 			}
 			if trained, err := p.learner.learn(ctx, &p.q, p.learned, p.q.end, false); err != nil {

@@ -35,7 +35,7 @@ func (c *checker) season(path string, m *tidemill.MemorySpec) {
 	at := path + ".period"
 	switch measures := m.Measures(); {
 	case !edition.SeasonalWindows.In(c.s.Rules):
-		c.add(at, edition.SeasonalWindows.Remedy(), "a period needs rules: %d", edition.SeasonalWindows.Since())
+		c.add(at, edition.SeasonalWindows.Remedy(), "window %q has a period, which needs rules: %d", m.Name, edition.SeasonalWindows.Since())
 	case m.Period < time.Second || m.Period%time.Millisecond != 0:
 		c.add(at, "write a duration such as 1d or 7d", "a period of %v is invalid", m.Period)
 	case m.Rows != 0 || m.Tile != 0:

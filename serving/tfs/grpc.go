@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -363,4 +365,21 @@ func (m *modelService) GetModelStatus(ctx context.Context, in *pb.GetModelStatus
 		resp.ModelVersionStatus = append(resp.ModelVersionStatus, &pb.ModelVersionStatus{Version: n, State: pb.ModelVersionStatus_AVAILABLE, Status: &pb.StatusProto{}})
 	}
 	return resp, nil
+}
+
+// outputTensor converts a named output. A missing number becomes NaN.
+func outputTensor(col arrow.Array) *pb.TensorProto {
+	out := &pb.TensorProto{TensorShape: &pb.TensorShapeProto{Dim: []*pb.TensorShapeProto_Dim{{Size: int64(col.Len())}}}}
+	for i := range col.Len() {
+		switch col := col.(type) {
+		case *array.Boolean:
+			out.Dtype, out.BoolVal = pb.DataType_DT_BOOL, append(out.BoolVal, col.Value(i))
+		case *array.Float64:
+			out.Dtype, out.DoubleVal = pb.DataType_DT_DOUBLE, append(out.DoubleVal, col.Value(i))
+			if col.IsNull(i) {
+				out.DoubleVal[i] = math.NaN()
+			}
+		}
+	}
+	return out
 }

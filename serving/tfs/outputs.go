@@ -2,12 +2,8 @@ package tfs
 
 import (
 	"encoding/json"
-	"math"
 	"slices"
 	"strconv"
-
-	"github.com/apache/arrow-go/v18/arrow"
-	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/jsonread"
@@ -15,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/tensor"
 	"github.com/tidemill/tidemill/serving"
-	pb "github.com/tidemill/tidemill/serving/tfs/tfspb"
 )
 
 // This file handles the named outputs of package predict, such as quantiles.
@@ -27,7 +22,7 @@ func namedOutputs(filter []string) (names []string, err error) {
 	}
 	for i, name := range filter {
 		if name != serving.OutputName && !predict.IsOutput(name) || slices.Contains(filter[:i], name) {
-			return nil, tidemill.Invalid("output_filter %s", "name each output once: prediction, stale, or a quantile such as quantile_0.9", strconv.Quote(shorten(name)))
+			return nil, tidemill.Invalid("output_filter %s", "name each output once; the main output is called prediction, and others are stale or such as quantile_0.9", strconv.Quote(shorten(name)))
 		}
 		if name != serving.OutputName {
 			names = append(names, name)
@@ -92,21 +87,4 @@ func withOutputs(a *serving.Answer, byRow bool) (any, error) {
 		}
 	}
 	return objects, nil
-}
-
-// outputTensor converts a named output. A missing number becomes NaN.
-func outputTensor(col arrow.Array) *pb.TensorProto {
-	out := &pb.TensorProto{TensorShape: &pb.TensorShapeProto{Dim: []*pb.TensorShapeProto_Dim{{Size: int64(col.Len())}}}}
-	for i := range col.Len() {
-		switch col := col.(type) {
-		case *array.Boolean:
-			out.Dtype, out.BoolVal = pb.DataType_DT_BOOL, append(out.BoolVal, col.Value(i))
-		case *array.Float64:
-			out.Dtype, out.DoubleVal = pb.DataType_DT_DOUBLE, append(out.DoubleVal, col.Value(i))
-			if col.IsNull(i) {
-				out.DoubleVal[i] = math.NaN()
-			}
-		}
-	}
-	return out
 }

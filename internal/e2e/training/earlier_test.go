@@ -53,7 +53,7 @@ func TestEarlierLabels(t *testing.T) {
 	for name, keys := range map[string]string{
 		"silent": "stream: {topic: levels}\nlabel: {column: level}",
 		"rows":   "stream: {topic: levels}\nlabel: {column: level, delay: 0}",
-		"joined": "stream: {topic: levels, follow: events}\nlabel: {column: level, delay: 1h}\ncolumns: [{name: load_1d, mean: load, within: 1d}]",
+		"joined": "stream: {topic: levels, follow: events}\nlabel: {column: level, delay: 1h}\nseries: off\ncolumns: [{name: load_1d, mean: load, within: 1d}]",
 	} {
 		s.Submit(e2e.Parse(t, fmt.Appendf(nil, "model: %s\n%s\ntime: {column: ts}\ntrain: {until_end: true}\ngate: {mode: \"off\"}\n", name, keys), e2e.FewVersions))
 		choice := s.Finish(name).Choice
