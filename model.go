@@ -21,8 +21,10 @@ type Spec struct {
 	Device string     `json:"device,omitempty" yaml:"device"`
 	Stream StreamSpec `json:"stream" yaml:"stream"`
 	Label  LabelSpec  `json:"label" yaml:"label"`
-	Time   TimeSpec   `json:"time,omitzero" yaml:"time"`
-	Weight string     `json:"weight,omitempty" yaml:"weight"` // column of example weights, ≥ 0
+	// Anomalies takes the place of Label in a job that scores how unusual each row is.
+	Anomalies *AnomalySpec `json:"anomalies,omitempty" yaml:"anomalies"`
+	Time      TimeSpec     `json:"time,omitzero" yaml:"time"`
+	Weight    string       `json:"weight,omitempty" yaml:"weight"` // column of example weights, ≥ 0
 	// Columns are computed from the row itself or from earlier rows, and added to the topic's columns. Features read
 	// them like any other column.
 	Columns []MemorySpec `json:"columns,omitempty" yaml:"columns"`
@@ -105,7 +107,7 @@ func (s *Spec) SameTask(o *Spec) bool {
 	if s.Label.MaxClasses+o.Label.MaxClasses > 0 && slices.Equal(s.Label.Classes[:n], label.Classes[:n]) {
 		label.Classes = s.Label.Classes
 	}
-	return s.Stream.Topic == o.Stream.Topic && s.Stream.Kafka.sameRows(o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
+	return s.HasLabel() == o.HasLabel() && s.Stream.Topic == o.Stream.Topic && s.Stream.Kafka.sameRows(o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
 		s.Weight == o.Weight && s.Where == o.Where
 }
 
@@ -321,6 +323,9 @@ type FeatureSpec struct {
 	Subtract float64   `json:"subtract,omitempty" yaml:"subtract"`
 	Clip     []float64 `json:"clip,omitempty" yaml:"clip"`   // bounds of the value, as [low, high]
 	Log1p    bool      `json:"log1p,omitempty" yaml:"log1p"` // replaces x with sign(x)·log(1+|x|)
+	// Steps holds a centre, a scale and a spread, which turn the number into one of 128 steps for a job with Anomalies.
+	// Submit sets it from the topic's first rows.
+	Steps []float64 `json:"steps,omitempty" yaml:"steps"`
 	// Standardize is the default transform of a number, unless Bucketize or Raw is set.
 	Standardize *Standardize `json:"standardize,omitempty" yaml:"standardize"`
 	Raw         bool         `json:"raw,omitempty" yaml:"raw"` // use the number unscaled; the same as standardize: false
@@ -349,6 +354,8 @@ const (
 	PartWeekday = "weekday"
 	PartWeek    = "week" // week of the year; the first seven days are week 0
 	PartMonth   = "month"
+	// PartHalfHour is the half hour of the day, for a job with Anomalies. Such a job treats neighbouring half hours as alike.
+	PartHalfHour = "half_hour"
 )
 
 // Standardize subtracts the running mean and divides by the running standard deviation, both of roughly the last 10,000
@@ -684,7 +691,7 @@ func (t *TrainSpec) BatchesAt(rows int64) (size, count int64) {
 // Values of GateSpec.Mode and GateSpec.Prove.
 const (
 	GateOn  = "on"
-	GateOff = "off" // the gate publishes every candidate and records it as unproven; meant for tests
+	GateOff = "off" // the gate publishes every candidate and records it as unproven; for tests, and for jobs without a label
 
 	// ProveLine serves the newest version as long as its predecessors beat the constant baseline, each on the rows that
 	// it predicted. It is the default for new jobs.

@@ -49,6 +49,8 @@ func (svc *Service) topicDelay(ctx context.Context, s *tidemill.StreamSpec) (lab
 func (j *newJob) implyDelay(ctx context.Context) (err error) {
 	doc, implied := j.doc, j.join
 	switch {
+	case !doc.Spec.HasLabel():
+		return nil
 	case j.host != nil && edition.LabelDelay.In(j.host.Rules):
 		implied = labelDelay{j.host.Label.Delay, j.host.Time.Column, "that of model " + j.rivalOf}
 	case implied.delay.IsZero():
@@ -116,7 +118,7 @@ func (j *newJob) rules() int {
 // fileOf returns a job's spec as YAML. If the job has no label delay although a label join would imply one, the YAML
 // states a delay of 0 explicitly.
 func (svc *Service) fileOf(ctx context.Context, s *tidemill.Spec) ([]byte, error) {
-	if !s.Label.Delay.IsZero() || !edition.LabelDelay.In(s.Rules) {
+	if !s.HasLabel() || !s.Label.Delay.IsZero() || !edition.LabelDelay.In(s.Rules) {
 		return spec.Write(s), nil
 	}
 	implied, err := svc.topicDelay(ctx, &s.Stream)

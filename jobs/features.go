@@ -30,6 +30,9 @@ const (
 // the features of its origin, if those were inferred for the same label.
 func (j *newJob) chooseFeatures(ctx context.Context) error {
 	svc, doc, topic, info := j.svc, j.doc, j.topic, j.info
+	if !doc.Spec.HasLabel() {
+		return j.chooseAnomalyFeatures(ctx)
+	}
 	if !doc.Open() {
 		return nil
 	}
@@ -64,27 +67,15 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 			})
 		}
 	}
-	var sample autospec.Sample
-	defer func() { sample.Release() }()
 	if _, err := doc.Columns(info.Schema); err != nil {
 		return err
 	}
-	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.Extend(doc.Spec, info.Schema)
-	last, broken := -1, error(nil)
-	add := func(partition int, rec arrow.RecordBatch) {
-		if partition != last {
-			last, sample = partition, append(sample, nil)
-		}
-		if rec, err := rows.Of(rec); err != nil {
-			broken = err
-		} else {
-			sample[len(sample)-1] = append(sample[len(sample)-1], rec)
-		}
-	}
-	err := j.sample(ctx, doc.Spec, sampleRows, add) // this sample cannot be ordered by time, because the time column may not be inferred yet
-	if err = errors.Join(err, broken); err != nil {
+	sample, err := j.featureSample(ctx)
+	defer sample.Release()
+	if err != nil {
 		return err
 	}
+	rows, schema := feature.NewRows(doc.Spec, info.Schema), feature.Extend(doc.Spec, info.Schema)
 	labels := autospec.NewLabels(doc.Spec.Label.Column).Keeping()
 	if former, err := jobrecord.Read(ctx, svc.cfg.Records, doc.Spec.Model); err == nil {
 		labels.Former = &former.Spec.Label
@@ -131,6 +122,25 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 		}
 		return err
 	})
+}
+
+// featureSample returns the rows from which features are inferred, with the job's computed columns. The caller releases
+// them, also after an error.
+func (j *newJob) featureSample(ctx context.Context) (sample autospec.Sample, err error) {
+	rows := feature.NewRows(j.doc.Spec, j.info.Schema)
+	last, broken := -1, error(nil)
+	add := func(partition int, rec arrow.RecordBatch) {
+		if partition != last {
+			last, sample = partition, append(sample, nil)
+		}
+		if rec, err := rows.Of(rec); err != nil {
+			broken = err
+		} else {
+			sample[len(sample)-1] = append(sample[len(sample)-1], rec)
+		}
+	}
+	err = j.sample(ctx, j.doc.Spec, sampleRows, add) // this sample cannot be ordered by time, because the time column may not be inferred yet
+	return sample, errors.Join(err, broken)
 }
 
 // inheritColumns copies to s the windowed aggregates and computed columns of the job whose features s reuses. was is

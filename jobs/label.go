@@ -14,7 +14,7 @@ import (
 func (j *newJob) completeLabel(ctx context.Context) error {
 	doc := j.doc
 	l := &doc.Spec.Label
-	if doc.Open() || !autospec.LabelIsOpen(doc) {
+	if doc.Open() || !doc.Spec.HasLabel() || !autospec.LabelIsOpen(doc) {
 		return nil
 	}
 	if j.origin != nil {

@@ -238,7 +238,7 @@ func joinOf(statement, file string) (join, error) {
 		return join{}, stmt.Located(err)
 	}
 	s := doc.Spec
-	labels := fmt.Sprintf("%q %q", s.Stream.Topic, s.Where)
+	labels := fmt.Sprintf("%q %q %q", s.Stream.Topic, s.Where, stmt.Qualify)
 	for _, item := range stmt.Items {
 		if l := item.Later; l != nil { // column names are case-insensitive
 			labels += fmt.Sprintf(" %q %v %#v ", l.Topic, l.Within, l.Query) + strings.ToLower(fmt.Sprintf("%q", []string{item.Name, l.Key, l.Time, l.RowKey, l.RowTime}))

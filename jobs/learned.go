@@ -20,7 +20,7 @@ func (svc *Service) LearningCurve(ctx context.Context, job string) (progress.Cur
 
 // Now converts a job's status into a sample for the model's history.
 func Now(j *Status) history.Now {
-	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Served: j.Served}
+	n := history.Now{At: time.Now().UnixMilli(), Examples: j.Examples, Served: j.Served, Alerts: j.Alerts}
 	for _, rows := range j.Behind {
 		n.Behind += rows
 	}

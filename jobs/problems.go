@@ -242,6 +242,10 @@ func (l *problemList) ofNotices() {
 			title, remedy = "Event time", "A replay of past events in time order needs no action."
 		case wire.NoticeLoss:
 			title, remedy = "Not learning", "Check the label, the features and the learning rate."
+		case wire.NoticeAlerts:
+			title, remedy = "Many alerts", "Look for an incident, or for a change in the rows. The job takes a lasting change as usual after a while."
+		case wire.NoticeFull:
+			title, remedy = "Table full", "Leave out columns of ids, shorten anomalies.memory or raise train.max_rows, and submit the job again with --from."
 		case wire.NoticeMemory:
 			title, remedy = "Memory", "Add the limit to the job's file, and submit it with --from to keep the learned state."
 		case wire.NoticeWindows:

@@ -59,6 +59,8 @@ func (j *newJob) findHost(ctx context.Context) error {
 	switch {
 	case host == nil:
 		return fmt.Errorf("--rival-of: there is no model %q: %w", name, tidemill.ErrNotFound)
+	case !host.HasLabel() || !s.HasLabel():
+		return tidemill.Invalid("a job with anomalies has no loss by which it could compete", "submit it under a name of its own, without --rival-of")
 	case !host.Gate.Lined():
 		return tidemill.Invalid("model %q cannot have rivals with its gate", "submit it with gate: {mode: on, prove: line}, the default", name)
 	case len(rivals) >= maxRivals:

@@ -52,6 +52,8 @@ type Status struct {
 	// Served is the model's headline figure: the loss of the served predictions on unseen rows, at the job's label delay. It is nil until
 	// the gate has scored rows, and with gate.mode off.
 	Served *tidemill.ServedLoss `json:"served,omitempty"`
+	// Alerts takes the place of Served in a job without a label. Progress and Recent then have the rate of alerts as their loss.
+	Alerts *progress.Alerts `json:"alerts,omitempty"`
 	// Live compares the serving version with the constant baseline on the newest rows. It is set while the gate
 	// monitors that version.
 	Live *gate.Reign `json:"live,omitempty"`
@@ -212,7 +214,7 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	st := Status{
 		Job: a.Job, Model: a.Spec.Model, Topic: a.Spec.Stream.Topic, State: a.State, Reason: a.Reason, Generation: a.Generation,
 		Shards: map[string]int{}, Origins: a.Origins, Choice: a.Spec.Choice, Rules: new(a.Spec.Rules),
-		Regression: a.Spec.Label.Type == tidemill.Regression,
+		Regression: progress.KindOf(&a.Spec) == tidemill.Regression,
 	}
 	st.Judging = tidemill.JobOver(a.State) && svc.Busy(a.Job)
 	live, unknown := svc.cfg.Leader.Live(a.Job)
@@ -307,6 +309,9 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 		if why := progress.Ailing(&a.Spec, st.Recent, st.Bad.Counts); why != "" {
 			st.Notices = append(slices.Clone(st.Notices), wire.Notice{Kind: wire.NoticeLoss, What: why})
 		}
+	}
+	if !a.Spec.HasLabel() {
+		st.addAlerts(&a.Spec)
 	}
 	st.Problems = problemsOf(&st, f)
 	return st, nil

@@ -299,7 +299,7 @@ func (j *newJob) setPace(context.Context) error {
 	case !j.doc.Says("train.first_batch"):
 		s.Train.FirstBatch = 0 // a warm-started model needs no small first batches, because it has already had them
 	}
-	if s.Architecture.Kind == tidemill.Auto && !j.doc.Says("train.batch") && !merged.InTimeOrder(s) {
+	if s.Architecture.Kind == tidemill.Auto && s.HasLabel() && !j.doc.Says("train.batch") && !merged.InTimeOrder(s) {
 		spec.ShareBatch(&s.Train, len(j.info.Next))
 	}
 	j.setBacklog()

@@ -74,6 +74,9 @@ func (j *Judge) evaluateRecent(ctx context.Context, model string, importance boo
 	if err != nil {
 		return nil, nil, err
 	}
+	if !newest.Spec.HasLabel() {
+		return nil, nil, tidemill.Invalid("model %s has no label to measure it with", "run tidemill evaluate MODEL ROWS --label COLUMN", model)
+	}
 	log, err := (&replay.Replay{Spec: &newest.Spec, Stream: j.cfg.Source}).OpenLog(ctx, newest.Spec.Stream.Topic)
 	if err != nil {
 		return nil, nil, err
@@ -150,7 +153,11 @@ func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot
 				return nil, nil, err
 			}
 			for _, name := range names {
-				named = append(named, m.Output(s, name, rows, predictions))
+				column, err := m.Output(s, name, rows, predictions)
+				if err != nil {
+					return nil, nil, err
+				}
+				named = append(named, column)
 			}
 			return predictions, named, nil
 		},

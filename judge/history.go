@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
@@ -43,7 +44,7 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 		}
 		h.Versions = append(h.Versions, pointOf(m))
 		l := m.Spec.Label
-		h.Label = history.Label{Column: l.Column, Type: l.Type, Positive: evaluate.Positive(l)}
+		h.Label = history.Label{Column: l.Column, Type: progress.KindOf(&m.Spec), Positive: evaluate.Positive(l)}
 		decided[n] = 0
 	}
 	if len(h.Versions) > 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/jobrecord"
+	"github.com/tidemill/tidemill/internal/sql"
 )
 
 // lowerRules lowers the pipe's edition of the rules to the newest one that all members know. Members without
@@ -33,6 +34,9 @@ func (s *submission) checkRules() error {
 	switch {
 	case !s.oldest.Know(rules):
 		return tidemill.Invalid("pipe %s has rules: %d, which the older programs on %s do not know", "upgrade these nodes first, or fill another topic", s.rec.Name, rules, older)
+	case s.rec.Qualify != "" && !edition.Anomalies.In(rules):
+		return s.stmt.Wrong(sql.AtQualify, fmt.Sprintf("QUALIFY needs rules: %d, and the pipe has rules: %d", edition.Anomalies.Since(), rules),
+			"upgrade all nodes, and fill a new topic without the option rules")
 	case !s.continues && !s.doc.Says("rules") && !s.oldest.Know(tidemill.RulesNow):
 		s.notes = append(s.notes, fmt.Sprintf("the pipe gets rules: %d instead of %d, because older programs run on %s", rules, tidemill.RulesNow, older))
 	}

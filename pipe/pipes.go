@@ -320,10 +320,11 @@ func (t *Pipes) Get(ctx context.Context, name string) (wire.PipeStatus, error) {
 func statusOf(rec *Record, held *lease.Entry) wire.PipeStatus {
 	st := wire.PipeStatus{
 		Name: rec.Name, Topic: rec.Reads.Stream.Topic, Into: rec.Fills.Topic, State: rec.State, Reason: rec.Reason, SQL: rec.SQL,
-		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Reads.Stream.Kafka == nil && rec.Reads.Dedup == nil,
+		Cut: rec.Cut, Written: rec.Written, NotNumbers: rec.NotNumbers, Submitted: rec.Submitted, Settles: rec.Reads.Labels != nil && rec.Reads.Where == "" && rec.Qualify == "" && rec.Reads.Stream.Kafka == nil && rec.Reads.Dedup == nil,
 		LeftOut: maxCounts(rec.LeftOut, nil),
 	}
 	st.Step, st.Unknown = rec.step()
+	st.Qualifies = rec.Qualify != ""
 	if l := rec.Reads.Labels; l != nil {
 		st.Labels, st.Within = l.Topic, l.Within
 		if i := slices.IndexFunc(rec.Select, func(it Item) bool { return it.Column == l.RowTime }); i >= 0 {

@@ -27,6 +27,7 @@ type query struct {
 	rec      *Record
 	spec     *tidemill.Spec
 	computed *expr.Columns  // computed columns and WHERE condition; may be nil
+	qualify  *expr.Columns  // the condition of QUALIFY; may be nil
 	windows  *windowed.Plan // plan of the statement's windowed aggregates; nil if it has none
 	ids      *windowed.Plan // plan that detects repeats; nil if the pipe keeps repeats
 	input    *arrow.Schema  // schema of the source topic at submit
@@ -47,6 +48,9 @@ func compile(rec *Record) (*query, error) {
 		return nil, err
 	}
 	if q.computed, err = expr.Of(q.spec, topic); err != nil {
+		return nil, err
+	}
+	if q.qualify, err = expr.Of(rec.qualifySpec(), qualifySchema(q.schema, topic)); err != nil {
 		return nil, err
 	}
 	if q.spec.Remembers() {
@@ -74,15 +78,15 @@ func compile(rec *Record) (*query, error) {
 
 // transformer applies a query to the rows of one partition. It belongs to one goroutine.
 type transformer struct {
-	q             *query
-	p, partitions int // index of the source partition, and number of source partitions
-	topic         source.Topic
-	first         func(ctx context.Context) (int64, error) // returns the oldest offset that the partition still holds
-	score         *champions
-	snapshots     *snapshotWindows
-	where         *expr.Maker
-	own           *windowState           // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
-	models        map[string]*modelState // state of each scoring model, by name
+	q              *query
+	p, partitions  int // index of the source partition, and number of source partitions
+	topic          source.Topic
+	first          func(ctx context.Context) (int64, error) // returns the oldest offset that the partition still holds
+	score          *champions
+	snapshots      *snapshotWindows
+	where, qualify *expr.Maker
+	own            *windowState           // state of the statement's windows, or of its repeat detection if it has no windows; nil until loaded
+	models         map[string]*modelState // state of each scoring model, by name
 }
 
 // modelState is the state of one scoring model for one source partition.
@@ -97,7 +101,7 @@ type modelState struct {
 }
 
 func newTransformer(q *query, p, of int, topic source.Topic, score *champions, past *snapshotWindows) *transformer {
-	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewMaker(), models: map[string]*modelState{}}
+	h := &transformer{q: q, p: p, partitions: of, topic: topic, score: score, snapshots: past, where: q.computed.NewMaker(), qualify: q.qualify.NewMaker(), models: map[string]*modelState{}}
 	h.first = func(ctx context.Context) (int64, error) {
 		info, err := topic.Info(ctx)
 		if err != nil || p >= len(info.First) {
@@ -195,7 +199,10 @@ func (h *transformer) transform(ctx context.Context, b tidemill.Batch, labels se
 	if len(kept) == 0 {
 		return output{leftOut: m.leftOut}, nil
 	}
-	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, own, kept, results)
+	m.rows, m.notNumbers, err = h.project(ctx, b.Rows, own, kept, m.offsets, results)
+	if err == nil && h.q.rec.Qualify != "" {
+		err = h.qualified(&m, b.Rows, kept)
+	}
 	return m, err
 }
 
@@ -308,9 +315,9 @@ func (h *transformer) windowsAt(ctx context.Context, m *windowState, of, job str
 }
 
 // project builds the target's columns for the rows whose indices are in kept, and counts the non-numeric results by
-// column. The argument own holds the statement's windowed columns for all rows, and the argument labels holds the join
-// results for the kept rows.
-func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []arrow.Array, kept []int, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
+// column. The argument own holds the statement's windowed columns for all rows, and the arguments offsets and labels
+// hold the offsets and the join results of the kept rows.
+func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []arrow.Array, kept []int, offsets []int64, labels []float64) (arrow.RecordBatch, map[string]int64, error) {
 	var remembered []string
 	if h.q.windows != nil {
 		remembered = h.q.windows.Made()
@@ -353,7 +360,7 @@ func (h *transformer) project(ctx context.Context, all arrow.RecordBatch, own []
 			held = append(held, a)
 		case it.Model != "":
 			if answers[it.Model] == nil {
-				got, err := h.predict(ctx, h.models[it.Model], few, kept)
+				got, err := h.predict(ctx, h.models[it.Model], few, kept, offsets)
 				if err != nil {
 					return nil, nil, fmt.Errorf("PREDICT(%s): %w", it.Model, err)
 				}
@@ -439,9 +446,12 @@ func (s *scored) column(output string, t arrow.DataType) (arrow.Array, error) {
 	if s.v.constant != nil {
 		scorer = nil
 	}
-	good := m.Output(scorer, output, s.rows, s.answers)
-	if len(s.bad) == 0 {
-		return good, nil
+	if _, err := predict.OutputType(m.Spec(), output); err != nil && !predict.IsQuantile(output) {
+		return nil, tidemill.Invalid("version %d has no output %s", "submit the pipe again, into another topic", m.Version().Number, output)
+	}
+	good, err := m.Output(scorer, output, s.rows, s.answers)
+	if err != nil || len(s.bad) == 0 {
+		return good, err
 	}
 	null := array.MakeArrayOfNull(memory.DefaultAllocator, good.DataType(), 1)
 	defer release([]arrow.Array{good, null})
@@ -461,7 +471,7 @@ func (s *scored) column(output string, t arrow.DataType) (arrow.Array, error) {
 }
 
 // predict scores the kept rows. The caller releases the result's rows.
-func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.RecordBatch, kept []int) (*scored, error) {
+func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.RecordBatch, kept []int, offsets []int64) (*scored, error) {
 	m := x.v.model
 	few, err := x.times.Convert(few)
 	if err != nil {
@@ -492,6 +502,8 @@ func (h *transformer) predict(ctx context.Context, x *modelState, few arrow.Reco
 		defer input.Release()
 	}
 
+	input = h.withCounted(m, input, offsets)
+	defer input.Release()
 	out := &scored{modelState: x, n: int(few.NumRows()), bad: m.Features().Check(input, false)}
 	out.rows = feature.Drop(input, out.bad)
 	if x.v.constant != nil {

@@ -40,7 +40,9 @@ type Record struct {
 
 	Reads  Reads  `json:"reads"`
 	Select []Item `json:"select"`
-	Fills  Fills  `json:"fills"`
+	// Qualify is a condition on the selected columns and those of the source. Only rows for which it is true are written.
+	Qualify string `json:"qualify,omitempty"`
+	Fills   Fills  `json:"fills"`
 
 	// Cut is the checkpointed read position in each source partition. All earlier rows have been processed. The append
 	// keys in the target may show further progress.

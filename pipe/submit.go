@@ -129,6 +129,9 @@ func (s *submission) check(ctx context.Context, o *wire.PipeOrder, free func(ctx
 	if err != nil {
 		return err
 	}
+	if err := s.checkQualify(schema); err != nil {
+		return err
+	}
 	if err := s.checkCycle(ctx); err != nil {
 		return err
 	}
@@ -436,6 +439,7 @@ func find(schema *arrow.Schema, name string) (f arrow.Field, remedy string) {
 
 // predictionItems calls add with the columns of item i, a call of PREDICT. A prediction is followed by its version and, for
 // a model with series, by its mark for stale rows. So is a quantile, if it is the model's only kind of item and the first.
+// A model without a label adds its further outputs.
 func (s *submission) predictionItems(ctx context.Context, i int, add func(int, Item, arrow.DataType) error) error {
 	it := s.stmt.Items[i]
 	m, err := s.scoringSpec(ctx, i, it.Model)
@@ -461,6 +465,11 @@ func (s *submission) predictionItems(ctx context.Context, i int, add func(int, I
 	err = add(i, Item{Name: it.Name + "_version", Model: it.Model, Version: true}, arrow.PrimitiveTypes.Int64)
 	if err == nil && m.Series.On() {
 		err = add(i, Item{Name: it.Name + "_stale", Model: it.Model, Output: predict.StaleOutput}, arrow.FixedWidthTypes.Boolean)
+	}
+	for _, f := range predict.UsualOutputs(m) {
+		if err == nil {
+			err = add(i, Item{Name: it.Name + "_" + f.Name, Model: it.Model, Output: f.Name}, f.Type)
+		}
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/kernel"
 )
 
@@ -38,6 +39,9 @@ func slicesScanned(every, examples int64) int64 {
 // expire scans the slices that become due with a batch of k examples, and removes their rows that were used too rarely.
 // before is the number of examples that the job trained before the batch.
 func (t *table) expire(before, k int64) {
+	if t.fades() {
+		t.removeFaded(before, k)
+	}
 	if !t.layout.Uses || k <= 0 {
 		return
 	}
@@ -131,4 +135,27 @@ func (c *candidates) flush() {
 func (l *line) matchUpper(upper uint8) (lo, hi uint64) {
 	const halves = 0xf0f0f0f0f0f0f0f0
 	return (&line{Tags: [2]uint64{l.Tags[0] & halves, l.Tags[1] & halves}}).match(upper << 4)
+}
+
+// fades reports whether the table holds counts that fade.
+func (t *table) fades() bool {
+	_, ok := t.rule.(engine.Fading)
+	return ok
+}
+
+// fadedEvery is the number of examples in which each row of fading counts is checked once.
+const fadedEvery = 1 << 18
+
+// removeFaded scans the slices that become due with a batch of k examples, and removes their rows that have faded away.
+// The present is the time of a slice's newest row, so the result depends only on this shard's rows.
+func (t *table) removeFaded(before, k int64) {
+	from, to := slicesScanned(fadedEvery, before), slicesScanned(fadedEvery, before+k)
+	for n := max(from, to-slicesOfRows); n < to; n++ {
+		var now int64
+		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool {
+			now = max(now, engine.TickOf(t.row(row)))
+			return false
+		})
+		t.scanSlice(uint32(n%slicesOfRows), func(row int) bool { return engine.CountAt(t.row(row), now) < engine.Forgotten })
+	}
 }

@@ -39,7 +39,7 @@ const (
 // windowed aggregates are instead applied push by push.
 func summable(rule optim.Rule) bool {
 	switch rule.(type) {
-	case optim.Tally, engine.Dated, optim.Latest:
+	case optim.Tally, engine.Dated, engine.Fading, optim.Latest:
 		return false
 	}
 	return true

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/sparse"
@@ -77,6 +78,10 @@ func (t *table) read(dst []float32, id uint64, row int) {
 		return
 	}
 	if row < 0 && t.full() {
+		if t.fades() {
+			engine.NoRoom(dst)
+			return
+		}
 		row = t.find(t.fallback)
 		id = t.fallback
 	}
@@ -104,6 +109,9 @@ func (t *table) admit(id uint64, row int, before int64) (uint64, int, bool) {
 	}
 	if t.full() {
 		t.overflow++
+		if t.fades() {
+			return 0, 0, false
+		}
 		id = t.fallback
 		row = t.find(id)
 	}

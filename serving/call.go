@@ -24,6 +24,8 @@ type Call struct {
 	ID       string // request ID given by the client; may be empty
 	Inputs   []Input
 	Made     []string // extra outputs to return: columns of Description.Made, ContributionsName, "stale", or a quantile such as "quantile_0.9"
+	// AllOutputs is true if the request names no output. It then also gets those of Description.Further.
+	AllOutputs bool
 	// Others names columns that the client has, and would send if the version read them.
 	Others []string
 
@@ -144,7 +146,13 @@ func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	if stale && s.cfg.RefuseStale {
 		return nil, fmt.Errorf("version %d of model %s is stale: it was trained on events up to %s: %w", v.number, m.name, dataTime(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
 	}
-	if c.explains, c.words = v.takeOutput(c, ContributionsName), v.takeOutput(c, wordsName); c.explains && v.constant == nil {
+	if c.AllOutputs {
+		for _, f := range v.usualOutputs() {
+			c.Made = append(c.Made, f.Name)
+		}
+	}
+	c.explains, c.words = v.takeOutput(c, ContributionsName), v.takeOutput(c, wordsName)
+	if c.explains && v.constant == nil && v.model.Spec().HasLabel() {
 		if c.background, err = s.backgroundOf(ctx, m, v); err != nil {
 			return nil, err
 		}

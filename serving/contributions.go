@@ -39,6 +39,9 @@ func (v *version) takeOutput(c *Call, name string) bool {
 
 // predictionCount returns an upper bound on the number of predictions that a call with contributions needs.
 func (v *version) predictionCount(c *Call, rows int) (int, error) {
+	if !v.model.Spec().HasLabel() { // its contributions cost nothing
+		return rows, nil
+	}
 	if rows > maxExplained {
 		return 0, tidemill.Invalid("the request asks for the contributions of %d rows", "ask about at most 64 rows at a time", rows)
 	}
@@ -114,6 +117,9 @@ func (c *column) plain(values arrow.Array) (arrow.Array, error) {
 
 // contribute computes the column contributions for rows that have already been predicted.
 func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, against *background, s *predict.Scorer, t *turn) (*Made, error) {
+	if !v.model.Spec().HasLabel() {
+		return exactContributions(rows, s)
+	}
 	columns := v.model.Columns()
 	m := &Made{Name: ContributionsName, Datatype: "FP64", Classes: v.classes, Width: []int64{int64(len(columns) + 1)}}
 	if k := v.model.Outputs(); k > 1 {
@@ -152,6 +158,21 @@ func (v *version) contribute(ctx context.Context, rows arrow.RecordBatch, agains
 			return nil, tidemill.Invalid("the contributions to the prediction of row %d are not finite", "its values overflow when combined with those of the background rows", i)
 		}
 		add(values)
+	}
+	return m, nil
+}
+
+// exactContributions returns the contributions of a model without a label. Its base value is 0.
+func exactContributions(rows arrow.RecordBatch, s *predict.Scorer) (*Made, error) {
+	columns, values, err := s.ExactContributions(rows)
+	if err != nil {
+		return nil, err
+	}
+	m := &Made{Name: ContributionsName, Datatype: "FP64", Columns: columns, Width: []int64{int64(len(columns) + 1)}}
+	for row := range slices.Chunk(values, len(columns)) {
+		for _, x := range append(row, 0) {
+			m.Raw = binary.LittleEndian.AppendUint64(m.Raw, math.Float64bits(x))
+		}
 	}
 	return m, nil
 }

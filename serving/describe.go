@@ -28,6 +28,9 @@ type Description struct {
 	// Optional lists the columns that a request may supply. The server fills them in otherwise.
 	Optional []Field
 	Output   Field
+	// Further lists the outputs that a request gets besides Output, unless it names its outputs. Only a model without a
+	// label has them.
+	Further []Field
 	// Made lists the columns that the version computes from a row. A request may ask for them as outputs.
 	Made    []Field
 	MaxRows int // maximum number of rows in a request
@@ -92,6 +95,7 @@ func (s *Server) describe(ctx context.Context, verb Verb, model, version string)
 	defer v.release()
 	d := &Description{Model: m.name, Version: v.number, Versions: m.versions(), Kind: v.model.Spec().Architecture.Kind, MaxRows: v.rows, Classes: v.classes, Made: v.made, names: v.model.Names()}
 	d.Created, d.Watermark = v.freshness()
+	d.Further = v.usualOutputs()
 	d.Held = strings.HasPrefix(version, holdPrefix)
 	for _, c := range v.columns {
 		f := Field{Name: c.name, Datatype: c.datatype, Shape: c.shape(), Unit: c.unit(), Listed: c.role == roleNow}

@@ -72,6 +72,17 @@ func madeBy(m *predict.Model) ([]Field, error) {
 	return all, nil
 }
 
+// usualOutputs returns the named outputs that a request gets unless it names its outputs.
+func (v *version) usualOutputs() (all []Field) {
+	datatypes := map[arrow.Type]string{arrow.FLOAT64: "FP64", arrow.BOOL: "BOOL", arrow.STRING: "BYTES"}
+	for _, f := range predict.UsualOutputs(v.model.Spec()) {
+		if v.isNamedOutput(f.Name) {
+			all = append(all, Field{Name: f.Name, Datatype: datatypes[f.Type.ID()], Shape: []int64{-1}})
+		}
+	}
+	return all
+}
+
 // isNamedOutput reports whether name refers to one of the named outputs of package predict. A derived column of that
 // name takes precedence.
 func (v *version) isNamedOutput(name string) bool {
@@ -96,9 +107,9 @@ func (v *version) checkMade(names []string) error {
 			continue
 		}
 		remedy := "the output is called " + OutputName
-		if len(v.made) > 0 {
+		if others := append(v.usualOutputs(), v.made...); len(others) > 0 {
 			all := []string{OutputName}
-			for _, f := range v.made {
+			for _, f := range others {
 				all = append(all, f.Name)
 			}
 			remedy = "there are " + jsonread.Clip(strings.Join(all, ", "))
@@ -117,7 +128,10 @@ func (v *version) madeColumns(rows arrow.RecordBatch, names []string, s *predict
 		var col arrow.Array
 		switch {
 		case v.isNamedOutput(name):
-			col = v.model.Output(s, name, rows, predictions)
+			var err error
+			if col, err = v.model.Output(s, name, rows, predictions); err != nil {
+				return nil, err
+			}
 			defer col.Release()
 		case slices.ContainsFunc(computed, func(c feature.Column) bool { return c.Name == name }):
 			var err error

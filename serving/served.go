@@ -136,12 +136,13 @@ type inputOf struct {
 type role uint8
 
 const (
-	roleAlways role = iota
-	roleSource      // source of windowed aggregates; required unless the request supplies all aggregates
-	roleTime        // optional event time of windowed aggregates; defaults to the present
-	roleNow         // optional event time that features read; filled in with the time of the request
-	roleMade        // optional windowed aggregate; computed by the server if omitted
-	roleBeyond      // optional windowed.BeyondColumn, with which a request that brings its aggregates marks stale rows
+	roleAlways  role = iota
+	roleSource       // source of windowed aggregates; required unless the request supplies all aggregates
+	roleTime         // optional event time of windowed aggregates; defaults to the present
+	roleNow          // optional event time that features read; filled in with the time of the request
+	roleMade         // optional windowed aggregate; computed by the server if omitted
+	roleBeyond       // optional windowed.BeyondColumn, with which a request that brings its aggregates marks stale rows
+	roleCounted      // optional predict.CountedColumn
 )
 
 // optional reports whether a request may omit the column without supplying anything in its place.
@@ -176,6 +177,9 @@ func inputsOf(m *predict.Model) []inputOf {
 	}
 	if plan.Forecasts() {
 		add(arrow.Field{Name: windowed.BeyondColumn(m.Spec()), Type: arrow.PrimitiveTypes.Float64}, roleBeyond)
+	}
+	if !m.Spec().HasLabel() {
+		add(arrow.Field{Name: predict.CountedColumn, Type: arrow.FixedWidthTypes.Boolean}, roleCounted)
 	}
 	return all
 }

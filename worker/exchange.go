@@ -214,6 +214,10 @@ func (b *batcher) fillTag() error {
 	outputs := b.m.Engine.Outputs()
 	b.outs = b.outs[:0]
 	for i := range b.in.N {
+		if found := b.result.Findings; found != nil {
+			b.outs = append(b.outs, progress.Found(b.result.Predictions[i], b.result.Losses[i], found[i]))
+			continue
+		}
 		b.outs = append(b.outs, progress.Judge(b.m.Spec.Label.Type, b.result.Predictions[i*outputs:(i+1)*outputs], b.in.Labels[i], b.result.Losses[i]))
 	}
 	b.tag.Outcomes = progress.AppendOutcomes(b.tag.Outcomes[:0], b.outs)

@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/worker/core"
@@ -68,3 +69,6 @@ func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float3
 	b.tag.Bad = nil // the server would accumulate the bad rows until a snapshot, which never comes
 	return b.result.Losses, b.push(ctx, 0)
 }
+
+// Stepper returns the stepper that has computed the last round.
+func (w *Inline) Stepper() engine.Stepper { return w.o.batch.step }

@@ -83,6 +83,9 @@ version was not trained on count, unless --all is given. For a file all other ro
 command cannot tell which of them were used in training. Windowed aggregates are computed along the
 rows, starting from the topic's rows before them. A row that is in both counts once.
 
+A model without a label is measured by its alerts at several budgets, and their commonest reasons.
+--label names a column in which 0 marks a usual row; it adds AUC, precision and recall.
+
 With --importance the command also prints each column's permutation importance: the increase in loss
 when its values are shuffled among the rows. For the top columns it prints the mean prediction at
 several values (partial dependence). Both use a random sample of at most 2,500 rows, fewer for

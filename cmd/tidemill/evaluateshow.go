@@ -38,13 +38,22 @@ func showEvaluation(w io.Writer, e *replay.Evaluation) {
 	line("mean absolute error", e.MAE, nil)
 	line("mean error", e.MeanError, nil)
 	line("R²", e.R2, nil)
-	display.Table(w, "METRIC MODEL BASELINE", lines)
+	if lines != nil {
+		display.Table(w, "METRIC MODEL BASELINE", lines)
+	}
+	if e.Budgets != nil {
+		head, budgets := e.BudgetTable(display.Figure)
+		fmt.Fprintln(w)
+		display.Table(w, strings.ToUpper(strings.Join(head, " ")), budgets)
+		showReasons(w, e.Reasons)
+	}
 	if q := e.Quantiles; q != nil {
 		fmt.Fprintln(w)
 		display.Grid(w, []string{"RANGE", "EXPECTED", "COVERAGE", "MEAN-WIDTH"}, chart.CoverageRows(q))
 		fmt.Fprintf(w, "mean pinball loss: %s\n", display.Figure(&q.Pinball))
 	}
 	showThresholds(w, e)
+	showChoices(w, e)
 	if len(e.Calibration) > 0 {
 		lines = nil
 		for _, b := range e.Calibration {
@@ -75,10 +84,13 @@ func showThresholds(w io.Writer, e *replay.Evaluation) {
 	}
 	fmt.Fprintf(w, "\nPrecision and recall of %s by threshold (%s positive rows)\n", e.Positive, display.Count(*e.Positives))
 	display.Table(w, "THRESHOLD PRECISION RECALL FLAGGED", lines)
+}
+
+func showChoices(w io.Writer, e *replay.Evaluation) {
 	if len(e.Choices) == 0 {
 		return
 	}
-	lines = nil
+	var lines [][]string
 	for _, c := range e.Choices {
 		line := []string{fmt.Sprintf("%s %v", c.Metric, c.Wanted), "none", "–", "–", "–"}
 		if t := c.Threshold; t != nil {
@@ -107,6 +119,8 @@ func showGroups(w io.Writer, e *replay.Evaluation) {
 		switch {
 		case e.RMSE != nil:
 			head, line = "RMSE BASELINE MAE MEAN-ERROR", append(line, display.Figure(s.RMSE), display.Figure(s.ConstantRMSE), display.Figure(s.MAE), display.Figure(s.MeanError))
+		case e.Budgets != nil:
+			head, line = "POSITIVES AUC AVERAGE-PRECISION", append(line, display.Count(*s.Positives), display.Figure(s.AUC), display.Figure(s.AveragePrecision))
 		case s.Positives != nil:
 			head = "POSITIVES LOG-LOSS BASELINE AUC AVERAGE-PRECISION ACCURACY"
 			line = append(line, display.Count(*s.Positives), display.Figure(s.LogLoss), display.Figure(s.ConstantLogLoss), display.Figure(s.AUC), display.Figure(s.AveragePrecision), display.Figure(s.Accuracy))

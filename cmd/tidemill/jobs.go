@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -20,7 +21,8 @@ func newJobs(a *app) *cobra.Command {
 		Long: `List all jobs. SERVED-LOSS is the loss of the served predictions on rows that they were not trained on,
 at the job's label delay. BASELINE is the constant baseline's loss on the same rows. PROGRESSIVE and
 ACCURACY are measured on the last 5,000 rows, each predicted just before it was trained on.
-For a regression, all three losses are the RMSE. The problems of all jobs follow the table.`,
+For a regression, all three losses are the RMSE. A job without a label shows its rate of alerts and
+their budget instead. The problems of all jobs follow the table.`,
 		Example: `  tidemill jobs
   tidemill jobs --json | jq -r .job`,
 		Args: args(0, 0),
@@ -55,6 +57,13 @@ func listJobs(w io.Writer, list []jobs.Status) {
 	for _, j := range list {
 		if p := j.Pipe; p != nil {
 			rows = append(rows, []string{j.Job, j.State, j.Topic + " → " + p.Into, display.Count(j.Examples), "–", "–", "–", "–", "–", reasonOf(&j)})
+			continue
+		}
+		if a := j.Alerts; a != nil {
+			rows = append(rows, []string{
+				j.Job, j.State, j.Topic, display.Count(j.Examples), display.Version(j.Champion),
+				"alerts " + progress.OneIn(a.Rate()), "budget " + progress.OneIn(a.Budget.Share()), "–", "–", reasonOf(&j),
+			})
 			continue
 		}
 		accuracy := "–" // a regression has no accuracy

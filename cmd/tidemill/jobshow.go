@@ -32,7 +32,11 @@ func showJob(w io.Writer, st jobs.Status) {
 	if st.Served != nil {
 		row("served", "%s", st.Served)
 	}
-	showProgressive(row, st)
+	if st.Alerts != nil {
+		showAlerts(row, st.Alerts)
+	} else {
+		showProgressive(row, st)
+	}
 	for _, s := range st.Gate {
 		if !slices.ContainsFunc(problems, func(p wire.Problem) bool { return strings.HasSuffix(p.What, s) }) {
 			row("gate", "%s", s)
@@ -134,6 +138,9 @@ func jobLine(st jobs.Status) string {
 		return s
 	}
 	s := fmt.Sprintf("%s %s  %s examples  snapshot %d  live %s", st.Job, st.State, display.Count(st.Examples), st.Snapshot, display.Version(st.Champion))
+	if st.Alerts != nil {
+		return s + "  alerts " + st.Alerts.String()
+	}
 	u := numtext.LossUnit{Regression: st.Regression}
 	if f := st.Served; f != nil {
 		s += fmt.Sprintf("  served %s %s, baseline %s", u.Name(), display.Short(u.Of(f.Loss)), display.Short(u.Of(f.Baseline)))

@@ -3,11 +3,11 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/learn"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/file/parquet"
 )
 
 func newLearn(a *app) *cobra.Command {
@@ -17,7 +17,7 @@ func newLearn(a *app) *cobra.Command {
 		schema string
 	)
 	cmd := &cobra.Command{
-		Use:   "learn FILE… --label COLUMN",
+		Use:   "learn FILE… {--label COLUMN | --anomalies}",
 		Short: "Train and serve a model from a table, given only the label column",
 		Long: `Load a table's rows into the stream, infer each column's type, train a model and serve it.
 
@@ -37,18 +37,24 @@ continues.
 The model is trained to answer rows that come long after the table, without any further labels
 (--delay forever). If it will keep learning from labels that arrive after a known time, give that time.
 
+With --anomalies the model needs no label. It learns what is usual, and the command prints the most
+unusual rows with their reasons. --output writes all rows, with the columns prediction (the score), tail
+(the share of rows that score as high), alert and why.
+
 A job file is written next to the first input file. Edit it to change any inferred setting.
 
 With --json the output is one object: model, rows, loss, constant_loss, accuracy, auc,
 relative_error (for regression: the squared error divided by that of the baseline), served_version,
 decision, reason, columns, notes, rows_per_second, task, classes (the label's values in the order
-of the predictions) and stages (the seconds of read, start, store, choose, train and gate).`,
+of the predictions) and stages (the seconds of read, start, store, choose, train and gate).
+--anomalies adds alerts and unusual.`,
 		Example: `  tidemill learn clicks.csv --label clicked
-  tidemill learn monday.parquet tuesday.parquet --label price --exit --json`,
+  tidemill learn monday.parquet tuesday.parquet --label price --exit --json
+  tidemill learn logins.csv --anomalies --by user --output scored.csv`,
 		Args: args(1, -1, "FILE"),
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
-			if l.Job.Label == "" {
-				return tidemill.Invalid("--label is missing", "name the column to predict: tidemill learn "+given[0]+" --label COLUMN")
+			if err := l.Job.Check(); err != nil {
+				return err
 			}
 			if given, err = input.Expand(given); err != nil {
 				return err
@@ -62,7 +68,7 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 					return err
 				}
 			}
-			l.Console, l.Examples = a.console(), !a.json
+			l.Console, l.Examples, l.NewParquet = a.console(), !a.json, parquet.NewWriter
 			l.Node.LogFormat = "text"
 			a.completeNode(cmd, &l.Node)
 			return learn.Run(cmd.Context(), l, func(r *learn.Result) error { return a.printLearned(r, l.Job.Label) })
@@ -74,6 +80,8 @@ of the predictions) and stages (the seconds of read, start, store, choose, train
 	targetFlags(cmd, &l.Target)
 	streamFlags(cmd, &l.Target, &l.StreamURL)
 	fl.BoolVar(&l.Exit, "exit", false, "exit after training instead of continuing to serve")
+	fl.StringVar(&l.Output, "output", "", "with --anomalies: write the rows with their scores to this table: .csv, .parquet or .arrow")
+	_ = cmd.MarkFlagFilename("output", "csv", "parquet", "arrow")
 	fl.BoolVar(&l.NoJobFile, "no-job-file", false, "do not write a job file")
 	fl.Uint64Var(&l.Table.Seed, "seed", 1, "seed for shuffling a sorted table")
 	fl.StringVar(&format, "format", "", "csv, tsv, jsonl, libsvm, vw, arrow or parquet (default: by the file's name)")

@@ -24,7 +24,11 @@ func (a *app) printLearned(r *learn.Result, label string) error {
 		for _, n := range r.RunNotes {
 			display.Paragraph(w, "  note: ", n)
 		}
-		showFigures(w, r, label)
+		if r.Alerts != nil {
+			showUnusual(w, r)
+		} else {
+			showFigures(w, r, label)
+		}
 		showServing(w, r)
 		if r.JobFile != "" {
 			fmt.Fprintf(w, "\nThe job file with all inferred settings is %s\n", r.JobFile)

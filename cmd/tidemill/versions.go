@@ -77,6 +77,10 @@ tidemill explain MODEL@V has the details.`,
 					fmt.Fprintln(a.out)
 				}
 			}
+			// A model may have no job, and the list is complete without its alerts.
+			if st, err := connect.CallJob(cmd.Context(), c, model, c.Jobs.Get); err == nil && st.Alerts != nil {
+				fmt.Fprintf(a.text(), "alerts: %s\n\n", st.Alerts)
+			}
 			listVersions(a.text(), all[more:], unitOf(all))
 			listFollowed(a.text(), all)
 			return nil

@@ -57,16 +57,7 @@ func TaskGiven(c *tidemill.Choice) bool { return strings.HasSuffix(c.Label, whyG
 // labels are counted. With an empty sample, the schema alone decides. The error wraps tidemill.ErrInvalid and names the
 // part of the spec that is wrong.
 func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Labels) error {
-	var parts []arrow.RecordBatch
-	var ends []int
-	n := 0
-	for _, p := range sample {
-		for _, r := range p {
-			parts, n = append(parts, r), n+int(r.NumRows())
-		}
-		ends = append(ends, n)
-	}
-	c := &chooser{s: s, choice: &tidemill.Choice{Rows: n}, ends: ends}
+	c, parts := newChooser(s, sample)
 	if err := c.checkNamed(schema); err != nil {
 		return err
 	}
@@ -136,13 +127,30 @@ func Choose(s *tidemill.Spec, schema *arrow.Schema, sample Sample, labels *Label
 	return nil
 }
 
-// checkNamed checks that the label column and the ignored columns exist in the schema.
+// newChooser returns a chooser for a sample, and the sample's batches in one list.
+func newChooser(s *tidemill.Spec, sample Sample) (c *chooser, parts []arrow.RecordBatch) {
+	c = &chooser{s: s, choice: &tidemill.Choice{}}
+	for _, p := range sample {
+		for _, r := range p {
+			parts = append(parts, r)
+			c.choice.Rows += int(r.NumRows())
+		}
+		c.ends = append(c.ends, c.choice.Rows)
+	}
+	return c, parts
+}
+
+// checkNamed checks that the label column or the key's columns, and the ignored columns, exist in the schema.
 func (c *chooser) checkNamed(schema *arrow.Schema) error {
 	var names []string
 	for _, f := range schema.Fields() {
 		names = append(names, f.Name)
 	}
-	for _, want := range append([]string{c.s.Label.Column}, c.s.Ignore...) {
+	named := []string{c.s.Label.Column}
+	if !c.s.HasLabel() {
+		named = c.s.Anomalies.By
+	}
+	for _, want := range slices.Concat(named, c.s.Ignore) {
 		if slices.Contains(names, want) {
 			continue
 		}

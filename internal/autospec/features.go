@@ -22,10 +22,7 @@ func (c *chooser) words() int {
 
 // features converts the chosen columns to features, in the form that the job's architecture needs.
 func (c *chooser) features() []tidemill.FeatureSpec {
-	b := builder{auto: c.s.Architecture.Kind == tidemill.Auto, rows: c.choice.Rows, names: map[string]bool{}}
-	for _, u := range c.choice.Columns {
-		b.names[u.Name] = true
-	}
+	b := builder{auto: c.s.Architecture.Kind == tidemill.Auto, rows: c.choice.Rows, names: c.names()}
 	for _, f := range c.found {
 		switch f.as {
 		case tidemill.AsNumber:
@@ -50,7 +47,7 @@ func (c *chooser) features() []tidemill.FeatureSpec {
 				c.addComputedNumber(&b, f.name+".years", f.years)
 			}
 			if f.clock {
-				at := "EXTRACT(EPOCH FROM CAST('1970-01-01 ' || TRIM(" + quoted(f.name) + ") AS TIMESTAMP)) / 3600"
+				at := hoursOf(f.name)
 				c.addComputedNumber(&b, f.name+".hours", at)
 				b.add(tidemill.FeatureSpec{Column: c.addColumn(&b, f.name+".hour", "FLOOR("+at+")"), Hash: &tidemill.HashSpec{}})
 			}
@@ -60,6 +57,20 @@ func (c *chooser) features() []tidemill.FeatureSpec {
 		}
 	}
 	return b.out
+}
+
+// names returns the set of the columns that have been looked at.
+func (c *chooser) names() map[string]bool {
+	all := map[string]bool{}
+	for _, u := range c.choice.Columns {
+		all[u.Name] = true
+	}
+	return all
+}
+
+// hoursOf returns the expression that converts a time of day to hours.
+func hoursOf(column string) string {
+	return "EXTRACT(EPOCH FROM CAST('1970-01-01 ' || TRIM(" + quoted(column) + ") AS TIMESTAMP)) / 3600"
 }
 
 // addColumn adds a computed column to the job and returns its name, which is the requested name or a variant of it.

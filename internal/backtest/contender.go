@@ -45,6 +45,9 @@ func Job(name, file string, text []byte) (*Contender, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !draft.HasLabel() {
+		return nil, tidemill.Invalid("%s has no label, so it has no loss to compare", "score its history with tidemill learn FILE --anomalies --output FILE", name)
+	}
 	if c.draft, c.Stream = draft, &draft.Stream; joined != nil {
 		input, err := joined.Input()
 		if err != nil {

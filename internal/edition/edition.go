@@ -69,6 +69,7 @@ const (
 	Series          Capability = 4 // the key series, and the search for series at submit
 	SeasonalWindows Capability = 4 // a window may have a period, and computed keys
 	Quantiles       Capability = 4 // a regression by architecture auto learns the distribution of its errors
+	Anomalies       Capability = 4 // the key anomalies, and QUALIFY in pipes
 )
 
 // Capabilities of members. A member's edition (wire.Lease.Knows) also identifies its release. These features do not

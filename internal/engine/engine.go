@@ -36,8 +36,11 @@ type Inputs struct {
 	// Key). Only Step of a model with dropout reads them.
 	Keys []uint64
 	// Times [N] are the examples' event times in Unix milliseconds, or NoTime. They are filled in with the labels, and only for a
-	// Learner whose label delay is a duration.
+	// Learner whose label delay is a duration, or that has no label.
 	Times []int64
+	// Counted [N] marks the examples that a model without a label has learned already. It scores them without their own
+	// counts. It may be empty.
+	Counted []bool
 	// Partition is the partition that the examples come from, if the job reads its partitions independently; else 0.
 	Partition int
 }
@@ -87,6 +90,16 @@ type Result struct {
 	Moving []bool
 	// Delta is the batch's encoded update to a Learner's state. It is nil for other models.
 	Delta []byte
+	// Findings [N] is set by a model without a label. Its Losses are 1 for an alert, and otherwise 0.
+	Findings []Finding
+}
+
+// Finding is what a model without a label has found in one example.
+type Finding struct {
+	// Reason identifies the largest reason of an alert: the number of its feature times the number of kinds, plus its kind.
+	Reason int
+	// Uncounted is true if a full table had no row for one of the example's values.
+	Uncounted bool
 }
 
 // Model is a compiled architecture: immutable, safe for concurrent use.

@@ -75,7 +75,7 @@ type Deriver interface {
 
 // HasQuantiles reports whether a job's model can give quantiles of the label. Its Stepper is then a Quantiler.
 func HasQuantiles(s *tidemill.Spec) bool {
-	return s.Architecture.Kind == tidemill.Auto && s.Label.Type == tidemill.Regression && edition.Quantiles.In(s.Rules)
+	return s.HasLabel() && s.Architecture.Kind == tidemill.Auto && s.Label.Type == tidemill.Regression && edition.Quantiles.In(s.Rules)
 }
 
 // Quantiler is a Stepper that knows the distribution of its errors.

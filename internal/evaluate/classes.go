@@ -62,6 +62,16 @@ func (s *Sheet) twoClasses(r *Result) {
 	}
 }
 
+// ranking computes the metrics that depend only on the order of the scores.
+func (s *Sheet) ranking(r *Result) {
+	var positives int64
+	for _, y := range s.labels {
+		positives += int64(y)
+	}
+	r.Positives, r.PositiveRate = &positives, ratio(float64(positives), float64(r.Rows))
+	r.AUC, r.AveragePrecision = s.area(s.ranked(0), 0, 1)
+}
+
 func (s *Sheet) severalClasses(r *Result) {
 	var loss, total, right float64
 	of := make([]float64, s.outputs)

@@ -13,11 +13,17 @@ type Sheet struct {
 	labels      []float64
 	weights     []float64 // weight of each row; nil while all weights are 1
 	predictions []float32 // predictions, [rows × outputs]
+	scores      bool      // true if the predictions only rank the rows, and are no probabilities
 }
 
 // New returns a Sheet for a model with this label.
 func New(label tidemill.LabelSpec) *Sheet {
 	return &Sheet{label: label, outputs: max(1, len(label.Classes))}
+}
+
+// NewScores returns a Sheet for a binary label and scores that only rank the rows. Its Result has no loss and no calibration.
+func NewScores(label tidemill.LabelSpec) *Sheet {
+	return &Sheet{label: label, outputs: 1, scores: true}
 }
 
 // Add adds a row's label, weight and prediction. The label is encoded as the model reads it: a class index, 0 or 1, or
@@ -151,6 +157,8 @@ func (s *Sheet) Result() Result {
 		return r
 	}
 	switch {
+	case s.scores:
+		s.ranking(&r)
 	case s.label.Type == tidemill.Regression:
 		s.numbers(&r)
 	case s.outputs > 1:

@@ -54,7 +54,7 @@ var alternatives = map[string]string{
 	"DATE_PART": "write EXTRACT(HOUR FROM ts)", "DATEPART": "write EXTRACT(HOUR FROM ts)", "DATE_TRUNC": "write EXTRACT(HOUR FROM ts) or another part", "DAYOFWEEK": "write EXTRACT(DOW FROM ts)", "WEEKDAY": "write EXTRACT(DOW FROM ts)",
 	"DATEDIFF": "write EXTRACT(EPOCH FROM a) - EXTRACT(EPOCH FROM b), in seconds", "DATE_DIFF": "write EXTRACT(EPOCH FROM a) - EXTRACT(EPOCH FROM b), in seconds", "TIMESTAMPDIFF": "write EXTRACT(EPOCH FROM a) - EXTRACT(EPOCH FROM b), in seconds",
 	"HASH": "select the column itself: text is hashed automatically", "MD5": "select the column itself: text is hashed automatically",
-	"PREDICT": "give it a column of its own: INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments", "TUMBLE": "write COUNT(*) OVER a window", "HOP": "write COUNT(*) OVER a window",
+	"PREDICT": "give it a column of its own, by which QUALIFY can filter: INSERT INTO scored SELECT *, PREDICT(fraud) AS risk FROM payments QUALIFY risk > 0.9", "TUMBLE": "write COUNT(*) OVER a window", "HOP": "write COUNT(*) OVER a window",
 	"TUMBLE_START": "write COUNT(*) OVER a window", "SESSION": "write COUNT(*) OVER a window", "PROCTIME": "name the column with the event's time",
 	"DATE_FORMAT": "write EXTRACT(HOUR FROM ts) or another part", "TIMESTAMP_TRUNC": "write EXTRACT(HOUR FROM ts) or another part", "TIME_BUCKET": "write EXTRACT(HOUR FROM ts) or another part",
 	"AGE": "write EXTRACT(EPOCH FROM a) - EXTRACT(EPOCH FROM b), in seconds", "TIMESTAMP_DIFF": "write EXTRACT(EPOCH FROM a) - EXTRACT(EPOCH FROM b), in seconds",

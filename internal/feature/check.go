@@ -176,6 +176,9 @@ func checkText(bad []BadRow, c *planColumn, arr arrow.Array) []BadRow {
 }
 
 func (p *Plan) checkLabel(bad []BadRow, w *Workspace, rows arrow.RecordBatch) []BadRow {
+	if p.label.col == noColumn {
+		return bad
+	}
 	arr, err := p.column(rows, p.label.col)
 	if err != nil {
 		return bad

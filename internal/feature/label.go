@@ -14,6 +14,9 @@ import (
 	"github.com/tidemill/tidemill/internal/engine"
 )
 
+// noColumn is the column of the label in a job without one. Every row then has the label 0.
+const noColumn = -1
+
 // label turns the label column into numbers. Values are compared by their raw ids under
 // category.seed, so numbers compare by value and text by its bytes.
 type label struct {
@@ -179,6 +182,11 @@ func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
 	n := int(rows.NumRows())
 	if err := p.computed.Needs(rows.Schema()); err != nil {
 		return err
+	}
+	if p.label.col == noColumn {
+		clear(grow(&in.Labels, n))
+		in.Weights = in.Weights[:0]
+		return nil
 	}
 	rows, err := w.maker.View(rows)
 	if err != nil {

@@ -23,6 +23,8 @@ func (c *category) parts(dst []uint64, times []int64, part string, clock *zone.C
 		}
 		n := ms / hour
 		switch part {
+		case tidemill.PartHalfHour:
+			n = ms / (hour / 2)
 		case tidemill.PartWeekday:
 			n = ((days+4)%7 + 7) % 7 // 1 January 1970 was a Thursday, and weekdays count from Sunday
 		case tidemill.PartWeek:

@@ -107,8 +107,11 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 	p := &Plan{weight: -1, time: -1, blanks: s.Architecture.Kind == tidemill.Auto, topic: schema, computed: expr.Sound(s, schema)}
 	p.clock, _ = zone.New(s.Time.Zone)
 	schema = p.computed.Schema(schema)
-	p.label = compileLabel(&s.Label, schema.Field(findColumn(schema, s.Label.Column, 0)).Type)
-	p.label.col = p.use(schema, s.Label.Column)
+	p.label.col = noColumn
+	if s.HasLabel() {
+		p.label = compileLabel(&s.Label, schema.Field(findColumn(schema, s.Label.Column, 0)).Type)
+		p.label.col = p.use(schema, s.Label.Column)
+	}
 	if s.Weight != "" {
 		p.weight = p.use(schema, s.Weight)
 	}
@@ -116,7 +119,7 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema) (*Plan, error) {
 		p.time = p.use(schema, s.Time.Column)
 		p.from, _ = time.Parse(time.RFC3339, s.Stream.FromEventTime)
 		p.dedup = s.Dedup.Column != ""
-		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto
+		p.timed = s.Label.Delay.Time > 0 && s.Architecture.Kind == tidemill.Auto || !s.HasLabel()
 	}
 	byName := make(map[string]int)
 	for _, f := range All(s) { // f is a copy, so that the spec is not modified

@@ -112,7 +112,10 @@ func roleOf(f *tidemill.FeatureSpec, c class) role {
 func Problems(s *tidemill.Spec, schema *arrow.Schema) []Problem {
 	c := checker{s: s, schema: schema, lengths: map[string]int{}}
 	c.expressions()
-	c.label()
+	if s.HasLabel() {
+		c.label()
+	}
+	c.anomalies()
 	if s.Weight != "" {
 		if cl, ok := c.column("weight", s.Weight); ok && cl != classUnknown && !cl.number() {
 			c.add("weight", "", "column %q is %s and cannot be a weight", s.Weight, cl)

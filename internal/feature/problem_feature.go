@@ -101,6 +101,9 @@ func (c *checker) cross(path string, f *tidemill.FeatureSpec) {
 // zone.
 func (c *checker) part(path string, f *tidemill.FeatureSpec, cl class) {
 	at, parts := path+".part", []string{tidemill.PartHour, tidemill.PartWeekday, tidemill.PartWeek, tidemill.PartMonth}
+	if !c.s.HasLabel() {
+		parts = append(parts, tidemill.PartHalfHour)
+	}
 	switch {
 	case f.Part == "" && f.Zone != "":
 		c.add(path+".zone", "add part: hour or part: weekday", "a zone has no meaning without a part of a time")

@@ -12,7 +12,7 @@ func (c *checker) label() {
 	var cl class
 	ok := false
 	if l.Column == "" {
-		c.add("label.column", "name the column to predict", "the label has no column")
+		c.add("label.column", "name the column to predict, or write anomalies: {} to find unusual rows without a label", "the label has no column")
 	} else {
 		cl, ok = c.column("label.column", l.Column)
 	}

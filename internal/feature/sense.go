@@ -109,7 +109,7 @@ func Senses(s *tidemill.Spec, schema *arrow.Schema) ([]Sense, error) {
 		}
 		if m := windows[f.Column]; m != nil {
 			sense.Window = windowSense(m)
-		} else if i >= len(s.Features) {
+		} else if i >= len(s.Features) && s.Series.On() {
 			sense.Window = fmt.Sprintf("forecast by %s in steps of %s", strings.Join(s.Series.By, " and "), s.Series.Step)
 		}
 		out = append(out, sense)

@@ -8,8 +8,12 @@ import (
 )
 
 // All returns the job's features, followed by those that its series imply: one number for each simple forecast, and one
-// that the engine replaces with their blend. They are the last dense numbers.
+// that the engine replaces with their blend. They are the last dense numbers. In a job without a label, the columns of
+// its key follow instead, as the last fields.
 func All(s *tidemill.Spec) []tidemill.FeatureSpec {
+	if !s.HasLabel() {
+		return append(slices.Clip(s.Features), keyFeatures(s)...)
+	}
 	all, names := slices.Clip(s.Features), series.Of(s).Names()
 	if names == nil {
 		return all

@@ -41,6 +41,7 @@ type Now struct {
 	Drift    []Drift `json:"drift,omitempty"`
 
 	Served *tidemill.ServedLoss `json:"served,omitempty"` // mean loss of the served predictions, and that of the constant baseline
+	Alerts *progress.Alerts     `json:"alerts,omitempty"` // set for a job without a label
 }
 
 // Drift is an alarm about a column whose recent values differ from earlier ones. An empty Column means that the loss has risen.
@@ -62,7 +63,7 @@ type Judged struct {
 // Label describes the column that a model predicts.
 type Label struct {
 	Column   string `json:"column,omitempty"`
-	Type     string `json:"type,omitempty"`     // binary, multiclass or regression
+	Type     string `json:"type,omitempty"`     // binary, multiclass or regression; anomalies if there is no label
 	Positive string `json:"positive,omitempty"` // the class whose probability a binary model predicts
 }
 

@@ -80,6 +80,10 @@ func (k alertCollector) collectProblems(c chan<- prometheus.Metric) {
 		for key, n := range counts {
 			gauge(problem, n, st.Job, key[0], key[1])
 		}
+		if a := st.Alerts; a != nil {
+			gauge(alertRate, a.Rate(), st.Model)
+			gauge(alertBudget, a.Budget.Share(), st.Model)
+		}
 		if w := st.Windows; w != nil {
 			gauge(differing, w.Share, st.Model, w.Column)
 		}

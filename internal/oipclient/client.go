@@ -74,6 +74,8 @@ type Description struct {
 	Time string
 	// Watermark is the event time up to which the version was trained, in Unix milliseconds; 0 if it is unknown.
 	Watermark int64
+	// Further names the outputs that the version gives besides its prediction, if a request names none.
+	Further []string
 }
 
 // Forecasts reports whether the version forecasts series.
@@ -94,7 +96,10 @@ func (c *Client) Describe(ctx context.Context, model, version string) (Descripti
 		}
 		return in
 	}
-	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param()}
+	d := Description{of(m.Inputs), of(m.OptionalInputs), of(m.OptionalOutputs), Unresolved, int(m.Parameters["max_rows"].GetInt64Param()), "", m.Parameters["watermark_ms"].GetInt64Param(), nil}
+	for _, out := range m.Outputs[min(1, len(m.Outputs)):] {
+		d.Further = append(d.Further, out.Name)
+	}
 	if v := m.Parameters["version"]; v != nil {
 		d.Version = v.GetInt64Param()
 	}
@@ -314,9 +319,9 @@ func (a Answer) Less(offset float64) []float32 {
 	return out
 }
 
-// answer decodes an inference response.
+// answer decodes the predictions of an inference response, which are its first output.
 func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
-	if len(resp.Outputs) != 1 || len(resp.RawOutputContents) != 1 || len(resp.RawOutputContents[0])%4 != 0 {
+	if len(resp.Outputs) == 0 || len(resp.RawOutputContents) != len(resp.Outputs) || len(resp.RawOutputContents[0])%4 != 0 {
 		return Answer{}, fmt.Errorf("the answer has %d outputs: %w", len(resp.Outputs), tidemill.ErrCorrupt)
 	}
 	v, err := strconv.ParseInt(resp.ModelVersion, 10, 64)

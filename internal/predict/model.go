@@ -152,7 +152,7 @@ func (m *Model) fillTables(f *snapshot.VersionFiles, base *Model) error {
 		if base != nil {
 			below = base.tables[i].rows
 		}
-		t, err := newTable(&f.Tables[i], below, m.compiled.Spec.Seed, f.Beside)
+		t, err := newTable(&f.Tables[i], below, m.compiled.Spec, f.Beside)
 		if err != nil {
 			return err
 		}

@@ -72,8 +72,13 @@ func levelOf(name string) (float64, bool) {
 
 // IsOutput reports whether some model has a named output of that name.
 func IsOutput(name string) bool {
-	_, quantile := levelOf(name)
-	return quantile || name == StaleOutput
+	return IsQuantile(name) || name == StaleOutput || anomalyOutput(name) >= 0
+}
+
+// IsQuantile reports whether name is that of a quantile's output.
+func IsQuantile(name string) bool {
+	_, is := levelOf(name)
+	return is
 }
 
 // OutputType returns the type of a named output, for which IsOutput must be true. It returns an error if the job's model
@@ -82,7 +87,11 @@ func OutputType(s *tidemill.Spec, name string) (arrow.DataType, error) {
 	switch {
 	case name == StaleOutput:
 		return arrow.FixedWidthTypes.Boolean, nil
-	case s.Label.Type != tidemill.Regression:
+	case anomalyOutput(name) >= 0 && s.HasLabel():
+		return nil, tidemill.Invalid("model %s has no output %s, because it has a label", "leave it out", s.Model, name)
+	case anomalyOutput(name) >= 0:
+		return anomalyOutputs[anomalyOutput(name)].Type, nil
+	case s.Label.Type != tidemill.Regression || !s.HasLabel():
 		return nil, tidemill.Invalid("model %s has no quantiles, because it is not a regression", "leave them out", s.Model)
 	case s.Architecture.Kind != tidemill.Auto:
 		return nil, tidemill.Invalid("model %s has no quantiles, because its architecture is %s", "train it with architecture auto", s.Model, s.Architecture.Kind)
@@ -108,8 +117,11 @@ func (s *Scorer) Quantiles(predictions []float32, levels []float64) []float64 {
 // Output computes a named output that OutputType accepts, for rows with their windowed aggregates and their predictions.
 // s is the Scorer that has predicted them, or nil if the constant baseline has; quantiles are then null. The caller
 // releases the result.
-func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictions []float32) arrow.Array {
+func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictions []float32) (arrow.Array, error) {
 	n := int(rows.NumRows())
+	if anomalyOutput(name) >= 0 {
+		return s.anomalyColumn(name, rows)
+	}
 	if name == StaleOutput {
 		b := array.NewBooleanBuilder(memory.DefaultAllocator)
 		defer b.Release()
@@ -117,14 +129,14 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 		for i := range n {
 			b.Append(stale != nil && stale[i])
 		}
-		return b.NewArray()
+		return b.NewArray(), nil
 	}
 
 	b := array.NewFloat64Builder(memory.DefaultAllocator)
 	defer b.Release()
 	if s == nil {
 		b.AppendNulls(n)
-		return b.NewArray()
+		return b.NewArray(), nil
 	}
 	level, _ := levelOf(name)
 	for _, x := range s.Quantiles(predictions, []float64{level}) {
@@ -134,5 +146,5 @@ func (m *Model) Output(s *Scorer, name string, rows arrow.RecordBatch, predictio
 			b.Append(x)
 		}
 	}
-	return b.NewArray()
+	return b.NewArray(), nil
 }

@@ -120,7 +120,7 @@ func (m *Model) fillUpdated(f *snapshot.VersionFiles, prev, stored *Model) error
 		if root != prev {
 			below = below.Onto(len(kept), root.tables[i].rows)
 		}
-		t, err := newTable(&f.Tables[i], below, m.compiled.Spec.Seed, sparse.Heap{})
+		t, err := newTable(&f.Tables[i], below, m.compiled.Spec, sparse.Heap{})
 		if err == nil && apart < len(kept) {
 			t.rows, err = t.rows.Collapse(len(kept)-apart+1, sparse.Heap{})
 		}

@@ -136,6 +136,9 @@ func (s *Scorer) inputs(rows arrow.RecordBatch) error {
 		return err
 	}
 	s.in.Start.Added = true
+	if !s.m.Spec().HasLabel() {
+		s.readCounted(rows)
+	}
 	s.derived = &s.in
 	if s.deriver != nil {
 		s.derived = s.deriver.Derive(&s.in)

@@ -6,22 +6,24 @@ import (
 	"math/bits"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/sparse"
 )
 
 // A table is a sparse table together with the rule for ids that have no row. It is immutable.
 type table struct {
-	rows *sparse.Table
-	spec tidemill.TableSpec
-	seed uint64
-	name uint64 // the hash of the table's name
-	full []bool // whether each shard has reached the table's row limit; nil if there is no limit
+	rows  *sparse.Table
+	spec  tidemill.TableSpec
+	seed  uint64
+	name  uint64 // the hash of the table's name
+	full  []bool // whether each shard has reached the table's row limit; nil if there is no limit
+	fades bool   // whether the table has the rule engine.Fading, and thus no fallback rows
 }
 
 // newTable builds a table from f, layered on top of below, which may be nil.
-func newTable(f *snapshot.Frozen, below *sparse.Table, seed uint64, mem sparse.Memory) (*table, error) {
-	t := &table{rows: f.Stack, spec: f.TableSpec, seed: seed, name: tidemill.Hash(f.Name)}
+func newTable(f *snapshot.Frozen, below *sparse.Table, s *tidemill.Spec, mem sparse.Memory) (*table, error) {
+	t := &table{rows: f.Stack, spec: f.TableSpec, seed: s.Seed, name: tidemill.Hash(f.Name), fades: !s.HasLabel()}
 	if t.rows != nil {
 		return t, nil
 	}
@@ -64,6 +66,10 @@ func (t *table) gather(dst []float32, ids []uint64) {
 			id, out := ids[i], dst[i*dim:][:dim]
 			if t.full != nil {
 				if s := tidemill.ShardOf(id, len(t.full)); t.full[s] {
+					if t.fades {
+						engine.NoRoom(out)
+						continue
+					}
 					if id = sparse.FallbackID(s); t.rows.Lookup(out, []uint64{id}) == 0 {
 						continue
 					}

@@ -63,7 +63,7 @@ func TestGather(t *testing.T) {
 
 func tableOf(t testing.TB, f *snapshot.Frozen, shards int) *table {
 	t.Helper()
-	table, err := newTable(f, nil, 5, sparse.Heap{})
+	table, err := newTable(f, nil, &tidemill.Spec{Seed: 5}, sparse.Heap{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func TestUnsortedRows(t *testing.T) {
 		t.Errorf("the rows are %v", got)
 	}
 	f.IDs[99] = f.IDs[0]
-	if _, err := newTable(f, nil, 1, sparse.Heap{}); !errors.Is(err, tidemill.ErrInvalid) {
+	if _, err := newTable(f, nil, &tidemill.Spec{Seed: 1}, sparse.Heap{}); !errors.Is(err, tidemill.ErrInvalid) {
 		t.Errorf("an id twice: %v", err)
 	}
 }

@@ -44,10 +44,11 @@ type State struct {
 	windows   []Sums
 	last      []float32 // last label of each partition; NaN before its first example
 	classes   map[float32]float64
-	weighted  bool // true once any example has had a weight other than 1
+	weighted  bool     // true once any example has had a weight other than 1
+	log       alertLog // only for Anomalies
 }
 
-// New returns an empty state for a label type.
+// New returns an empty state for a label type, or for Anomalies.
 func New(labelType string) *State {
 	return &State{labelType: labelType, width: FirstWindow, classes: map[float32]float64{}}
 }
@@ -63,6 +64,10 @@ func (s *State) Add(partition int, first int64, outcomes, weights []byte) error 
 	}
 	for i := range len(outcomes) / outcomeBytes {
 		o := outcomeAt(outcomes, i)
+		if s.labelType == Anomalies {
+			s.log.add(s.total.N+1, o)
+			o.Label, o.Correct = 0, false
+		}
 		w := s.window(first + int64(i))
 		known := s.last[partition] == s.last[partition]
 		same := s.last[partition] == o.Label
@@ -243,6 +248,8 @@ func (s *State) report(t *Sums) Report {
 	r.Accuracy = t.Correct / n
 	mean := t.Label / n
 	switch s.labelType {
+	case Anomalies:
+		r.NoChangeAccuracy = 0
 	case tidemill.Regression:
 		r.PriorLoss = (t.LabelSq/n - mean*mean) / 2
 	case tidemill.Multiclass:
@@ -295,6 +302,9 @@ func (s *State) AppendBinary(dst []byte) ([]byte, error) {
 			dst = count(dst, n)
 			seen++
 		}
+	}
+	if s.labelType == Anomalies {
+		dst = s.log.append(dst)
 	}
 	return dst, nil
 }
@@ -367,6 +377,9 @@ func Load(data []byte) (*State, error) {
 		if r.bad {
 			break
 		}
+	}
+	if s.labelType == Anomalies {
+		s.log = r.alertLog(s.total.N)
 	}
 	if r.bad || len(r.data) != 0 {
 		return nil, fmt.Errorf("progress: damaged state: %w", tidemill.ErrCorrupt)

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
+	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -46,6 +47,10 @@ type Evaluation struct {
 	Curve         evaluate.Curve       `json:"curve,omitempty"`
 	Choices       []evaluate.Choice    `json:"chosen_thresholds,omitempty"`
 	Diagnostics   evaluate.Diagnostics `json:"-"` // data for the charts of multiclass and regression models
+
+	// Budgets and Reasons are set for a model without a label. Reasons counts the alerts at the job's own budget.
+	Budgets []Budget               `json:"budgets,omitempty"`
+	Reasons []progress.ReasonCount `json:"reasons,omitempty"`
 
 	// Unlabelled counts the rows with a missing or unknown label. Like the skipped and the refused rows, they are not
 	// in Result.
@@ -113,6 +118,7 @@ type Evaluator struct {
 	sample    *attribution.Sample
 	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
 	forecasts forecasts
+	alerts    alerts
 	old       int64 // number of rows from the period that the version was trained on
 }
 
@@ -132,6 +138,16 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 	}
 	from := l.Clamp(e.Version.Cut.OfTopic(name, name, e.Version.Origins))
 	switch trained := from.Rows() - l.Info.First.Rows(); {
+	case e.All && trained > 0 && !e.Spec.HasLabel():
+		e.note("the rows that the version was trained on are scored without their own counts")
+		return e.run(ctx, func(f Visitor) error {
+			e.alerts.counted = true
+			if err := e.Topic(ctx, l, 0, l.Info.First, from, f); err != nil || from.Rows() >= l.Info.Next.Rows() {
+				return err
+			}
+			e.alerts.counted = false
+			return e.Topic(ctx, l, 0, from, l.Info.Next, f)
+		})
 	case e.All && trained > 0 && e.Spec.Stream.Kafka != nil && !slices.Contains([]string{"", tidemill.KafkaArrow}, e.Spec.Stream.Kafka.Format):
 		// This note gives no row count, because a Kafka offset need not hold a row.
 		e.note("the rows include those that the version was trained on, so the metrics overstate its quality")
@@ -148,7 +164,7 @@ func (e *Evaluator) OnTopic(ctx context.Context, name string) (*Evaluation, erro
 // OnTable evaluates the version on the rows of a table.
 func (e *Evaluator) OnTable(ctx context.Context, t Table) (*Evaluation, error) {
 	e.respell(t.Schema)
-	if e.Label != "" { // the job's condition and windows may read the label
+	if e.Label != "" && e.Spec.HasLabel() { // the job's condition and windows may read the label
 		t = t.Alias(e.Label, e.Spec.Label.Column)
 	}
 	if e.Spec.Time.Column != "" && e.Version.Watermark > 0 && !e.Constant && feature.Extend(e.Spec, t.Schema).HasField(e.Spec.Time.Column) &&
@@ -160,6 +176,12 @@ func (e *Evaluator) OnTable(ctx context.Context, t Table) (*Evaluation, error) {
 
 func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evaluation, error) {
 	label := e.Spec.Label
+	if !e.Spec.HasLabel() {
+		label = tidemill.LabelSpec{Column: e.Label, Type: tidemill.Binary}
+		if err := e.beginAlerts(); err != nil {
+			return nil, err
+		}
+	}
 	if len(e.Goals) > 0 && evaluate.Positive(label) == "" {
 		return nil, tidemill.Invalid("model %s has no threshold, because its label is not binary", "leave out --precision, --recall and --share", e.Version.Model)
 	}
@@ -170,6 +192,9 @@ func (e *Evaluator) run(ctx context.Context, replay func(Visitor) error) (*Evalu
 		return nil, err
 	}
 	e.sheet = evaluate.New(label)
+	if !e.Spec.HasLabel() {
+		e.sheet = evaluate.NewScores(label)
+	}
 	e.out = Evaluation{Model: e.Version.Model, Label: label.Column, Positive: evaluate.Positive(label), Where: e.Spec.Where, By: e.By}
 	if !e.Constant {
 		e.out.Version = e.Version.Number
@@ -210,6 +235,14 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 		}
 		s.Label.Column, e.out.Label = e.Label, e.Label
 		s.Columns = slices.DeleteFunc(slices.Clone(s.Columns), func(m tidemill.MemorySpec) bool { return m.Name == e.Label })
+	}
+	if !s.HasLabel() {
+		if e.Label == "" {
+			return nil
+		}
+		if s.Label, err = e.anomalyLabel(schema); err != nil {
+			return err
+		}
 	}
 	computed := expr.Sound(&s, schema)
 	all := computed.Schema(schema)
@@ -258,6 +291,9 @@ func (e *Evaluator) add(ctx context.Context, batch arrow.RecordBatch) error {
 		if err := e.begin(batch.Schema()); err != nil {
 			return err
 		}
+	}
+	if n := int(batch.NumRows()); e.truth == nil { // neither the model nor the options have a label
+		return e.score(ctx, batch, make([]float64, n), slices.Repeat([]float64{1}, n))
 	}
 	labels, weights, err := e.truth.Read(batch)
 	if err != nil {
@@ -412,7 +448,9 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 			e.note("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evaluate.MaxGroups, ungrouped)
 		}
 	}
-	if e.old > 0 {
+	if !e.Spec.HasLabel() {
+		e.finishAlerts()
+	} else if e.old > 0 {
 		e.note("%d rows are from the period that the version was trained on; if it was trained on them, the metrics overstate its quality", e.old)
 	}
 	if e.sample != nil {

@@ -55,6 +55,9 @@ func (e *Evaluator) beginForecasts() (err error) {
 
 // predict returns the predictions of labelled rows, and records their quantiles.
 func (e *Evaluator) predict(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) (got []float32, err error) {
+	if !e.Spec.HasLabel() {
+		return e.predictAlerts(ctx, batch, labels)
+	}
 	f := &e.forecasts
 	var columns []arrow.Array
 	if f.outputs == nil {

@@ -156,6 +156,10 @@ func reduce(p *wire.PipeStatus, needed []string) (step tidemill.PipeStep, reads 
 		return step, nil, tidemill.Invalid("pipe %s passes a row on only when it is updated, so windows would miss the rows that are still open",
 			"train on Kafka topic "+p.Topic+" itself, with the pipe's condition as the job's where", p.Name)
 	}
+	if p.Qualifies {
+		return step, nil, tidemill.Invalid("pipe %s filters by QUALIFY after rows have waited for their labels, and replicas cannot apply that to new events",
+			"filter by WHERE, or by QUALIFY in a pipe before the label join", p.Name)
+	}
 	step = *all
 	step.Copies, step.Columns = map[string]string{}, nil
 	names := slices.Collect(maps.Keys(all.Copies))

@@ -53,7 +53,11 @@ func check(s *tidemill.Spec, schema *arrow.Schema) []problem {
 	c.delay(schema != nil)
 	c.eventTime(schema != nil)
 	c.series(schema != nil)
-	c.architecture()
+	if s.HasLabel() {
+		c.architecture()
+	} else {
+		c.anomalies(schema != nil)
+	}
 	if s.Architecture.Kind == tidemill.Auto {
 		c.auto()
 	} else {

@@ -152,6 +152,9 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 			return
 		}
 	}
+	if v.Type() == typeAnomalies && d.anomaliesSwitch(path, n, v) {
+		return
+	}
 	if v.Kind() == reflect.Pointer {
 		v.Set(reflect.New(v.Type().Elem()))
 		if v = v.Elem(); isNull(n) && v.Kind() == reflect.Struct {
@@ -169,6 +172,10 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 		d.interval(path, n, v.Addr().Interface().(*tidemill.Interval))
 	case v.Type() == typeDelay:
 		d.delay(path, n, v.Addr().Interface().(*tidemill.Delay))
+	case v.Type() == typeAlerts:
+		d.alerts(path, n, v)
+	case v.Type() == typeHalfLife:
+		d.halfLife(path, n, v)
 	case v.Type() == typeSpan:
 		d.span(path, n, v)
 	case v.Type() == typeSeries:

@@ -31,6 +31,9 @@ func complete(s *tidemill.Spec) {
 	for i := range s.Columns {
 		or(&s.Columns[i].Within, s.Columns[i].Period)
 	}
+	if !s.HasLabel() {
+		anomalyDefaults(s)
+	}
 	orText(&s.Label.Type, tidemill.Binary)
 	for i := range s.Features {
 		f := &s.Features[i]
@@ -42,10 +45,13 @@ func complete(s *tidemill.Spec) {
 		}
 		feature.Defaults(f)
 	}
-	architecture(s)
-	if s.Architecture.Kind == tidemill.Auto {
+	switch {
+	case !s.HasLabel():
+	case s.Architecture.Kind == tidemill.Auto:
+		architecture(s)
 		automatic(s)
-	} else {
+	default:
+		architecture(s)
 		optimizers(s)
 	}
 	trainDefaults(s)
@@ -69,6 +75,9 @@ func orText(v *string, def string) {
 // clone copies s deeply enough that Defaults on the copy does not change the original.
 func clone(s *tidemill.Spec) *tidemill.Spec {
 	c := *s
+	if s.Anomalies != nil {
+		c.Anomalies = new(*s.Anomalies)
+	}
 	c.Features = slices.Clone(s.Features)
 	for i := range c.Features {
 		f := &c.Features[i]

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"errors"
 	"reflect"
 	"slices"
@@ -83,10 +84,10 @@ func (d *Document) Label(l tidemill.LabelSpec) {
 	}
 }
 
-// Fill completes a spec that names no features. It calls choose on the spec as written, then fills in the defaults and
+// Fill completes a spec that names no features, or that has no label. It calls choose on the spec as written, then fills in the defaults and
 // checks the result. It returns the error of choose, or an error like that of Parse.
 func (d *Document) Fill(choose func(s *tidemill.Spec) error) error {
-	s := clone(d.pending)
+	s := clone(cmp.Or(d.pending, d.written))
 	if err := choose(s); err != nil {
 		return err
 	}
@@ -152,6 +153,16 @@ func (d *Document) Check(schema *arrow.Schema) error {
 	var errs []*tidemill.InputError
 	feature.Complete(d.Spec, windowed.Extend(d.Spec, schema))
 	for _, p := range check(d.Spec, schema) {
+		errs = append(errs, d.locate(p))
+	}
+	return joined(errs)
+}
+
+// CheckColumns checks only that the columns of the features exist, and have types that their transforms accept. The error
+// is like that of Parse.
+func (d *Document) CheckColumns(schema *arrow.Schema) error {
+	var errs []*tidemill.InputError
+	for _, p := range feature.Problems(d.Spec, windowed.Extend(d.Spec, schema)) {
 		errs = append(errs, d.locate(p))
 	}
 	return joined(errs)

@@ -26,11 +26,11 @@ func Write(s *tidemill.Spec) []byte { return write(s, false) }
 func WriteZeroDelay(s *tidemill.Spec) []byte { return write(s, true) }
 
 func write(s *tidemill.Spec, zeroDelay bool) []byte {
-	c := clone(s)
+	c := withoutImplied(clone(s))
 	if c.Stream.From != "" {
 		c.Stream.Offsets = nil
 	}
-	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || c.Architecture.Kind == tidemill.Auto || windowed.NeedsOneLane(c)) {
+	if c.Train.Lanes == 1 && (len(s.Stream.Offsets) == 1 || s.Architecture.Kind == tidemill.Auto || windowed.NeedsOneLane(c)) {
 		c.Train.Lanes = 0 // omit the default number of lanes
 	}
 	if c.Gate.Clip == gateClip {
@@ -114,6 +114,8 @@ func flow(v reflect.Value) string {
 	case tidemill.Delay:
 		return x.String()
 	case tidemill.Span:
+		return x.String()
+	case tidemill.HalfLife:
 		return x.String()
 	case tidemill.SeriesSpec:
 		if x.Off {
@@ -204,7 +206,7 @@ type Pair struct {
 // Pairs returns one Pair for each key that s sets, except the model, the topic, columns, where and features.
 func Pairs(s *tidemill.Spec) []Pair {
 	var out []Pair
-	v := reflect.ValueOf(s).Elem()
+	v := reflect.ValueOf(withoutImplied(s)).Elem()
 	for i := range v.NumField() {
 		k := key(v.Type().Field(i))
 		if k == "" || slices.Contains([]string{"model", "columns", "where", "features"}, k) {
@@ -228,7 +230,10 @@ func pairs(path []string, v reflect.Value, zero bool) []Pair {
 	if v.IsZero() && !zero {
 		return nil
 	}
-	whole := []reflect.Type{typeInterval, typeBudget, typeDelay, typeOptimizer, typeDuration, typeSpan}
+	if v.Type() == typeAnomalies {
+		v = v.Elem()
+	}
+	whole := []reflect.Type{typeInterval, typeBudget, typeDelay, typeOptimizer, typeDuration, typeSpan, typeHalfLife}
 	if s, ok := v.Interface().(tidemill.SeriesSpec); ok && s.Off {
 		return []Pair{{Path: path, Value: seriesOff, Text: true}}
 	}
@@ -237,7 +242,7 @@ func pairs(path []string, v reflect.Value, zero bool) []Pair {
 		switch {
 		case v.Kind() == reflect.String:
 			p.Text, p.Value = true, v.String()
-		case v.Type() == typeBudget, v.Type() == typeDelay, v.Type() == typeDuration, v.Type() == typeSpan:
+		case v.Type() == typeBudget, v.Type() == typeDelay, v.Type() == typeDuration, v.Type() == typeSpan, v.Type() == typeAlerts, v.Type() == typeHalfLife:
 			p.Text = true
 		}
 		return []Pair{p}

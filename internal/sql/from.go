@@ -74,7 +74,7 @@ func (r *reader) clauses() {
 		r.Fail(t.At, remedy, "there is no %s here", up)
 	}
 	if up == "WHERE" {
-		r.Fail(t.At, "write it before WINDOW, and only once", "WHERE is in the wrong place")
+		r.Fail(t.At, "write it before WINDOW and QUALIFY, and only once", "WHERE is in the wrong place")
 	}
 	if near := tidemill.Nearest(up, []string{"WHERE", "WINDOW"}); near != "" && up != near {
 		r.Fail(t.At, "did you mean "+near+"?", "%s is not expected here", t)

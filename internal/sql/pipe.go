@@ -26,6 +26,8 @@ type Pipe struct {
 	Partitions int           // number of partitions of the output topic; 0 if not specified
 	Silence    time.Duration // a longer gap between labels counts as an outage of the label topic, which holds rows back; 0 if not specified
 	Items      []Item
+	// Qualify is a condition on the columns of the SELECT list and of the input; "" if there is none.
+	Qualify string
 
 	Dedup       string        // column with a row's id; "" if duplicates are kept
 	DedupWithin time.Duration // window within which duplicates are dropped
@@ -47,7 +49,7 @@ type Item struct {
 // Selected returns the input columns that the select list and the options name. all is true if the pipe may read others
 // too, for a star, a model or a label.
 func (p *Pipe) Selected() (columns []string, all bool) {
-	columns = []string{p.Dedup, p.Key}
+	columns = append([]string{p.Dedup, p.Key}, expr.Names(p.Qualify)...)
 	for _, item := range p.Items {
 		columns = append(columns, item.Column)
 		all = all || item.Column == "*" || item.Model != "" || item.Later != nil
@@ -62,6 +64,7 @@ const (
 	AtKey        = "key"
 	AtPartitions = "partitions"
 	AtSilence    = "labels.silence"
+	AtQualify    = "QUALIFY"
 
 	AtDedup       = "dedup.column"
 	AtDedupWithin = "dedup.within"
@@ -136,6 +139,9 @@ func (r *reader) pipe(s *statement, p *Pipe) *node {
 	}
 	if s.where != nil {
 		r.expression(root, "where", s.where)
+	}
+	if s.qualify != nil {
+		p.Qualify, p.at[AtQualify] = s.qualify.node.String(), s.qualify.from
 	}
 	for i := range reads {
 		if t := root.find("time"); t != nil && strings.Join(reads[i].path, ".") == "time.column" && t.find("column") != nil && strings.Trim(t.find("column").value, `"`) == strings.Trim(reads[i].value, `"`) {

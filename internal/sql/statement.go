@@ -18,6 +18,7 @@ type statement struct {
 	topic   name
 	source  [2]int // start and end offsets of the FROM clause
 	where   *part
+	qualify *part
 	windows map[string]*window
 }
 
@@ -139,10 +140,12 @@ func (r *reader) statement() *statement {
 		p := r.part()
 		s.where = &p
 	}
+	r.qualify(s) // BigQuery has QUALIFY before WINDOW, and DuckDB after it
 	r.clauses()
 	if r.Accept("WINDOW") {
 		r.windows(s)
 	}
+	r.qualify(s)
 	r.clauses()
 	if r.Accept(";") && r.Peek().Kind != expr.End {
 		r.Fail(r.Peek().At, "put one job in each file", "the file has a second statement")
@@ -152,6 +155,18 @@ func (r *reader) statement() *statement {
 	}
 	r.resolve(s)
 	return s
+}
+
+// qualify parses the QUALIFY clause of a pipe, if it comes next.
+func (r *reader) qualify(s *statement) {
+	at := r.Peek().At
+	if !s.into || !r.Accept("QUALIFY") {
+		return
+	}
+	if s.qualify != nil {
+		r.Fail(at, "join the conditions with AND", "QUALIFY is given twice")
+	}
+	s.qualify = new(r.part())
 }
 
 // head parses CREATE MODEL or INSERT INTO, and the name that follows.

@@ -180,8 +180,11 @@ func (r *reader) tree(s *statement) *node {
 			}
 		}
 	}
-	if label.find("column") == nil {
-		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict", "no column is the label")
+	if root.find("anomalies") != nil && len(label.parts) == 0 {
+		root.parts = slices.DeleteFunc(root.parts, func(p *node) bool { return p == label })
+		root.index, root.indexed = nil, 0
+	} else if label.find("column") == nil {
+		r.Fail(s.items[len(s.items)-1].name.at, "write fraud AS label for the column to predict, or WITH (anomalies = TRUE) to find unusual rows", "no column is the label")
 	}
 	// The label's type cannot be inferred from the rows, because the job may start before the pipe that joins rows with
 	// their delayed labels has written any.

@@ -169,7 +169,7 @@ func (w *writer) items() (options []setting) {
 			w.label = w.label || m.Name == label && strings.EqualFold(label, "label")
 		}
 	}
-	if !w.made[label] {
+	if w.s.HasLabel() && !w.made[label] {
 		w.list, w.label = append(w.list, expr.Quote(label)+" AS label"), true
 	}
 	return append(options, renamed...)

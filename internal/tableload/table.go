@@ -34,7 +34,7 @@ const (
 type Config struct {
 	Files []string
 	Read  file.Options
-	Label string
+	Label string // "" if the table has no label
 	Task  string // type of the label; "" infers it from the values
 	Seed  uint64 // seed for shuffling the rows
 	// KeepOrder keeps the files' order even if it seems to reveal the label.
@@ -53,6 +53,7 @@ type Table struct {
 	labels    *autospec.Labels
 	sample    []arrow.RecordBatch
 	reordered arrow.RecordBatch // all rows in their new order; nil if the order is kept and the files are read again
+	places    []int             // for each reordered row, its index in the files
 
 	order *autospec.Order
 
@@ -115,10 +116,12 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 	}
 	size := 0
 	take := func(schema *arrow.Schema, rec arrow.RecordBatch) error {
-		if !schema.HasField(cfg.Label) {
-			return t.noColumn(schema, cfg.Label)
+		if cfg.Label != "" {
+			if !schema.HasField(cfg.Label) {
+				return t.noColumn(schema, cfg.Label)
+			}
+			t.labels.Add(rec)
 		}
-		t.labels.Add(rec)
 		t.order.Add(rec)
 		if t.rows < sampleRows {
 			t.sample = append(t.sample, rec.NewSlice(0, min(rec.NumRows(), sampleRows-t.rows)))
@@ -145,7 +148,9 @@ func Open(ctx context.Context, cfg Config) (*Table, error) {
 		err = &tidemill.InputError{Place: tidemill.Place{File: cfg.Files[0]}, What: "there are no rows", Remedy: "give a file with a row for each example"}
 	}
 	if err == nil && !cfg.KeepOrder {
-		t.Order = t.order.Judge(t.labels, t.task())
+		if cfg.Label != "" {
+			t.Order = t.order.Judge(t.labels, t.task())
+		}
 		if cfg.InTime && t.Order.Time == "" {
 			t.Order = cmp.Or(t.order.InTime(), t.Order)
 		}
@@ -334,6 +339,7 @@ func (t *Table) arrange(ctx context.Context) error {
 		times := feature.ColumnTimes(nil, whole.Column(at[0]))
 		slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(times[a], times[b]) })
 	}
+	t.places = order
 	t.reordered, err = rows.Take(whole, order, nil)
 	t.Shuffled = err == nil && t.Order.Time == ""
 	return err
@@ -366,6 +372,14 @@ func (t *Table) Each(ctx context.Context, from int64, types map[string]arrow.Dat
 		}
 	}
 	return ctx.Err()
+}
+
+// Places returns the index in the files of each row of Each. It is nil if the rows keep their order.
+func (t *Table) Places() []int { return t.places }
+
+// EachAsRead calls f with the rows in the order of the files.
+func (t *Table) EachAsRead(ctx context.Context, f func(rec arrow.RecordBatch) error) error {
+	return t.read(ctx, nil, func(_ *arrow.Schema, rec arrow.RecordBatch) error { return f(rec) })
 }
 
 // Example returns an example value of each column, as text. It leaves out columns that have no value in the first rows.

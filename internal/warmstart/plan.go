@@ -231,6 +231,10 @@ func (p *Plan) label() {
 		p.add(Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
 	}
 	switch {
+	case a.HasLabel() != b.HasLabel():
+		p.add(Refused, what, "only one of the two jobs has a label; %s", remedy)
+	case !a.HasLabel() && a.Seed != b.Seed:
+		p.add(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
 	case a.Label.Type != b.Label.Type:
 		p.add(Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)
 	case a.Label.Column != b.Label.Column:

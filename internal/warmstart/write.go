@@ -436,7 +436,7 @@ func (c *converter) home() (map[string][]byte, error) {
 		}
 	}
 	if _, ok := out[snapshot.AuxProgress]; !ok {
-		if out[snapshot.AuxProgress], err = progress.New(c.p.to.Spec.Label.Type).AppendBinary(nil); err != nil {
+		if out[snapshot.AuxProgress], err = progress.New(progress.KindOf(c.p.to.Spec)).AppendBinary(nil); err != nil {
 			return nil, err
 		}
 	}

@@ -180,6 +180,8 @@ const (
 	NoticeNumber = "number" // a computed value is NaN for some rows, which may be intended
 	NoticeLoss   = "loss"   // the model diverges, or does worse than the constant baseline
 	NoticeMemory = "memory" // the job's tables are large and grow without a limit
+	NoticeAlerts = "alerts" // a job without a label raises far more alerts than its budget
+	NoticeFull   = "full"   // a table of such a job has no room for new values
 	NoticeGap    = "gap"    // live updates do not reach the replicas
 	NoticeDrift  = "drift"  // a column's distribution has changed; if no column is named, predictions have become worse
 

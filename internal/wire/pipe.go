@@ -109,4 +109,6 @@ type PipeStatus struct {
 	// come from a label or a model.
 	Step    tidemill.PipeStep
 	Unknown []string
+	// Qualifies is true if the pipe filters its rows by QUALIFY, which Step does not describe.
+	Qualifies bool
 }

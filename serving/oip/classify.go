@@ -14,7 +14,7 @@ import (
 // answer is the result of a request: predictions, or class labels if the request asked for classification.
 type answer struct {
 	*serving.Answer
-	outputs []string // names of the requested outputs; empty means only the prediction
+	outputs []string // names of the requested outputs; empty means all that the model gives
 	labels  []string // class labels, [rows × width]; nil unless classification was requested
 	width   int
 	fresh   bool // include the version's creation time and watermark in the response
@@ -22,10 +22,14 @@ type answer struct {
 
 // names returns the names of the answer's outputs, in order.
 func (r *answer) names() []string {
-	if r.outputs == nil {
-		return []string{serving.OutputName}
+	if r.outputs != nil {
+		return r.outputs
 	}
-	return r.outputs
+	all := []string{serving.OutputName}
+	for i := range r.Made {
+		all = append(all, r.Made[i].Name)
+	}
+	return all
 }
 
 // made returns the extra output with the given name, or nil if the name refers to the prediction.

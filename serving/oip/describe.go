@@ -61,6 +61,9 @@ func (e *edge) modelMetadata(ctx context.Context, name, version string) (*modelM
 	if len(d.Output.Shape) > 1 {
 		meta.Outputs[0].Parameters = map[string]string{paramClassNames: jsonList(d.Classes)}
 	}
+	for _, f := range d.Further {
+		meta.Outputs = append(meta.Outputs, tensorOf(f))
+	}
 	for _, f := range d.Made {
 		meta.Made = append(meta.Made, tensorOf(f))
 	}

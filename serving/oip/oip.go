@@ -148,7 +148,7 @@ func (e *edge) answer(ctx context.Context, protocol string, r *request) (*answer
 		ctx, cancel = context.WithTimeout(ctx, r.timeout)
 		defer cancel()
 	}
-	r.call.Protocol = protocol
+	r.call.Protocol, r.call.AllOutputs = protocol, r.outputs == nil
 	got, err := e.s.Call(ctx, &r.call)
 	if err != nil {
 		return nil, err

@@ -89,6 +89,9 @@ func (e *edge) modelConfig(ctx context.Context, name, version string) (*modelCon
 		c.Inputs = append(c.Inputs, t)
 	}
 	c.Outputs = []configTensor{config(d.Output)}
+	for _, f := range d.Further {
+		c.Outputs = append(c.Outputs, config(f))
+	}
 	return c, nil
 }
 

@@ -66,13 +66,18 @@ func versionSpec(model string, version int64) *pb.ModelSpec {
 
 // answer looks up the requested version, builds the inputs with the given callback, and predicts. The callback's second
 // argument is a function to which it reports the memory that the inputs need in addition to the message.
-func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method string, outputs []string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
+func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method string, filter []string, make func(*serving.Description, func(int64) error) ([]serving.Input, error)) (d *serving.Description, a *serving.Answer, err error) {
 	made, start := false, time.Now() // the flag is set once Server.Call runs; from then on, Server.Call counts the request in the metrics
 	defer func() {
 		if err != nil && !made {
 			p.s.Refused(m.GetName(), protocolGRPC, start, err)
 		}
 	}()
+	outputs, err := namedOutputs(filter)
+	if err != nil {
+		return nil, nil, err
+	}
+	allOutputs := method == "predict" && len(filter) == 0
 	model, version, err := requestedVersion(m)
 	if err != nil {
 		return nil, nil, err
@@ -93,16 +98,12 @@ func (p *predictionService) answer(ctx context.Context, m *pb.ModelSpec, method 
 		return nil, nil, err
 	}
 	made = true
-	a, err = p.s.Call(ctx, &serving.Call{Protocol: protocolGRPC, Model: model, Version: version, Inputs: inputs, Made: outputs})
+	a, err = p.s.Call(ctx, &serving.Call{Protocol: protocolGRPC, Model: model, Version: version, Inputs: inputs, Made: outputs, AllOutputs: allOutputs})
 	return d, a, err
 }
 
 func (p *predictionService) Predict(ctx context.Context, in *pb.PredictRequest) (*pb.PredictResponse, error) {
-	named, err := namedOutputs(in.GetOutputFilter())
-	if err != nil {
-		return nil, err
-	}
-	d, a, err := p.answer(ctx, in.GetModelSpec(), "predict", named, func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
+	d, a, err := p.answer(ctx, in.GetModelSpec(), "predict", in.GetOutputFilter(), func(d *serving.Description, grow func(int64) error) ([]serving.Input, error) {
 		if len(in.GetInputs()) > maxNames {
 			return nil, manyNames()
 		}
@@ -331,6 +332,9 @@ func (p *predictionService) GetModelMetadata(ctx context.Context, in *pb.GetMode
 		return nil, err
 	}
 	sig := &pb.SignatureDef{Inputs: map[string]*pb.TensorInfo{}, Outputs: map[string]*pb.TensorInfo{d.Output.Name: toInfo(d.Output)}, MethodName: methodPredict}
+	for _, f := range d.Further {
+		sig.Outputs[f.Name] = toInfo(f)
+	}
 	for _, f := range d.Listed() {
 		sig.Inputs[f.Name] = toInfo(f)
 	}
@@ -374,6 +378,8 @@ func outputTensor(col arrow.Array) *pb.TensorProto {
 		switch col := col.(type) {
 		case *array.Boolean:
 			out.Dtype, out.BoolVal = pb.DataType_DT_BOOL, append(out.BoolVal, col.Value(i))
+		case *array.String:
+			out.Dtype, out.StringVal = pb.DataType_DT_STRING, append(out.StringVal, []byte(col.Value(i)))
 		case *array.Float64:
 			out.Dtype, out.DoubleVal = pb.DataType_DT_DOUBLE, append(out.DoubleVal, col.Value(i))
 			if col.IsNull(i) {

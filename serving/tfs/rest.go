@@ -116,7 +116,7 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (an
 		return nil, err
 	}
 	made = true
-	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs})
+	a, err := c.s.Call(r.Context(), &serving.Call{Protocol: protocolREST, Model: c.model, Version: c.version, Client: r.RemoteAddr, Inputs: inputs, Made: outputs, AllOutputs: outputs == nil && verb == "predict"})
 	if err != nil {
 		return nil, err
 	}
@@ -125,10 +125,10 @@ func (c *caller) answer(w http.ResponseWriter, r *http.Request, verb string) (an
 		return map[string]any{"results": classified(d, a)}, nil
 	case verb == "regress":
 		return map[string]any{"results": predictions(a)}, nil
-	case outputs != nil && rows:
+	case a.Made != nil && rows:
 		all, err := withOutputs(a, true)
 		return map[string]any{"predictions": all}, err
-	case outputs != nil:
+	case a.Made != nil:
 		all, err := withOutputs(a, false)
 		return map[string]any{"outputs": all}, err
 	case rows:
@@ -208,14 +208,17 @@ func (c *caller) metadata(ctx context.Context) (any, error) {
 		}
 		return t
 	}
-	inputs := map[string]tensor{}
+	inputs, outputs := map[string]tensor{}, map[string]tensor{d.Output.Name: describe(d.Output)}
+	for _, f := range d.Further {
+		outputs[f.Name] = describe(f)
+	}
 	for _, f := range d.Listed() {
 		inputs[f.Name] = describe(f)
 	}
 	return map[string]any{
 		"model_spec": map[string]string{"name": d.Model, "signature_name": "", "version": strconv.FormatInt(d.Version, 10)},
 		"metadata": map[string]any{"signature_def": map[string]any{"signature_def": map[string]any{signature: map[string]any{
-			"inputs": inputs, "outputs": map[string]tensor{d.Output.Name: describe(d.Output)}, "method_name": methodPredict,
+			"inputs": inputs, "outputs": outputs, "method_name": methodPredict,
 		}}}},
 	}, nil
 }

@@ -3437,6 +3437,7 @@ type Job struct {
 	Problems      []*Problem   `protobuf:"bytes,42,rep,name=problems,proto3" json:"problems,omitempty"`      // the most severe first
 	Rules         *int64       `protobuf:"varint,43,opt,name=rules,proto3,oneof" json:"rules,omitempty"`     // the job's edition of the rules; absent for a pipe
 	Regression    bool         `protobuf:"varint,44,opt,name=regression,proto3" json:"regression,omitempty"` // true if the losses are half the squared error
+	Alerts        *Alerts      `protobuf:"bytes,45,opt,name=alerts,proto3" json:"alerts,omitempty"`          // set for a job without a label
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3779,6 +3780,158 @@ func (x *Job) GetRegression() bool {
 	return false
 }
 
+func (x *Job) GetAlerts() *Alerts {
+	if x != nil {
+		return x.Alerts
+	}
+	return nil
+}
+
+// Alerts is the rate of alerts of a job without a label.
+type Alerts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Alerts        int64                  `protobuf:"varint,1,opt,name=alerts,proto3" json:"alerts,omitempty"` // number of alerts among the newest rows
+	Rows          int64                  `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`
+	Budget        int64                  `protobuf:"varint,3,opt,name=budget,proto3" json:"budget,omitempty"`  // number of rows for each alert that the job aims at
+	Reasons       []*AlertReason         `protobuf:"bytes,4,rep,name=reasons,proto3" json:"reasons,omitempty"` // the largest reasons of the newest alerts, the commonest first
+	Full          bool                   `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`      // true if a table has recently had no room for a value
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alerts) Reset() {
+	*x = Alerts{}
+	mi := &file_trainer_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alerts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alerts) ProtoMessage() {}
+
+func (x *Alerts) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alerts.ProtoReflect.Descriptor instead.
+func (*Alerts) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *Alerts) GetAlerts() int64 {
+	if x != nil {
+		return x.Alerts
+	}
+	return 0
+}
+
+func (x *Alerts) GetRows() int64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *Alerts) GetBudget() int64 {
+	if x != nil {
+		return x.Budget
+	}
+	return 0
+}
+
+func (x *Alerts) GetReasons() []*AlertReason {
+	if x != nil {
+		return x.Reasons
+	}
+	return nil
+}
+
+func (x *Alerts) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+type AlertReason struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Column        string                 `protobuf:"bytes,1,opt,name=column,proto3" json:"column,omitempty"`
+	Part          string                 `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"` // the part of a time, such as half_hour
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Alerts        int64                  `protobuf:"varint,4,opt,name=alerts,proto3" json:"alerts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlertReason) Reset() {
+	*x = AlertReason{}
+	mi := &file_trainer_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlertReason) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlertReason) ProtoMessage() {}
+
+func (x *AlertReason) ProtoReflect() protoreflect.Message {
+	mi := &file_trainer_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlertReason.ProtoReflect.Descriptor instead.
+func (*AlertReason) Descriptor() ([]byte, []int) {
+	return file_trainer_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *AlertReason) GetColumn() string {
+	if x != nil {
+		return x.Column
+	}
+	return ""
+}
+
+func (x *AlertReason) GetPart() string {
+	if x != nil {
+		return x.Part
+	}
+	return ""
+}
+
+func (x *AlertReason) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AlertReason) GetAlerts() int64 {
+	if x != nil {
+		return x.Alerts
+	}
+	return 0
+}
+
 // Problem is something that keeps a job from training, keeps its model from being judged or updated, or makes its
 // answers worse.
 type Problem struct {
@@ -3794,7 +3947,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3806,7 +3959,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[48]
+	mi := &file_trainer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3819,7 +3972,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{48}
+	return file_trainer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Problem) GetKind() string {
@@ -3868,7 +4021,7 @@ type Bound struct {
 
 func (x *Bound) Reset() {
 	*x = Bound{}
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3880,7 +4033,7 @@ func (x *Bound) String() string {
 func (*Bound) ProtoMessage() {}
 
 func (x *Bound) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[49]
+	mi := &file_trainer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3893,7 +4046,7 @@ func (x *Bound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bound.ProtoReflect.Descriptor instead.
 func (*Bound) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{49}
+	return file_trainer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Bound) GetKind() string {
@@ -3923,7 +4076,7 @@ type WindowCheck struct {
 
 func (x *WindowCheck) Reset() {
 	*x = WindowCheck{}
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4088,7 @@ func (x *WindowCheck) String() string {
 func (*WindowCheck) ProtoMessage() {}
 
 func (x *WindowCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[50]
+	mi := &file_trainer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4101,7 @@ func (x *WindowCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowCheck.ProtoReflect.Descriptor instead.
 func (*WindowCheck) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{50}
+	return file_trainer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WindowCheck) GetRows() int64 {
@@ -3993,7 +4146,7 @@ type ServedLoss struct {
 
 func (x *ServedLoss) Reset() {
 	*x = ServedLoss{}
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4005,7 +4158,7 @@ func (x *ServedLoss) String() string {
 func (*ServedLoss) ProtoMessage() {}
 
 func (x *ServedLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[51]
+	mi := &file_trainer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4018,7 +4171,7 @@ func (x *ServedLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedLoss.ProtoReflect.Descriptor instead.
 func (*ServedLoss) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{51}
+	return file_trainer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ServedLoss) GetLoss() float64 {
@@ -4097,7 +4250,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4262,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[52]
+	mi := &file_trainer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4275,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{52}
+	return file_trainer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Blocked) GetFrom() string {
@@ -4175,7 +4328,7 @@ type Pipe struct {
 
 func (x *Pipe) Reset() {
 	*x = Pipe{}
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4340,7 @@ func (x *Pipe) String() string {
 func (*Pipe) ProtoMessage() {}
 
 func (x *Pipe) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[53]
+	mi := &file_trainer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4353,7 @@ func (x *Pipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pipe.ProtoReflect.Descriptor instead.
 func (*Pipe) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{53}
+	return file_trainer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Pipe) GetInto() string {
@@ -4272,7 +4425,7 @@ type Reign struct {
 
 func (x *Reign) Reset() {
 	*x = Reign{}
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4437,7 @@ func (x *Reign) String() string {
 func (*Reign) ProtoMessage() {}
 
 func (x *Reign) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[54]
+	mi := &file_trainer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4450,7 @@ func (x *Reign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reign.ProtoReflect.Descriptor instead.
 func (*Reign) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{54}
+	return file_trainer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Reign) GetVersion() int64 {
@@ -4343,7 +4496,7 @@ type Bad struct {
 
 func (x *Bad) Reset() {
 	*x = Bad{}
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4355,7 +4508,7 @@ func (x *Bad) String() string {
 func (*Bad) ProtoMessage() {}
 
 func (x *Bad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[55]
+	mi := &file_trainer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4368,7 +4521,7 @@ func (x *Bad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bad.ProtoReflect.Descriptor instead.
 func (*Bad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{55}
+	return file_trainer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Bad) GetCounts() map[string]int64 {
@@ -4437,7 +4590,7 @@ type Validation struct {
 
 func (x *Validation) Reset() {
 	*x = Validation{}
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4602,7 @@ func (x *Validation) String() string {
 func (*Validation) ProtoMessage() {}
 
 func (x *Validation) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[56]
+	mi := &file_trainer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4615,7 @@ func (x *Validation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Validation.ProtoReflect.Descriptor instead.
 func (*Validation) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{56}
+	return file_trainer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Validation) GetExamples() int64 {
@@ -4531,7 +4684,7 @@ type Lag struct {
 
 func (x *Lag) Reset() {
 	*x = Lag{}
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4543,7 +4696,7 @@ func (x *Lag) String() string {
 func (*Lag) ProtoMessage() {}
 
 func (x *Lag) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[57]
+	mi := &file_trainer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4556,7 +4709,7 @@ func (x *Lag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lag.ProtoReflect.Descriptor instead.
 func (*Lag) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{57}
+	return file_trainer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Lag) GetRows() int64 {
@@ -4588,7 +4741,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4600,7 +4753,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[58]
+	mi := &file_trainer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4613,7 +4766,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{58}
+	return file_trainer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Origin) GetTopic() string {
@@ -4670,7 +4823,7 @@ type PSLoad struct {
 
 func (x *PSLoad) Reset() {
 	*x = PSLoad{}
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4682,7 +4835,7 @@ func (x *PSLoad) String() string {
 func (*PSLoad) ProtoMessage() {}
 
 func (x *PSLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[59]
+	mi := &file_trainer_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4695,7 +4848,7 @@ func (x *PSLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PSLoad.ProtoReflect.Descriptor instead.
 func (*PSLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{59}
+	return file_trainer_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PSLoad) GetPs() string {
@@ -4740,7 +4893,7 @@ type ShardLoad struct {
 
 func (x *ShardLoad) Reset() {
 	*x = ShardLoad{}
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4752,7 +4905,7 @@ func (x *ShardLoad) String() string {
 func (*ShardLoad) ProtoMessage() {}
 
 func (x *ShardLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[60]
+	mi := &file_trainer_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4765,7 +4918,7 @@ func (x *ShardLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardLoad.ProtoReflect.Descriptor instead.
 func (*ShardLoad) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{60}
+	return file_trainer_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ShardLoad) GetShard() int64 {
@@ -4823,7 +4976,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4835,7 +4988,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[61]
+	mi := &file_trainer_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4848,7 +5001,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{61}
+	return file_trainer_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Choice) GetRows() int64 {
@@ -4891,7 +5044,7 @@ type ColumnUse struct {
 
 func (x *ColumnUse) Reset() {
 	*x = ColumnUse{}
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4903,7 +5056,7 @@ func (x *ColumnUse) String() string {
 func (*ColumnUse) ProtoMessage() {}
 
 func (x *ColumnUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[62]
+	mi := &file_trainer_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4916,7 +5069,7 @@ func (x *ColumnUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnUse.ProtoReflect.Descriptor instead.
 func (*ColumnUse) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{62}
+	return file_trainer_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ColumnUse) GetName() string {
@@ -4959,7 +5112,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4971,7 +5124,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_trainer_proto_msgTypes[63]
+	mi := &file_trainer_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4984,7 +5137,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_trainer_proto_rawDescGZIP(), []int{63}
+	return file_trainer_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Notice) GetKind() string {
@@ -5299,7 +5452,7 @@ const file_trainer_proto_rawDesc = "" +
 	" \x01(\x03R\x05rules\"/\n" +
 	"\tProtocols\x12\x10\n" +
 	"\x03min\x18\x01 \x01(\x03R\x03min\x12\x10\n" +
-	"\x03max\x18\x02 \x01(\x03R\x03max\"\xc3\r\n" +
+	"\x03max\x18\x02 \x01(\x03R\x03max\"\xf8\r\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05model\x18\x02 \x01(\tR\x05model\x12\x14\n" +
@@ -5354,11 +5507,23 @@ const file_trainer_proto_rawDesc = "" +
 	"\x05rules\x18+ \x01(\x03H\x00R\x05rules\x88\x01\x01\x12\x1e\n" +
 	"\n" +
 	"regression\x18, \x01(\bR\n" +
-	"regression\x1a9\n" +
+	"regression\x123\n" +
+	"\x06alerts\x18- \x01(\v2\x1b.tidemill.trainer.v1.AlertsR\x06alerts\x1a9\n" +
 	"\vShardsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01B\b\n" +
-	"\x06_rules\"{\n" +
+	"\x06_rules\"\x9c\x01\n" +
+	"\x06Alerts\x12\x16\n" +
+	"\x06alerts\x18\x01 \x01(\x03R\x06alerts\x12\x12\n" +
+	"\x04rows\x18\x02 \x01(\x03R\x04rows\x12\x16\n" +
+	"\x06budget\x18\x03 \x01(\x03R\x06budget\x12:\n" +
+	"\areasons\x18\x04 \x03(\v2 .tidemill.trainer.v1.AlertReasonR\areasons\x12\x12\n" +
+	"\x04full\x18\x05 \x01(\bR\x04full\"i\n" +
+	"\vAlertReason\x12\x16\n" +
+	"\x06column\x18\x01 \x01(\tR\x06column\x12\x12\n" +
+	"\x04part\x18\x02 \x01(\tR\x04part\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06alerts\x18\x04 \x01(\x03R\x06alerts\"{\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x14\n" +
@@ -5516,7 +5681,7 @@ func file_trainer_proto_rawDescGZIP() []byte {
 	return file_trainer_proto_rawDescData
 }
 
-var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_trainer_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_trainer_proto_goTypes = []any{
 	(*Up)(nil),              // 0: tidemill.trainer.v1.Up
 	(*Hello)(nil),           // 1: tidemill.trainer.v1.Hello
@@ -5566,30 +5731,32 @@ var file_trainer_proto_goTypes = []any{
 	(*Member)(nil),          // 45: tidemill.trainer.v1.Member
 	(*Protocols)(nil),       // 46: tidemill.trainer.v1.Protocols
 	(*Job)(nil),             // 47: tidemill.trainer.v1.Job
-	(*Problem)(nil),         // 48: tidemill.trainer.v1.Problem
-	(*Bound)(nil),           // 49: tidemill.trainer.v1.Bound
-	(*WindowCheck)(nil),     // 50: tidemill.trainer.v1.WindowCheck
-	(*ServedLoss)(nil),      // 51: tidemill.trainer.v1.ServedLoss
-	(*Blocked)(nil),         // 52: tidemill.trainer.v1.Blocked
-	(*Pipe)(nil),            // 53: tidemill.trainer.v1.Pipe
-	(*Reign)(nil),           // 54: tidemill.trainer.v1.Reign
-	(*Bad)(nil),             // 55: tidemill.trainer.v1.Bad
-	(*Validation)(nil),      // 56: tidemill.trainer.v1.Validation
-	(*Lag)(nil),             // 57: tidemill.trainer.v1.Lag
-	(*Origin)(nil),          // 58: tidemill.trainer.v1.Origin
-	(*PSLoad)(nil),          // 59: tidemill.trainer.v1.PSLoad
-	(*ShardLoad)(nil),       // 60: tidemill.trainer.v1.ShardLoad
-	(*Choice)(nil),          // 61: tidemill.trainer.v1.Choice
-	(*ColumnUse)(nil),       // 62: tidemill.trainer.v1.ColumnUse
-	(*Notice)(nil),          // 63: tidemill.trainer.v1.Notice
-	nil,                     // 64: tidemill.trainer.v1.CommandRequest.ArgsEntry
-	nil,                     // 65: tidemill.trainer.v1.SubmitRequest.FilesEntry
-	nil,                     // 66: tidemill.trainer.v1.Job.ShardsEntry
-	nil,                     // 67: tidemill.trainer.v1.Pipe.VersionsEntry
-	nil,                     // 68: tidemill.trainer.v1.Pipe.OddLabelsEntry
-	nil,                     // 69: tidemill.trainer.v1.Pipe.NotNumbersEntry
-	nil,                     // 70: tidemill.trainer.v1.Pipe.LeftOutEntry
-	nil,                     // 71: tidemill.trainer.v1.Bad.CountsEntry
+	(*Alerts)(nil),          // 48: tidemill.trainer.v1.Alerts
+	(*AlertReason)(nil),     // 49: tidemill.trainer.v1.AlertReason
+	(*Problem)(nil),         // 50: tidemill.trainer.v1.Problem
+	(*Bound)(nil),           // 51: tidemill.trainer.v1.Bound
+	(*WindowCheck)(nil),     // 52: tidemill.trainer.v1.WindowCheck
+	(*ServedLoss)(nil),      // 53: tidemill.trainer.v1.ServedLoss
+	(*Blocked)(nil),         // 54: tidemill.trainer.v1.Blocked
+	(*Pipe)(nil),            // 55: tidemill.trainer.v1.Pipe
+	(*Reign)(nil),           // 56: tidemill.trainer.v1.Reign
+	(*Bad)(nil),             // 57: tidemill.trainer.v1.Bad
+	(*Validation)(nil),      // 58: tidemill.trainer.v1.Validation
+	(*Lag)(nil),             // 59: tidemill.trainer.v1.Lag
+	(*Origin)(nil),          // 60: tidemill.trainer.v1.Origin
+	(*PSLoad)(nil),          // 61: tidemill.trainer.v1.PSLoad
+	(*ShardLoad)(nil),       // 62: tidemill.trainer.v1.ShardLoad
+	(*Choice)(nil),          // 63: tidemill.trainer.v1.Choice
+	(*ColumnUse)(nil),       // 64: tidemill.trainer.v1.ColumnUse
+	(*Notice)(nil),          // 65: tidemill.trainer.v1.Notice
+	nil,                     // 66: tidemill.trainer.v1.CommandRequest.ArgsEntry
+	nil,                     // 67: tidemill.trainer.v1.SubmitRequest.FilesEntry
+	nil,                     // 68: tidemill.trainer.v1.Job.ShardsEntry
+	nil,                     // 69: tidemill.trainer.v1.Pipe.VersionsEntry
+	nil,                     // 70: tidemill.trainer.v1.Pipe.OddLabelsEntry
+	nil,                     // 71: tidemill.trainer.v1.Pipe.NotNumbersEntry
+	nil,                     // 72: tidemill.trainer.v1.Pipe.LeftOutEntry
+	nil,                     // 73: tidemill.trainer.v1.Bad.CountsEntry
 }
 var file_trainer_proto_depIdxs = []int32{
 	1,  // 0: tidemill.trainer.v1.Up.hello:type_name -> tidemill.trainer.v1.Hello
@@ -5600,9 +5767,9 @@ var file_trainer_proto_depIdxs = []int32{
 	6,  // 5: tidemill.trainer.v1.Parcel.skipped:type_name -> tidemill.trainer.v1.SkippedRecord
 	8,  // 6: tidemill.trainer.v1.Grant.run:type_name -> tidemill.trainer.v1.Run
 	9,  // 7: tidemill.trainer.v1.Run.parts:type_name -> tidemill.trainer.v1.PartRun
-	64, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
+	66, // 8: tidemill.trainer.v1.CommandRequest.args:type_name -> tidemill.trainer.v1.CommandRequest.ArgsEntry
 	47, // 9: tidemill.trainer.v1.JobList.jobs:type_name -> tidemill.trainer.v1.Job
-	65, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
+	67, // 10: tidemill.trainer.v1.SubmitRequest.files:type_name -> tidemill.trainer.v1.SubmitRequest.FilesEntry
 	19, // 11: tidemill.trainer.v1.ImportPreview.joins:type_name -> tidemill.trainer.v1.Join
 	19, // 12: tidemill.trainer.v1.Imported.joins:type_name -> tidemill.trainer.v1.Join
 	47, // 13: tidemill.trainer.v1.Submitted.job:type_name -> tidemill.trainer.v1.Job
@@ -5617,76 +5784,78 @@ var file_trainer_proto_depIdxs = []int32{
 	42, // 22: tidemill.trainer.v1.SavepointList.savepoints:type_name -> tidemill.trainer.v1.SavepointRecord
 	45, // 23: tidemill.trainer.v1.MemberList.members:type_name -> tidemill.trainer.v1.Member
 	46, // 24: tidemill.trainer.v1.Member.protocols:type_name -> tidemill.trainer.v1.Protocols
-	54, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
-	55, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
-	56, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
-	56, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
-	57, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
-	58, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
-	66, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
-	59, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
-	60, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
-	61, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
-	63, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
-	53, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
-	52, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
-	51, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
-	50, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
-	49, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
-	48, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
-	67, // 42: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
-	68, // 43: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
-	69, // 44: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
-	70, // 45: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
-	71, // 46: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
-	62, // 47: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
-	0,  // 48: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
-	10, // 49: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
-	15, // 50: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
-	25, // 51: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
-	27, // 52: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
-	13, // 53: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
-	12, // 54: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 55: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 56: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
-	12, // 57: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
-	32, // 58: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
-	33, // 59: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
-	34, // 60: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
-	35, // 61: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
-	37, // 62: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
-	39, // 63: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	12, // 64: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
-	39, // 65: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
-	16, // 66: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
-	16, // 67: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
-	43, // 68: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
-	4,  // 69: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
-	11, // 70: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
-	20, // 71: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
-	26, // 72: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
-	28, // 73: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
-	14, // 74: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
-	47, // 75: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
-	47, // 76: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
-	29, // 77: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
-	30, // 78: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
-	47, // 79: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
-	47, // 80: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
-	47, // 81: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
-	36, // 82: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
-	38, // 83: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
-	40, // 84: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
-	41, // 85: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
-	42, // 86: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
-	18, // 87: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
-	17, // 88: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
-	44, // 89: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
-	69, // [69:90] is the sub-list for method output_type
-	48, // [48:69] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	56, // 25: tidemill.trainer.v1.Job.live:type_name -> tidemill.trainer.v1.Reign
+	57, // 26: tidemill.trainer.v1.Job.bad:type_name -> tidemill.trainer.v1.Bad
+	58, // 27: tidemill.trainer.v1.Job.progress:type_name -> tidemill.trainer.v1.Validation
+	58, // 28: tidemill.trainer.v1.Job.recent:type_name -> tidemill.trainer.v1.Validation
+	59, // 29: tidemill.trainer.v1.Job.lag:type_name -> tidemill.trainer.v1.Lag
+	60, // 30: tidemill.trainer.v1.Job.origins:type_name -> tidemill.trainer.v1.Origin
+	68, // 31: tidemill.trainer.v1.Job.shards:type_name -> tidemill.trainer.v1.Job.ShardsEntry
+	61, // 32: tidemill.trainer.v1.Job.ps_loads:type_name -> tidemill.trainer.v1.PSLoad
+	62, // 33: tidemill.trainer.v1.Job.shard_loads:type_name -> tidemill.trainer.v1.ShardLoad
+	63, // 34: tidemill.trainer.v1.Job.choice:type_name -> tidemill.trainer.v1.Choice
+	65, // 35: tidemill.trainer.v1.Job.notices:type_name -> tidemill.trainer.v1.Notice
+	55, // 36: tidemill.trainer.v1.Job.pipe:type_name -> tidemill.trainer.v1.Pipe
+	54, // 37: tidemill.trainer.v1.Job.blocked:type_name -> tidemill.trainer.v1.Blocked
+	53, // 38: tidemill.trainer.v1.Job.served:type_name -> tidemill.trainer.v1.ServedLoss
+	52, // 39: tidemill.trainer.v1.Job.windows:type_name -> tidemill.trainer.v1.WindowCheck
+	51, // 40: tidemill.trainer.v1.Job.bounds:type_name -> tidemill.trainer.v1.Bound
+	50, // 41: tidemill.trainer.v1.Job.problems:type_name -> tidemill.trainer.v1.Problem
+	48, // 42: tidemill.trainer.v1.Job.alerts:type_name -> tidemill.trainer.v1.Alerts
+	49, // 43: tidemill.trainer.v1.Alerts.reasons:type_name -> tidemill.trainer.v1.AlertReason
+	69, // 44: tidemill.trainer.v1.Pipe.versions:type_name -> tidemill.trainer.v1.Pipe.VersionsEntry
+	70, // 45: tidemill.trainer.v1.Pipe.odd_labels:type_name -> tidemill.trainer.v1.Pipe.OddLabelsEntry
+	71, // 46: tidemill.trainer.v1.Pipe.not_numbers:type_name -> tidemill.trainer.v1.Pipe.NotNumbersEntry
+	72, // 47: tidemill.trainer.v1.Pipe.left_out:type_name -> tidemill.trainer.v1.Pipe.LeftOutEntry
+	73, // 48: tidemill.trainer.v1.Bad.counts:type_name -> tidemill.trainer.v1.Bad.CountsEntry
+	64, // 49: tidemill.trainer.v1.Choice.columns:type_name -> tidemill.trainer.v1.ColumnUse
+	0,  // 50: tidemill.trainer.v1.Trainer.Link:input_type -> tidemill.trainer.v1.Up
+	10, // 51: tidemill.trainer.v1.Trainer.Command:input_type -> tidemill.trainer.v1.CommandRequest
+	15, // 52: tidemill.trainer.v1.Jobs.Submit:input_type -> tidemill.trainer.v1.SubmitRequest
+	25, // 53: tidemill.trainer.v1.Jobs.Needs:input_type -> tidemill.trainer.v1.NeedsRequest
+	27, // 54: tidemill.trainer.v1.Jobs.Upload:input_type -> tidemill.trainer.v1.GraphPiece
+	13, // 55: tidemill.trainer.v1.Jobs.List:input_type -> tidemill.trainer.v1.ListRequest
+	12, // 56: tidemill.trainer.v1.Jobs.Get:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 57: tidemill.trainer.v1.Jobs.Watch:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 58: tidemill.trainer.v1.Jobs.Spec:input_type -> tidemill.trainer.v1.JobRequest
+	12, // 59: tidemill.trainer.v1.Jobs.Events:input_type -> tidemill.trainer.v1.JobRequest
+	32, // 60: tidemill.trainer.v1.Jobs.Pause:input_type -> tidemill.trainer.v1.Order
+	33, // 61: tidemill.trainer.v1.Jobs.Resume:input_type -> tidemill.trainer.v1.ResumeOrder
+	34, // 62: tidemill.trainer.v1.Jobs.Stop:input_type -> tidemill.trainer.v1.StopOrder
+	35, // 63: tidemill.trainer.v1.Jobs.Delete:input_type -> tidemill.trainer.v1.DeleteOrder
+	37, // 64: tidemill.trainer.v1.Jobs.Replay:input_type -> tidemill.trainer.v1.ReplayOrder
+	39, // 65: tidemill.trainer.v1.Jobs.Savepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	12, // 66: tidemill.trainer.v1.Jobs.Savepoints:input_type -> tidemill.trainer.v1.JobRequest
+	39, // 67: tidemill.trainer.v1.Jobs.DeleteSavepoint:input_type -> tidemill.trainer.v1.SavepointOrder
+	16, // 68: tidemill.trainer.v1.Jobs.Import:input_type -> tidemill.trainer.v1.ImportRequest
+	16, // 69: tidemill.trainer.v1.Jobs.PreviewImport:input_type -> tidemill.trainer.v1.ImportRequest
+	43, // 70: tidemill.trainer.v1.Jobs.Members:input_type -> tidemill.trainer.v1.MembersRequest
+	4,  // 71: tidemill.trainer.v1.Trainer.Link:output_type -> tidemill.trainer.v1.Down
+	11, // 72: tidemill.trainer.v1.Trainer.Command:output_type -> tidemill.trainer.v1.CommandReply
+	20, // 73: tidemill.trainer.v1.Jobs.Submit:output_type -> tidemill.trainer.v1.Submitted
+	26, // 74: tidemill.trainer.v1.Jobs.Needs:output_type -> tidemill.trainer.v1.Needed
+	28, // 75: tidemill.trainer.v1.Jobs.Upload:output_type -> tidemill.trainer.v1.Uploaded
+	14, // 76: tidemill.trainer.v1.Jobs.List:output_type -> tidemill.trainer.v1.JobList
+	47, // 77: tidemill.trainer.v1.Jobs.Get:output_type -> tidemill.trainer.v1.Job
+	47, // 78: tidemill.trainer.v1.Jobs.Watch:output_type -> tidemill.trainer.v1.Job
+	29, // 79: tidemill.trainer.v1.Jobs.Spec:output_type -> tidemill.trainer.v1.JobSpec
+	30, // 80: tidemill.trainer.v1.Jobs.Events:output_type -> tidemill.trainer.v1.EventList
+	47, // 81: tidemill.trainer.v1.Jobs.Pause:output_type -> tidemill.trainer.v1.Job
+	47, // 82: tidemill.trainer.v1.Jobs.Resume:output_type -> tidemill.trainer.v1.Job
+	47, // 83: tidemill.trainer.v1.Jobs.Stop:output_type -> tidemill.trainer.v1.Job
+	36, // 84: tidemill.trainer.v1.Jobs.Delete:output_type -> tidemill.trainer.v1.Deletion
+	38, // 85: tidemill.trainer.v1.Jobs.Replay:output_type -> tidemill.trainer.v1.Replayed
+	40, // 86: tidemill.trainer.v1.Jobs.Savepoint:output_type -> tidemill.trainer.v1.Savepointed
+	41, // 87: tidemill.trainer.v1.Jobs.Savepoints:output_type -> tidemill.trainer.v1.SavepointList
+	42, // 88: tidemill.trainer.v1.Jobs.DeleteSavepoint:output_type -> tidemill.trainer.v1.SavepointRecord
+	18, // 89: tidemill.trainer.v1.Jobs.Import:output_type -> tidemill.trainer.v1.Imported
+	17, // 90: tidemill.trainer.v1.Jobs.PreviewImport:output_type -> tidemill.trainer.v1.ImportPreview
+	44, // 91: tidemill.trainer.v1.Jobs.Members:output_type -> tidemill.trainer.v1.MemberList
+	71, // [71:92] is the sub-list for method output_type
+	50, // [50:71] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_trainer_proto_init() }
@@ -5700,15 +5869,15 @@ func file_trainer_proto_init() {
 	}
 	file_trainer_proto_msgTypes[16].OneofWrappers = []any{}
 	file_trainer_proto_msgTypes[47].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[59].OneofWrappers = []any{}
-	file_trainer_proto_msgTypes[60].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[61].OneofWrappers = []any{}
+	file_trainer_proto_msgTypes[62].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trainer_proto_rawDesc), len(file_trainer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   72,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

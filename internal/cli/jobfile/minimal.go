@@ -2,6 +2,7 @@ package jobfile
 
 import (
 	"bytes"
+	"cmp"
 	"regexp"
 	"strings"
 
@@ -18,6 +19,11 @@ type Minimal struct {
 	Ignore []string
 	From   string // value of stream.from; empty for the default
 	Delay  Delay
+
+	// Anomalies takes the place of Label. By and Alerts are the values of the keys below anomalies.
+	Anomalies bool
+	By        []string
+	Alerts    string
 }
 
 // Delay is the value of a flag that sets label.delay.
@@ -38,7 +44,31 @@ func (*Delay) Type() string { return "delay" }
 
 // Given reports whether any field that has a flag is set.
 func (j *Minimal) Given() bool {
-	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given
+	return j.Topic != "" || j.Label != "" || j.Model != "" || j.Task != "" || len(j.Ignore) > 0 || j.Delay.Given || j.Anomalies || len(j.By) > 0 || j.Alerts != ""
+}
+
+// Check returns an error unless the job has either a label or anomalies, and only the settings that go with that.
+func (j *Minimal) Check() (err error) {
+	switch {
+	case j.Label == "" && !j.Anomalies:
+		return tidemill.Invalid("--label is missing", "name the column to predict with --label COLUMN, or find unusual rows without a label with --anomalies")
+	case !j.Anomalies && (len(j.By) > 0 || j.Alerts != ""):
+		return tidemill.Invalid("--by and --alerts need --anomalies", "leave them out, or write --anomalies in place of --label")
+	case !j.Anomalies:
+	case j.Label != "":
+		return tidemill.Invalid("--label and --anomalies exclude each other", "to keep a label out of the scores, write --ignore "+j.Label+"; tidemill evaluate --label measures with it")
+	case j.Task != "" || j.Delay.Given:
+		return tidemill.Invalid("--task and --delay describe a label, and --anomalies has none", "leave them out")
+	case j.Alerts != "":
+		_, err = spec.ParseAlerts(j.Alerts)
+	}
+	return err
+}
+
+// Budget returns the budget of alerts of a job that has passed Check.
+func (j *Minimal) Budget() tidemill.AlertBudget {
+	budget, _ := spec.ParseAlerts(j.Alerts)
+	return cmp.Or(budget, tidemill.DefaultAlerts)
 }
 
 // YAML returns the job as a job file. The file omits the key "rules", so that the trainer picks the newest edition that
@@ -48,10 +78,14 @@ func (j *Minimal) YAML() []byte {
 	if j.Delay.Given && j.Delay.IsZero() {
 		write = spec.WriteZeroDelay
 	}
-	text := write(&tidemill.Spec{
+	s := &tidemill.Spec{
 		Model: j.Model, Stream: tidemill.StreamSpec{Topic: j.Topic, From: j.From}, Ignore: j.Ignore,
 		Label: tidemill.LabelSpec{Column: j.Label, Type: j.Task, Delay: j.Delay.Delay},
-	})
+	}
+	if j.Anomalies {
+		s.Anomalies = &tidemill.AnomalySpec{By: j.By, Alerts: j.Budget()}
+	}
+	text := write(s)
 	return bytes.Replace(text, []byte("\nrules: 0\n"), []byte("\n"), 1)
 }
 

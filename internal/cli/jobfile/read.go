@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/expr"
+	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/graphfile"
 	"github.com/tidemill/tidemill/internal/patherr"
 	"github.com/tidemill/tidemill/internal/rpc"
@@ -72,8 +73,8 @@ func ReadGraph(doc *spec.Document, specFile string) ([]byte, error) {
 // Columns lists the input columns that a job reads. File readers use the list to match column names that differ in case.
 func Columns(s *tidemill.Spec) []string {
 	names := append([]string{s.Label.Column, s.Time.Column, s.Weight, s.Dedup.Column}, s.Updates.ID...)
-	for i := range s.Features {
-		names = append(names, s.Features[i].Column)
+	for _, f := range feature.All(s) {
+		names = append(names, f.Column)
 	}
 	made := map[string]bool{"": true, "*": true}
 	var read []string // columns that expressions read; these are input columns even if a computed column has the same name

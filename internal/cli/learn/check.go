@@ -16,8 +16,10 @@ func (l *learner) check() error {
 		return err
 	}
 	label := tidemill.LabelSpec{Column: l.Job.Label, Type: l.Job.Task}
-	if err := t.Check(&label); err != nil {
-		return err
+	if !l.Job.Anomalies {
+		if err := t.Check(&label); err != nil {
+			return err
+		}
 	}
 	l.task = cmp.Or(label.Type, tidemill.Binary)
 	if t.Order.By == "" {
@@ -43,7 +45,7 @@ func (l *learner) check() error {
 		l.notes = append(l.notes, fmt.Sprintf("%s: its rows were sorted by %q", order, t.Order.Time))
 	}
 	for _, c := range t.Counting {
-		if c != l.Job.Label && !slices.Contains(l.Job.Ignore, c) {
+		if c != l.Job.Label && !slices.Contains(l.Job.By, c) && !slices.Contains(l.Job.Ignore, c) {
 			l.Job.Ignore = append(l.Job.Ignore, c)
 			l.notes = append(l.notes, fmt.Sprintf("column %q only numbers the table's rows, so it is left out", c))
 		}
@@ -56,7 +58,7 @@ func (l *learner) checkFlags() error {
 	if tasks := []string{tidemill.Binary, tidemill.Regression, tidemill.Multiclass}; l.Job.Task != "" && !slices.Contains(tasks, l.Job.Task) {
 		return tidemill.Invalid("unknown task %q", "use binary, regression or multiclass", l.Job.Task)
 	}
-	for _, column := range l.Job.Ignore {
+	for _, column := range slices.Concat(l.Job.Ignore, l.Job.By) {
 		if err := l.table.CheckColumn(column); err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/numtext"
@@ -30,6 +31,9 @@ type Options struct {
 	Job jobfile.Minimal
 	// NoJobFile suppresses the job file that is otherwise written next to the first input file.
 	NoJobFile bool
+	// Output names the table to which a job without a label writes the rows with their scores; "" for none.
+	Output     string
+	NewParquet input.NewParquet
 	// Examples makes Run wait until the champion answers, and fill in Result.Example.
 	Examples bool
 
@@ -51,6 +55,7 @@ type learner struct {
 	task   string // Job.Task, or else the task inferred from the label's values
 	notes  []string
 	watch  *stopwatch
+	output *input.OutputTable // nil without Options.Output, and once the table is closed
 
 	embedded    bool  // whether the node runs in this process
 	submitted   bool  // whether this call started the job, rather than finding it running
@@ -62,16 +67,22 @@ type learner struct {
 // keeps serving until ctx ends, unless o.Exit is set.
 func Run(ctx context.Context, o Options, report func(*Result) error) error {
 	o.Table.Label, o.Table.Task = o.Job.Label, o.Job.Task
-	o.Table.Read.Names = append([]string{o.Job.Label}, o.Job.Ignore...)
+	o.Table.Read.Names = slices.Concat([]string{o.Job.Label}, o.Job.Ignore, o.Job.By)
+	if o.Job.Anomalies {
+		o.Table.Read.Names, o.Job.Delay = o.Table.Read.Names[1:], jobfile.Delay{}
+	}
 	l := &learner{Options: o, report: report, watch: newStopwatch()}
-	return l.run(ctx)
+	if err := l.createOutput(); err != nil {
+		return err
+	}
+	return l.closeOutput(l.run(ctx))
 }
 
 // run reads and checks the table, finds or starts a node, and trains on it.
 func (l *learner) run(ctx context.Context) error {
 	b := l.Console.NewBar()
 	l.Table.Progress = func(n int64) { b.Show(-1, fmt.Sprintf("reading: %s rows", display.Count(n))) }
-	l.Table.InTime = l.Job.Delay.Time > 0
+	l.Table.InTime = l.Job.Delay.Time > 0 || l.Job.Anomalies
 	table, err := tableload.Open(ctx, l.Table)
 	b.Done()
 	if err != nil {
@@ -220,6 +231,9 @@ func (l *learner) follow(ctx context.Context, c *connect.Cluster, st jobs.Status
 
 // progressLine formats a job's progressive loss and accuracy next to their baselines.
 func progressLine(st jobs.Status) string {
+	if st.Alerts != nil {
+		return fmt.Sprintf("%s rows: alerts %s", display.Count(st.Examples), st.Alerts)
+	}
 	p, u := st.Progress, numtext.LossUnit{Regression: st.Regression}
 	s := fmt.Sprintf("%s rows: progressive %s %s, baseline %s", display.Count(st.Examples), u.Name(), display.Number(u.Of(p.Loss)), display.Number(u.Of(p.PriorLoss)))
 	if p.Accuracy > 0 {

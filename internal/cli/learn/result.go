@@ -1,7 +1,6 @@
 package learn
 
 import (
-	"cmp"
 	"context"
 	"encoding/csv"
 	"errors"
@@ -12,11 +11,13 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/backtest"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/patherr"
+	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/upload"
 	"github.com/tidemill/tidemill/jobs"
@@ -40,11 +41,16 @@ type Result struct {
 	Columns       map[string]string `json:"columns"`        // inferred use of each column, by name
 	Notes         []string          `json:"notes"`
 	RowsPerSecond float64           `json:"rows_per_second"`
-	Task          string            `json:"task"`    // binary, regression or multiclass
+	Task          string            `json:"task"`    // binary, regression, multiclass or anomalies
 	Classes       []string          `json:"classes"` // label values in the order of the predictions; a binary model predicts the second
 	Stages        []Stage           `json:"stages"`  // the time of each stage, in order
 
 	Served *tidemill.ServedLoss `json:"served"` // null if the rows were too few to score a version
+
+	// Alerts and Unusual are set for a job without a label, and cover the whole table. Output names the table of scores.
+	Alerts  *progress.Alerts   `json:"alerts,omitempty"`
+	Unusual []backtest.Unusual `json:"unusual,omitempty"`
+	Output  string             `json:"output,omitempty"`
 
 	Status jobs.Status `json:"-"` // final status of the job
 	// Version is the champion, or the newest version if none serves. It is nil if the job made no version.
@@ -72,9 +78,16 @@ func (l *learner) result(ctx context.Context, c *connect.Cluster, st jobs.Status
 	if err != nil {
 		return nil, err
 	}
-	task := cmp.Or(doc.Spec.Label.Type, tidemill.Binary)
+	task := progress.KindOf(doc.Spec)
 	r.Task, r.Classes = task, classes(doc.Spec.Label)
 	switch task {
+	case progress.Anomalies:
+		r.Status, r.Loss = st, 0
+		if err := l.score(ctx, doc.Spec, &r); err != nil {
+			return nil, err
+		}
+		l.watch.end(stageScore)
+		r.Stages = l.watch.stages
 	case tidemill.Regression:
 		r.RelativeError = &p.NE
 	case tidemill.Binary:

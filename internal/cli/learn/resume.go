@@ -27,7 +27,7 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 	for i := 0; ; i++ {
 		name := requested
 		if i > 0 {
-			name = jobfile.Name(requested + "-" + l.Job.Label)
+			name = jobfile.Name(requested + "-" + cmp.Or(l.Job.Label, "anomalies"))
 		}
 		if i > 1 {
 			name = fmt.Sprintf("%s-%d", name, i)
@@ -74,6 +74,11 @@ func (l *learner) submit(ctx context.Context, c *connect.Cluster, stream source.
 		}
 		learned := was.Cut.Rows()
 		switch {
+		case was.Alerts != nil && was.Alerts.Budget != l.Job.Budget():
+			if !tidemill.JobOver(was.State) {
+				continue
+			}
+			l.notes = append(l.notes, fmt.Sprintf("model %s is trained again because the budget of alerts has changed; its version numbers continue", name))
 		case !tidemill.JobOver(was.State):
 			return was, was.Examples, nil
 		case was.State == tidemill.JobFinished && have == l.table.Rows() && learned == have:
@@ -137,10 +142,14 @@ func submittedSpec(ctx context.Context, c *connect.Cluster, job string) (*tidemi
 	return doc.Spec, nil
 }
 
-// sameTarget reports whether a job has the requested label and task. Without --task, a job with an inferred task matches
+// sameTarget reports whether a job has the requested label and task, or the requested key. Without --task, a job with an inferred task matches
 // even if the table now suggests another task.
 func (l *learner) sameTarget(ctx context.Context, c *connect.Cluster, st jobs.Status) (bool, error) {
-	if st.Choice == nil || !slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.Job.Label }) {
+	if l.Job.Anomalies && st.Choice != nil && st.Alerts != nil {
+		s, err := submittedSpec(ctx, c, st.Job)
+		return err == nil && slices.Equal(s.Anomalies.By, l.Job.By), err
+	}
+	if l.Job.Anomalies || st.Choice == nil || !slices.ContainsFunc(st.Choice.Columns, func(u tidemill.ColumnUse) bool { return u.As == tidemill.AsLabel && u.Name == l.Job.Label }) {
 		return false, nil
 	}
 	if l.Job.Task == "" && !autospec.TaskGiven(st.Choice) {

@@ -22,6 +22,7 @@ const (
 	stageChoose = "choose" // choosing the features, with trial trainings
 	stageTrain  = "train"  // training, with its snapshots and versions
 	stageGate   = "gate"   // waiting for the gate's decision on the last version
+	stageScore  = "score"  // scoring the rows, for a job without a label
 )
 
 // stopwatch records consecutive stages.

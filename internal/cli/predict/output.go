@@ -2,9 +2,8 @@ package predict
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -14,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/source/file"
+	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
 // Written describes the table that Write wrote.
@@ -30,78 +30,40 @@ func Write(ctx context.Context, o Options, path string, newParquet input.NewParq
 		return Written{}, err
 	}
 	defer q.close()
-	out, err := newOutput(path, newParquet)
+	out, err := input.CreateTable(path, newParquet)
 	if err != nil {
 		return Written{}, err
 	}
-	out.named = q.named
-	err = out.close(q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
+	written := Written{Output: path}
+	err = out.Close(q.eachChunk(ctx, func(columns []string, c file.Chunk) error {
 		ans, err := q.request(ctx, columns, c)
+		if err == nil && out.Schema() == nil {
+			err = out.Begin(c.Rows.Schema(), addedFields(ans, q.named))
+		}
 		if err != nil {
 			return err
 		}
-		return out.add(c, ans)
+		written.Rows += c.Rows.NumRows()
+		return writeAnswer(out, c.Rows, ans)
 	}))
-	return Written{Output: path, Rows: out.rows}, err
+	return written, err
 }
 
-// output writes rows and their predictions to a temporary file, which close renames.
-type output struct {
-	name       string
-	format     file.Format
-	newParquet input.NewParquet
-	f          *os.File
-	w          file.Writer // nil until the first rows are added
-	schema     *arrow.Schema
-	rows       int64
-	named      []string // names of the named outputs
-}
-
-// newOutput creates an output table. The extension of name selects the format.
-func newOutput(name string, newParquet input.NewParquet) (*output, error) {
-	format, err := input.OutputFormat(name)
-	if err != nil {
-		return nil, err
-	}
-	f, err := os.Create(name + ".part")
-	if err != nil {
-		return nil, input.FileError(name, err)
-	}
-	return &output{name: name, format: format, newParquet: newParquet, f: f}, nil
-}
-
-// add writes rows with the added columns prediction and version. A multiclass model has prediction_0, prediction_1 and so
-// on instead of prediction. The named outputs precede the version.
-func (s *output) add(c file.Chunk, ans oipclient.Answer) error {
-	if s.w == nil {
-		if err := s.begin(c.Rows.Schema(), ans); err != nil {
-			return err
-		}
-	}
-	n := int(c.Rows.NumRows())
-	columns := append([]arrow.Array(nil), c.Rows.Columns()...)
+// writeAnswer writes rows with the columns of addedFields.
+func writeAnswer(out *input.OutputTable, batch arrow.RecordBatch, ans oipclient.Answer) error {
+	var added []arrow.Array
 	for k := range ans.Outputs {
-		columns = append(columns, predictionColumn(ans, k))
+		added = append(added, predictionColumn(ans, k))
 	}
-	columns = append(columns, ans.Named...)
 	b := array.NewInt64Builder(memory.DefaultAllocator)
-	for range n {
-		b.Append(ans.Version)
-	}
-	columns = append(columns, b.NewArray())
-	b.Release()
-	defer func() {
-		for _, made := range columns[c.Rows.NumCols():] {
-			made.Release()
-		}
-	}()
-	if len(columns) != s.schema.NumFields() {
+	defer b.Release()
+	b.AppendValues(slices.Repeat([]int64{ans.Version}, int(batch.NumRows())), nil)
+	added = append(append(added, ans.Named...), b.NewArray())
+	defer rows.ReleaseAll(added)
+	if int(batch.NumCols())+len(added) != out.Schema().NumFields() {
 		return fmt.Errorf("version %d has %d outputs, which differs from the previous version; run the command again: %w", ans.Version, ans.Outputs, tidemill.ErrConflict)
 	}
-	rec := array.NewRecordBatch(s.schema, columns, int64(n))
-	defer rec.Release()
-	s.rows += int64(n)
-	return s.w.Write(rec)
+	return out.Write(batch, added)
 }
 
 // predictionColumn returns output k of each row. The caller releases it.
@@ -120,49 +82,21 @@ func predictionColumn(ans oipclient.Answer, k int) arrow.Array {
 	return b.NewArray()
 }
 
-func (s *output) begin(rows *arrow.Schema, first oipclient.Answer) (err error) {
-	outputs := first.Outputs
-	fields := append([]arrow.Field(nil), rows.Fields()...)
-	add := func(name string, t arrow.DataType) {
-		for rows.HasField(name) { // the input already has such a column, for example from an earlier run
-			name += "_"
-		}
-		fields = append(fields, arrow.Field{Name: name, Type: t})
-	}
-	if first.Wide != nil {
-		add("prediction", arrow.PrimitiveTypes.Float64)
-	} else if outputs == 1 {
-		add("prediction", arrow.PrimitiveTypes.Float32)
-	}
-	for k := range outputs {
-		if outputs > 1 {
-			add(fmt.Sprintf("prediction_%d", k), arrow.PrimitiveTypes.Float32)
+// addedFields returns the columns that follow those of the rows: prediction, the named outputs, and version. A multiclass
+// model has prediction_0, prediction_1 and so on instead of prediction.
+func addedFields(ans oipclient.Answer, named []string) (fields []arrow.Field) {
+	switch {
+	case ans.Wide != nil:
+		fields = append(fields, arrow.Field{Name: "prediction", Type: arrow.PrimitiveTypes.Float64})
+	case ans.Outputs == 1:
+		fields = append(fields, arrow.Field{Name: "prediction", Type: arrow.PrimitiveTypes.Float32})
+	default:
+		for k := range ans.Outputs {
+			fields = append(fields, arrow.Field{Name: fmt.Sprintf("prediction_%d", k), Type: arrow.PrimitiveTypes.Float32})
 		}
 	}
-	for k, col := range first.Named {
-		add(s.named[k], col.DataType())
-		fields[len(fields)-1].Nullable = true
+	for k, col := range ans.Named {
+		fields = append(fields, arrow.Field{Name: named[k], Type: col.DataType(), Nullable: true})
 	}
-	add("version", arrow.PrimitiveTypes.Int64)
-	s.schema = arrow.NewSchema(fields, nil)
-	s.w, err = file.NewWriter(s.f, s.format, s.schema, s.newParquet)
-	return err
-}
-
-// close renames the table to its final name, or removes it if err is not nil or writing fails.
-func (s *output) close(err error) error {
-	if s.w != nil {
-		err = errors.Join(err, s.w.Close())
-	}
-	if err == nil {
-		err = s.f.Sync()
-	}
-	err = errors.Join(err, s.f.Close())
-	if err == nil {
-		err = os.Rename(s.f.Name(), s.name)
-	}
-	if err != nil {
-		_ = os.Remove(s.f.Name())
-	}
-	return err
+	return append(fields, arrow.Field{Name: "version", Type: arrow.PrimitiveTypes.Int64})
 }

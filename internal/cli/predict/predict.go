@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
+	"github.com/tidemill/tidemill/internal/engine/anomaly"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source/file"
@@ -88,6 +89,10 @@ func (q *session) namedOf(ans oipclient.Answer, i int) (all []Named) {
 		n := Named{Name: q.named[k], Text: display.Value(col, i), JSON: source.AppendJSONValue(nil, col, i)}
 		if numbers, ok := col.(*array.Float64); ok && ans.Wide == nil && col.IsValid(i) {
 			n.Text = fmt.Sprintf("%.4g", numbers.Value(i))
+		}
+		if texts, ok := col.(*array.String); ok && n.Name == predict.WhyOutput {
+			n.JSON = []byte(texts.Value(i))
+			n.Text = anomaly.Words(n.JSON, "")
 		}
 		all = append(all, n)
 	}

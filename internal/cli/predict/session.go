@@ -132,6 +132,7 @@ func (q *session) describe(ctx context.Context) error {
 		return q.addRemedy(ctx, err)
 	}
 	q.signature, q.opts.Types, q.opts.Names = takes, map[string]arrow.DataType{}, nil
+	q.named = append(q.named, takes.Further...)
 	q.opts.MixedTimesAsText = true
 	for _, i := range takes.Wants {
 		q.opts.Names = append(q.opts.Names, i.Name)

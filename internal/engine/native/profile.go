@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/engine/anomaly"
 	"github.com/tidemill/tidemill/internal/engine/auto"
 	"github.com/tidemill/tidemill/internal/kernel"
 )
@@ -31,6 +32,9 @@ func Driver() engine.Driver {
 				if level, err = LevelOf(o.Profile); err != nil {
 					return nil, err
 				}
+			}
+			if !s.HasLabel() {
+				return anomaly.Compile(s, shape, Profile(level))
 			}
 			if s.Architecture.Kind == tidemill.Auto {
 				return auto.Compile(s, shape, level, Profile(level))

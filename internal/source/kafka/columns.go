@@ -99,7 +99,7 @@ func (c *completion) inferColumns(of *shape) error {
 
 // namedEarlier is like used.Columns, but without the keys that editions before edition.RecordSchemas do not consider.
 func namedEarlier(job *tidemill.Spec) []string {
-	part := tidemill.Spec{Where: job.Where, Label: job.Label, Time: job.Time, Weight: job.Weight, Features: job.Features}
+	part := tidemill.Spec{Where: job.Where, Label: job.Label, Anomalies: job.Anomalies, Time: job.Time, Weight: job.Weight, Features: job.Features}
 	for i := range job.Columns {
 		part.Columns = append(part.Columns, tidemill.MemorySpec{Expr: job.Columns[i].Expr})
 	}

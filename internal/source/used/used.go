@@ -12,6 +12,9 @@ import (
 // Columns lists the columns that a job's spec refers to, apart from those that it ignores.
 func Columns(job *tidemill.Spec) []string {
 	names := slices.Concat(expr.Names(job.Where), expr.Names(job.Updates.Where), job.Updates.ID)
+	if !job.HasLabel() {
+		names = append(names, job.Anomalies.By...)
+	}
 	names = append(names, job.Label.Column, job.Time.Column, job.Weight, job.Dedup.Column, job.Train.OrderBy)
 	for i := range job.Features {
 		names = append(names, job.Features[i].Column)

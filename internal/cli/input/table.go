@@ -1,0 +1,78 @@
+package input
+
+import (
+	"errors"
+	"os"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill/internal/source/file"
+)
+
+// OutputTable writes rows with added columns to a temporary file, which Close renames.
+type OutputTable struct {
+	name       string
+	format     file.Format
+	newParquet NewParquet
+	f          *os.File
+	w          file.Writer // nil until Begin
+	schema     *arrow.Schema
+}
+
+// CreateTable creates an output table. The extension of name selects the format.
+func CreateTable(name string, newParquet NewParquet) (*OutputTable, error) {
+	format, err := OutputFormat(name)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.Create(name + ".part")
+	if err != nil {
+		return nil, FileError(name, err)
+	}
+	return &OutputTable{name: name, format: format, newParquet: newParquet, f: f}, nil
+}
+
+// Schema returns the table's columns, or nil before Begin.
+func (t *OutputTable) Schema() *arrow.Schema { return t.schema }
+
+// Begin sets the table's columns: those of the rows, and then the added ones. An added column gets underscores after its
+// name if the rows have such a column already, for example from an earlier run.
+func (t *OutputTable) Begin(rows *arrow.Schema, added []arrow.Field) (err error) {
+	fields := rows.Fields()
+	for _, f := range added {
+		for rows.HasField(f.Name) {
+			f.Name += "_"
+		}
+		fields = append(fields, f)
+	}
+	t.schema = arrow.NewSchema(fields, nil)
+	t.w, err = file.NewWriter(t.f, t.format, t.schema, t.newParquet)
+	return err
+}
+
+// Write writes rows with their added columns.
+func (t *OutputTable) Write(rows arrow.RecordBatch, added []arrow.Array) error {
+	rec := array.NewRecordBatch(t.schema, slices.Concat(rows.Columns(), added), rows.NumRows())
+	defer rec.Release()
+	return t.w.Write(rec)
+}
+
+// Close renames the table to its final name, or removes it if err is not nil or writing fails.
+func (t *OutputTable) Close(err error) error {
+	if t.w != nil {
+		err = errors.Join(err, t.w.Close())
+	}
+	if err == nil {
+		err = t.f.Sync()
+	}
+	err = errors.Join(err, t.f.Close())
+	if err == nil {
+		err = os.Rename(t.f.Name(), t.name)
+	}
+	if err != nil {
+		_ = os.Remove(t.f.Name())
+	}
+	return err
+}
