@@ -211,7 +211,7 @@ func (l *problemList) ofChampion() {
 			"To let the newest version serve: "+newest)
 	case c.Frozen:
 		l.add(wire.SeverityWarning, wire.ProblemHeld, "Versions rejected", fmt.Sprintf("version %d serves without live updates: %s", c.Version, c.Why), versions)
-	case j.Pending != 0 && c.Kind != gate.KindTakeover:
+	case j.Pending > c.Version && c.Kind != gate.KindTakeover:
 		l.add(wire.SeverityNotice, wire.ProblemHeld, "Older version serves",
 			fmt.Sprintf("version %d serves instead of version %d: %s", c.Version, j.Pending, cmp.Or(j.Watch, j.Lacks)), versions)
 	}

@@ -32,6 +32,7 @@ func (r *run) recover(ctx context.Context) error {
 		return err
 	}
 	cfg := gate.Config{Model: r.model, Partitions: r.rows.Parts, Gate: r.rows.Spec.Gate, Delay: r.rows.Spec.Label.Delay, Regression: r.rows.Spec.Label.Type == tidemill.Regression}
+	cfg.NoLabel = !r.rows.Spec.HasLabel()
 	damage := r.loadChampion(ctx, rec, &cfg)
 	if damage != nil && !retry.Lost(damage) {
 		return damage

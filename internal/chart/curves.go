@@ -58,8 +58,8 @@ func binaryCurves(e *history.Evaluation) (roc, pr *Figure) {
 	roc.Plot.Values, pr.Plot.Values = roc.Plot.Lines[0].X[1:], pr.Plot.Lines[0].X
 	baseline := Line{Name: "constant baseline", Class: constant, X: []float64{0, 1}, Y: []float64{*e.PositiveRate, *e.PositiveRate}}
 	pr.Plot.Lines, pr.Key, roc.Key = append(pr.Plot.Lines, baseline), append(pr.Key, baseline), append(roc.Key, baseline)
-	roc.Says = fmt.Sprintf("AUC %s.", optional(e.AUC))
-	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", optional(e.AveragePrecision), percent(*e.PositiveRate))
+	roc.Says = fmt.Sprintf("AUC %s.", Optional(e.AUC))
+	pr.Says = fmt.Sprintf("Average precision %s; %s of the rows are positive.", Optional(e.AveragePrecision), percent(*e.PositiveRate))
 	return roc, pr
 }
 
@@ -137,7 +137,7 @@ func fit(e *history.Evaluation) *Figure {
 		Below: func(x float64) []string { return []string{tickLabel(x)} },
 	}
 	fig.Key = []Line{{Name: line.Name, Class: served + " round"}, diagonal}
-	fig.Says = fmt.Sprintf("Each point is the mean of rows with similar predictions. R² %s.", optional(e.R2))
+	fig.Says = fmt.Sprintf("Each point is the mean of rows with similar predictions. R² %s.", Optional(e.R2))
 	return fig
 }
 
@@ -158,7 +158,7 @@ func errorHistogram(e *history.Evaluation) *Figure {
 		h.Bins, h.Series[0].Y = append(h.Bins, name), append(h.Series[0].Y, b.Share)
 	}
 	fig := h.figure("errors", "Distribution of errors", "Error")
-	fig.Says = fmt.Sprintf("Positive errors are predictions that were too high. Mean error %s.", optional(e.MeanError))
+	fig.Says = fmt.Sprintf("Positive errors are predictions that were too high. Mean error %s.", Optional(e.MeanError))
 	return fig
 }
 

@@ -41,7 +41,7 @@ const (
 // Figures returns all charts that a model's history has data for. Times are formatted in zone.
 func Figures(m *history.Model, zone *time.Location) []Figure {
 	b := newBuilder(m, zone)
-	return present(b.loss(), TrainingCalibration(m), b.lag(), b.freshness(), b.driftList())
+	return present(b.loss(), TrainingCalibration(m), RecentReasons(m.Now.Alerts), b.lag(), b.freshness(), b.driftList())
 }
 
 // OverTime returns the charts of loss, lag and freshness, limited to the versions that were created at or after since. It returns nil if

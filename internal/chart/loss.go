@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/progress"
 )
 
 // The served loss is averaged into points of at least minPointRows rows, and into about maxPoints points at most.
@@ -59,6 +60,9 @@ func (b *builder) servedLine() (line Line, points []history.Losses) {
 }
 
 func (b *builder) loss() *Figure {
+	if b.m.Label.Type == progress.Anomalies {
+		return b.alertRate()
+	}
 	servedLine, points := b.servedLine()
 	training, baseline := Line{Name: "model in training (progressive validation)", Class: learner}, Line{Name: "constant baseline", Class: constant}
 	for _, w := range b.windows {
@@ -75,8 +79,6 @@ func (b *builder) loss() *Figure {
 		return nil
 	}
 	fig := &Figure{ID: "loss", Title: "Log loss", Wide: true, Plot: &Plot{Top: 2 * slices.Max(baseline.Y)}, Says: b.lossCaption()}
-	name, text := headline(b.m)
-	fig.Headline = name + " " + text
 	if b.regression {
 		fig.Title = "RMSE of " + b.m.Label.Column
 	}
@@ -87,6 +89,15 @@ func (b *builder) loss() *Figure {
 	}
 	fig.Key = slices.Clone(fig.Plot.Lines)
 	slices.Reverse(fig.Key)
+	b.annotate(fig)
+	b.lossTable(fig, servedLine, points, training, baseline)
+	return fig
+}
+
+// annotate adds the headline, the marks of versions and changes of the champion, and the times under the axis.
+func (b *builder) annotate(fig *Figure) {
+	name, text := headline(b.m)
+	fig.Headline = name + " " + text
 	for _, v := range b.versions {
 		fig.Plot.Marks = append(fig.Plot.Marks, float64(v.Examples))
 	}
@@ -102,8 +113,6 @@ func (b *builder) loss() *Figure {
 		fig.Key = append(fig.Key, Line{Name: "rollback, fallback to the baseline, or promotion", Class: "change"})
 	}
 	b.versions.labelAxis(fig.Plot, b.zone)
-	b.lossTable(fig, servedLine, points, training, baseline)
-	return fig
 }
 
 func (b *builder) lossCaption() string {
@@ -127,6 +136,9 @@ func headline(m *history.Model) (name, text string) {
 			metric = "RMSE"
 		}
 		return fmt.Sprintf("%s %s, baseline %s, %s.", metric, Number(b.displayed(loss)), Number(b.displayed(baseline)), basis)
+	}
+	if a := m.Now.Alerts; a != nil {
+		return "Alerts:", a.String() + "."
 	}
 	if s := m.Now.Served; s != nil {
 		return "Served:", s.String() + "."

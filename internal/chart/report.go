@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/evaluate"
 	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/progress"
 )
 
 // Report is a self-contained HTML page about a model, for readers without access to the cluster.
@@ -38,6 +39,10 @@ type Evaluation struct {
 	Slices        []evaluate.Group
 	Importance    *attribution.Importance
 	Remarks       []string // sentences about rows that were left out
+
+	// Budgets and Reasons are set for a model without a label. Budgets is a table whose first row is its heading.
+	Budgets [][]string
+	Reasons []progress.ReasonCount
 }
 
 //go:embed report.css
@@ -84,10 +89,13 @@ func (r *Report) Figures() (rows, past []Figure) {
 		return nil, append(slices.Clip(r.Forecasts), past...)
 	}
 	rows = Curves(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
+	if e.Budgets != nil {
+		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "reasons" })
+	}
 	if len(e.Calibration) > 0 { // drop the calibration chart from training, because two such charts would confuse readers
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "calibration" })
 	}
-	return append(rows, present(Importance(e.Importance, l))...), past
+	return append(rows, present(Importance(e.Importance, l), Reasons(e.Reasons, "the alerts on these rows"))...), past
 }
 
 func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
@@ -104,7 +112,7 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 		if v == nil {
 			return nil
 		}
-		return []string{what, optional(v), optional(constant)}
+		return []string{what, Optional(v), Optional(constant)}
 	}
 	rows := [][]string{
 		figure("Log loss", e.LogLoss, e.ConstantLogLoss),
@@ -119,7 +127,10 @@ func (r *Report) evaluation(b *strings.Builder, figures []Figure) {
 		figure("R²", e.R2, nil),
 	}
 	b.WriteString(`<div class="tables">`)
-	table(b, "Metrics", []string{"Metric", "Model", "Baseline"}, rows)
+	table(b, "Metrics", []string{"Metric", "Model", "Baseline"}, slices.DeleteFunc(rows, func(row []string) bool { return row == nil }))
+	if e.Budgets != nil {
+		table(b, "Alerts by budget", e.Budgets[0], e.Budgets[1:])
+	}
 	r.classes(b)
 	b.WriteString(`</div>`)
 	if len(figures) > 0 {
@@ -147,7 +158,7 @@ func (r *Report) classes(b *strings.Builder) {
 	}
 	var rows [][]string
 	for _, t := range slices.Concat(e.LowThresholds, e.Thresholds) {
-		rows = append(rows, []string{percent(t.At), optional(t.Precision), optional(t.Recall), percent(t.Share)})
+		rows = append(rows, []string{percent(t.At), Optional(t.Precision), Optional(t.Recall), percent(t.Share)})
 	}
 	table(b, "Precision and recall of "+r.Model.Label.Positive+" by threshold", []string{"Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
@@ -161,7 +172,7 @@ func (r *Report) classes(b *strings.Builder) {
 	table(b, "Chosen thresholds", []string{"Target", "Threshold", "Precision", "Recall", "Share of rows"}, rows)
 	rows = nil
 	for _, c := range e.Classes {
-		rows = append(rows, []string{c.Class, numtext.Count(c.Rows), optional(c.Precision), optional(c.Recall), optional(c.F1), optional(c.AUC)})
+		rows = append(rows, []string{c.Class, numtext.Count(c.Rows), Optional(c.Precision), Optional(c.Recall), Optional(c.F1), Optional(c.AUC)})
 	}
 	table(b, "By class", []string{"Class", "Rows", "Precision", "Recall", "F1", "AUC"}, rows)
 }
@@ -177,20 +188,20 @@ func (r *Report) slices(b *strings.Builder) {
 		switch {
 		case e.RMSE != nil:
 			head = []string{e.By, "Rows", "RMSE", "Baseline", "Mean absolute error", "Mean error"}
-			row = append(row, optional(s.RMSE), optional(s.ConstantRMSE), optional(s.MAE), optional(s.MeanError))
+			row = append(row, Optional(s.RMSE), Optional(s.ConstantRMSE), Optional(s.MAE), Optional(s.MeanError))
 		case s.Positives != nil:
 			head = []string{e.By, "Rows", "Positives", "Log loss", "Baseline", "AUC", "Average precision", "Accuracy"}
-			row = append(row, numtext.Count(*s.Positives), optional(s.LogLoss), optional(s.ConstantLogLoss), optional(s.AUC), optional(s.AveragePrecision), optional(s.Accuracy))
+			row = append(row, numtext.Count(*s.Positives), Optional(s.LogLoss), Optional(s.ConstantLogLoss), Optional(s.AUC), Optional(s.AveragePrecision), Optional(s.Accuracy))
 		default:
 			head = []string{e.By, "Rows", "Log loss", "Baseline", "AUC", "Accuracy"}
-			row = append(row, optional(s.LogLoss), optional(s.ConstantLogLoss), optional(s.AUC), optional(s.Accuracy))
+			row = append(row, Optional(s.LogLoss), Optional(s.ConstantLogLoss), Optional(s.AUC), Optional(s.Accuracy))
 		}
 		rows = append(rows, row)
 	}
 	table(b, "By "+e.By, head, rows)
 }
 
-// table writes a table, skipping nil rows. It writes nothing if rows is empty.
+// table writes a table. It writes nothing if rows is empty.
 func table(b *strings.Builder, title string, head []string, rows [][]string) {
 	if len(rows) == 0 {
 		return
@@ -205,9 +216,6 @@ func table(b *strings.Builder, title string, head []string, rows [][]string) {
 	}
 	b.WriteString("</tr></thead><tbody>\n")
 	for _, row := range rows {
-		if row == nil {
-			continue
-		}
 		fmt.Fprintf(b, `<tr><th scope="row">%s</th>`, html.EscapeString(row[0]))
 		for _, c := range row[1:] {
 			fmt.Fprintf(b, "<td>%s</td>", html.EscapeString(c))
@@ -217,8 +225,8 @@ func table(b *strings.Builder, title string, head []string, rows [][]string) {
 	b.WriteString("</tbody></table></div></section>\n")
 }
 
-// optional formats a metric, or returns a dash if it is undefined.
-func optional(v *float64) string {
+// Optional formats a metric, or returns a dash if it is undefined.
+func Optional(v *float64) string {
 	if v == nil {
 		return "–"
 	}

@@ -145,6 +145,7 @@ func (g *Grouping) binned(s *Sheet, sorted []float64, bins int, format func(floa
 // subset returns a Sheet with the given rows of s.
 func (s *Sheet) subset(rows []int) *Sheet {
 	out := New(s.label)
+	out.scores = s.scores
 	for _, i := range rows {
 		out.labels, out.predictions = append(out.labels, s.labels[i]), append(out.predictions, s.predictions[i*s.outputs:(i+1)*s.outputs]...)
 		if s.weights != nil {

@@ -26,6 +26,8 @@ type Config struct {
 	Delay tidemill.Delay
 	// Regression is true if the losses are half the squared error. Reasons then give the RMSE.
 	Regression bool
+	// NoLabel is true if the job has no label, and therefore no loss. Its gate is off.
+	NoLabel bool
 	// Champion is the serving version; its Version is 0 if none serves. Anchor is the reference against which gradual
 	// degradation is measured; if its Version is 0, the champion is the anchor.
 	Champion, Anchor Serving
@@ -503,6 +505,9 @@ const evictionLead = 1.0
 // decide records a decision on c with its current evidence. If why is not empty, it replaces the generated reason.
 func (b *Book) decide(c *candidate, decision, why string) {
 	v, reason, checks := Decide(b.cfg.Gate, b.facts(c))
+	if b.cfg.NoLabel && v.Decision == tidemill.Published {
+		reason = "its files and probe rows passed the checks; without a label there is no loss to compare"
+	}
 	if why != "" {
 		reason = why
 	}

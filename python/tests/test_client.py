@@ -199,7 +199,7 @@ def test_a_spec_is_checked_whole_and_problems_name_the_field(client: tidemill.Cl
     assert [p.field for p in e.value.problems] == ["features[1].bucketise", "architecture.kind", "train.batch"]
     assert "did you mean logistic?" in str(e.value)
     good = spec("m", topic)
-    good.label.column = "clickd"
+    good.label = tidemill.Label("clickd")
     with pytest.raises(tidemill.InvalidError, match=r"label.column: .*clickd.*clicked"):
         client.submit(good)
     with pytest.raises(tidemill.InvalidError, match=r"stream.topic: .*nowhere.*produce rows into the topic first"):

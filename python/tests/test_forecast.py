@@ -81,5 +81,5 @@ def test_backtest_has_seasonal_naive_and_coverage() -> None:
     score = tidemill.backtest(job, sales(0, DAYS), start="50%").all
     (own,) = score.contenders.values()
     assert score.seasonal_naive == pytest.approx(7**2 + 2 * 3**2, rel=0.15)
-    assert own.loss < score.seasonal_naive / 3
+    assert own.loss < (score.seasonal_naive or 0) / 3
     assert 0.9 < own.coverage[0.95] <= 1

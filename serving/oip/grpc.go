@@ -73,7 +73,7 @@ func (g *inference) answerFast(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.parameters() != nil {
+	if a.parameters() != nil || len(a.Made) > 0 {
 		return toProto(a, r.call.ID, true)
 	}
 	return rpc.Encoded(a.message(r.call.ID)), nil

@@ -48,7 +48,7 @@ func New(s *serving.Server) serving.Protocol {
 type request struct {
 	call    serving.Call
 	timeout time.Duration
-	outputs []string // names of the requested outputs; empty means only the prediction
+	outputs []string // names of the requested outputs; empty means all that the model gives
 	implied []string // outputs that the parameters quantiles and stale ask for
 	classes int      // number of most likely classes to return as strings; 0 returns the predictions
 	fresh   bool     // include the version's creation time and watermark in the response

@@ -103,7 +103,11 @@ func (r *Report) page(rows string) *chart.Report {
 		page.Evaluation = &chart.Evaluation{
 			Of: filepath.Base(rows), Version: e.Version, Result: e.Result, LowThresholds: e.LowThresholds, Curve: e.Curve, Choices: e.Choices,
 			By: e.By, Slices: e.Slices[:min(len(e.Slices), maxGroups)], Importance: e.Importance, Remarks: e.Remarks(display.Count),
-			Diagnostics: e.Diagnostics,
+			Diagnostics: e.Diagnostics, Reasons: e.Reasons,
+		}
+		if e.Budgets != nil {
+			head, budgets := e.BudgetTable(chart.Optional)
+			page.Evaluation.Budgets = append([][]string{head}, budgets...)
 		}
 	}
 	return page

@@ -102,6 +102,15 @@ func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
+	if a := m.Now.Alerts; a != nil {
+		advice := "To measure the model with labels, run: tidemill evaluate " + model + " FILE --label COLUMN"
+		if f := chart.RecentReasons(a); f != nil {
+			writeFigures(w, r, textNote(advice), []chart.Figure{*f})
+		} else {
+			writeFigures(w, r, emptyNote("There are no alerts yet. "+advice), nil)
+		}
+		return
+	}
 	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.Evaluation, error) {
 		p.evaluating.Lock()
 		defer p.evaluating.Unlock()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -49,6 +50,8 @@ type Model struct {
 	Reason   string `json:"reason,omitempty"`
 	// Served is the mean loss of the served predictions, next to that of the constant baseline.
 	Served *Served `json:"served,omitempty"`
+	// Alerts takes the place of the losses for a job without a label.
+	Alerts *progress.Alerts `json:"alerts,omitempty"`
 	// The field Live is the champion's loss on the newest rows. The field Learns is the progressive validation loss of
 	// the model in training.
 	Live     *Losses `json:"live,omitempty"`
@@ -275,7 +278,8 @@ func modelOf(j *jobs.Status) Model {
 	if j.Live != nil {
 		m.Live = &Losses{j.Live.Loss, j.Live.Constant, j.Live.Rows}
 	}
-	if r := j.Recent; r.Examples > 0 {
+	m.Alerts = j.Alerts
+	if r := j.Recent; r.Examples > 0 && j.Alerts == nil {
 		m.Learns = &Losses{r.Loss, r.PriorLoss, r.Examples}
 	}
 	if j.Pipe == nil { // a pipe has no versions

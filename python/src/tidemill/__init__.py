@@ -35,7 +35,7 @@ from .errors import (
 )
 from .evaluated import ColumnImportance, Evaluation, Importance, Threshold
 from .exported import ExportedModel, load
-from .job import Job, JobStatus, Report
+from .job import Alerts, Job, JobStatus, Report
 from .learned import Learned
 from .local import LocalNode, learn, local
 from .models import Champion, Check, Contender, Decision, Explanation, Quality, ServedLoss, Version
@@ -45,6 +45,7 @@ from .spec import Architecture, Feature, Gate, JobSpec, Label, Memory, Optimizer
 from .stored_version import StoredVersion, load_version
 
 __all__ = [
+    "Alerts",
     "Architecture",
     "Backtest",
     "BacktestLoss",

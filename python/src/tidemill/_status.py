@@ -35,7 +35,30 @@ class Report:
         return cls(**{k: o[k] for k in cls.__dataclass_fields__ if k in o})
 
 
-KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served", "problems")  # JobStatus.of converts these
+@dataclass(frozen=True)
+class Alerts:
+    """The rate of alerts of a model without a label."""
+
+    alerts: int
+    """The number of alerts among `rows` rows."""
+    rows: int
+    budget: int
+    """The number of rows for each alert that the job allows: 1000 stands for 1 in 1000."""
+    reasons: tuple[tuple[str, str, int], ...] = ()
+    """`(column, reason, alerts)` for the commonest of the alerts' largest reasons."""
+
+    @classmethod
+    def of(cls, o: Mapping[str, Any] | None) -> Alerts | None:
+        if not o:
+            return None
+        reasons = tuple((r["column"], r["reason"], r["alerts"]) for r in o.get("reasons") or ())
+        return cls(o["alerts"], o["rows"], o["budget"], reasons)
+
+    def __str__(self) -> str:
+        return f"{self.alerts:,} in {self.rows:,} rows, budget 1 in {self.budget:,}"
+
+
+KNOWN = ("cut", "constant", "gate", "progress", "recent", "raw", "served", "problems", "alerts")  # JobStatus.of converts these
 
 
 @dataclass(frozen=True)
@@ -82,6 +105,8 @@ class JobStatus:
     """Whether the losses are half the squared error."""
     problems: tuple[str, ...] = field(default=(), kw_only=True)
     """What keeps the job from training, or its model from being judged or updated, the most severe first."""
+    alerts: Alerts | None = field(default=None, kw_only=True)
+    """Takes the place of `served` in a job without a label, whose `progress` and `recent` have the rate of alerts as `loss`."""
 
     @classmethod
     def of(cls, o: Mapping[str, Any]) -> JobStatus:
@@ -96,6 +121,7 @@ class JobStatus:
             raw=dict(o),
             served=ServedLoss.of(o.get("served")),
             problems=tuple(p["what"] for p in o.get("problems") or ()),
+            alerts=Alerts.of(o.get("alerts")),
         )
 
     @property
@@ -107,6 +133,8 @@ class JobStatus:
         """Returns a one-line summary of the status."""
         s = f"{self.job} {self.state}  {self.examples:,} examples  snapshot {self.snapshot}  live "
         s += f"v{self.champion}" if self.champion else "–"
+        if self.alerts:
+            return f"{s}  alerts {self.alerts}"
         unit = LossUnit(self.regression)
         if f := self.served:
             s += f"  served {unit.name} {unit.of(f.loss):.4g}, baseline {unit.of(f.baseline_loss):.4g}" + (

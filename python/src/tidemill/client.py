@@ -46,7 +46,7 @@ from .evaluated import Evaluation, Importance, evaluate, importance
 from .exported import export
 from .imported import Imported, import_model
 from .job import Job, JobStatus
-from .learned import Learned, learn
+from .learned import Learned, anomaly_flags, learn
 from .models import Champion, Contender, Explanation, Version
 from .plots import plot
 from .predict import Predictions, Predictor, Question, named_outputs
@@ -469,13 +469,16 @@ class Client:
         self,
         data: Any,
         *,
-        label: str,
+        label: str = "",
         model: str = "",
         task: str = "",
         ignore: Sequence[str] = (),
         seed: int = 1,
         progress: bool | None = None,
         delay: str | timedelta | None = None,
+        anomalies: bool = False,
+        by: str | Sequence[str] = (),
+        alerts: str | None = None,
         timeout: float | None = None,
     ) -> Learned:
         """Trains a model that predicts the column `label` of a table, and serves it. The result holds the model's loss next
@@ -490,8 +493,13 @@ class Client:
 
         `delay` is how late labels will arrive: a timedelta, or text such as "7d", "50 rows" or "0". The default, "forever",
         trains a model that answers without learning further labels.
+
+        With `anomalies=True` in place of a label, the model scores how unusual each row is, and the result's `scores` has a
+        row for each of the table's. `by` names the columns of a key, such as the user, with whose earlier rows a row is also
+        compared. `alerts` is the budget of alerts; the default is "1 in 1000".
         """
-        return learn(self, data, label, model, task, ignore, seed, progress, delay=delay)
+        unlabelled = anomaly_flags(label, anomalies, by, alerts)
+        return learn(self, data, label, model, task, ignore, seed, progress, delay=delay, unlabelled=unlabelled)
 
     @limited
     def import_model(

@@ -91,6 +91,9 @@ def loss_svg(history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
     seen = [st for st in history if st.progress.examples]
     points = [(st.progress.examples, LossUnit(st.regression).of(st.recent.loss or st.progress.loss)) for st in seen]
     prior = LossUnit(seen[-1].regression).of(seen[-1].progress.prior_loss) if seen else 0.0
+    baseline = "constant baseline"
+    if seen and seen[-1].alerts:
+        prior, baseline = 1 / seen[-1].alerts.budget, "budget of alerts"
     ys = [y for _, y in points] + ([prior] if prior else [])
     plot = Plot([*(x for x, _ in points), *(float(v.examples) for v in versions)], ys)
     body = plot.axes()
@@ -98,7 +101,7 @@ def loss_svg(history: Sequence[JobStatus], versions: Sequence[Version]) -> str:
         y = plot.y(prior)
         body.append(
             f'<line x1="{LEFT}" x2="{WIDTH - RIGHT}" y1="{y:.1f}" y2="{y:.1f}" stroke="#8c959f" stroke-dasharray="4 3">'
-            "<title>constant baseline</title></line>"
+            f"<title>{baseline}</title></line>"
         )
     for v in versions:
         colour = COLOURS.get(v.decision, "#8c959f")
@@ -130,7 +133,9 @@ def job_html(st: JobStatus, history: Sequence[JobStatus], versions: Sequence[Ver
     if st.served:
         line += f" · served {escape(str(st.served))}"
     p = st.progress
-    if p.examples:
+    if st.alerts:
+        line += f" · alerts {st.alerts}"
+    elif p.examples:
         unit = LossUnit(st.regression)
         line += f" · progressive {unit.name} {number(unit.of(p.loss))} (baseline {number(unit.of(p.prior_loss))})"
         line += f" · accuracy {number(p.accuracy)}" if p.accuracy else ""

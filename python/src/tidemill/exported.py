@@ -197,9 +197,10 @@ class ExportedModel:
                 return empty
             with pa.OSFile(out) as f:
                 columns = pa.ipc.open_file(f).read_all().columns[:-1]  # the last column is the version
-        first = len(columns) - len(q.named)
+        names = [] if empty.outputs is None else empty.outputs.column_names
+        first = len(columns) - len(names)
         values = np.column_stack([c.to_numpy() for c in columns[first - len(empty.names()) : first]])
-        outputs = pa.table(columns[first:], names=q.named) if q.named else None
+        outputs = pa.table(columns[first:], names=names) if names else None
         return dataclasses.replace(empty, values=values.reshape(-1, *empty.values.shape[1:]), outputs=outputs)
 
     @limited

@@ -18,6 +18,7 @@ from ._status import RUNNING as RUNNING
 from ._status import STATES as STATES
 from ._status import SUBMITTED as SUBMITTED
 from ._status import VALIDATING as VALIDATING
+from ._status import Alerts as Alerts
 from ._status import JobStatus as JobStatus
 from ._status import Report as Report
 from .errors import InvalidError, JobFailedError, NotFoundError

@@ -26,6 +26,7 @@ from ._deadline import limited
 from ._jobs import Jobs
 from ._node import Node
 from ._program import failure, find_binary
+from ._status import Alerts
 from ._stream import identity, schema
 from .columns import to_table, write_arrow
 from .contributions import Contributions
@@ -38,6 +39,7 @@ from .predict import Predictions
 
 LOAD_TIMEOUT = 60.0  # seconds that serving may take to load the version
 TASKS = ("", "binary", "regression", "multiclass")
+SCORES = ["prediction", "tail", "alert", "why"]  # the last columns of the output of learn --anomalies
 
 
 class _Cluster(Node, Protocol):
@@ -112,6 +114,11 @@ class Learned:
     """The `Client` that learned the model."""
     _file: ExportedModel | None = field(default=None, kw_only=True, repr=False, compare=False)
     """The exported model that answers instead of the node after unpickling."""
+    alerts: Alerts | None = field(default=None, kw_only=True)
+    """For a model without a label: the alerts among the table's rows."""
+    scores: pa.Table | None = field(default=None, kw_only=True, repr=False, compare=False)
+    """For a model without a label: `prediction`, `tail`, `alert` and `why` of each of the table's rows, in its order. No row
+    has its own count in its score, which it would have if it were passed to `predict`."""
 
     @property
     def _cluster(self) -> _Cluster:
@@ -120,8 +127,8 @@ class Learned:
         return cluster
 
     def __getstate__(self) -> dict[str, Any]:
-        """Returns the state to pickle. It contains the serving version, so that the pickle needs no node."""
-        return {**self.__dict__, "client": NoClient(), "_file": self._exported()}
+        """Returns the state to pickle. It contains the serving version, so that the pickle needs no node, but not `scores`."""
+        return {**self.__dict__, "client": NoClient(), "scores": None, "_file": self._exported()}
 
     def __copy__(self) -> Learned:
         return replace(self)
@@ -247,34 +254,55 @@ def learn(
     progress: bool | None,
     *,
     delay: str | timedelta | None = None,
+    unlabelled: Sequence[str] = (),
 ) -> Learned:
-    """Runs `tidemill learn` on a table or file, using the client's node."""
+    """Runs `tidemill learn` on a table or file, using the client's node. `unlabelled` is the result of `anomaly_flags`."""
     if task not in TASKS:
         raise InvalidError(f"unknown task {task!r} (use binary, regression or multiclass, or leave it out)")
     if isinstance(ignore, str):
         ignore = [ignore]
     late = delay_text(delay)
     if isinstance(data, (str, Path)):
-        return run(client, [str(data)], label, pa.string(), model, task, ignore, seed, progress, delay=late)
+        return run(
+            client, [str(data)], label, pa.string(), model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled
+        )
     odd: dict[str, str] = {}
     table = to_table(data, odd=odd)
     if label in odd:
         raise InvalidError(odd[label])
     ignore = [name for name in ignore if name not in odd]
-    for name in (label, *ignore):
+    for name in ignore if unlabelled else (label, *ignore):
         if name not in table.column_names:
             raise InvalidError(f"there is no column {name!r} (name one of {', '.join(table.column_names)})")
     table = table.select(schema.filled(table.schema).names)
-    if label not in table.column_names:
+    if not unlabelled and label not in table.column_names:
         raise InvalidError(f"column {label!r} holds no values, so there is nothing to learn")
-    model = model or name_of(table, label, task, ignore, seed, delay=late)
+    model = model or name_of(table, label or "anomalies", " ".join([task, *unlabelled[1:]]).strip(), ignore, seed, delay=late)
     with tempfile.TemporaryDirectory(prefix="tidemill-learn-") as folder:
         path = Path(folder) / "table.arrow"
         write_arrow(table, path)
-        done = run(client, [str(path)], label, table.schema.field(label).type, model, task, ignore, seed, progress, delay=late)
+        kind = pa.string() if unlabelled else table.schema.field(label).type
+        done = run(client, [str(path)], label, kind, model, task, ignore, seed, progress, delay=late, unlabelled=unlabelled)
         done.columns.update(dict.fromkeys(odd, "left out"))
         done.notes.extend(f"left out: {why}" for why in odd.values())
         return done
+
+
+def anomaly_flags(label: str, anomalies: bool, by: str | Sequence[str], alerts: str | None) -> list[str]:
+    """Returns the flags of `tidemill learn` for a model without a label; for a model with a label, an empty list."""
+    if bool(label) == bool(anomalies):
+        raise InvalidError("give either label, the column to predict, or anomalies=True, to find unusual rows")
+    if not anomalies:
+        if by or alerts is not None:
+            raise InvalidError("by and alerts are for a model without a label (leave them out, or use anomalies=True)")
+        return []
+    key = [f"--by={listed(name)}" for name in ([by] if isinstance(by, str) else by)]
+    return ["--anomalies", *key, *([] if alerts is None else [f"--alerts={alerts}"])]
+
+
+def listed(name: str) -> str:
+    """Quotes a column's name for a flag that takes a list."""
+    return f'"{name}"' if "," in name else name
 
 
 def delay_text(delay: str | timedelta | None) -> str:
@@ -306,9 +334,10 @@ def run(
     progress: bool | None,
     *,
     delay: str = "",
+    unlabelled: Sequence[str] = (),
 ) -> Learned:
     """Runs `tidemill learn`. `kind` is the type of the label column in the caller's table."""
-    command = [str(find_binary()), "learn", *files, "--label", label, "--exit", "--json", "--seed", str(seed)]
+    command = [str(find_binary()), "learn", *files, *(unlabelled or ["--label", label]), "--exit", "--json", "--seed", str(seed)]
     command += client.flags()
     if model:
         command += ["--model", model]
@@ -317,7 +346,37 @@ def run(
     if delay:
         command += [f"--delay={delay}"]
     for name in ignore:
-        command += ["--ignore", f'"{name}"' if "," in name else name]
+        command += ["--ignore", listed(name)]
+    scores = None
+    if unlabelled:
+        with tempfile.TemporaryDirectory(prefix="tidemill-scores-") as folder:
+            path = str(Path(folder) / "scores.arrow")
+            o = follow([*command, "--output", path], progress)
+            with pa.OSFile(path) as f:
+                scores = pa.table(pa.ipc.open_file(f).read_all().columns[-len(SCORES) :], names=SCORES)
+    else:
+        o = follow(command, progress)
+    classes = list(o.get("classes") or [])
+    with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # if the cast fails, the classes stay text
+        classes = pa.array(classes, pa.string()).cast(kind).to_pylist()
+    done = Learned(
+        **{k: o[k] for k in ("model", "rows", "loss", "constant_loss", "accuracy", "auc", "relative_error", "served_version")},
+        **{k: o[k] for k in ("decision", "columns", "notes", "task")},
+        reason=o.get("reason", ""),
+        classes=classes,
+        client=client,
+        served=ServedLoss.of(o.get("served")),
+        alerts=Alerts.of(o.get("alerts")),
+        scores=scores,
+    )
+    until = time.monotonic() + LOAD_TIMEOUT
+    while done.served_version and not client.loaded(done.model, done.served_version) and time.monotonic() < until:
+        time.sleep(0.05)
+    return done
+
+
+def follow(command: Sequence[str], progress: bool | None) -> Any:
+    """Runs the program, shows its progress if that is wanted, and returns its JSON output."""
     show = progress if progress is not None else sys.stderr is not None and sys.stderr.isatty()
     stderr_lines: list[str] = []
     with (
@@ -337,19 +396,4 @@ def run(
             raise
     if p.returncode:
         raise failure(p.returncode, stderr_lines, answer)
-    o = json.loads(answer)
-    classes = list(o.get("classes") or [])
-    with contextlib.suppress(pa.ArrowInvalid, pa.ArrowNotImplementedError):  # if the cast fails, the classes stay text
-        classes = pa.array(classes, pa.string()).cast(kind).to_pylist()
-    done = Learned(
-        **{k: o[k] for k in ("model", "rows", "loss", "constant_loss", "accuracy", "auc", "relative_error", "served_version")},
-        **{k: o[k] for k in ("decision", "columns", "notes", "task")},
-        reason=o.get("reason", ""),
-        classes=classes,
-        client=client,
-        served=ServedLoss.of(o.get("served")),
-    )
-    until = time.monotonic() + LOAD_TIMEOUT
-    while done.served_version and not client.loaded(done.model, done.served_version) and time.monotonic() < until:
-        time.sleep(0.05)
-    return done
+    return json.loads(answer)

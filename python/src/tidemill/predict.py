@@ -28,6 +28,7 @@ WHO = "serving node"
 KNOWN_FOR = 5.0  # seconds for which requests of one row reuse a model's metadata
 MOST_DECLARED = 4096  # maximum number of names in the parameter other_columns
 QUANTILE, STALE = "quantile_", "stale"  # prefix of a quantile's output, and the output that marks stale rows
+OUTPUT_TYPES = {STALE: pa.bool_(), "alert": pa.bool_(), "why": pa.string()}  # the other named outputs are float64
 MOST_KNOWN = 256  # maximum number of (model, version) pairs in the metadata cache
 
 
@@ -52,7 +53,8 @@ class Predictions:
     classes: tuple[str, ...] = field(default=(), kw_only=True)
     """For a multiclass model: the classes along the last axis of `values`. A later version may append further classes."""
     outputs: pa.Table | None = field(default=None, kw_only=True)
-    """The further outputs that were requested: a column such as `quantile_0.9` for each of `quantiles`, and `stale`."""
+    """The further outputs: a column such as `quantile_0.9` for each of `quantiles`, and `stale`, if they were requested. A model
+    without a label always has `tail`, `alert` and `why`."""
 
     @property
     def quantiles(self) -> npt.NDArray[np.float64]:
@@ -83,7 +85,7 @@ class Predictions:
 
     def to_arrow(self) -> pa.Table:
         """Returns the predictions, the columns of `outputs`, and a column `version`."""
-        columns = self.values.reshape(len(self.values), -1)
+        columns = self.values.reshape(len(self.values), len(self.names()))
         arrays = [pa.array(np.ascontiguousarray(columns[:, k])) for k in range(columns.shape[1])]
         table = dict(zip(self.names(), arrays, strict=True))
         if self.outputs is not None:
@@ -130,6 +132,10 @@ class Question:
         self.model, self.rows, self.batch_rows = model, rows, batch_rows
         self.wanted = "" if version is None else str(version)
         self.number = int(self.wanted) if self.wanted.isdigit() else 0  # 0 for a label, which may move between versions
+
+    def further(self, meta: inference_pb2.ModelMetadataResponse) -> list[str]:
+        """Returns the names of the outputs that accompany the predictions: the model's usual ones, and those asked for."""
+        return [] if self.contributions else [*(o.name for o in meta.outputs[1:]), *self.named]
 
     def about(self) -> inference_pb2.ModelMetadataRequest:
         return inference_pb2.ModelMetadataRequest(name=self.model, version=self.wanted)
@@ -200,7 +206,7 @@ class Question:
                 req.inputs.append(tensor)
                 req.raw_input_contents.append(data)
             if self.explain or self.named:
-                for name in ["prediction", *(o.name for o in meta.optional_outputs if self.explain), *self.named]:
+                for name in ["prediction", *(o.name for o in meta.optional_outputs if self.explain), *self.further(meta)]:
                     req.outputs.add(name=name)
             if self.contributions:
                 req.outputs.add(name="prediction")
@@ -235,17 +241,19 @@ class Question:
         outputs = answers[0].outputs if answers else meta.outputs
         named = outputs[0].parameters["classes"].string_param if outputs and "classes" in outputs[0].parameters else "[]"
         classes = tuple(json.loads(named))
-        return Predictions(self.model, version, values, index, made, memory, adds, classes=classes, outputs=self.outputs(answers))
+        further = last_outputs(answers, self.further(meta))
+        return Predictions(self.model, version, values, index, made, memory, adds, classes=classes, outputs=further)
 
-    def outputs(self, answers: Sequence[inference_pb2.ModelInferResponse]) -> pa.Table | None:
-        """Returns the named outputs, which are the last of each answer."""
-        if not self.named:
-            return None
-        columns = {}
-        for k, name in enumerate(self.named):
-            chunks = [column(a, len(a.outputs) - len(self.named) + k, a.outputs[0].shape[0]) for a in answers]
-            columns[name] = pa.chunked_array(chunks, pa.bool_() if name == STALE else pa.float64())
-        return pa.table(columns)
+
+def last_outputs(answers: Sequence[inference_pb2.ModelInferResponse], names: Sequence[str]) -> pa.Table | None:
+    """Returns the named outputs, which are the last of each answer."""
+    if not names:
+        return None
+    columns = {}
+    for k, name in enumerate(names):
+        chunks = [column(a, len(a.outputs) - len(names) + k, a.outputs[0].shape[0]) for a in answers]
+        columns[name] = pa.chunked_array(chunks, OUTPUT_TYPES.get(name, pa.float64()))
+    return pa.table(columns)
 
 
 def named_outputs(quantiles: Iterable[float] | None, stale: bool) -> list[str]:

@@ -112,6 +112,7 @@ class Memory:
     n: int | None = None
     max_bytes: int | None = None
     """The longest text that `recent`, `lag`, `first` or `last` keeps, in bytes; 64 by default."""
+    period: str | None = None
 
 
 @_orders.released(
@@ -164,6 +165,7 @@ class Feature:
     """Features with the same `ids` share their embeddings. The default is the feature's name."""
     length: int | None = None
     """The number of elements of a vector. For a list of floats, submit infers it."""
+    steps: Sequence[float] | None = None
 
 
 @dataclass
@@ -290,7 +292,8 @@ class JobSpec:
 
     model: str
     stream: Stream
-    label: Label
+    label: Label | None = None
+    """The column to predict. A job has either `label` or `anomalies`."""
     features: Sequence[Feature] | None = None
     architecture: Architecture | None = None
     engine: str | None = None
@@ -318,6 +321,9 @@ class JobSpec:
     _: KW_ONLY
     dedup: Mapping[str, Any] | None = None
     updates: Mapping[str, Any] | None = None
+    anomalies: Mapping[str, Any] | None = None
+    """Scores how unusual each row is, without a label: `{}`, or such as `{"by": ["user"], "alerts": "1 in 1000"}`."""
+    series: Mapping[str, Any] | None = None
 
     def to_dict(self) -> dict[str, Any]:
         """Returns the spec as a dict with the keys of its YAML, omitting fields that are None."""

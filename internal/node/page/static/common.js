@@ -84,6 +84,15 @@ function headline(m) {
   return null;
 }
 
+// alertRate returns the rate of alerts of a model without a label, its budget, and their ratio. It returns null for other models.
+function alertRate(m) {
+  if (!m.alerts) return null;
+  const { alerts, rows, budget } = m.alerts;
+  const rate = !rows ? "–" : alerts ? `1 in ${rows < 10 * alerts ? short(rows / alerts) : whole(rows / alerts)}` : "None";
+  const ratio = rows ? `${Number(((alerts * budget) / rows).toPrecision(2))} × budget` : "–";
+  return { rate, budget: `1 in ${whole(budget)}`, ratio, basis: `on the newest ${whole(rows)} rows` };
+}
+
 // gain returns the share by which a loss is below its baseline. It is negative if the loss is higher.
 const gain = (loss, baseline) => (baseline > 0 ? 1 - loss / baseline : 0);
 

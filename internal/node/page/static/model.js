@@ -32,6 +32,8 @@ function showModelPage(page, m, state) {
 
   // The node refuses the remaining routes to a viewer who may not see jobs.
   for (const el of page.querySelectorAll(".admin")) el.hidden = Boolean(state.limits);
+  if (m.alerts) part(".importance").hidden = true;
+  setText(part(".curves h2"), m.alerts ? "Reasons" : "Evaluation");
   const drift = alerts.filter((a) => a.drift);
   part(".drift").hidden = drift.length === 0;
   if (state.limits) return;
@@ -50,7 +52,8 @@ function showModelPage(page, m, state) {
     const missing = panel.lastLoad && !panel.lastLoad.pending && panel.querySelector(".empty");
     loadCharts(panel, path(route), {}, missing ? revision : panel.lastLoad?.revision ?? revision);
   };
-  measure(part(".curves .panel"), "curves");
+  if (m.alerts) loadCharts(part(".curves .panel"), path("curves"), {}, JSON.stringify(m.alerts.reasons ?? []));
+  else measure(part(".curves .panel"), "curves");
   if (part(".importance").open) measure(part(".importance .panel"), "matters");
   if (part(".decisions").open) loadVersions(part(".decisions"), path("versions"), revision);
 }
@@ -69,6 +72,12 @@ function showTiles(tiles, m) {
   tile("loss", h ? formatLoss(h.loss) : "–", h ? `Baseline ${formatLoss(h.baseline)}, ${h.basis}` : "No rows have been scored yet");
   tiles.querySelector(".gain").className = `gain ${gainClass(share)}`;
   setText(tiles.querySelector(".gain"), h ? `${formatGain(share)} ${gainClass(share) ? "than" : "as"} baseline` : "");
+  const rate = alertRate(m);
+  if (rate) {
+    setText(tiles.querySelector(".loss dt"), "Alert rate");
+    tile("loss", rate.rate, `Budget ${rate.budget}, ${rate.basis}`);
+    setText(tiles.querySelector(".gain"), rate.ratio);
+  }
 
   tile("serving", formatServing(m), capitalize([m.provisional && "provisional", m.since && `since ${formatTime(m.since)}`].filter(Boolean).join(", ")));
   const fresh = freshness(m);

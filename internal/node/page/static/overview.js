@@ -68,16 +68,17 @@ function showModelRow([name, state, serving, loss, baseline, against, age, reque
   showState(child(state, "span"), m);
   setText(serving, formatServing(m) + (m.provisional ? " (provisional)" : ""));
 
-  setText(child(loss, "small"), h ? [h.progressive && "progressive", m.regression && "RMSE"].filter(Boolean).join(" ") : "");
-  setText(child(loss, "span"), h ? formatLoss(h.loss) : "–");
-  loss.title = h ? `${m.regression ? "RMSE" : "Log loss"} ${h.basis}` : "";
-  setText(baseline, h ? formatLoss(h.baseline) : "–");
+  const rate = alertRate(m);
+  setText(child(loss, "small"), h ? [h.progressive && "progressive", m.regression && "RMSE"].filter(Boolean).join(" ") : rate ? "alerts" : "");
+  setText(child(loss, "span"), h ? formatLoss(h.loss) : rate?.rate ?? "–");
+  loss.title = h ? `${m.regression ? "RMSE" : "Log loss"} ${h.basis}` : rate ? `Alert rate ${rate.basis}` : "";
+  setText(baseline, h ? formatLoss(h.baseline) : rate?.budget ?? "–");
   const share = h ? gain(h.loss, h.baseline) : 0;
   const bar = child(against, "i");
   against.className = `against ${gainClass(share)}`;
   bar.hidden = !h;
   bar.style.setProperty("--share", `${Math.round(100 * Math.min(1, Math.abs(share)))}%`);
-  setText(child(against, "span"), h ? formatGain(share) : "–");
+  setText(child(against, "span"), h ? formatGain(share) : rate?.ratio ?? "–");
 
   setText(age, row.freshness ? formatAge(row.freshness.at) : "–");
   age.title = row.freshness ? `Time ${row.freshness.basis}` : "";

@@ -56,7 +56,7 @@ async function predict(event) {
     const took = performance.now() - began;
     result.classList.remove("refused");
     const by = answer.parameters?.constant ? "the constant baseline" : `version ${answer.model_version}`;
-    result.replaceChildren(...formatPrediction(answer.outputs[0].data, form.classes), element("p", {}, element("small", {}, `answered by ${by} in ${short(took)} ms`)));
+    result.replaceChildren(...formatPrediction(answer.outputs[0].data, form.classes), ...formatFinding(answer.outputs), element("p", {}, element("small", {}, `answered by ${by} in ${short(took)} ms`)));
   } catch (err) {
     result.classList.add("refused");
     result.replaceChildren("Refused: " + err.message);
@@ -72,4 +72,12 @@ function formatPrediction(values, classes) {
     .sort((a, b) => b.score - a.score)
     .slice(0, 5)
     .map(({ label, score }, i) => element("p", {}, i ? `${label}: ` : element("b", {}, `${label}: `), `${short(100 * score)} %`));
+}
+
+// formatFinding returns paragraphs for the further outputs of a model without a label: whether the row is an alert, and why.
+function formatFinding(outputs) {
+  const [tail, alert, why] = ["tail", "alert", "why"].map((name) => outputs.find((o) => o.name === name)?.data[0]);
+  if (why === undefined) return [];
+  const reasons = JSON.parse(why).map((r) => `${r.column} ${JSON.stringify(r.value)}: ${r.reason} (${r.contribution})`);
+  return [`${alert ? "An alert" : "No alert"}; ${short(100 * tail)} % of recent rows scored as high.`, ...reasons].map((s) => element("p", {}, s));
 }

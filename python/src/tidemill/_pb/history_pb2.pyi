@@ -186,7 +186,7 @@ class ValueList(_message.Message):
     def __init__(self, items: _Optional[_Iterable[_Union[Value, _Mapping]]] = ...) -> None: ...
 
 class Evaluation(_message.Message):
-    __slots__ = ("version", "label", "rows", "log_loss", "constant_log_loss", "auc", "average_precision", "brier", "accuracy", "positives", "positive_rate", "precision", "recall", "f1", "labels", "confusion_matrix", "thresholds", "calibration", "classes", "rmse", "mae", "r2", "mean_error", "constant_rmse", "curve", "diagnostics", "notes")
+    __slots__ = ("version", "label", "rows", "log_loss", "constant_log_loss", "auc", "average_precision", "brier", "accuracy", "positives", "positive_rate", "precision", "recall", "f1", "labels", "confusion_matrix", "thresholds", "calibration", "classes", "rmse", "mae", "r2", "mean_error", "constant_rmse", "curve", "diagnostics", "notes", "quantiles")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LABEL_FIELD_NUMBER: _ClassVar[int]
     ROWS_FIELD_NUMBER: _ClassVar[int]
@@ -214,6 +214,7 @@ class Evaluation(_message.Message):
     CURVE_FIELD_NUMBER: _ClassVar[int]
     DIAGNOSTICS_FIELD_NUMBER: _ClassVar[int]
     NOTES_FIELD_NUMBER: _ClassVar[int]
+    QUANTILES_FIELD_NUMBER: _ClassVar[int]
     version: int
     label: Label
     rows: int
@@ -241,7 +242,8 @@ class Evaluation(_message.Message):
     curve: _containers.RepeatedCompositeFieldContainer[Point]
     diagnostics: Diagnostics
     notes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, version: _Optional[int] = ..., label: _Optional[_Union[Label, _Mapping]] = ..., rows: _Optional[int] = ..., log_loss: _Optional[float] = ..., constant_log_loss: _Optional[float] = ..., auc: _Optional[float] = ..., average_precision: _Optional[float] = ..., brier: _Optional[float] = ..., accuracy: _Optional[float] = ..., positives: _Optional[int] = ..., positive_rate: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., f1: _Optional[float] = ..., labels: _Optional[_Iterable[str]] = ..., confusion_matrix: _Optional[_Iterable[_Union[MatrixRow, _Mapping]]] = ..., thresholds: _Optional[_Iterable[_Union[Threshold, _Mapping]]] = ..., calibration: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., classes: _Optional[_Iterable[_Union[Class, _Mapping]]] = ..., rmse: _Optional[float] = ..., mae: _Optional[float] = ..., r2: _Optional[float] = ..., mean_error: _Optional[float] = ..., constant_rmse: _Optional[float] = ..., curve: _Optional[_Iterable[_Union[Point, _Mapping]]] = ..., diagnostics: _Optional[_Union[Diagnostics, _Mapping]] = ..., notes: _Optional[_Iterable[str]] = ...) -> None: ...
+    quantiles: Quantiles
+    def __init__(self, version: _Optional[int] = ..., label: _Optional[_Union[Label, _Mapping]] = ..., rows: _Optional[int] = ..., log_loss: _Optional[float] = ..., constant_log_loss: _Optional[float] = ..., auc: _Optional[float] = ..., average_precision: _Optional[float] = ..., brier: _Optional[float] = ..., accuracy: _Optional[float] = ..., positives: _Optional[int] = ..., positive_rate: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., f1: _Optional[float] = ..., labels: _Optional[_Iterable[str]] = ..., confusion_matrix: _Optional[_Iterable[_Union[MatrixRow, _Mapping]]] = ..., thresholds: _Optional[_Iterable[_Union[Threshold, _Mapping]]] = ..., calibration: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., classes: _Optional[_Iterable[_Union[Class, _Mapping]]] = ..., rmse: _Optional[float] = ..., mae: _Optional[float] = ..., r2: _Optional[float] = ..., mean_error: _Optional[float] = ..., constant_rmse: _Optional[float] = ..., curve: _Optional[_Iterable[_Union[Point, _Mapping]]] = ..., diagnostics: _Optional[_Union[Diagnostics, _Mapping]] = ..., notes: _Optional[_Iterable[str]] = ..., quantiles: _Optional[_Union[Quantiles, _Mapping]] = ...) -> None: ...
 
 class MatrixRow(_message.Message):
     __slots__ = ("items",)
@@ -304,16 +306,72 @@ class Point(_message.Message):
     def __init__(self, at: _Optional[float] = ..., precision: _Optional[float] = ..., recall: _Optional[float] = ..., false_positive_rate: _Optional[float] = ..., share: _Optional[float] = ...) -> None: ...
 
 class Diagnostics(_message.Message):
-    __slots__ = ("class_curves", "confidence", "fit", "errors")
+    __slots__ = ("class_curves", "confidence", "fit", "errors", "tracks", "track_share")
     CLASS_CURVES_FIELD_NUMBER: _ClassVar[int]
     CONFIDENCE_FIELD_NUMBER: _ClassVar[int]
     FIT_FIELD_NUMBER: _ClassVar[int]
     ERRORS_FIELD_NUMBER: _ClassVar[int]
+    TRACKS_FIELD_NUMBER: _ClassVar[int]
+    TRACK_SHARE_FIELD_NUMBER: _ClassVar[int]
     class_curves: _containers.RepeatedCompositeFieldContainer[ClassCurve]
     confidence: _containers.RepeatedCompositeFieldContainer[Bin]
     fit: _containers.RepeatedCompositeFieldContainer[FitBin]
     errors: _containers.RepeatedCompositeFieldContainer[ErrorBin]
-    def __init__(self, class_curves: _Optional[_Iterable[_Union[ClassCurve, _Mapping]]] = ..., confidence: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., fit: _Optional[_Iterable[_Union[FitBin, _Mapping]]] = ..., errors: _Optional[_Iterable[_Union[ErrorBin, _Mapping]]] = ...) -> None: ...
+    tracks: _containers.RepeatedCompositeFieldContainer[Track]
+    track_share: float
+    def __init__(self, class_curves: _Optional[_Iterable[_Union[ClassCurve, _Mapping]]] = ..., confidence: _Optional[_Iterable[_Union[Bin, _Mapping]]] = ..., fit: _Optional[_Iterable[_Union[FitBin, _Mapping]]] = ..., errors: _Optional[_Iterable[_Union[ErrorBin, _Mapping]]] = ..., tracks: _Optional[_Iterable[_Union[Track, _Mapping]]] = ..., track_share: _Optional[float] = ...) -> None: ...
+
+class Track(_message.Message):
+    __slots__ = ("name", "points")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    POINTS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    points: _containers.RepeatedCompositeFieldContainer[TrackPoint]
+    def __init__(self, name: _Optional[str] = ..., points: _Optional[_Iterable[_Union[TrackPoint, _Mapping]]] = ...) -> None: ...
+
+class TrackPoint(_message.Message):
+    __slots__ = ("time", "actual", "forecast", "low", "high")
+    TIME_FIELD_NUMBER: _ClassVar[int]
+    ACTUAL_FIELD_NUMBER: _ClassVar[int]
+    FORECAST_FIELD_NUMBER: _ClassVar[int]
+    LOW_FIELD_NUMBER: _ClassVar[int]
+    HIGH_FIELD_NUMBER: _ClassVar[int]
+    time: int
+    actual: float
+    forecast: float
+    low: float
+    high: float
+    def __init__(self, time: _Optional[int] = ..., actual: _Optional[float] = ..., forecast: _Optional[float] = ..., low: _Optional[float] = ..., high: _Optional[float] = ...) -> None: ...
+
+class Quantiles(_message.Message):
+    __slots__ = ("rows", "pinball", "levels", "intervals")
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    PINBALL_FIELD_NUMBER: _ClassVar[int]
+    LEVELS_FIELD_NUMBER: _ClassVar[int]
+    INTERVALS_FIELD_NUMBER: _ClassVar[int]
+    rows: int
+    pinball: float
+    levels: _containers.RepeatedCompositeFieldContainer[QuantileLevel]
+    intervals: _containers.RepeatedCompositeFieldContainer[QuantileInterval]
+    def __init__(self, rows: _Optional[int] = ..., pinball: _Optional[float] = ..., levels: _Optional[_Iterable[_Union[QuantileLevel, _Mapping]]] = ..., intervals: _Optional[_Iterable[_Union[QuantileInterval, _Mapping]]] = ...) -> None: ...
+
+class QuantileLevel(_message.Message):
+    __slots__ = ("level", "below")
+    LEVEL_FIELD_NUMBER: _ClassVar[int]
+    BELOW_FIELD_NUMBER: _ClassVar[int]
+    level: float
+    below: float
+    def __init__(self, level: _Optional[float] = ..., below: _Optional[float] = ...) -> None: ...
+
+class QuantileInterval(_message.Message):
+    __slots__ = ("share", "coverage", "width")
+    SHARE_FIELD_NUMBER: _ClassVar[int]
+    COVERAGE_FIELD_NUMBER: _ClassVar[int]
+    WIDTH_FIELD_NUMBER: _ClassVar[int]
+    share: float
+    coverage: float
+    width: float
+    def __init__(self, share: _Optional[float] = ..., coverage: _Optional[float] = ..., width: _Optional[float] = ...) -> None: ...
 
 class ClassCurve(_message.Message):
     __slots__ = ("curve",)

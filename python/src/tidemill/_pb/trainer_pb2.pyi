@@ -611,7 +611,7 @@ class Protocols(_message.Message):
     def __init__(self, min: _Optional[int] = ..., max: _Optional[int] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes", "served", "windows", "bounds", "problems", "rules", "regression")
+    __slots__ = ("job", "model", "topic", "state", "judging", "reason", "generation", "snapshot", "cut", "examples", "digest", "snapshot_examples", "champion", "constant", "provisional", "live", "gate", "bad", "bad_rows", "progress", "recent", "behind", "lag", "partitions", "snapshot_at", "champion_at", "origins", "shards", "ps_loads", "shard_loads", "trouble", "choice", "gradients", "notices", "pipe", "blocked", "waits", "lanes", "served", "windows", "bounds", "problems", "rules", "regression", "alerts")
     class ShardsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -663,6 +663,7 @@ class Job(_message.Message):
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     RULES_FIELD_NUMBER: _ClassVar[int]
     REGRESSION_FIELD_NUMBER: _ClassVar[int]
+    ALERTS_FIELD_NUMBER: _ClassVar[int]
     job: str
     model: str
     topic: str
@@ -707,7 +708,34 @@ class Job(_message.Message):
     problems: _containers.RepeatedCompositeFieldContainer[Problem]
     rules: int
     regression: bool
-    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., windows: _Optional[_Union[WindowCheck, _Mapping]] = ..., bounds: _Optional[_Iterable[_Union[Bound, _Mapping]]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., rules: _Optional[int] = ..., regression: bool = ...) -> None: ...
+    alerts: Alerts
+    def __init__(self, job: _Optional[str] = ..., model: _Optional[str] = ..., topic: _Optional[str] = ..., state: _Optional[str] = ..., judging: bool = ..., reason: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot: _Optional[int] = ..., cut: _Optional[_Iterable[int]] = ..., examples: _Optional[int] = ..., digest: _Optional[str] = ..., snapshot_examples: _Optional[int] = ..., champion: _Optional[int] = ..., constant: _Optional[_Iterable[float]] = ..., provisional: bool = ..., live: _Optional[_Union[Reign, _Mapping]] = ..., gate: _Optional[_Iterable[str]] = ..., bad: _Optional[_Union[Bad, _Mapping]] = ..., bad_rows: _Optional[int] = ..., progress: _Optional[_Union[Validation, _Mapping]] = ..., recent: _Optional[_Union[Validation, _Mapping]] = ..., behind: _Optional[_Iterable[int]] = ..., lag: _Optional[_Iterable[_Union[Lag, _Mapping]]] = ..., partitions: _Optional[_Iterable[str]] = ..., snapshot_at: _Optional[str] = ..., champion_at: _Optional[str] = ..., origins: _Optional[_Iterable[_Union[Origin, _Mapping]]] = ..., shards: _Optional[_Mapping[str, int]] = ..., ps_loads: _Optional[_Iterable[_Union[PSLoad, _Mapping]]] = ..., shard_loads: _Optional[_Iterable[_Union[ShardLoad, _Mapping]]] = ..., trouble: _Optional[str] = ..., choice: _Optional[_Union[Choice, _Mapping]] = ..., gradients: _Optional[str] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., pipe: _Optional[_Union[Pipe, _Mapping]] = ..., blocked: _Optional[_Iterable[_Union[Blocked, _Mapping]]] = ..., waits: _Optional[str] = ..., lanes: _Optional[_Iterable[str]] = ..., served: _Optional[_Union[ServedLoss, _Mapping]] = ..., windows: _Optional[_Union[WindowCheck, _Mapping]] = ..., bounds: _Optional[_Iterable[_Union[Bound, _Mapping]]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., rules: _Optional[int] = ..., regression: bool = ..., alerts: _Optional[_Union[Alerts, _Mapping]] = ...) -> None: ...
+
+class Alerts(_message.Message):
+    __slots__ = ("alerts", "rows", "budget", "reasons", "full")
+    ALERTS_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    BUDGET_FIELD_NUMBER: _ClassVar[int]
+    REASONS_FIELD_NUMBER: _ClassVar[int]
+    FULL_FIELD_NUMBER: _ClassVar[int]
+    alerts: int
+    rows: int
+    budget: int
+    reasons: _containers.RepeatedCompositeFieldContainer[AlertReason]
+    full: bool
+    def __init__(self, alerts: _Optional[int] = ..., rows: _Optional[int] = ..., budget: _Optional[int] = ..., reasons: _Optional[_Iterable[_Union[AlertReason, _Mapping]]] = ..., full: bool = ...) -> None: ...
+
+class AlertReason(_message.Message):
+    __slots__ = ("column", "part", "reason", "alerts")
+    COLUMN_FIELD_NUMBER: _ClassVar[int]
+    PART_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    ALERTS_FIELD_NUMBER: _ClassVar[int]
+    column: str
+    part: str
+    reason: str
+    alerts: int
+    def __init__(self, column: _Optional[str] = ..., part: _Optional[str] = ..., reason: _Optional[str] = ..., alerts: _Optional[int] = ...) -> None: ...
 
 class Problem(_message.Message):
     __slots__ = ("kind", "severity", "title", "what", "remedy")
