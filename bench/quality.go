@@ -77,7 +77,7 @@ func (cfg *QualityConfig) protocols() ([]protocol, error) {
 	all := []protocol{{"online", onlinePeers, (*trial).online}, {"holdout", holdoutPeers, (*trial).holdout}, {"stream", streamPeers, (*trial).stream}}
 	for _, name := range cfg.Protocols {
 		if !slices.ContainsFunc(all, func(p protocol) bool { return p.name == name }) {
-			return nil, tidemill.Invalid("there is no protocol %q", "choose among online, holdout and stream, or name forecast alone", name)
+			return nil, tidemill.Invalid("there is no protocol %q", "choose among online, holdout and stream, or name forecast or anomalies alone", name)
 		}
 	}
 	return slices.DeleteFunc(all, func(p protocol) bool { return !slices.Contains(cfg.Protocols, p.name) }), nil

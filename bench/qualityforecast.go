@@ -29,27 +29,11 @@ type ForecastResult struct {
 // Forecasts backtests a job that states only its label and delay on public series, and has statsforecast and LightGBM
 // forecast the same rows. Of cfg, it uses Binary, Dir, Venv, Python, Sets and Say.
 func Forecasts(ctx context.Context, cfg QualityConfig) ([]ForecastResult, error) {
-	const lock = "forecast"
-	if cfg.File != "" {
-		return nil, tidemill.Invalid("the protocol forecast has its own series", "use tidemill backtest for a file")
-	}
-	env, err := setUp(ctx, cfg.Venv+"-"+lock, cfg.Python, filepath.Join(cfg.Dir, "scripts"), []string{lock}, cfg.Say)
-	if err != nil {
-		return nil, err
-	}
-	if err := env.missing[lock]; err != nil {
-		return nil, err
-	}
-
-	args := []string{filepath.Join(env.scripts, "forecast.py"), cfg.Dir}
-	if len(cfg.Sets) > 0 {
-		args = append(append(args, "--sets"), cfg.Sets...)
-	}
 	var sets []struct {
 		ForecastResult
 		File, From string
 	}
-	if err := outputOf(ctx, &sets, env.python, args...); err != nil {
+	if err := cfg.runPeers(ctx, "forecast", cfg.Venv+"-forecast", "forecast", &sets); err != nil {
 		return nil, err
 	}
 
@@ -77,6 +61,26 @@ func Forecasts(ctx context.Context, cfg QualityConfig) ([]ForecastResult, error)
 		out = append(out, s.ForecastResult)
 	}
 	return out, nil
+}
+
+// runPeers runs the script of a protocol that brings its own data, and decodes its result into out. The script writes its
+// sets to cfg.Dir. It runs in the environment venv, with the packages of the named lock file.
+func (cfg *QualityConfig) runPeers(ctx context.Context, protocol, venv, lock string, out any) error {
+	if cfg.File != "" {
+		return tidemill.Invalid("the protocol %s has its own data", "to measure on a file, use tidemill backtest or tidemill evaluate", protocol)
+	}
+	env, err := setUp(ctx, venv, cfg.Python, filepath.Join(cfg.Dir, "scripts"), []string{lock}, cfg.Say)
+	if err != nil {
+		return err
+	}
+	if err := env.missing[lock]; err != nil {
+		return err
+	}
+	args := []string{filepath.Join(env.scripts, protocol+".py"), cfg.Dir}
+	if len(cfg.Sets) > 0 {
+		args = append(append(args, "--sets"), cfg.Sets...)
+	}
+	return outputOf(ctx, out, env.python, args...)
 }
 
 // outputOf runs a program on one thread, and decodes the JSON that it prints into out.

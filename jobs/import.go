@@ -76,6 +76,8 @@ type Imported struct {
 	// Against is the serving version that the imported version is compared with, or 0 if no version serves.
 	Against int64    `json:"against,omitempty"`
 	Notes   []string `json:"notes,omitempty"`
+	// NoLabel is true for a model without a label, which is compared with nothing.
+	NoLabel bool `json:"no_label,omitempty"`
 }
 
 // scoreColumn is the name of the computed column that holds the imported file's output.
@@ -159,7 +161,8 @@ func (svc *Service) addImported(ctx context.Context, o *Import, v *snapshot.Vers
 	if err != nil {
 		return err
 	}
-	if rec != nil && rec.Constant == nil {
+	out.NoLabel = !v.Spec.HasLabel()
+	if rec != nil && rec.Constant == nil && !out.NoLabel {
 		out.Against = rec.Version
 	}
 	if err := ctx.Err(); err != nil {
@@ -242,6 +245,8 @@ func (svc *Service) importSpec(ctx context.Context, o *Import) (*tidemill.Spec, 
 		return nil, nil, err
 	case o.Topic == "" && o.Label == "" && was == nil:
 		return nil, nil, tidemill.Invalid("model %q has no version yet", "name the topic and the label's column for a new one: --topic TOPIC --label COLUMN", o.Model)
+	case was != nil && !was.HasLabel():
+		return nil, nil, tidemill.Invalid("model %q has no label on which %s could be compared with it", "import it under a new name, with --topic and --label", o.Model, o.File)
 	case o.Topic == "" && o.Label == "":
 		base = was
 	case was != nil:

@@ -144,6 +144,15 @@ func (r *run) byHand(ctx context.Context, o Order) (tidemill.Champion, error) {
 
 // release ends an operator's choice of champion. The job's newest version serves, and the gate decides again.
 func (r *run) release(ctx context.Context, o Order) (tidemill.Champion, error) {
+	if !r.rows.Spec.HasLabel() {
+		numbers, err := registry.ListVersions(ctx, r.j.cfg.Bucket, r.model)
+		if err != nil || len(numbers) == 0 {
+			return tidemill.Champion{}, cmp.Or(err, tidemill.Invalid("model %s has no version", "", r.model))
+		}
+		// With the gate as its author, the record is not a manual choice.
+		why := fmt.Sprintf("%s (%s lets the newest version serve again)", o.Why, o.By)
+		return r.byHand(ctx, Order{Kind: o.Kind, Model: o.Model, Version: slices.Max(numbers), By: registry.ChampionGate, Why: why})
+	}
 	outs, err := r.policy.Step(ctx, gate.Release{By: o.By, Why: o.Why})
 	if err != nil {
 		return tidemill.Champion{}, err

@@ -39,6 +39,9 @@ learners on the same rows. --protocols chooses among these comparisons.
            peers are the last label, River, and LightGBM retrained every 1,000 rows.
   forecast A job with only a label and a delay is backtested on five sets of series. The peers are
            statsforecast and LightGBM with lags. This comparison runs alone, and prints each RMSE.
+  anomalies
+           learn --anomalies, IsolationForest and River's HalfSpaceTrees rank the rows of five tables
+           without their labels. This comparison runs alone, and prints AUC / average precision.
 
 Losses are means: log loss, or half the squared error. With --json the output is a list of objects.
 The table of the first two protocols has these columns.
@@ -106,6 +109,9 @@ package index.`,
 			if slices.Equal(cfg.Protocols, []string{"forecast"}) {
 				return a.benchForecasts(cmd.Context(), cfg)
 			}
+			if slices.Equal(cfg.Protocols, []string{"anomalies"}) {
+				return a.benchAnomalies(cmd.Context(), cfg)
+			}
 			results, err := bench.Quality(cmd.Context(), cfg)
 			if err != nil {
 				return err
@@ -133,7 +139,7 @@ package index.`,
 	fl.IntVar(&cfg.Rate, "rate", 0, "rows per second to replay to a serving node (default 0: train at full speed)")
 	fl.StringVar(&cfg.Venv, "venv", "", "Python environment for the peers, kept between runs (default tidemill/peers in the user's cache directory)")
 	fl.StringVar(&cfg.Python, "python", "", "Python interpreter that creates the environment (default the first found of 3.11 to 3.13)")
-	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast")
+	fl.StringSliceVar(&cfg.Protocols, "protocols", []string{"online", "holdout"}, "comparisons to run: online, holdout, stream, forecast, anomalies")
 	fl.IntVar(&cfg.Chunk, "chunk", 50, "stream: rows that are predicted before their labels are appended")
 	fl.IntVar(&cfg.StreamRows, "stream-rows", 10_000, "stream: rows of a table to use, including the first 2,000")
 	fl.StringVar(&cfg.Cache, "cache", "", "folder that keeps the peers' results, so that a later run measures only Tidemill")
@@ -225,5 +231,24 @@ func (a *app) benchForecasts(ctx context.Context, cfg bench.QualityConfig) error
 			rows = append(rows, row)
 		}
 		display.Table(w, "SET HORIZON ROWS TIDEMILL STATSFORECAST LIGHTGBM SEASONAL-NAIVE IN-80% IN-95%", rows)
+	})
+}
+
+// benchAnomalies runs and prints the comparison "anomalies".
+func (a *app) benchAnomalies(ctx context.Context, cfg bench.QualityConfig) error {
+	results, err := bench.Anomalies(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return a.result(results, func(w io.Writer) {
+		var rows [][]string
+		for _, r := range results {
+			row := []string{r.Set, display.Count(r.Rows)}
+			for _, d := range []bench.Detection{r.Detection, r.Peers["IsolationForest"], r.Peers["River"]} {
+				row = append(row, fmt.Sprintf("%.3f / %.3f", d.AUC, d.AveragePrecision))
+			}
+			rows = append(rows, row)
+		}
+		display.Table(w, "SET ROWS TIDEMILL ISOLATION-FOREST RIVER", rows)
 	})
 }

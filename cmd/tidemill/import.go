@@ -101,6 +101,10 @@ func showImport(w io.Writer, file string, out *jobs.Imported) {
 		}
 		fmt.Fprintln(w)
 	}
+	if out.NoLabel {
+		fmt.Fprintf(w, "\nit has no label, so it serves once it has passed its checks; see: tidemill versions %s\n", out.Model)
+		return
+	}
 	against := "the baseline"
 	if out.Against != 0 {
 		against = fmt.Sprintf("version %d, which serves", out.Against)

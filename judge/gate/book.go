@@ -26,7 +26,8 @@ type Config struct {
 	Delay tidemill.Delay
 	// Regression is true if the losses are half the squared error. Reasons then give the RMSE.
 	Regression bool
-	// NoLabel is true if the job has no label, and therefore no loss. Its gate is off.
+	// NoLabel is true if the job has no label, and therefore no loss. Its gate is off, and an operator's choice of
+	// champion holds until the gate itself chooses one.
 	NoLabel bool
 	// Champion is the serving version; its Version is 0 if none serves. Anchor is the reference against which gradual
 	// degradation is measured; if its Version is 0, the champion is the anchor.
@@ -167,6 +168,9 @@ func (b *Book) offer(e Offer) error {
 	}
 	f := b.facts(c)
 	switch v := f.verdict(b.cfg.Gate); {
+	case v.Decision == tidemill.Published && b.cfg.NoLabel && b.monitor.byHand: // nothing else would keep a spoilt job from serving again
+		b.supersede(c, fmt.Sprintf("version %d serves, because an operator chose it", b.champion.Version))
+		return nil
 	case v.Decision == tidemill.Published:
 		b.publish(c, v)
 		return nil

@@ -632,3 +632,19 @@ func BenchmarkRows(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(at), "ns/row")
 }
+
+// Without a label no test could stop the next version of a spoilt job, so a rollback holds.
+func TestRollbackHoldsWithoutALabel(t *testing.T) {
+	g := quick
+	g.Mode = tidemill.GateOff
+	b := newBook(t, Config{Gate: g, NoLabel: true})
+	choose := func(version int64, kind, by string) {
+		step(t, b, ByHand{Version: version, Cut: tidemill.Cut{10 * version}, Kind: kind, By: by, Why: "a test", Mechanics: sound})
+	}
+	want(t, "first", brief(step(t, b, offer(1, 10))), "1 published")
+	want(t, "second", brief(step(t, b, offer(2, 20))), "2 published")
+	choose(1, KindRollback, "ann")
+	want(t, "after the rollback", brief(step(t, b, offer(3, 30))), "3 superseded")
+	choose(3, KindPromote, byGate)
+	want(t, "after the release", brief(step(t, b, offer(4, 40))), "4 published")
+}

@@ -24,6 +24,9 @@ const (
 	ownAbove             = 1
 	// A new number is called high or low from this many steps from the centre on.
 	outlyingSteps = 8
+	// Every hour is new on a job's first day, and every weekday in its first week. With so many rows in that time, each
+	// new one would cause a burst of alerts, so it adds nothing.
+	busyRows = 4096
 )
 
 // norms holds what the scores of all rows derive from the state.
@@ -223,7 +226,7 @@ func (s *Stepper) term(j int, steps []byte, key *keyCounts) Term {
 		}
 	}
 	r.shape[j] += reach
-	if s.state.span < in.cycle { // every hour is new on a job's first day, and every weekday in its first week
+	if s.state.span < in.cycle && s.state.seen >= busyRows {
 		return Term{}
 	}
 
