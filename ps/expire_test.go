@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -260,4 +261,36 @@ func TestAbandonedCopies(t *testing.T) {
 	}
 	must(t, give(core.Give, true))
 	must(t, give(core.GiveRest, false))
+}
+
+// Keys come and go. A table of fading counts keeps the recent ones, and does not grow with the others.
+func TestFadedRowsAreRemoved(t *testing.T) {
+	const batch, halfLife, batches = 512, 1 << 15, 4000
+	r := engine.Fading{}
+	l := layout(r, engine.FadingHead+1, false, 0)
+	l.Init = tidemill.Init{}
+	tab := newTable(l, r, 0, 1, 0, 1)
+	j := &job{model: &model.Model{Layout: snapshot.Layout{Tables: []snapshot.TableLayout{l}}}, shards: []*shard{{tables: []*table{tab}}}}
+	const newKeys = 32 // in each batch
+	for b := range int64(batches) {
+		var ids []uint64
+		var grads []float32
+		for k := range int64(newKeys) {
+			grad := []float32{0, 0, 0, 1}
+			engine.SetTick(grad, b*batch*engine.TicksPerHalving/halfLife)
+			ids, grads = append(ids, uint64(b*newKeys+k)), append(grads, grad...)
+		}
+		j.updateRows(0, ids, grads, nil, 1, b*batch, batch)
+		tab.expire(b*batch, batch)
+	}
+
+	const recent = 5 * halfLife / batch * newKeys // a count of 1 fades in five halvings
+	if most := recent + 2*fadedEvery/batch*newKeys; tab.rows() > most {
+		t.Errorf("%d rows are left of %d, want at most %d", tab.rows(), batches*newKeys, most)
+	}
+	for id := batches*newKeys - recent; id < batches*newKeys; id++ {
+		if tab.find(uint64(id)) < 0 {
+			t.Fatalf("id %d was removed before it had faded", id)
+		}
+	}
 }

@@ -61,7 +61,8 @@ func collect(of reflect.Type, path string, keys *[]string) {
 				collect(kind, "", keys)
 			}
 			continue
-		case kind == reflect.TypeFor[map[string]tidemill.OptimizerChoice](), kind == reflect.TypeFor[tidemill.Span](), kind == reflect.TypeFor[[]tidemill.Span]():
+		case kind == reflect.TypeFor[map[string]tidemill.OptimizerChoice](), kind == reflect.TypeFor[tidemill.Span](), kind == reflect.TypeFor[[]tidemill.Span](),
+			kind == reflect.TypeFor[tidemill.HalfLife]():
 			*keys = append(*keys, at)
 			continue
 		case kind.Kind() == reflect.Map:
