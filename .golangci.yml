@@ -1,4 +1,4 @@
-# The golangci-lint configuration for .ci/run. These linters find bugs rather than style issues: gofmt checks formatting, and internal/lint
+# The golangci-lint configuration for .ci/run. These linters find bugs rather than style issues: gofmt checks formatting, and internal/dev/lint
 # checks this repository's own rules. Each exception states its reason.
 version: "2"
 
@@ -27,7 +27,7 @@ linters:
   settings:
     errcheck:
       exclude-functions:
-        - (*github.com/tidemill/tidemill/internal/sim.World).fail # it records the first failure itself
+        - (*github.com/tidemill/tidemill/internal/dev/sim.World).fail # it records the first failure itself
         - (*github.com/tidemill/tidemill/internal/cluster.transport).Shutdown # called while another error is being returned
     errorlint:
       # io.EOF is compared with == where a reader's own contract returns it unwrapped.
@@ -46,7 +46,7 @@ linters:
     staticcheck:
       checks:
         - all
-        - -ST1000 # package comments: internal/lint checks them
+        - -ST1000 # package comments: internal/dev/lint checks them
         - -ST1003 # names such as GradW follow the notation of their formula
         - -ST1016 # one name per receiver: value and pointer helpers differ on purpose
         - -ST1020 # a doc comment need not begin with the declared name

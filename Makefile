@@ -42,9 +42,9 @@ tensorflow: ## ./tidemill with the engine tensorflow; needs cc, and Python with 
 	@{ "$(abspath $(BIN))" doctor --data-dir "$$(mktemp -d)" || true; } | grep 'engine tensorflow: version'
 
 test-tensorflow: ## the tests of the engine tensorflow
-	$(TENSORFLOW) && go vet -tags tensorflow ./internal/engine/tensorflow ./internal/e2e/training ./cmd/tidemill \
+	$(TENSORFLOW) && go vet -tags tensorflow ./internal/engine/tensorflow ./internal/dev/e2e/training ./cmd/tidemill \
 		&& go test -tags tensorflow ./internal/engine/tensorflow/... ./internal/model ./internal/scorer \
-		&& go test -tags tensorflow -run TensorFlow ./internal/e2e/training
+		&& go test -tags tensorflow -run TensorFlow ./internal/dev/e2e/training
 
 kernels: ## recompile the GPU kernels and the bridge after a change to internal/engine/cuda; needs Python with pip
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" \
@@ -89,11 +89,11 @@ full-python: ## the Python tests with new seeds, among them random SQL statement
 	TIDEMILL_TEST_LONG=1 bash .ci/run python
 
 full-schedules: ## the gate under 1,000 simulated schedules of faults
-	go test -count=1 -timeout 2h -run TestGateUnderFaults ./internal/sim/roles -schedules 1000
+	go test -count=1 -timeout 2h -run TestGateUnderFaults ./internal/dev/sim/roles -schedules 1000
 
 full-mutants: ## all mutants of the protocol, each of which the simulator must catch
-	go run ./internal/sim/mutants
-	go run ./internal/gatebench/rules
+	go run ./internal/dev/sim/mutants
+	go run ./internal/dev/gatebench/rules
 
 full-duckdb: ## windowed aggregates compared with DuckDB, which pip fetches
 	dir="$$(mktemp -d)" && trap 'rm -rf "$$dir"' EXIT && $(PYTHON) -m venv "$$dir" && "$$dir/bin/pip" install --quiet duckdb \
@@ -104,10 +104,10 @@ full-debezium: ## a PostgreSQL table through Debezium and Kafka Connect, compare
 		&& micromamba create -q -y --always-copy -p "$$dir/postgres" -c conda-forge postgresql=17 \
 		&& mvn -q -f internal/source/kafka/testdata/connect/pom.xml dependency:copy-dependencies -DoutputDirectory="$$dir/jars" \
 		&& TIDEMILL_POSTGRES="$$dir/postgres/bin" TIDEMILL_KAFKA_JARS="$$dir/jars" TIDEMILL_TEST_PYTHON="$$dir/venv/bin/python" \
-			go test -count=1 -timeout 20m -v -run '^TestDebezium$$' ./internal/e2e/fleet
+			go test -count=1 -timeout 20m -v -run '^TestDebezium$$' ./internal/dev/e2e/fleet
 
 full-fuzz: ## every fuzz target for five seconds
-	go run ./internal/fuzz -time 5s $(PKG)
+	go run ./internal/dev/fuzz -time 5s $(PKG)
 
 full-clients: ## KServe's and MLServer's clients against serving; pip fetches them, some 500 MB
 	TIDEMILL_REQUIRE_CLIENTS=1 go test -count=1 -run TestHeavyClients ./cmd/tidemill
@@ -140,7 +140,7 @@ race: ## all tests with the race detector, or those of PKG=./ps
 	go test -race -short $(PKG)
 
 fuzz: ## every fuzz target for FUZZTIME=60s, or those of PKG=./ps
-	go run ./internal/fuzz -time $(FUZZTIME) $(PKG)
+	go run ./internal/dev/fuzz -time $(FUZZTIME) $(PKG)
 
 lint: ## gofmt and the linters that every change must pass
 	bash .ci/run format lint

@@ -5,8 +5,9 @@
 // Tidemill trains models on event streams and serves the versions that pass a quality gate. An
 // example travels
 //
-//	source → worker → ps → trainer (gate) → serving → client
+//	source → worker → ps → trainer → judge (gate) → serving → client
 //
-// and imports point the same way. stream.go defines positions in a stream, model.go jobs, param.go
-// parameters, version.go versions, and errors.go the kinds of error and how a caller handles each.
+// and imports point the same way. stream.go defines positions in a stream, spec.go and the files
+// spec_*.go a job, param.go parameters, version.go versions, and errors.go the kinds of error and
+// how a caller handles each.
 package tidemill

@@ -18,7 +18,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/faultnet"
+	"github.com/tidemill/tidemill/internal/dev/faultnet"
 	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/node"
@@ -175,12 +175,14 @@ func chaosWith(ctx context.Context, cfg ChaosConfig, inject func(*chaos, context
 		},
 	}
 	rounds := rand.New(rand.NewPCG(cfg.Seed, 3))
-	if c.spec.drawRounds(rounds); cfg.steady != nil {
+	c.spec.drawRounds(rounds)
+	if cfg.steady != nil {
 		c.spec = *cfg.steady
 	}
 	unit := countsPartitions * c.spec.batch
 	c.rows = max(1, int(cfg.Lasts.Seconds()*float64(cfg.Rate))/unit) * unit
-	if c.chooseJobs(rounds); cfg.steady == nil {
+	c.chooseJobs(rounds)
+	if cfg.steady == nil {
 		c.companions = companions()
 	}
 	c.res = ChaosResult{
@@ -630,7 +632,8 @@ func (c *chaos) check(ctx context.Context, a *tidemill.Assignment, answered []in
 			exact = false
 			c.problem("%v", err)
 		}
-		if c.res.SharedRounds = a.shared; a.shared == 0 && c.spec.staleness == 0 && c.spec.lanes != 1 {
+		c.res.SharedRounds = a.shared
+		if a.shared == 0 && c.spec.staleness == 0 && c.spec.lanes != 1 {
 			c.problem("no round had more than one push")
 		}
 	}

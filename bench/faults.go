@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/faultnet"
+	"github.com/tidemill/tidemill/internal/dev/faultnet"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/retry"
 )

@@ -14,7 +14,7 @@ import (
 	"syscall"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/faultnet"
+	"github.com/tidemill/tidemill/internal/dev/faultnet"
 	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/process"

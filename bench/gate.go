@@ -81,7 +81,8 @@ func Gate(ctx context.Context, cfg GateConfig) ([]GateResult, error) {
 				}
 			}
 			results[i] = GateResult{Stream: s.name, Rule: gateRule, FalsePer1000: 1000 * float64(published) / float64(n), Candidates: n, MaxRows: s.rows}
-			if slices.Sort(rows); len(rows) > better/2 {
+			slices.Sort(rows)
+			if len(rows) > better/2 {
 				results[i].MedianRows = &rows[better/2]
 			}
 			return ctx.Err()

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // The gate publishes a candidate that is better by a fifth after about the number of rows stated in its design. The

@@ -8,8 +8,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/drift"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Stationary streams raise at most one drift alarm per 100,000 rows, even with long-lasting errors and bursts of
@@ -38,7 +38,8 @@ func TestStationaryStreamsRaiseNoAlarm(t *testing.T) {
 				}
 			}
 		}
-		if all += alarms; alarms > each {
+		all += alarms
+		if alarms > each {
 			t.Errorf("%s: %d alarms in %d rows", s.name, alarms, each*rows)
 		}
 	}

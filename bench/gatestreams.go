@@ -166,7 +166,8 @@ func classStream(name string, rows int) gateStream {
 				if truth {
 					b = a
 				}
-				if g[k], w[k] = t+a, t+b; k > 1 {
+				g[k], w[k] = t+a, t+b
+				if k > 1 {
 					w[k] -= s
 				}
 				p[k] = math.Exp(t)

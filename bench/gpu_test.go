@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // A job over clicks trains end to end on a GPU. Two runs give identical bits, and the quality matches training on the

@@ -110,7 +110,8 @@ func newFiles(store string, seen map[string]bool) (models, others int64) {
 			return nil //nolint:nilerr // files are deleted while the store is walked
 		}
 		if info, err := d.Info(); err == nil {
-			if seen[path] = true; strings.HasPrefix(path, filepath.Join(store, "models")) {
+			seen[path] = true
+			if strings.HasPrefix(path, filepath.Join(store, "models")) {
 				models += info.Size()
 			} else {
 				others += info.Size()

@@ -171,7 +171,8 @@ func (l *ledger) compare(s *state, m *snapshot.Manifest) error {
 	for p, ids := range l.ids {
 		for at, pair := range ids[:m.Cut[p]] {
 			if got := s.counts[pair[0]]; got != want[pair[0]] {
-				if bad++; first == "" {
+				bad++
+				if first == "" {
 					first = fmt.Sprintf("the row at offset %d of partition %d counts %v times", at, p, got)
 				}
 			}

@@ -11,9 +11,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/retry"
-	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/jobs"
 )
 

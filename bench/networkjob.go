@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/delaynet"
+	"github.com/tidemill/tidemill/internal/dev/delaynet"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -221,7 +221,8 @@ func (d *delayedJob) countTrips(ctx context.Context, round, counted int64) (map[
 		if next.at.Sub(advanced) > 30*time.Second || next.rows >= d.rows {
 			return nil, fmt.Errorf("the job stopped at %d rows of %d before its round trips were counted: %w", next.rows, d.rows, tidemill.ErrUnavailable)
 		}
-		if last = next; first.rows > 0 {
+		last = next
+		if first.rows > 0 {
 			steps++
 		} else if last.rows >= warmRounds*round && last.at.Equal(advanced) {
 			first = last
@@ -245,7 +246,8 @@ func (d *delayedJob) awaitIdle(ctx context.Context) error {
 			return ctxError(ctx, "the nodes did not become idle")
 		}
 		held, moving := d.net.InFlight()
-		if quiet++; moving > 0 || held == 0 || held != before || slices.ContainsFunc(pids, busy) {
+		quiet++
+		if moving > 0 || held == 0 || held != before || slices.ContainsFunc(pids, busy) {
 			quiet = 0
 		}
 		before = held

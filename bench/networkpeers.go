@@ -51,7 +51,8 @@ func (b *networkBench) peers(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if all = append(all, results...); b.Compared != nil {
+			all = append(all, results...)
+			if b.Compared != nil {
 				b.Compared(results)
 			}
 		}

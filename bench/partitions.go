@@ -95,7 +95,8 @@ func Partitions(ctx context.Context, cfg PartitionsConfig) ([]PartitionsResult, 
 				if err := run.run(ctx); err != nil {
 					return nil, fmt.Errorf("%s: %w", name, err)
 				}
-				if runs = append(runs, run); cfg.Events != nil {
+				runs = append(runs, run)
+				if cfg.Events != nil {
 					cfg.Events(Event{time.Since(began), name + ": trained"})
 				}
 			}
@@ -165,7 +166,8 @@ func (cfg *PartitionsConfig) lines(layout string) ([][]byte, error) {
 	if cfg.Rows >= len(lines) {
 		return nil, tidemill.Invalid("%d rows, and Elec2 has %d", "give fewer", cfg.Rows, len(lines)-1)
 	}
-	if lines = lines[:1+cfg.Rows]; layout != layoutZipf {
+	lines = lines[:1+cfg.Rows]
+	if layout != layoutZipf {
 		return lines, nil
 	}
 	first := time.Date(1996, time.May, 7, 0, 0, 0, 0, time.UTC)

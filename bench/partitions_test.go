@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // On a backlog, a job trains the same model on many partitions as on one. With the rules of edition 2 the models

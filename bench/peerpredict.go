@@ -133,7 +133,8 @@ func writePredictions(dir string, files *snapshot.VersionFiles, m *predict.Model
 	}
 	w := &peerWriter{dir: dir}
 	err := w.predictions(files, m, requests)
-	if err2 := w.close(); err == nil {
+	err2 := w.close()
+	if err == nil {
 		err = err2
 	}
 	if err != nil {

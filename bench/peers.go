@@ -267,7 +267,8 @@ func Peers(ctx context.Context, cfg PeersConfig) ([]PeerResult, *report.Report, 
 	}
 	var out []PeerResult
 	add := func(results []PeerResult) {
-		if out = append(out, results...); cfg.Compared != nil {
+		out = append(out, results...)
+		if cfg.Compared != nil {
 			cfg.Compared(results)
 		}
 	}
@@ -378,7 +379,8 @@ func (c *comparison) run(ctx context.Context, r *report.Report, env *environment
 	passes := make([][]*pass, n) // passes[system][round], where system 0 is Tidemill; nil for a failed pass
 	failed := make([]error, n)
 	for i, p := range c.peers {
-		if failed[i+1] = env.missing[p.lock]; c.parquet {
+		failed[i+1] = env.missing[p.lock]
+		if c.parquet {
 			failed[i+1] = cmp.Or(failed[i+1], env.missing[fromParquet])
 		}
 	}

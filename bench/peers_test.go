@@ -18,9 +18,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/workload"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
 	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Ratios are computed for each pair of passes. Rounds that one side did not finish are ignored.
@@ -316,7 +316,8 @@ func TestRatingsJobs(t *testing.T) {
 	if len(with.Columns) != 1 || with.Seed != 7 || with.Train.FirstBatch != 256 {
 		t.Fatalf("%+v", with)
 	}
-	if with.Columns, with.Features = nil, with.Features[:2]; with.Hash() != without.Hash() {
+	with.Columns, with.Features = nil, with.Features[:2]
+	if with.Hash() != without.Hash() {
 		t.Errorf("with the history:\n%+v\nwithout:\n%+v", with, without)
 	}
 }

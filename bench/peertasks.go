@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/delaynet"
+	"github.com/tidemill/tidemill/internal/dev/delaynet"
 	"github.com/tidemill/tidemill/internal/process"
 )
 

@@ -88,7 +88,8 @@ func newPSTable(ctx context.Context, dir string, dim, workers int, remote bool) 
 		t.asg.Shards[s] = tidemill.Owner{Member: "ps", Epoch: 1}
 	}
 	t.run(ctx)
-	if t.ps = t.server; remote {
+	t.ps = t.server
+	if remote {
 		if err := t.connect(ctx); err != nil {
 			t.close()
 			return nil, err

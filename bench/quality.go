@@ -160,7 +160,8 @@ func combineRuns(runs []QualityResult) QualityResult {
 			r.Error = run.Error
 		}
 	}
-	if r.Runs = runs; r.Loss != nil || r.Error != "" { // only the online protocol has a ServedLoss
+	r.Runs = runs
+	if r.Loss != nil || r.Error != "" { // only the online protocol has a ServedLoss
 		r.WorstServed = &worst
 	}
 	return r

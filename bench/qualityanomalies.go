@@ -13,7 +13,7 @@ import (
 	"strconv"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 )
 
 // Detection says how well scores rank the anomalies of a table above its other rows.
@@ -74,7 +74,7 @@ func detectionOf(path string, skipped int) (Detection, error) {
 	}
 
 	label, score := slices.Index(rows[0], "label"), slices.Index(rows[0], "prediction")
-	sheet := evaluate.NewScores(tidemill.LabelSpec{Type: tidemill.Binary})
+	sheet := evalmetrics.NewScores(tidemill.LabelSpec{Type: tidemill.Binary})
 	for _, row := range rows[1+skipped:] {
 		y, errLabel := strconv.ParseFloat(row[label], 64)
 		x, errScore := strconv.ParseFloat(row[score], 32)

@@ -38,7 +38,8 @@ func (t *trial) holdout(ctx context.Context, r *QualityResult) error {
 	if err != nil {
 		return errors.Join(peersErr, fmt.Errorf("training on the first rows: %w", err))
 	}
-	if r.LaterLoss = loss; loss == nil { // no version serves, so clients get the constant baseline
+	r.LaterLoss = loss
+	if loss == nil { // no version serves, so clients get the constant baseline
 		r.LaterLoss = r.LaterConstant
 	}
 	return peersErr
@@ -118,7 +119,8 @@ func writeFirst(ctx context.Context, name string, table *tableload.Table, n int6
 	err = table.Each(ctx, 0, nil, func(rec arrow.RecordBatch) error {
 		part := rec.NewSlice(0, min(rec.NumRows(), left))
 		defer part.Release()
-		if left -= part.NumRows(); part.NumRows() == 0 {
+		left -= part.NumRows()
+		if part.NumRows() == 0 {
 			return nil
 		}
 		var some []arrow.Array
@@ -129,7 +131,8 @@ func writeFirst(ctx context.Context, name string, table *tableload.Table, n int6
 		defer out.Release()
 		return w.Write(out)
 	})
-	if cerr := w.Close(); err == nil {
+	cerr := w.Close()
+	if err == nil {
 		err = cerr
 	}
 	if err == nil {

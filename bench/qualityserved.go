@@ -132,7 +132,8 @@ func (s *evaluator) pass(ctx context.Context, table *tableload.Table, periods []
 				}
 				version = r.version
 			}
-			if end = min(end, at+256); at < s.first {
+			end = min(end, at+256)
+			if at < s.first {
 				end = min(end, s.first)
 			}
 			part := rec.NewSlice(done, end-s.row)

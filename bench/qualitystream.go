@@ -88,7 +88,8 @@ func (t *trial) labelledRows(ctx context.Context, limit int) (arrow.RecordBatch,
 				keep = append(keep, i)
 			}
 		}
-		if limit -= len(keep); len(keep) == 0 {
+		limit -= len(keep)
+		if len(keep) == 0 {
 			return nil
 		}
 		part, err := rows.Take(rec, keep, nil)
@@ -242,7 +243,8 @@ func (j *streamJob) predictAfter(ctx context.Context, before int64, chunk arrow.
 	}
 	wait := heldBackWait
 	if !heldBack {
-		if wait = updateWait; poll(time.Second) == nil && fresh { // usually the model is already fresh, so the wait command can be skipped
+		wait = updateWait
+		if poll(time.Second) == nil && fresh { // usually the model is already fresh, so the wait command can be skipped
 			return answer, true, nil
 		}
 	}

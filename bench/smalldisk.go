@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/faultnet"
 	"github.com/tidemill/tidemill/internal/diskspace"
-	"github.com/tidemill/tidemill/internal/faultnet"
 	"github.com/tidemill/tidemill/internal/launch"
 	"github.com/tidemill/tidemill/internal/process"
 	"github.com/tidemill/tidemill/internal/retry"

@@ -3,7 +3,7 @@ package bench
 import (
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // At every staleness, each row is trained once. At staleness 0, all runs end with identical bits.

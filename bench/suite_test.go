@@ -9,9 +9,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench/report"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/kernel"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // checked verifies the properties that every report must have.
@@ -134,7 +134,8 @@ func TestZipf(t *testing.T) {
 			case s != 0:
 				mass = (math.Pow(hi, 1-s) - math.Pow(lo, 1-s)) / (1 - s)
 			}
-			if all += mass; k == 0 {
+			all += mass
+			if k == 0 {
 				first = mass
 			}
 		}

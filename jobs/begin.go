@@ -45,7 +45,8 @@ func (j *newJob) findBegin(ctx context.Context) error {
 		cut = cut.Max(first)
 		note = fmt.Sprintf("stream.from_event_time uses column %q: %s. Older rows among them are skipped", clock.Column(), source.Selected(j.info, cut))
 	}
-	if s.Offsets = cut; j.origin == nil {
+	s.Offsets = cut
+	if j.origin == nil {
 		j.note(note)
 	}
 	return nil

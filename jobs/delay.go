@@ -73,7 +73,8 @@ func (j *newJob) implyDelay(ctx context.Context) (err error) {
 		j.note(fmt.Sprintf("label.delay is %s, %s", delay, implied.origin))
 	}
 	doc.Change(func(s *tidemill.Spec) {
-		if s.Label.Delay = delay; delay.Time > 0 {
+		s.Label.Delay = delay
+		if delay.Time > 0 {
 			s.Time.Column = column
 		}
 	})

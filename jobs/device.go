@@ -13,7 +13,8 @@ import (
 // earlier editions use GPUs regardless of their size.
 func (j *newJob) chooseDevice(context.Context) error {
 	s := j.doc.Spec
-	if s.CPUReason = ""; s.Device != tidemill.DeviceAuto {
+	s.CPUReason = ""
+	if s.Device != tidemill.DeviceAuto {
 		return nil
 	}
 	if why := engine.UnsupportedOnGPU(s); why != "" {

@@ -50,7 +50,8 @@ func (j *newJob) chooseFeatures(ctx context.Context) error {
 				s.Label, s.Features, s.Ignore, s.Choice = was.Label, was.Features, nil, was.Choice
 				s.Architecture, s.Optimizer = was.Architecture, was.Optimizer
 				j.keepWrittenClasses(s)
-				if s.Label.Delay = delay; needsTime(s) && s.Time.Column == "" {
+				s.Label.Delay = delay
+				if needsTime(s) && s.Time.Column == "" {
 					s.Time.Column = cmp.Or(was.Time.Column, was.Train.OrderBy)
 				}
 				if !doc.Says("rules") || !edition.StableFeatures.In(s.Rules) || !edition.StableFeatures.In(was.Rules) {

@@ -298,7 +298,8 @@ func startOffsets(m *snapshot.Manifest) tidemill.Cut {
 	a := tidemill.Assignment{Spec: m.Spec, Origins: m.Origins}
 	first := make(tidemill.Cut, len(m.Cut))
 	for p := range first {
-		if first[p] = a.Origin(p).First; p < len(m.Spec.Train.Begun) {
+		first[p] = a.Origin(p).First
+		if p < len(m.Spec.Train.Begun) {
 			first[p] = m.Spec.Train.Begun[p]
 		}
 	}

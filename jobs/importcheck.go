@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/edition"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/foreign"
@@ -127,7 +127,8 @@ func (c *candidate) rowsToCheck() ([]byte, error) {
 			}
 		}
 	}
-	if slices.Sort(chosen); n == 0 {
+	slices.Sort(chosen)
+	if n == 0 {
 		return predict.EncodeRows(c.sample)
 	}
 	rec, err := rows.Take(c.sample, slices.Compact(chosen), nil)
@@ -230,7 +231,8 @@ func (c *candidate) checkLink(answers, labels []float32) error {
 	for i, y := range labels {
 		want, plain, exponentiated = want+float64(y), plain+float64(answers[i]), exponentiated+kernel.Exp(float64(answers[i]))
 	}
-	if n := float64(len(labels)); plain < want/2 && math.Abs(exponentiated-want) < want/2 {
+	n := float64(len(labels))
+	if plain < want/2 && math.Abs(exponentiated-want) < want/2 {
 		return importError(c.o, "specify their scale: --scale log or --scale value", "its outputs look like logarithms: their mean is %.4g, and that of column %s is %.4g", plain/n, c.spec.Label.Column, want/n)
 	}
 	return nil
@@ -238,7 +240,7 @@ func (c *candidate) checkLink(answers, labels []float32) error {
 
 // checkClasses verifies the assumptions about a classifier on the sample, and warns if its ranking is inverted.
 func (c *candidate) checkClasses(answers, labels []float32) error {
-	sheet, width, others := evaluate.New(c.spec.Label), len(answers)/len(labels), 0
+	sheet, width, others := evalmetrics.New(c.spec.Label), len(answers)/len(labels), 0
 	for i, y := range labels {
 		if err := sheet.Add(float64(y), 1, answers[i*width:][:width]); err != nil {
 			return err
@@ -259,7 +261,7 @@ func (c *candidate) checkClasses(answers, labels []float32) error {
 		return importError(c.o, scaleRemedy, "all of its outputs lie between 0 and 1, and the file does not specify their scale")
 	case c.assumedPositive && auc < 0.5:
 		return importError(c.o, "say which class is the positive label: --positive 0 or --positive 1",
-			"the file does not name its classes, and it may be inverted: with class 1 as %s, its AUC on the topic is %.2f", evaluate.Positive(c.spec.Label), auc)
+			"the file does not name its classes, and it may be inverted: with class 1 as %s, its AUC on the topic is %.2f", evalmetrics.Positive(c.spec.Label), auc)
 	}
 	if auc < 0.5-margin {
 		c.note("the model may be inverted: its AUC on %d rows of the topic is %.2f. Check --positive or --classes", len(labels), auc)
@@ -322,13 +324,15 @@ func (c *candidate) compare(scorer *predict.Scorer) error {
 		}
 		feature.FillNulls(want, column, math.NaN())
 		spread := 1.0
-		if sorted := slices.Sorted(slices.Values(want)); label.Type == tidemill.Regression {
+		sorted := slices.Sorted(slices.Values(want))
+		if label.Type == tidemill.Regression {
 			spread = sorted[n*3/4] - sorted[n/4]
 		}
 		for i, y := range want {
 			got := float64(answers[i*len(columns)+k]) + label.Offset
 			if allowed := checkTolerance*max(spread, math.Abs(y-label.Offset)) + 1e-6*math.Abs(y); !(math.Abs(got-y) <= allowed) || math.IsInf(y, 0) {
-				if differs[i] = true; first == "" {
+				differs[i] = true
+				if first == "" {
 					first = fmt.Sprintf("row %d (%s) gets %.6g instead of %.6g", i+1, c.describe(check, i), got, y)
 				}
 			}

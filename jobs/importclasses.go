@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/foreign"
 )
@@ -66,7 +66,8 @@ func (c *candidate) scores() ([]string, error) {
 	}
 	score := expr.Score(o.File, o.Positive, o.Columns)
 	k, _ := strconv.Atoi(o.Positive)
-	if c.outputs = []int{k}; o.Scale == ScaleLog {
+	c.outputs = []int{k}
+	if o.Scale == ScaleLog {
 		score = "EXP(" + score + ")"
 	}
 	if l.Offset != 0 { // a version predicts the difference from label.offset
@@ -100,7 +101,8 @@ func clamped(score string) string {
 func (c *candidate) binaryScore() (string, error) {
 	m := c.file
 	k, err := c.positiveClass()
-	if c.outputs = []int{k}; err != nil || m.Predicts != foreign.Number {
+	c.outputs = []int{k}
+	if err != nil || m.Predicts != foreign.Number {
 		return c.score(k), err
 	}
 	probabilities, err := c.holdsProbabilities()
@@ -155,7 +157,7 @@ func (c *candidate) positiveClass() (int, error) {
 	for k := range 2 {
 		if byName && (in(l.Positive, k) && !in(l.Positive, 1-k) || in(l.Negative, 1-k) && !in(l.Negative, k)) {
 			if len(c.file.Classes) == 0 && len(o.Classes) == 0 {
-				c.note("the file does not name its classes: its class %d is taken to mean %s = %s; --positive %d takes the other class", k, l.Column, evaluate.Positive(*l), 1-k)
+				c.note("the file does not name its classes: its class %d is taken to mean %s = %s; --positive %d takes the other class", k, l.Column, evalmetrics.Positive(*l), 1-k)
 			}
 			return k, nil
 		}
@@ -166,7 +168,7 @@ func (c *candidate) positiveClass() (int, error) {
 	// scikit-learn's classifiers number the labels in sorted order, while users who encode labels by hand give 1 to the
 	// positive label.
 	c.assumedPositive = len(l.Positive) > 0 && (len(l.Negative) == 0 || slices.Contains(l.Positive, sortedClasses(slices.Concat(l.Positive, l.Negative))[0]))
-	c.note("the file has only class numbers: its class %s is taken to mean %s = %s; --positive %s takes the other class", names[1], l.Column, evaluate.Positive(*l), names[0])
+	c.note("the file has only class numbers: its class %s is taken to mean %s = %s; --positive %s takes the other class", names[1], l.Column, evalmetrics.Positive(*l), names[0])
 	return 1, nil
 }
 

@@ -21,7 +21,8 @@ func (j *newJob) completeKafka(ctx context.Context) error {
 	}
 	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
 		host, own := j.host.Stream.Kafka, *k
-		if own.Deletes = cmp.Or(own.Deletes, host.Deletes); own.Schema == nil {
+		own.Deletes = cmp.Or(own.Deletes, host.Deletes)
+		if own.Schema == nil {
 			own.Schema = host.Schema
 		}
 		if own.Format == host.Format && own.Proto == host.Proto && edition.RecordSchemas.In(host.Rules) { // submit may have set these

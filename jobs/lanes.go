@@ -24,7 +24,8 @@ func (j *newJob) setLanes(ctx context.Context) (err error) {
 		return err
 	}
 	j.note(disorder)
-	if t.OrderBy, t.Backlog = "", nil; !merged.InTimeOrder(s) {
+	t.OrderBy, t.Backlog = "", nil
+	if !merged.InTimeOrder(s) {
 		return nil
 	}
 	switch {

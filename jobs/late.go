@@ -88,7 +88,8 @@ func (svc *Service) validateBeforePipe(ctx context.Context, s *Submission, rows 
 	j := &newJob{svc: svc, doc: doc, from: s.From, join: joinDelay(rows.Name, rows.Within, rows.Time)}
 	defer j.close()
 	topic, err := svc.cfg.Source.Open(ctx, rows.Name)
-	if hadTopic = err == nil; errors.Is(err, tidemill.ErrNotFound) {
+	hadTopic = err == nil
+	if errors.Is(err, tidemill.ErrNotFound) {
 		scratch := mem.New(mem.Config{})
 		defer scratch.Close()
 		topic, err = svc.placeholderTopic(ctx, scratch, doc, rows)

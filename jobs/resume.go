@@ -62,7 +62,8 @@ func (svc *Service) reopen(ctx context.Context, job string, budget tidemill.BadB
 	}
 	reason := a.Reason
 	a.State, a.Reason = tidemill.JobSubmitted, ""
-	if a.Pardon.Resumed++; !budget.IsZero() {
+	a.Pardon.Resumed++
+	if !budget.IsZero() {
 		a.Pardon.MaxBadRows = budget
 	}
 	value, err := json.Marshal(&a)

@@ -253,7 +253,8 @@ func (svc *Service) statusOf(ctx context.Context, a *tidemill.Assignment, judgin
 	}
 	if c != nil {
 		st.ChampionAt = c.At
-		if st.Constant = c.Constant; c.Constant == nil {
+		st.Constant = c.Constant
+		if c.Constant == nil {
 			st.Champion, st.Provisional = c.Version, c.Provisional
 		}
 	}

@@ -60,7 +60,8 @@ func (l *trialLog) flush() {
 // end returns the batches. The caller releases them, also if there is an error. readErr is the error with which reading
 // ended, and takes precedence over the log's own.
 func (l *trialLog) end(readErr error) ([]arrow.RecordBatch, error) {
-	if l.flush(); readErr != nil {
+	l.flush()
+	if readErr != nil {
 		return l.batches, readErr
 	}
 	return l.batches, l.err
@@ -74,7 +75,8 @@ func (j *newJob) spreadRows(ctx context.Context, s *tidemill.Spec) ([]arrow.Reco
 	for _, b := range batches {
 		probed += b.NumRows()
 	}
-	if rows.ReleaseAll(batches); err != nil || probed == 0 {
+	rows.ReleaseAll(batches)
+	if err != nil || probed == 0 {
 		return nil, err
 	}
 	n := min(rowsForTrial(s), trialBytes*probed/int64(probe.size))

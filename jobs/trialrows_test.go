@@ -47,7 +47,8 @@ func TestTrialsIgnoreTheLengthsOfWrites(t *testing.T) {
 		for from := int64(0); from < n; from += write {
 			part := all.NewSlice(from, min(n, from+write))
 			_, err := topic.Append(t.Context(), 0, part, "")
-			if part.Release(); err != nil {
+			part.Release()
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -10,10 +10,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
-	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
@@ -31,31 +31,31 @@ const (
 
 // Curves evaluates the champion on rows that it was not trained on. A job that keeps training has few
 // such rows, so an earlier version with more of them usually takes the champion's place.
-func (j *Judge) Curves(ctx context.Context, model string) (*history.Evaluation, error) {
+func (j *Judge) Curves(ctx context.Context, model string) (*quality.Evaluation, error) {
 	ctx, cancel := context.WithTimeout(ctx, curvesTimeout)
 	defer cancel()
 	e, s, err := j.evaluateRecent(ctx, model, false)
 	if err != nil {
 		return nil, err
 	}
-	return &history.Evaluation{
-		Version: e.Version, Label: history.Label{Column: e.Label, Type: s.Label.Type, Positive: e.Positive},
+	return &quality.Evaluation{
+		Version: e.Version, Label: quality.Label{Column: e.Label, Type: s.Label.Type, Positive: e.Positive},
 		Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics, Notes: e.Notes,
 	}, nil
 }
 
 // Importance measures the permutation importance of a recent version's columns, on rows that it was not trained on.
-func (j *Judge) Importance(ctx context.Context, model string) (*history.Matters, error) {
+func (j *Judge) Importance(ctx context.Context, model string) (*quality.Matters, error) {
 	e, _, err := j.evaluateRecent(ctx, model, true)
 	if err != nil {
 		return nil, err
 	}
-	return &history.Matters{Version: e.Version, Importance: e.Importance}, nil
+	return &quality.Matters{Version: e.Version, Importance: e.Importance}, nil
 }
 
 // evaluateRecent evaluates the champion or an earlier version on rows that it was not trained on. It also returns that
 // version's spec.
-func (j *Judge) evaluateRecent(ctx context.Context, model string, importance bool) (*replay.Evaluation, *tidemill.Spec, error) {
+func (j *Judge) evaluateRecent(ctx context.Context, model string, importance bool) (*evaluator.Evaluation, *tidemill.Spec, error) {
 	numbers, err := registry.ListVersions(ctx, j.cfg.Bucket, model)
 	if err != nil {
 		return nil, nil, err
@@ -77,7 +77,7 @@ func (j *Judge) evaluateRecent(ctx context.Context, model string, importance boo
 	if !newest.Spec.HasLabel() {
 		return nil, nil, tidemill.Invalid("model %s has no label to measure it with", "run tidemill evaluate MODEL ROWS --label COLUMN", model)
 	}
-	log, err := (&replay.Replay{Spec: &newest.Spec, Stream: j.cfg.Source}).OpenLog(ctx, newest.Spec.Stream.Topic)
+	log, err := (&evaluator.Replay{Spec: &newest.Spec, Stream: j.cfg.Source}).OpenLog(ctx, newest.Spec.Stream.Topic)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -96,7 +96,7 @@ func (j *Judge) evaluateRecent(ctx context.Context, model string, importance boo
 // versionWithUnseenRows searches for a version that is followed by enough rows that it was not trained on. It goes back
 // from the newest version in doubling steps, within the same training run. The argument numbers lists the model's
 // versions up to the newest.
-func (j *Judge) versionWithUnseenRows(ctx context.Context, log *replay.Log, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
+func (j *Judge) versionWithUnseenRows(ctx context.Context, log *evaluator.Log, newest *snapshot.VersionManifest, numbers []int64) (*snapshot.VersionManifest, error) {
 	wanted := min(max(log.Info.Next.Rows()/20, 5*minCurveRows), wantedCurveRows)
 	if newest.Spec.Series.On() { // series have few rows, and a version far back would forecast much worse than the champion
 		wanted = min(max(log.Info.Next.Rows()/20, minCurveRows), wantedCurveRows)
@@ -118,7 +118,7 @@ func (j *Judge) versionWithUnseenRows(ctx context.Context, log *replay.Log, newe
 	return v, nil
 }
 
-func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot.VersionManifest, importance bool) (*replay.Evaluation, error) {
+func (j *Judge) evaluateUnseen(ctx context.Context, log *evaluator.Log, v *snapshot.VersionManifest, importance bool) (*evaluator.Evaluation, error) {
 	files, err := j.cfg.Tables.ReadFiles(ctx, j.cfg.Bucket, v, nil)
 	if err != nil {
 		return nil, err
@@ -139,10 +139,10 @@ func (j *Judge) evaluateUnseen(ctx context.Context, log *replay.Log, v *snapshot
 		}
 		rows = maxImportanceRows
 	}
-	evaluator := replay.Evaluator{
-		Replay:  replay.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
+	evaluator := evaluator.Evaluator{
+		Replay:  evaluator.Replay{Spec: m.Spec(), Job: v.Version.Job, Store: j.cfg.Bucket, Stream: j.cfg.Source},
 		Version: v.Version,
-		Options: replay.Options{Importance: importance},
+		Options: evaluator.Options{Importance: importance},
 		Inputs:  func(*arrow.Schema) []string { return inputs },
 		Predict: func(_ context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			return m.NewScorer().Predict(nil, rows)

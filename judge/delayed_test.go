@@ -203,7 +203,8 @@ func TestBacklogAtTheLabelDelay(t *testing.T) {
 				var want float64
 				var proofs []int64
 				for n := int64(1); n <= steps; n++ {
-					if loss := s.step(c.view(n)); n > steps-6 {
+					loss := s.step(c.view(n))
+					if n > steps-6 {
 						want += loss / 6
 					}
 					s.version(n, c.view(n), end)

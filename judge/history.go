@@ -7,16 +7,16 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
-	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
 
 // History returns a model's versions, served losses and changes of champion. For incremental fetching, it omits the
 // versions with numbers ≤ after, except for the newest one, and the champion records with numbers ≤ since.
-func (j *Judge) History(ctx context.Context, model string, after, since int64) (*history.Judged, error) {
+func (j *Judge) History(ctx context.Context, model string, after, since int64) (*quality.Judged, error) {
 	numbers, err := j.versionsAfter(ctx, model, after)
 	if err != nil {
 		return nil, err
@@ -25,11 +25,11 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 	if err != nil {
 		return nil, err
 	}
-	h := &history.Judged{Model: model, Versions: []history.Version{}, Served: []history.Served{}, Changes: changes(records, first)}
+	h := &quality.Judged{Model: model, Versions: []quality.Version{}, Served: []quality.Served{}, Changes: changes(records, first)}
 	if len(records) > 0 {
 		h.Seq = records[len(records)-1].Seq
 	}
-	numbers = numbers[max(0, len(numbers)-history.MostVersions):]
+	numbers = numbers[max(0, len(numbers)-quality.MostVersions):]
 	decided := map[int64]int64{} // for each version, the time from which its decisions are read, in Unix microseconds
 	for i, n := range numbers {
 		if n <= after && i < len(numbers)-1 { // the newest version is always read, because it supplies the label's description
@@ -44,7 +44,7 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 		}
 		h.Versions = append(h.Versions, pointOf(m))
 		l := m.Spec.Label
-		h.Label = history.Label{Column: l.Column, Type: progress.KindOf(&m.Spec), Positive: evaluate.Positive(l)}
+		h.Label = quality.Label{Column: l.Column, Type: progress.KindOf(&m.Spec), Positive: evalmetrics.Positive(l)}
 		decided[n] = 0
 	}
 	if len(h.Versions) > 0 {
@@ -66,14 +66,14 @@ func (j *Judge) History(ctx context.Context, model string, after, since int64) (
 			}
 		}
 	}
-	slices.SortFunc(h.Served, func(a, b history.Served) int { return cmp.Compare(a.At, b.At) })
+	slices.SortFunc(h.Served, func(a, b quality.Served) int { return cmp.Compare(a.At, b.At) })
 	return h, nil
 }
 
 // pointOf returns a version's entry in the history.
-func pointOf(m *snapshot.VersionManifest) history.Version {
+func pointOf(m *snapshot.VersionManifest) quality.Version {
 	v := &m.Version
-	out := history.Version{Number: v.Number, Examples: v.Examples, Made: v.Created.UnixMilli(), Watermark: v.Watermark, Outside: v.Outside()}
+	out := quality.Version{Number: v.Number, Examples: v.Examples, Made: v.Created.UnixMilli(), Watermark: v.Watermark, Outside: v.Outside()}
 	if v.Ready != nil {
 		topic := m.Spec.Stream.Topic
 		out.Missed = max(0, v.Ready.Rows()-v.Cut.OfTopic(topic, topic, v.Origins).Rows())
@@ -81,10 +81,11 @@ func pointOf(m *snapshot.VersionManifest) history.Version {
 	return out
 }
 
-func served(d *tidemill.Decision) []history.Served {
+func served(d *tidemill.Decision) []quality.Served {
 	for _, c := range d.Evidence {
-		if v := c.Values; c.Name == history.CheckServed {
-			return []history.Served{{At: d.At.UnixMicro(), Losses: history.Losses{Version: int64(v["version"]), Rows: int64(v["rows"]), Loss: v["loss"], Constant: v["constant_loss"]}}}
+		v := c.Values
+		if c.Name == quality.CheckServed {
+			return []quality.Served{{At: d.At.UnixMicro(), Losses: quality.Losses{Version: int64(v["version"]), Rows: int64(v["rows"]), Loss: v["loss"], Constant: v["constant_loss"]}}}
 		}
 	}
 	return nil
@@ -105,7 +106,7 @@ func (j *Judge) versionsAfter(ctx context.Context, model string, after int64) ([
 // championRecordsSince reads consecutive champion records from the given number on, without searching for the last one.
 // It returns none if the first record is gone, or too many follow it.
 func championRecordsSince(ctx context.Context, c *snapshot.Chain, after int64) (out []tidemill.Champion, err error) {
-	for n := after; n > 0 && len(out) <= history.MostChanges; n++ {
+	for n := after; n > 0 && len(out) <= quality.MostChanges; n++ {
 		rec, err := registry.ReadChampion(ctx, c, n)
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound):
@@ -134,7 +135,7 @@ func (j *Judge) championRecords(ctx context.Context, model string, after int64) 
 	if err != nil {
 		return nil, false, err
 	}
-	for n > 0 && len(out) < 2*history.MostChanges && (len(out) == 0 || out[len(out)-1].Seq > after) {
+	for n > 0 && len(out) < 2*quality.MostChanges && (len(out) == 0 || out[len(out)-1].Seq > after) {
 		rec, err := registry.ReadChampion(ctx, c, n)
 		switch {
 		case errors.Is(err, tidemill.ErrNotFound): // older records were deleted
@@ -156,8 +157,8 @@ func (j *Judge) championRecords(ctx context.Context, model string, after int64) 
 }
 
 // changes returns the champion records other than those in which a version simply succeeds its predecessor.
-func changes(records []tidemill.Champion, first bool) []history.Change {
-	out := []history.Change{}
+func changes(records []tidemill.Champion, first bool) []quality.Change {
+	out := []quality.Change{}
 	for i, c := range records {
 		if i == 0 && !first {
 			continue
@@ -171,7 +172,7 @@ func changes(records []tidemill.Champion, first bool) []history.Change {
 		if next {
 			continue
 		}
-		t := history.Change{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}
+		t := quality.Change{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}
 		if constant {
 			t.Version = 0
 		}

@@ -12,10 +12,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/delta"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/judge/gate"
 )
@@ -108,7 +108,8 @@ func TestLiveUpdatesAreScored(t *testing.T) {
 		if got := s.follow()(); len(got) != 1 || !slices.Equal(got[0], at) {
 			t.Errorf("a replica gets the deltas up to %v, want %v", got, at)
 		}
-		if s.settle(); s.wantsDeltas() {
+		s.settle()
+		if s.wantsDeltas() {
 			t.Error("deltas are made although the newest version serves and no replica follows them")
 		}
 	})
@@ -200,7 +201,8 @@ func TestCancelledRivalStaysOut(t *testing.T) {
 			}
 			s.rival(tidemill.JobCancelled)
 			_, err := s.judge.ByHand(t.Context(), Order{Kind: gate.KindPromote, Model: "m", By: "ann", Why: "back"})
-			if must(t, err); restart {
+			must(t, err)
+			if restart {
 				s.restart()
 			}
 			s.rows(2000, 1)

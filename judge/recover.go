@@ -53,7 +53,8 @@ func (r *run) recover(ctx context.Context) error {
 		}
 	}
 	for i, n := range numbers {
-		if r.seen = n; n == champion || n < champion-2*gate.MaxUnderTest {
+		r.seen = n
+		if n == champion || n < champion-2*gate.MaxUnderTest {
 			continue
 		}
 		if n < champion { // an older version needs a decision only if the previous judge died before it wrote one

@@ -202,7 +202,8 @@ func (r *run) judge(ctx context.Context) {
 		began := time.Now()
 		err := r.main(ctx)
 		left := idleModel{rows: r.rows.End.Rows(), read: r.rows.Followed(), seen: r.seen}
-		if r.close(); ctx.Err() != nil {
+		r.close()
+		if ctx.Err() != nil {
 			return
 		}
 		switch {
@@ -239,7 +240,8 @@ func (r *run) fail(err error) {
 // close stops reading, and frees the models and rows.
 func (r *run) close() {
 	r.rows.Stop()
-	if r.rows.End = nil; r.policy != nil {
+	r.rows.End = nil
+	if r.policy != nil {
 		r.policy.Close()
 		r.policy = nil
 	}
@@ -406,7 +408,8 @@ func (r *run) poll(ctx context.Context) error {
 	if !news && time.Since(r.lastPoll) < pollEvery {
 		return nil
 	}
-	if r.lastPoll = time.Now(); r.j.leaderJudges(r.model) && !r.pending() {
+	r.lastPoll = time.Now()
+	if r.j.leaderJudges(r.model) && !r.pending() {
 		return errYield
 	}
 	// Check this before listing the versions, so that the list is complete if no more will be made.
@@ -443,7 +446,8 @@ func (r *run) poll(ctx context.Context) error {
 	case more && r.rows.End != nil && r.rows.Following():
 		return errMore
 	case more:
-		if r.rows.End = nil; floor != nil {
+		r.rows.End = nil
+		if floor != nil {
 			r.rows.Floor = r.rows.Pad(floor)
 		}
 	case r.rows.End == nil:
@@ -463,7 +467,8 @@ func (r *run) offerAll(ctx context.Context, numbers []int64) error {
 		}
 		// Imports and rivals' copies keep adding versions, and no job is running to delete the old ones, so delete them
 		// here.
-		if r.seen = n; r.rows.End != nil && r.policy.Demand(false).Watched != 0 {
+		r.seen = n
+		if r.rows.End != nil && r.policy.Demand(false).Watched != 0 {
 			r.records.Retire(ctx, r.rows.Spec.Serve.Keep)
 		}
 	}

@@ -120,7 +120,8 @@ func (j *Judge) needsJudge(ctx context.Context, model string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.waiting[model] = now
-	if delete(j.allDecided, model); !now {
+	delete(j.allDecided, model)
+	if !now {
 		j.allDecided[model] = numbers[len(numbers)-1]
 	}
 	return now && was

@@ -74,7 +74,8 @@ func (j *Judge) Served(ctx context.Context) map[string]*tidemill.ServedLoss {
 				f = storedFigure{s, time.Now()}
 			}
 		}
-		if stored[model] = f; f.served != nil {
+		stored[model] = f
+		if f.served != nil {
 			out[model] = f.served
 		}
 	}

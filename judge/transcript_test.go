@@ -195,7 +195,8 @@ func TestTranscripts(t *testing.T) {
 					must(t, os.WriteFile(file, []byte(s.text.String()), 0o644))
 				}
 				want, err := os.ReadFile(file)
-				if must(t, err); s.text.String() != string(want) {
+				must(t, err)
+				if s.text.String() != string(want) {
 					t.Errorf("the transcript differs from %s; -rewrite stores it:\n%s", file, &s.text)
 				}
 			})

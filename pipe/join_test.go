@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 )
 
@@ -66,7 +66,8 @@ func TestRowsThatAreLeftOutAreCounted(t *testing.T) {
 	w := newWorld(t)
 	add := func(from, to int64) { // from and to are minutes; the labels of minutes 200 to 399 are lost
 		for i := from; i < to; i++ {
-			if w.put("events", 1, 0, stamped{i, march + i*minute, 0}); i < 200 || i >= 400 {
+			w.put("events", 1, 0, stamped{i, march + i*minute, 0})
+			if i < 200 || i >= 400 {
 				w.put("labels", 1, 0, stamped{i, march + i*minute, 0})
 			}
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Rows and labels arrive in time order, while several owners are killed at random steps and appends fail. Each row must

@@ -17,6 +17,7 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/lease"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
@@ -24,7 +25,6 @@ import (
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/mem"
-	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/pipe/core"

@@ -16,8 +16,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 const minute, hour, day = 60_000, 60 * 60_000, 24 * 60 * 60_000
@@ -137,7 +137,8 @@ func (x *process) run() {
 // kill ends the process. If note is true, it first saves its position in rec.
 func (x *process) kill(rec *Record, note bool) {
 	for p, l := range x.lanes {
-		if l.close(); note {
+		l.close()
+		if note {
 			rec.Cut[p] = l.core.Position()
 		}
 	}
@@ -248,7 +249,8 @@ func outages(t *testing.T, r *rand.Rand) {
 	x := w.process(rec, 1+r.IntN(200))
 	for x.run(); !bounded && now < length+5*step; x.run() {
 		now += step
-		if deliver(min(now, length)); r.IntN(40) == 0 && !catchingUp() {
+		deliver(min(now, length))
+		if r.IntN(40) == 0 && !catchingUp() {
 			x.kill(rec, r.IntN(2) == 0)
 			x = w.process(rec, 1+r.IntN(200))
 		}

@@ -10,13 +10,13 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/join"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/produce"
-	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -93,8 +93,8 @@ type transformer struct {
 type modelState struct {
 	v          *version // the version that the scorer was made for; no reference is held between batches
 	scorer     *predict.Scorer
-	times      *replay.Times  // converts the source's times to those of the model's topic
-	plan       *windowed.Plan // the version's windows that are computed from the source; may be nil
+	times      *evaluator.Times // converts the source's times to those of the model's topic
+	plan       *windowed.Plan   // the version's windows that are computed from the source; may be nil
 	windows    *windowState
 	windowsKey string // identifies the aggregate definitions for which the window state was built
 	columns    []arrow.Array
@@ -248,7 +248,7 @@ func (h *transformer) advanceModel(ctx context.Context, name string, v *version,
 				return err
 			}
 		}
-		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), replay.NewTimes(v.model.Spec(), v.model.Schema(), h.q.input)
+		x.v, x.plan, x.scorer, x.times = v, plan, v.model.NewScorer(), evaluator.NewTimes(v.model.Spec(), v.model.Schema(), h.q.input)
 	}
 	plan := x.plan
 	if !plan.Aggregates() {

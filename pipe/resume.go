@@ -44,7 +44,8 @@ func (t *Pipes) prepareResume(ctx context.Context, rec *Record) error {
 			return err
 		}
 		err = check(topic, identity)
-		if topic.Close(); err != nil {
+		topic.Close()
+		if err != nil {
 			return err
 		}
 	}

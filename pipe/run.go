@@ -347,7 +347,8 @@ func (r *run) setTrouble(p int, err error) {
 	if r.trouble == nil {
 		r.trouble = map[int]string{}
 	}
-	if delete(r.trouble, p); err != nil {
+	delete(r.trouble, p)
+	if err != nil {
 		r.trouble[p] = err.Error()
 	}
 }

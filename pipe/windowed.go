@@ -13,8 +13,8 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/internal/follow"
-	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
@@ -26,7 +26,7 @@ type windowState struct {
 	plan *windowed.Plan
 	// without is a filter that returns the indices of the rows to leave out of the aggregates, in ascending order.
 	without func(arrow.RecordBatch) ([]int, error)
-	times   *replay.Times // converts the times before the plan reads them; may be nil
+	times   *evaluator.Times // converts the times before the plan reads them; may be nil
 	pages   *windowed.Pages
 	next    int64 // offset of the next row to read
 	looker  windowed.Looker
@@ -176,7 +176,8 @@ func (s *snapshotWindows) take(ctx context.Context, of, job string, plan *window
 		if s.past, err = follow.ReadPast(ctx, s.store, job, plan, false, until); err != nil {
 			return nil, 0, err
 		}
-		if s.windowsKey = of; !fits() {
+		s.windowsKey = of
+		if !fits() {
 			return nil, 0, nil
 		}
 	}

@@ -9,11 +9,11 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/ps/core"
 	"github.com/tidemill/tidemill/ps/optim"
@@ -222,7 +222,8 @@ func TestCopiesLoseRowsToo(t *testing.T) {
 		}
 		copied := to.shard.tables[0]
 		for row := range from.n {
-			if id := from.id(row); !from.dead.has(row) {
+			id := from.id(row)
+			if !from.dead.has(row) {
 				if at := copied.find(id); at < 0 || !slices.Equal(bitsOf(copied.row(at)), bitsOf(from.row(row))) {
 					t.Fatalf("row %d is not in the copy as it is", id)
 				}

@@ -64,12 +64,14 @@ func TestFullOfPages(t *testing.T) {
 		t.Errorf("a page that is not there: %v", row)
 	}
 	tab.update(1, -1, page(100, 0), 1, 0, 1)
-	if tab.read(row, 2, tab.find(2)); !slices.Equal(row, []float32{0, 0, 0, windowed.NoRoom}) {
+	tab.read(row, 2, tab.find(2))
+	if !slices.Equal(row, []float32{0, 0, 0, windowed.NoRoom}) {
 		t.Errorf("where there is no room: %v", row)
 	}
 	tab.update(2, -1, page(101, 0), 1, 0, 1) // this page was pulled before the table became full
 	for id, want := range map[uint64][]float32{1: page(100, 0), 2: page(101, 0)} {
-		if tab.read(row, id, tab.find(id)); !slices.Equal(row, want) {
+		tab.read(row, id, tab.find(id))
+		if !slices.Equal(row, want) {
 			t.Errorf("page %d: %v, want %v", id, row, want)
 		}
 	}

@@ -62,7 +62,8 @@ func TestLines(t *testing.T) {
 				if first >= 0 {
 					want[0] = int32(l.Rows[first])
 				}
-				if kernel.ProbeRows(row, []*kernel.Line{(*kernel.Line)(&l)}, []uint64{uint64(tag) << 32}); row[0] != want[0] {
+				kernel.ProbeRows(row, []*kernel.Line{(*kernel.Line)(&l)}, []uint64{uint64(tag) << 32})
+				if row[0] != want[0] {
 					t.Fatalf("tags %v: first with tag %d is row %d, want %d", tags, tag, row[0], want[0])
 				}
 			}

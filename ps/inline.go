@@ -41,7 +41,8 @@ func (s *Inline) Learned(known uint64) ([]byte, error) { return s.j.homeShard().
 // Rows copies the served weights of ids in a table to dst [len(ids) × dim].
 func (s *Inline) Rows(table int, dst []float32, ids []uint64) {
 	j, l := s.j, &s.j.model.Layout.Tables[table]
-	if j.readRows(table, dst, ids, nil); !l.Average {
+	j.readRows(table, dst, ids, nil)
+	if !l.Average {
 		return
 	}
 	t := j.owned[0].tables[table]

@@ -129,7 +129,8 @@ func (s *roundSum) apply(round []core.Effect) {
 	}
 	s.listIDs()
 	values := s.listBlocks()
-	if tasks := len(s.groups) + len(s.pushedBlocks); len(s.groups) > 1 || values >= parallelValues {
+	tasks := len(s.groups) + len(s.pushedBlocks)
+	if len(s.groups) > 1 || values >= parallelValues {
 		parallel(&j.sharing, tasks, s.task)
 	} else {
 		for i := range tasks {

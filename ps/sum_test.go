@@ -225,7 +225,8 @@ func TestSumHasTheBitsOfTheReference(t *testing.T) {
 								pullFor(t, got, req, new(wire.PullReply))
 							}
 							req.Done = func() {
-								if req.Done = nil; !reflect.DeepEqual(req, original[p]) {
+								req.Done = nil
+								if !reflect.DeepEqual(req, original[p]) {
 									t.Errorf("push %d was changed", p)
 								}
 								*req = wire.PushRequest{}

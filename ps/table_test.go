@@ -89,7 +89,8 @@ func (m *image) all() iter.Seq2[uint64, []float32] {
 	return func(yield func(uint64, []float32) bool) {
 		values := make([]float32, m.width)
 		for row := range m.numbers() {
-			if m.Copy(values, []uint32{uint32(row)}); !yield(m.id(row), values) {
+			m.Copy(values, []uint32{uint32(row)})
+			if !yield(m.id(row), values) {
 				return
 			}
 		}
@@ -132,7 +133,8 @@ func TestImagesAreCopiedTogether(t *testing.T) {
 			both.Go(func() {
 				got := make([]float32, len(want))
 				for range 20 {
-					if img.Copy(got, rows); !slices.Equal(bitsOf(got), bitsOf(want)) {
+					img.Copy(got, rows)
+					if !slices.Equal(bitsOf(got), bitsOf(want)) {
 						t.Errorf("%s: rows are not what they are when one copies alone", values)
 						return
 					}
@@ -250,7 +252,8 @@ func TestTableGrows(t *testing.T) {
 	}
 	got := make([]float32, 1)
 	for i, id := range ids {
-		if tab.weights(got, id); math.Abs(float64(got[0])-float64(i)) > 1e-2 {
+		tab.weights(got, id)
+		if math.Abs(float64(got[0])-float64(i)) > 1e-2 {
 			t.Fatalf("row %d holds %v", i, got[0])
 		}
 	}
@@ -277,12 +280,14 @@ func TestFullTable(t *testing.T) {
 		t.Errorf("the shared row went from %v to %v", shared, unknown)
 	}
 	after := make([]float32, 2)
-	if tab.weights(after, 1); !slices.Equal(own, after) {
+	tab.weights(after, 1)
+	if !slices.Equal(own, after) {
 		t.Errorf("row 1 went from %v to %v", own, after)
 	}
 	// A row that was there before the table was full can still be trained.
 	tab.apply(1, []float32{0, 1}, 1, 3, 1)
-	if tab.weights(after, 1); after[1] != own[1]-1 || tab.overflow != 2 {
+	tab.weights(after, 1)
+	if after[1] != own[1]-1 || tab.overflow != 2 {
 		t.Errorf("row 1 is %v after training, was %v", after, own)
 	}
 }
@@ -317,7 +322,8 @@ func TestFullTableHasRoomAgain(t *testing.T) {
 	tab.remove(tab.find(0))
 	got, want := make([]float32, 2), make([]float32, 2)
 	tab.layout.Init.Fill(want, 3, tidemill.Hash("t"), 50, 0)
-	if tab.weights(got, 50); !slices.Equal(got, want) {
+	tab.weights(got, 50)
+	if !slices.Equal(got, want) {
 		t.Errorf("an unknown id has %v with a place free, and not its initial %v", got, want)
 	}
 	tab.apply(50, []float32{1, 1}, 1, 1, 1)

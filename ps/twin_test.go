@@ -43,7 +43,8 @@ func (w *work) end(t *testing.T, c *cluster, number int64) ending {
 		}
 		counts, err := p.Counts(ctx, c.asg.Job)
 		must(t, err)
-		if st.Progress = nil; !reflect.DeepEqual(counts, st) {
+		st.Progress = nil
+		if !reflect.DeepEqual(counts, st) {
 			t.Fatalf("ps %d: counts %+v, status %+v", i, counts, st)
 		}
 		e.rows, e.overflow = e.rows+st.Rows, e.overflow+st.Overflow
@@ -100,7 +101,8 @@ func TestAsynchronous(t *testing.T) {
 				}
 				parts, _, _, err := w.snapshot(context.Background(), c, 1, w.last())
 				must(t, err)
-				if d := snapshot.SumParts(parts); i == 0 {
+				d := snapshot.SumParts(parts)
+				if i == 0 {
 					first = d
 				} else if d != first {
 					t.Errorf("%s: digest %s, and %s in process", twin.name, d, first)

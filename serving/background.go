@@ -10,7 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/evaluator"
 )
 
 // This file provides the background rows, the reference against which a row's feature contributions are computed.
@@ -44,7 +44,7 @@ type backgrounds struct {
 // backgroundOf returns the background for a version. The first request for it reads the topic.
 func (s *Server) backgroundOf(ctx context.Context, m *served, v *version) (*background, error) {
 	made, spec := v.model.Version(), v.model.Spec()
-	cut := replay.RecentCut(made.Cut.OfTopic(spec.Stream.Topic, spec.Stream.Topic, made.Origins))
+	cut := evaluator.RecentCut(made.Cut.OfTopic(spec.Stream.Topic, spec.Stream.Topic, made.Origins))
 	key := fmt.Sprint(made.Lineage, made.SpecHash, v.schema.Fingerprint(), cut)
 	cache := &m.backgrounds
 	cache.mu.Lock()
@@ -84,7 +84,7 @@ func (s *Server) recentRows(ctx context.Context, v *version, cut tidemill.Cut) (
 	// Keep reading even if the client gives up, so that its retry finds the sample ready.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backgroundTimeout)
 	defer cancel()
-	r := replay.Replay{Spec: v.model.Spec(), Job: v.model.Version().Job, Store: s.cfg.Store, Stream: s.cfg.Source}
+	r := evaluator.Replay{Spec: v.model.Spec(), Job: v.model.Version().Job, Store: s.cfg.Store, Stream: s.cfg.Source}
 	sample, err := r.Recent(ctx, v.model.Features(), cut)
 	if sample == nil {
 		return nil, err

@@ -371,7 +371,8 @@ func (c *column) parse(t *Input, v *Values, parse func([]byte) (file.Value, stri
 		var x file.Value
 		problem := ""
 		if number, err := strconv.ParseInt(string(text), 10, 64); err == nil && c.unit() != "" {
-			if x.Int = number; c.otherUnit(number) {
+			x.Int = number
+			if c.otherUnit(number) {
 				return d, c.wrongUnit(t.element(i), number)
 			}
 		} else {

@@ -97,7 +97,8 @@ func TestRequestsWithoutTime(t *testing.T) {
 			// The model lacks weights for some weekdays, so two of them may have the same prediction.
 			then := time.Now().Add(36 * time.Hour)
 			for days := 0; at(time.Now()) == at(then); days++ {
-				if then = then.Add(24 * time.Hour); days == 7 {
+				then = then.Add(24 * time.Hour)
+				if days == 7 {
 					t.Fatalf("%v on all days: the model does not depend on the time", at(then))
 				}
 			}

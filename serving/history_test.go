@@ -35,7 +35,8 @@ func TestRestoredStore(t *testing.T) {
 	lives := func(n int64) {
 		t.Helper()
 		for end := time.Now().Add(time.Minute); w.server.Live("m") != n || slices.Max(append(served(), 0)) != n; <-tick.C {
-			if w.server.Hint("m"); time.Now().After(end) {
+			w.server.Hint("m")
+			if time.Now().After(end) {
 				t.Fatalf("version %d serves, of %v in memory, and the store's last is %d", w.server.Live("m"), served(), n)
 			}
 		}

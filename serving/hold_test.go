@@ -30,7 +30,8 @@ func TestHeldVersionOutlivesItsSuccessors(t *testing.T) {
 			t.Errorf("a plain request for a held version: %v; it was released: %v", err, retired.Load())
 		}
 		<-time.After(holdLasts + time.Second)
-		if synctest.Wait(); !retired.Load() {
+		synctest.Wait()
+		if !retired.Load() {
 			t.Error("the version is still loaded")
 		}
 		w.answers("hold:1", "1") // version 1 is loaded again from the store

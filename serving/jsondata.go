@@ -18,7 +18,8 @@ var errOtherKind = errors.New("a value does not match its datatype")
 func decodeText(t *Input, d datatype, words bool) (*Values, error) {
 	text, shape, n := t.JSON, t.Shape, t.elements()
 	if t.ragged != nil {
-		if shape = []int64{int64(n)}; t.ragged.flat != nil {
+		shape = []int64{int64(n)}
+		if t.ragged.flat != nil {
 			text = t.ragged.flat
 		}
 	}

@@ -38,7 +38,8 @@ func (r *ragged) row(i int) (row, place int) {
 // measure determines the row lengths of a list column, from t.Lengths or from JSON with one array per row. It leaves
 // t.ragged nil for a rectangular tensor. t must have two dimensions and have passed checkShape.
 func (t *Input) measure() (err error) {
-	if t.ragged = nil; t.Lengths == "" && !t.hasRows() {
+	t.ragged = nil
+	if t.Lengths == "" && !t.hasRows() {
 		return nil
 	}
 	r := &ragged{offsets: []int32{0}}
@@ -113,7 +114,8 @@ func flatten(text []byte, add func(int) error) ([]byte, error) {
 		n := 0
 		err := r.Array(func(int) error {
 			element, err := r.Skip()
-			if n++; len(flat) > 1 {
+			n++
+			if len(flat) > 1 {
 				flat = append(flat, ',')
 			}
 			flat = append(flat, element...)

@@ -154,7 +154,8 @@ func (f *footprint) change(m *predict.Model, by int) float64 {
 	bytes, shared := m.Footprint()
 	for _, layer := range shared {
 		before := f.users[layer]
-		if f.users[layer] += by; before+by == 0 {
+		f.users[layer] += by
+		if before+by == 0 {
 			delete(f.users, layer)
 		}
 		if before == 0 || before+by == 0 {

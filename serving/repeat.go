@@ -37,7 +37,8 @@ func repeat(arr arrow.Array, n int) (arrow.Array, error) {
 		longer, err := array.Concatenate([]arrow.Array{arr, more}, memory.DefaultAllocator)
 		more.Release()
 		arr.Release()
-		if arr = longer; err != nil {
+		arr = longer
+		if err != nil {
 			return nil, err
 		}
 	}

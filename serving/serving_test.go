@@ -13,10 +13,10 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/predict/predicttest"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {

@@ -97,7 +97,8 @@ func TestOddRequests(t *testing.T) {
 		return func() *tfspb.Input {
 			in := exampleOf(map[string]any{"price": 0.5, "count": 3, "city": "Oslo"})
 			all := in.GetExampleList().GetExamples()[0].GetFeatures().GetFeature()
-			if all["flag"] = (&tfspb.Feature{}); f != nil {
+			all["flag"] = (&tfspb.Feature{})
+			if f != nil {
 				all[name] = f
 			} else {
 				delete(all, name)

@@ -59,7 +59,8 @@ func (v *version) explainWords(ctx context.Context, rows arrow.RecordBatch, s *p
 			parts, separator := feature.Split(f.MultiHot, rows.Column(at[0]).(*array.String).Value(i))
 			row := rows.NewSlice(int64(i), int64(i+1))
 			words, err := attribution.Words(row, at[0], parts, separator, s.Scores, func(scored int) error { return t.next(ctx, scored) })
-			if row.Release(); err != nil {
+			row.Release()
+			if err != nil {
 				return nil, err
 			}
 			for _, w := range words {

@@ -41,7 +41,8 @@ func (r *run) addsClasses(ctx context.Context, m *snapshot.Manifest, bad []snaps
 	// New values wait for more rows only in an unbounded job. A bounded job could end before the waiting rows are
 	// replayed.
 	added, waiting := classes.Admit(label, values, r.waitingLabels, m.Spec.Train.End == nil)
-	if m.WaitingLabels = waiting; len(added) == 0 {
+	m.WaitingLabels = waiting
+	if len(added) == 0 {
 		return false
 	}
 	err := r.use(ctx, autospec.WithClasses(&m.Spec, added))

@@ -133,7 +133,8 @@ func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut
 			continue
 		}
 		// A partition that is trained to its end does not hold the watermark back either.
-		if t -= r.spec.Time.MaxOutOfOrder.Milliseconds(); o.Partition < len(end) && cut[p] >= end[o.Partition] {
+		t -= r.spec.Time.MaxOutOfOrder.Milliseconds()
+		if o.Partition < len(end) && cut[p] >= end[o.Partition] {
 			idle = max(idle, t)
 		} else if first || t < at {
 			at, first = max(0, t), false
@@ -149,7 +150,8 @@ func (r *run) watermark(a *tidemill.Assignment, newest []int64, cut tidemill.Cut
 func (r *run) setParent(m *snapshot.Manifest) {
 	var number int64
 	var summary *wire.SnapshotSummary
-	if r.parentCut, r.waitingLabels = nil, nil; m != nil {
+	r.parentCut, r.waitingLabels = nil, nil
+	if m != nil {
 		number, summary = m.Number, wire.Summarize(m)
 		r.parentCut, r.waitingLabels = m.Cut, m.WaitingLabels
 	}

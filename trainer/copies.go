@@ -40,7 +40,8 @@ func (r *run) checkCopies(ctx context.Context, last *copiesCheck) error {
 	if err != nil {
 		return err
 	}
-	if last.notices = nil; warning != "" {
+	last.notices = nil
+	if warning != "" {
 		last.notices = []wire.Notice{{Kind: wire.NoticeRepeats, What: warning}}
 	}
 	return nil

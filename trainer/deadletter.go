@@ -182,7 +182,8 @@ func (d *deadLetters) append(ctx context.Context, m *snapshot.Manifest) error {
 			n = len(rest)
 		}
 		k, err := d.partition(ctx, t, p, rest[:n], m.Created)
-		if added += k; err != nil {
+		added += k
+		if err != nil {
 			return err
 		}
 		rest = rest[n:]

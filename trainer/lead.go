@@ -164,7 +164,8 @@ func (l *term) record(e lease.Entry) {
 	defer func() {
 		t.mu.Lock()
 		t.known[a.Job] = max(t.known[a.Job], e.Revision)
-		if delete(t.leftoverUnknown, a.Job); unclear {
+		delete(t.leftoverUnknown, a.Job)
+		if unclear {
 			t.leftoverUnknown[a.Job] = true
 		}
 		t.signal()

@@ -199,7 +199,8 @@ func (m *members) cutOff(trainer string) string {
 			if s.Leaving || !slices.Contains(s.Roles, role) {
 				continue
 			}
-			if all++; slices.Contains(own, id) || slices.Contains(s.Unreached, trainer) {
+			all++
+			if slices.Contains(own, id) || slices.Contains(s.Unreached, trainer) {
 				apart++
 			}
 		}

@@ -224,7 +224,8 @@ func (r *run) count(ctx context.Context, topic source.Topic, p int, rng tidemill
 			if ms == feature.NoTime {
 				continue
 			}
-			if all = append(all, ms); !b.Appended.IsZero() {
+			all = append(all, ms)
+			if !b.Appended.IsZero() {
 				c.Late(b.Appended.Sub(time.UnixMilli(ms)))
 			}
 		}

@@ -42,10 +42,12 @@ func TestTheQueueOfSnapshotsIsBounded(t *testing.T) {
 		if o.behind(first) {
 			t.Errorf("%+v: a snapshot is left out after a second", gate)
 		}
-		if o.queue[1].Created = first.Created.Add(tidemill.DefaultSnapshotTime); !o.behind(first) {
+		o.queue[1].Created = first.Created.Add(tidemill.DefaultSnapshotTime)
+		if !o.behind(first) {
 			t.Errorf("%+v: a snapshot waits for a whole interval", gate)
 		}
-		if o.proofs = []int64{first.Cut.Rows()}; o.behind(first) {
+		o.proofs = []int64{first.Cut.Rows()}
+		if o.behind(first) {
 			t.Errorf("%+v: a snapshot that was taken to be tested is left out", gate)
 		}
 		for o.queue = nil; len(o.queue) <= mostQueued; {

@@ -24,7 +24,8 @@ func TestCutsOfAJobThatLearnsMore(t *testing.T) {
 		func(s *tidemill.Spec) { s.Gate.Every = time.Minute },
 		func(s *tidemill.Spec) { s.Gate.Every, s.Train.Snapshot.Rows = 0, 1000 },
 	} {
-		if change(&a.Spec); len(proofs(a)) != 1 {
+		change(&a.Spec)
+		if len(proofs(a)) != 1 {
 			t.Errorf("cuts at %v, although versions have a pace", proofs(a))
 		}
 	}

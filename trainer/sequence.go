@@ -168,7 +168,8 @@ func (s *sequencer) read(ctx context.Context) error {
 		if seq.Done() {
 			return nil
 		}
-		if until = (time.Time{}); len(s.waiting) > 0 {
+		until = (time.Time{})
+		if len(s.waiting) > 0 {
 			until = s.waiting[0].until
 		}
 		if soonest := time.Now().Add(20 * time.Millisecond); !next.CaughtUp && until.Before(soonest) {
@@ -183,7 +184,8 @@ func (s *sequencer) advance(next merged.Ordered) *core.Event {
 	for p, n := range next.Picks.All() {
 		s.at[p] += n
 	}
-	if s.rank += next.Rows; next.Rows > 0 {
+	s.rank += next.Rows
+	if next.Rows > 0 {
 		if !next.CaughtUp {
 			s.waiting = s.waiting[:0]
 		}

@@ -52,7 +52,8 @@ func (o *offerer) export(ctx context.Context, m *snapshot.Manifest) (files *snap
 // keepLast sets the version whose table files (layers) the next version shares. The argument may be nil.
 func (o *offerer) keepLast(files *snapshot.VersionFiles) {
 	number := int64(0)
-	if o.last = nil; files != nil && files.Thin {
+	o.last = nil
+	if files != nil && files.Thin {
 		o.last, number = files, files.Version.Number
 	}
 	o.r.cleaner.shared.Store(number)

@@ -129,7 +129,8 @@ func (t *Trainer) offered(model string) {
 func (t *Trainer) offers(model string, cut tidemill.Cut, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if delete(t.coming, model); more {
+	delete(t.coming, model)
+	if more {
 		t.coming[model] = cut
 	}
 	if t.lease == nil {
@@ -168,7 +169,8 @@ func (t *Trainer) Run(ctx context.Context) error {
 		t.dropLease(ctx)
 		switch {
 		case errors.Is(err, errCannotLead): // back off, so that another trainer can take the lease
-			if failures++; time.Since(since) > time.Minute {
+			failures++
+			if time.Since(since) > time.Minute {
 				failures = 1
 			}
 			retry.Sleep(ctx, min(100*time.Millisecond<<min(failures, 10), 30*time.Second))

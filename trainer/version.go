@@ -316,7 +316,8 @@ func (o *offerer) serves(ctx context.Context) (version int64, err error) {
 	err = o.r.retry(ctx, "read the champion record", func() error {
 		rec, err := registry.ServingFrom(ctx, o.r.t.cfg.Bucket, o.model, o.champion)
 		if rec != nil {
-			if o.champion = rec.Seq; len(rec.Constant) == 0 {
+			o.champion = rec.Seq
+			if len(rec.Constant) == 0 {
 				version = rec.Version
 			}
 		}

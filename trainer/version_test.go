@@ -152,7 +152,8 @@ func TestCandidatesAtTheirOwnPace(t *testing.T) {
 				for _, n := range numbers {
 					files, err := snapshot.ReadVersion(t.Context(), b, "m", n)
 					must(t, err)
-					if of = append(of, files.Version.Snapshot); len(files.Probes.Rows) == 0 {
+					of = append(of, files.Version.Snapshot)
+					if len(files.Probes.Rows) == 0 {
 						t.Errorf("version %d has no probe rows", n)
 					}
 				}

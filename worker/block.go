@@ -56,7 +56,8 @@ func newEarly(m *model.Model) early {
 // fill precomputes the inputs of the block's rows, if possible. ws must be a workspace of e.plan.
 func (k *block) fill(e early, ws *feature.Workspace) {
 	plan := e.plan
-	if k.plan = nil; plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.Transforms() {
+	k.plan = nil
+	if plan == nil || k.Rows.NumRows() == 0 || k.Offsets != nil || len(k.Bad) > 0 || plan.Transforms() {
 		return
 	}
 	// Errors are ignored here. They occur again, and are reported, when a batch is built from the rows.
@@ -137,7 +138,8 @@ func (p *part) view(in *engine.Inputs, offsets *[]int32) {
 	if len(b.Weights) > 0 {
 		in.Weights = b.Weights[p.lo:p.hi]
 	}
-	if in.Times = nil; len(b.Times) > 0 {
+	in.Times = nil
+	if len(b.Times) > 0 {
 		in.Times = b.Times[p.lo:p.hi]
 	}
 }

@@ -54,7 +54,8 @@ func (w *Inline) Train(ctx context.Context, n int64, last bool) (losses []float3
 	o, b := w.o, w.o.batch
 	w.cur.Round++
 	w.cur.Range = tidemill.Range{First: w.cur.Range.Next, Next: w.cur.Range.Next + n}
-	if o.final = -1; last {
+	o.final = -1
+	if last {
 		o.final = w.cur.Range.Next
 	}
 	if err := b.begin(ctx, w.cur); err != nil {

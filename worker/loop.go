@@ -103,11 +103,13 @@ func newLoop(w *Worker, a *tidemill.Assignment, partition int, m *model.Model, l
 func (o *loop) setPartition(a *tidemill.Assignment) {
 	t := &a.Spec.Train
 	o.origin = a.Origin(o.source)
-	if o.first = o.origin.First; o.source < len(t.Begun) {
+	o.first = o.origin.First
+	if o.source < len(t.Begun) {
 		o.first = t.Begun[o.source]
 	}
 	own := o.origin.Topic == a.Spec.Stream.Topic
-	if o.identity = o.origin.Identity; own {
+	o.identity = o.origin.Identity
+	if own {
 		o.identity = a.Identity
 	}
 	if o.source < len(t.End) && (own || t.Lanes == 0) {

@@ -116,7 +116,8 @@ func (w *Worker) Run(ctx context.Context, assignments <-chan tidemill.Assignment
 				j = &job{w: w, loops: map[int]*running{}}
 				jobs[a.Job] = j
 			}
-			if delete(later, a.Job); !j.assign(ctx, a) {
+			delete(later, a.Job)
+			if !j.assign(ctx, a) {
 				later[a.Job] = a
 			}
 		case <-again:

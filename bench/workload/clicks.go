@@ -171,7 +171,8 @@ func (c *Clicks) Batch(first int64, n int) arrow.RecordBatch {
 		b.Field(0).(*array.Int8Builder).Append(clicked)
 		b.Field(1).(*array.TimestampBuilder).Append(arrow.Timestamp(Start + first + i))
 		for j, v := range row.Numbers {
-			if f := b.Field(2 + j).(*array.Int64Builder); v < 0 {
+			f := b.Field(2 + j).(*array.Int64Builder)
+			if v < 0 {
 				f.AppendNull()
 			} else {
 				f.Append(v)

@@ -82,7 +82,8 @@ func (g *Sensor) Read(first int64, n int) (arrow.RecordBatch, error) {
 		b.Field(0).(*array.Int64Builder).Append(row.Machine)
 		b.Field(1).(*array.TimestampBuilder).Append(arrow.Timestamp(Start + (first+i)*3_600_000/sensorHour))
 		for j, x := range row.X {
-			if f := b.Field(2 + j).(*array.Float64Builder); row.Missing[j] {
+			f := b.Field(2 + j).(*array.Float64Builder)
+			if row.Missing[j] {
 				f.AppendNull()
 			} else {
 				f.Append(x)

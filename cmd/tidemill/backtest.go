@@ -133,7 +133,8 @@ func (a *app) backtest(ctx context.Context, cfg backtest.Config, page string) er
 		}
 	}
 	r, err := backtest.Run(ctx, cfg)
-	if b.Done(); err != nil {
+	b.Done()
+	if err != nil {
 		return err
 	}
 	if page != "" {

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/bench"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/gatebench"
+	"github.com/tidemill/tidemill/internal/dev/gatebench"
 )
 
 func newBenchGate(a *app) *cobra.Command {

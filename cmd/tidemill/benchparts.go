@@ -123,7 +123,8 @@ all copies, and the time of the copies and the kernels separately.` + suiteOutpu
 		Args: args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if device != "" && device != tidemill.DeviceCPU {
-				if gpu.Device = device; gpu.Batch < 1 || gpu.Steppers < 1 {
+				gpu.Device = device
+				if gpu.Batch < 1 || gpu.Steppers < 1 {
 					return tidemill.Invalid("--batch and --steppers must be at least 1", "leave them out for their defaults")
 				}
 				return a.suite(&f, func(string) (*report.Report, error) {

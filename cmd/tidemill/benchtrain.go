@@ -51,7 +51,8 @@ AUC on the last tenth of the rows, each predicted before training on it.`,
 			if err != nil {
 				return err
 			}
-			if cfg.Dir = dir; dir == "" {
+			cfg.Dir = dir
+			if dir == "" {
 				if cfg.Dir, err = benchrun.Dir("", "train"); err != nil {
 					return err
 				}

@@ -12,10 +12,10 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // These tests run unmodified third-party clients, and check that they get the same answers as internal/oipclient. With

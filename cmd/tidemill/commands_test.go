@@ -25,7 +25,8 @@ func TestCommandsInTexts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if i := len(args) - 2; strings.HasSuffix(c.typed, `my\ ca.pem`) {
+		i := len(args) - 2
+		if strings.HasSuffix(c.typed, `my\ ca.pem`) {
 			args = append(args[:i], "my ca.pem")
 		}
 		if err := cmd.ParseFlags(args); err != nil {

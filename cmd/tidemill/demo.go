@@ -60,7 +60,8 @@ example in a script, the demo exits after the last event unless you pass --exit=
 					return err
 				}
 			}
-			if _, width := terminal(a.out); !cmd.Flags().Changed("exit") {
+			_, width := terminal(a.out)
+			if !cmd.Flags().Changed("exit") {
 				exit = width == 0 // without a terminal, no user could press Ctrl-C
 			}
 			return a.demo(cmd.Context(), demo.Config{Workload: w, Rows: rows, Rate: rate, Logger: log}, exit)

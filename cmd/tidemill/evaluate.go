@@ -8,15 +8,15 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/cli/predict"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/internal/exported"
-	"github.com/tidemill/tidemill/internal/replay"
 )
 
 // evaluateFlags are the flags that evaluate and report share.
 type evaluateFlags struct {
 	rows predict.Options
-	replay.Options
+	evaluator.Options
 	precision, recall, share []float64
 }
 
@@ -48,18 +48,18 @@ func (f *evaluateFlags) add(cmd *cobra.Command) {
 func (f *evaluateFlags) check(cmd *cobra.Command) error {
 	switch {
 	case !cmd.Flags().Changed("bins"):
-		f.Bins = evaluate.AutoBins
+		f.Bins = evalmetrics.AutoBins
 	case f.By == "":
 		return tidemill.Invalid("--bins needs --by", "name the column to bin with --by")
-	case f.Bins < 0 || f.Bins > evaluate.MaxGroups:
+	case f.Bins < 0 || f.Bins > evalmetrics.MaxGroups:
 		return tidemill.Invalid("--bins %d is out of range", "give a number from 0 to 1000", f.Bins)
 	}
-	for i, metric := range []string{evaluate.Precision, evaluate.Recall, evaluate.Share} {
+	for i, metric := range []string{evalmetrics.Precision, evalmetrics.Recall, evalmetrics.Share} {
 		for _, wanted := range [][]float64{f.precision, f.recall, f.share}[i] {
 			if !(wanted > 0 && wanted <= 1) {
 				return tidemill.Invalid("--%s %v is out of range", "give a number above 0 and at most 1, such as 0.05 for 5 %", metric, wanted)
 			}
-			f.Goals = append(f.Goals, evaluate.Goal{Metric: metric, Wanted: wanted})
+			f.Goals = append(f.Goals, evalmetrics.Goal{Metric: metric, Wanted: wanted})
 		}
 	}
 	return nil

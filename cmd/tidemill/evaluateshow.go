@@ -9,11 +9,11 @@ import (
 
 	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/evaluator"
 )
 
 // showEvaluation prints the metrics as tables.
-func showEvaluation(w io.Writer, e *replay.Evaluation) {
+func showEvaluation(w io.Writer, e *evaluator.Evaluation) {
 	who := "version " + strconv.FormatInt(e.Version, 10)
 	if e.Version == 0 {
 		who = "the baseline, which serves in place of a version"
@@ -74,7 +74,7 @@ func showEvaluation(w io.Writer, e *replay.Evaluation) {
 	showImportance(w, e)
 }
 
-func showThresholds(w io.Writer, e *replay.Evaluation) {
+func showThresholds(w io.Writer, e *evaluator.Evaluation) {
 	if len(e.Thresholds) == 0 {
 		return
 	}
@@ -86,7 +86,7 @@ func showThresholds(w io.Writer, e *replay.Evaluation) {
 	display.Table(w, "THRESHOLD PRECISION RECALL FLAGGED", lines)
 }
 
-func showChoices(w io.Writer, e *replay.Evaluation) {
+func showChoices(w io.Writer, e *evaluator.Evaluation) {
 	if len(e.Choices) == 0 {
 		return
 	}
@@ -102,7 +102,7 @@ func showChoices(w io.Writer, e *replay.Evaluation) {
 	display.Table(w, "GOAL THRESHOLD PRECISION RECALL FLAGGED", lines)
 }
 
-func showGroups(w io.Writer, e *replay.Evaluation) {
+func showGroups(w io.Writer, e *evaluator.Evaluation) {
 	if len(e.Slices) == 0 {
 		return
 	}

@@ -7,14 +7,14 @@ import (
 	"strings"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/evaluator"
 )
 
 // importanceShown is the maximum number of columns whose importance is printed.
 const importanceShown = 20
 
 // showImportance prints the importance of the columns, and their partial dependence.
-func showImportance(w io.Writer, e *replay.Evaluation) {
+func showImportance(w io.Writer, e *evaluator.Evaluation) {
 	i := e.Importance
 	if i == nil {
 		return

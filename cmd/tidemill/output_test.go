@@ -41,7 +41,8 @@ func TestNodeLogsOnlyWarningsAtATerminal(t *testing.T) {
 		if err := cmd.ParseFlags(c.flags); err != nil {
 			t.Fatal(err)
 		}
-		if (&app{err: c.stderr}).completeNode(cmd, &o); o.LogLevel != c.want {
+		(&app{err: c.stderr}).completeNode(cmd, &o)
+		if o.LogLevel != c.want {
 			t.Errorf("%T with %v: level %q, want %q", c.stderr, c.flags, o.LogLevel, c.want)
 		}
 	}

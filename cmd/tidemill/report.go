@@ -50,7 +50,8 @@ job's condition and the values of the --by column, but no other data from the ro
 			if err != nil {
 				return err
 			}
-			if r.HTML = page; page != "" {
+			r.HTML = page
+			if page != "" {
 				if err := writePage(page, r.Page); err != nil {
 					return err
 				}

@@ -12,7 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/tidemill/tidemill/examples"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 func TestMain(m *testing.M) {

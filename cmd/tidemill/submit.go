@@ -52,7 +52,8 @@ stream.from must say where to begin.`,
   tidemill submit wider.yaml --from clicks/before-holidays --yes`,
 		Args: args(0, 1, "JOB.yaml"),
 		RunE: func(cmd *cobra.Command, given []string) error {
-			if o.Stdin = a.in; len(given) > 0 {
+			o.Stdin = a.in
+			if len(given) > 0 {
 				o.File = given[0]
 			}
 			s, err := jobctl.Prepare(o)

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Rates of TestSwap.

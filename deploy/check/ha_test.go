@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// A test in internal/e2e/fleet starts real servers from nats.conf, nats.env and tidemill.env. The tests here check that
+// A test in internal/dev/e2e/fleet starts real servers from nats.conf, nats.env and tidemill.env. The tests here check that
 // the chart and the compose file agree with those files.
 
 func read(t *testing.T, name string) string {

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/source/rows"
 )
 
@@ -182,7 +182,8 @@ func (m *measurer) predict(ctx context.Context, of []int, column string, from []
 			return nil, fmt.Errorf("column %q: %w", name, err)
 		}
 		with, err := changed.SetColumn(at[0], other)
-		if other.Release(); err != nil {
+		other.Release()
+		if err != nil {
 			return nil, fmt.Errorf("column %q: %w", name, err)
 		}
 		changed.Release()
@@ -193,7 +194,7 @@ func (m *measurer) predict(ctx context.Context, of []int, column string, from []
 
 // loss returns the loss of the given predictions, which belong to the sampled rows with the given indexes.
 func (m *measurer) loss(of []int, got []float32) (float64, error) {
-	sheet, outputs := evaluate.New(m.label), len(got)/len(of)
+	sheet, outputs := evalmetrics.New(m.label), len(got)/len(of)
 	for k, i := range of {
 		if err := sheet.Add(m.labels[i], m.weights[i], got[k*outputs:(k+1)*outputs]); err != nil {
 			return 0, err

@@ -53,7 +53,8 @@ func shapley(row, background arrow.RecordBatch, f func(x []float64) []float64) [
 		for b := range others {
 			x := make([]float64, n)
 			for c := range x {
-				if x[c] = cell(background, b, c); set>>c&1 == 1 {
+				x[c] = cell(background, b, c)
+				if set>>c&1 == 1 {
 					x[c] = cell(row, 0, c)
 				}
 			}

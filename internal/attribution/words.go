@@ -47,7 +47,8 @@ func Words(row arrow.RecordBatch, at int, words []string, separator string, scor
 	for i, w := range words {
 		p, ok := index[w]
 		if !ok {
-			if p = -1; len(out) < texts/2-1 {
+			p = -1
+			if len(out) < texts/2-1 {
 				p, out = len(out), append(out, Word{Word: w})
 			}
 			index[w] = p

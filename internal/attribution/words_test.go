@@ -24,7 +24,8 @@ func TestWords(t *testing.T) {
 		for i := range int(rows.NumRows()) {
 			words, x := strings.Fields(rows.Column(0).ValueStr(i)), 5.0
 			if slices.Contains(words, "good") {
-				if x += 2; slices.Contains(words, "not") {
+				x += 2
+				if slices.Contains(words, "not") {
 					x -= 3
 				}
 			}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/autospec"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source/rows"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 var schema = arrow.NewSchema([]arrow.Field{

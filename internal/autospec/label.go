@@ -77,7 +77,8 @@ func (l *Labels) Add(rec arrow.RecordBatch) {
 		if l.many {
 			continue
 		}
-		if l.counts[v]++; len(l.counts) > maxLabels {
+		l.counts[v]++
+		if len(l.counts) > maxLabels {
 			l.many = true
 		}
 	}
@@ -160,7 +161,8 @@ func (c *chooser) chooseOffset(l *Labels) {
 	if s.Type != tidemill.Regression || s.Offset != 0 {
 		return
 	}
-	if s.Offset = l.offset(); l.Former != nil && l.Former.Column == s.Column && l.Former.Offset != 0 {
+	s.Offset = l.offset()
+	if l.Former != nil && l.Former.Column == s.Column && l.Former.Offset != 0 {
 		s.Offset = l.Former.Offset
 	}
 	if s.Offset != 0 {
@@ -211,7 +213,8 @@ func (c *chooser) label(f arrow.Field, l *Labels) error {
 	case s.Type == tidemill.Multiclass:
 		return c.classes(k, values, l)
 	case !specified && k == number && len(values) == 0 && edition.AssumedLabelType.In(c.s.Rules):
-		if s.Type = tidemill.Regression; arrow.IsInteger(f.Type.ID()) {
+		s.Type = tidemill.Regression
+		if arrow.IsInteger(f.Type.ID()) {
 			s.Type = tidemill.Binary
 		}
 		c.note("no row has a label yet, so column %q is assumed to be a %s label because of its type; set label.type to override this", f.Name, s.Type)

@@ -138,7 +138,8 @@ func (l *leaks) explains(f arrow.Field, time bool) float64 {
 func (l *leaks) groups(name func(i int) string, x *column) []string {
 	out := make([]string, len(l.at))
 	for k, i := range l.at {
-		if out[k] = "\x00none"; i < x.len() && x.present[i] {
+		out[k] = "\x00none"
+		if i < x.len() && x.present[i] {
 			out[k] = "=" + name(i)
 		}
 	}

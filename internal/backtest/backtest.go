@@ -197,7 +197,8 @@ func (r *replay) read(ctx context.Context) (err error) {
 // findBounds determines which rows are scored, and how many rows have a known label when scoring begins (the backlog).
 func (r *replay) findBounds(ctx context.Context) (err error) {
 	h := r.history
-	if r.until = h.rows; r.cfg.Until != (Position{}) {
+	r.until = h.rows
+	if r.cfg.Until != (Position{}) {
 		if r.until, err = h.rankOf(ctx, r.cfg.Until); err != nil {
 			return err
 		}
@@ -218,7 +219,8 @@ func (r *replay) findBounds(ctx context.Context) (err error) {
 	if r.from >= r.until {
 		return &tidemill.InputError{What: "no rows lie between --from and --until: " + h.describe(), Remedy: "choose positions within that range"}
 	}
-	if r.backlog = max(0, r.from-r.delay.Rows); r.delay.Time > 0 {
+	r.backlog = max(0, r.from-r.delay.Rows)
+	if r.delay.Time > 0 {
 		t, err := h.timeOf(r.from)
 		if err != nil {
 			return err

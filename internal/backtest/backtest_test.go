@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/mem"
 	"github.com/tidemill/tidemill/internal/spec"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func check(t *testing.T, err error) {
@@ -89,7 +89,8 @@ const (
 func config(t *testing.T, rows *Source, from, delay string, jobs ...string) (cfg Config) {
 	t.Helper()
 	var err error
-	if cfg.Rows = rows; from != "" {
+	cfg.Rows = rows
+	if from != "" {
 		cfg.From, err = ParsePosition(from)
 		check(t, err)
 	}
@@ -349,7 +350,8 @@ func TestMemoryIsBounded(t *testing.T) {
 			heaps = append(heaps, int64(m.HeapAlloc))
 		}
 	}
-	if run(t, cfg); len(heaps) != 2 || heaps[1]-heaps[0] > 256<<10 {
+	run(t, cfg)
+	if len(heaps) != 2 || heaps[1]-heaps[0] > 256<<10 {
 		t.Errorf("the heap has %v bytes after 30,000 and 140,000 rows", heaps)
 	}
 }

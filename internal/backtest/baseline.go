@@ -78,7 +78,8 @@ func (b *baselines) losses(label float32, known int64, at seriesPlace) (constant
 	for ; len(b.waiting) > 0 && b.waiting[0].rank < known; b.waiting = b.waiting[1:] {
 		w := &b.waiting[0]
 		labels, weights := []float32{w.label}, []float32{w.weight}
-		if b.constant.Losses(labels, weights, 0); !regression && !math.IsNaN(float64(w.last)) {
+		b.constant.Losses(labels, weights, 0)
+		if !regression && !math.IsNaN(float64(w.last)) {
 			if b.after[w.last] == nil {
 				b.after[w.last] = b.newConstant()
 			}

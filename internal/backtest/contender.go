@@ -48,7 +48,8 @@ func Job(name, file string, text []byte) (*Contender, error) {
 	if !draft.HasLabel() {
 		return nil, tidemill.Invalid("%s has no label, so it has no loss to compare", "score its history with tidemill learn FILE --anomalies --output FILE", name)
 	}
-	if c.draft, c.Stream = draft, &draft.Stream; joined != nil {
+	c.draft, c.Stream = draft, &draft.Stream
+	if joined != nil {
 		input, err := joined.Input()
 		if err != nil {
 			return nil, err
@@ -68,7 +69,8 @@ func (c *Contender) Draft() *tidemill.Spec { return c.draft }
 
 // Attach adds a model file that a job's columns refer to by name. If name is "", data is the job's graph file.
 func (c *Contender) Attach(name string, data []byte) {
-	if c.files = append(c.files, data); name == "" {
+	c.files = append(c.files, data)
+	if name == "" {
 		c.submission.Graph = sumOf(data)
 	} else {
 		c.submission.Files[name] = sumOf(data)
@@ -155,7 +157,8 @@ func (r *replay) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]
 	entries := make([]entry, len(r.cfg.Contenders))
 	for i, c := range r.cfg.Contenders {
 		e := &entries[i]
-		if e.name = c.Name; c.submission == nil {
+		e.name = c.Name
+		if c.submission == nil {
 			continue
 		}
 		c.submission.UntilEnd, e.follows = r.delay.Forever, c.Join != nil || c.draft.Stream.Follow != ""
@@ -167,7 +170,8 @@ func (r *replay) prepareOn(ctx context.Context, store *blob.Bucket, n int64) ([]
 		}
 	}
 	for i, c := range r.cfg.Contenders {
-		if e := &entries[i]; c.imported != nil {
+		e := &entries[i]
+		if c.imported != nil {
 			if e.file, e.notes, err = offline.Import(ctx, c.imported, first); err != nil {
 				return nil, err
 			}

@@ -51,16 +51,20 @@ func readHistory(ctx context.Context, src *Source, clock tidemill.Spec, needed b
 				return err
 			}
 		}
-		if times = times[:0]; reader == nil {
+		times = times[:0]
+		if reader == nil {
 			for i := range rec.NumRows() {
 				times = append(times, h.rows+i)
 			}
-		} else if times = reader.Times(times, rec); last == feature.NoTime {
-			at := slices.IndexFunc(times, func(t int64) bool { return t != feature.NoTime })
-			if at < 0 {
-				return tidemill.Invalid("column %q of %s has no readable time in its first %d rows", "name the column with the event time in --time", h.column(), src.Name, rec.NumRows())
+		} else {
+			times = reader.Times(times, rec)
+			if last == feature.NoTime {
+				at := slices.IndexFunc(times, func(t int64) bool { return t != feature.NoTime })
+				if at < 0 {
+					return tidemill.Invalid("column %q of %s has no readable time in its first %d rows", "name the column with the event time in --time", h.column(), src.Name, rec.NumRows())
+				}
+				last = times[at]
 			}
-			last = times[at]
 		}
 		for i, t := range times {
 			if t == feature.NoTime {
@@ -121,7 +125,8 @@ func guessTime(rec arrow.RecordBatch, needed bool) string {
 				falls++
 			}
 		}
-		if all = append(all, f.Name); 4*falls <= len(times)-half {
+		all = append(all, f.Name)
+		if 4*falls <= len(times)-half {
 			return f.Name
 		}
 	}

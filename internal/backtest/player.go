@@ -126,7 +126,8 @@ func (p *player) close() {
 
 // play replays the next chunk of the history, and stores the answers in p.out.
 func (p *player) play(ctx context.Context, c *chunk) error {
-	if p.q.drop(p.learned - compareRows); p.caughtUp && p.r.delay.Forever {
+	p.q.drop(p.learned - compareRows)
+	if p.caughtUp && p.r.delay.Forever {
 		p.q.drop(p.q.end)
 	}
 	if err := p.add(c); err != nil {
@@ -135,7 +136,8 @@ func (p *player) play(ctx context.Context, c *chunk) error {
 	if span := c.times[len(c.times)-1] - c.times[0]; span > 0 && p.r.history.column() != "" {
 		p.pace.least = int64(len(c.times)) * p.spec.Train.Linger.Milliseconds() / span
 	}
-	if p.now, p.rank = c.times[0], c.first; !p.caughtUp {
+	p.now, p.rank = c.times[0], c.first
+	if !p.caughtUp {
 		if err := p.learnBacklog(ctx, c.end() >= p.r.backlog); err != nil {
 			return err
 		}
@@ -220,7 +222,8 @@ func (p *player) learnBacklog(ctx context.Context, complete bool) error {
 			p.tenths = tenths
 		}
 	}
-	if p.caughtUp = complete; complete && p.r.delay.Forever && p.judge.line != nil {
+	p.caughtUp = complete
+	if complete && p.r.delay.Forever && p.judge.line != nil {
 		return p.judge.step(gate.End{})
 	}
 	return nil
@@ -269,7 +272,8 @@ func (p *player) update(ctx context.Context, known int64) error {
 	if o.first < o.next && o.next <= known {
 		p.pace.probed(&p.spec.Label, o, p.q.span(p.q.labels, o.first, o.next), most)
 	}
-	if o.first, o.next, o.step = known, known, step; p.updates {
+	o.first, o.next, o.step = known, known, step
+	if p.updates {
 		o.next = min(p.q.end, known+p.pace.probeRows(step, most))
 	}
 	if err := p.q.evaluate(&o.stale, p.learner, o.first, o.next); err != nil {
@@ -307,13 +311,16 @@ func (p *player) learn(ctx context.Context, next int64, last bool) (err error) {
 		}
 		losses = p.other.losses
 	}
-	if p.learned = next; p.learner != nil {
+	p.learned = next
+	if p.learner != nil {
 		trained, err := p.learner.learn(ctx, &p.q, first, next, last)
 		if err != nil {
 			return err
 		}
-		if p.pace.observe(&p.spec.Label, trained); updated && losses == nil {
-			if losses = trained; int64(len(trained)) < next-first { // training skipped some bad rows, so the newest version is scored instead
+		p.pace.observe(&p.spec.Label, trained)
+		if updated && losses == nil {
+			losses = trained
+			if int64(len(trained)) < next-first { // training skipped some bad rows, so the newest version is scored instead
 				losses, updated = nil, false
 			}
 		}

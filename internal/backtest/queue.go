@@ -103,7 +103,8 @@ func (q *queue) evaluate(out *outputs, by evaluator, first, next int64) error {
 		end := min(next, b.first+b.rows.NumRows())
 		rows := b.rows.NewSlice(first-b.first, end-b.first)
 		predictions, losses, err := by.Evaluate(rows)
-		if rows.Release(); err != nil {
+		rows.Release()
+		if err != nil {
 			return err
 		}
 		out.predictions, out.losses, first = append(out.predictions, predictions...), append(out.losses, losses...), end

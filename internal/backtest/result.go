@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 )
 
 // Result is the outcome of a backtest.
@@ -29,7 +29,7 @@ type Result struct {
 	// BySeries is set if the last known label is that of the row's own series.
 	BySeries bool `json:"by_series,omitempty"`
 	// Tracks holds the newest forecasts of the first contender that has series, for Page.
-	Tracks []evaluate.Track `json:"-"`
+	Tracks []evalmetrics.Track `json:"-"`
 }
 
 // Values of Result.Metric.
@@ -72,7 +72,7 @@ type Loss struct {
 	// contender, and with seasonal naive if there is one, in this order.
 	Differences []Difference `json:"differences"`
 	// Quantiles measures the intervals that clients would have got. It is nil if the contender has none.
-	Quantiles *evaluate.Quantiles `json:"quantiles,omitempty"`
+	Quantiles *evalmetrics.Quantiles `json:"quantiles,omitempty"`
 }
 
 // A Difference is a contender's loss minus that of another predictor on the same rows. Below 0 the contender is better.

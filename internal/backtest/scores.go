@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -35,11 +35,11 @@ type tally struct {
 	first, last Place
 	rows        int64
 	weight      float64
-	losses      []float64                 // weighted sums of losses, indexed by predictor
-	ungated     []float64                 // weighted sums of the losses without the gate, indexed by contender
-	servedBy    [][3]int64                // row counts, indexed by contender and then by byConstant, byAnchor or byNewest
-	quantiles   []*evaluate.QuantileSheet // indexed by contender
-	leads       [][]gate.Lead             // for each contender, its loss differences from each predictor listed before it
+	losses      []float64                    // weighted sums of losses, indexed by predictor
+	ungated     []float64                    // weighted sums of the losses without the gate, indexed by contender
+	servedBy    [][3]int64                   // row counts, indexed by contender and then by byConstant, byAnchor or byNewest
+	quantiles   []*evalmetrics.QuantileSheet // indexed by contender
+	leads       [][]gate.Lead                // for each contender, its loss differences from each predictor listed before it
 }
 
 func newScores(r *replay, players []*player, period tidemill.Delay) *scores {
@@ -54,7 +54,7 @@ func newTally(contenders int) *tally {
 	t := &tally{losses: make([]float64, contendersAt+contenders), ungated: make([]float64, contenders), servedBy: make([][3]int64, contenders)}
 	for k := range contenders {
 		t.leads = append(t.leads, make([]gate.Lead, contendersAt+k))
-		t.quantiles = append(t.quantiles, evaluate.NewQuantileSheet(evaluate.DefaultLevels()))
+		t.quantiles = append(t.quantiles, evalmetrics.NewQuantileSheet(evalmetrics.DefaultLevels()))
 	}
 	return t
 }
@@ -128,7 +128,8 @@ func (s *scores) count(rank, time int64, label, weight float64) error {
 		number = int64(math.Floor(float64(time-monday) / float64(s.period.Time.Milliseconds())))
 	}
 	if s.open == nil || number != s.number {
-		if s.closePeriod(); len(s.periods) == mostPeriods {
+		s.closePeriod()
+		if len(s.periods) == mostPeriods {
 			return tidemill.Invalid("a period of %s makes more than %d periods", "give a longer --period", s.period, mostPeriods)
 		}
 		s.open, s.number = newTally(len(s.players)), number

@@ -8,7 +8,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/series"
 	"github.com/tidemill/tidemill/internal/windowed"
 	"github.com/tidemill/tidemill/internal/zone"
@@ -28,7 +28,7 @@ type seriesBaselines struct {
 	keys   []uint64 // key of each row of the current chunk
 	times  []int64  // local time of each
 	owner  int      // index of the contender whose forecasts are drawn; -1 if none has series
-	tracks evaluate.Tracks
+	tracks evalmetrics.Tracks
 }
 
 // knownLabels holds the labels of one series that have arrived.
@@ -121,12 +121,12 @@ func (b *seriesBaselines) predict(key uint64, step int64) (last, naive float32) 
 	return k.last, k.last
 }
 
-// trackShare is the share of the labels between the two inner levels of evaluate.DefaultLevels.
+// trackShare is the share of the labels between the two inner levels of evalmetrics.DefaultLevels.
 const trackShare = 0.8
 
 // draw adds row i of a chunk to the track of its series.
 func (b *seriesBaselines) draw(c *chunk, i int, actual float64, a *answer) {
-	p := evaluate.TrackPoint{Time: b.times[i], Actual: actual, Forecast: a.forecast, Low: math.NaN()}
+	p := evalmetrics.TrackPoint{Time: b.times[i], Actual: actual, Forecast: a.forecast, Low: math.NaN()}
 	if a.quantiles != nil {
 		p.Low, p.High = a.quantiles[1], a.quantiles[2]
 	}

@@ -3,7 +3,7 @@ package backtest
 import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/judge/gate"
 )
 
@@ -23,8 +23,10 @@ func (p *player) predict(first, next int64) error {
 			return err
 		}
 	}
-	if line = ungated; !p.updated() {
-		if line = nil; j.versions[j.newest()] != nil {
+	line = ungated
+	if !p.updated() {
+		line = nil
+		if j.versions[j.newest()] != nil {
 			line, err = score(&p.other, j.versions[j.newest()])
 		}
 		if err != nil {
@@ -36,7 +38,8 @@ func (p *player) predict(first, next int64) error {
 	}
 	if line != nil {
 		copy(q.span(q.answered, first, next), line.losses)
-		if labels := q.span(q.labels, first, next); gate.Lag(j.delay) > 0 && p.learned*maxGrowth >= first {
+		labels := q.span(q.labels, first, next)
+		if gate.Lag(j.delay) > 0 && p.learned*maxGrowth >= first {
 			copy(q.span(q.prior, first, next), j.constant.Losses(labels, nil, len(labels)))
 		}
 	}
@@ -62,7 +65,7 @@ func (p *player) predict(first, next int64) error {
 		return lossOf(&p.spec.Label, constant, label)
 	}
 	var quantiles []float64
-	levels := evaluate.DefaultLevels()
+	levels := evalmetrics.DefaultLevels()
 	if served != nil && engine.HasQuantiles(p.spec) {
 		quantiles = served.by.Quantiles(served.predictions, levels)
 	}
@@ -76,7 +79,8 @@ func (p *player) predict(first, next int64) error {
 		} else {
 			a.forecast += float64(constant[0])
 		}
-		if a.ungated = a.served; ungated != served {
+		a.ungated = a.served
+		if ungated != served {
 			a.ungated = loss(ungated, i, label)
 		}
 		p.out.scored = append(p.out.scored, a)
@@ -89,7 +93,8 @@ func (p *player) decided(c *tidemill.Champion) {
 	if !p.caughtUp || p.r.delay.Forever {
 		return
 	}
-	if p.changes++; len(p.takeovers) == mostTakeovers {
+	p.changes++
+	if len(p.takeovers) == mostTakeovers {
 		return
 	}
 	serves := map[string]string{gate.KindWithdraw: ServesConstant, gate.KindRollback: ServesEarlier, gate.KindGate: ServesNewest}[c.Kind]

@@ -52,7 +52,8 @@ func File(name string, opts file.Options, warn func(string)) *Source {
 				return err
 			}
 			err = f(c.Rows)
-			if c.Rows.Release(); err != nil {
+			c.Rows.Release()
+			if err != nil {
 				return err
 			}
 		}

@@ -132,7 +132,8 @@ func (s *spool) flush() error {
 			return err
 		}
 		err = s.write(rec, times)
-		if rec.Release(); err != nil {
+		rec.Release()
+		if err != nil {
 			return err
 		}
 	}
@@ -297,7 +298,8 @@ func (r *spoolReader) next() (arrow.RecordBatch, []int64, error) {
 // advance moves the cursor at the top of the heap forward by n rows within its piece.
 func (r *spoolReader) advance(c *cursor, n int) {
 	if c.row += n; c.row == len(c.times) {
-		if *c = (cursor{run: c.run, pieces: c.pieces[1:]}); len(c.pieces) == 0 {
+		*c = (cursor{run: c.run, pieces: c.pieces[1:]})
+		if len(c.pieces) == 0 {
 			r.cursors[0] = r.cursors[len(r.cursors)-1]
 			r.cursors.Pop()
 		}

@@ -63,7 +63,8 @@ func TestSpoolSorts(t *testing.T) {
 				}
 				check(t, err)
 				for i, n := range rec.Column(0).(*array.Float64).Float64Values() {
-					if got = append(got, int(n)); at[i] != times[int(n)] {
+					got = append(got, int(n))
+					if at[i] != times[int(n)] {
 						t.Fatalf("row %v has time %d, not %d", n, at[i], times[int(n)])
 					}
 				}

@@ -58,7 +58,8 @@ func (p *player) copyInterval() int64 {
 // whole backlog.
 func (p *player) makeVersion(last bool) (err error) {
 	m := p.fixed
-	if p.versionAt, p.copied, p.stuck = p.now, p.learned, false; p.learner != nil {
+	p.versionAt, p.copied, p.stuck = p.now, p.learned, false
+	if p.learner != nil {
 		if m, err = p.learner.version(); err != nil {
 			return err
 		}

@@ -204,7 +204,8 @@ func TestBackupWhileRowsCome(t *testing.T) {
 	store := memblob.OpenBucket(nil)
 	defer store.Close()
 	r, err := backup.Restore(t.Context(), to, cut, backup.Target{Stream: t.TempDir(), Store: store, Records: records})
-	if must(t, err); r.Messages != int64(cut.Streams[0].Next-cut.Streams[0].First) {
+	must(t, err)
+	if r.Messages != int64(cut.Streams[0].Next-cut.Streams[0].First) {
 		t.Errorf("%d appends are restored of %+v", r.Messages, cut.Streams[0])
 	}
 }

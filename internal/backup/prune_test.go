@@ -40,7 +40,8 @@ func TestPruneDuringBackups(t *testing.T) {
 		c.write("changing.json", fmt.Sprintf("%*d", i+2, i))
 		number := c.take(to).Number
 		list, err := backup.List(t.Context(), to, backup.ListOptions{Verify: true, Only: number})
-		if must(t, err); len(list) != 1 || !list[0].Verified {
+		must(t, err)
+		if len(list) != 1 || !list[0].Verified {
 			t.Fatalf("backup %d: %+v", number, list)
 		}
 	}
@@ -48,7 +49,8 @@ func TestPruneDuringBackups(t *testing.T) {
 	pruner.Wait()
 
 	p, err := backup.Prune(t.Context(), to, backup.Keep{Last: 1})
-	if must(t, err); p.Kept != 1 {
+	must(t, err)
+	if p.Kept != 1 {
 		t.Errorf("%+v", p)
 	}
 	cut, err := backup.At(t.Context(), to, time.Time{})

@@ -355,7 +355,8 @@ func syncTree(dir string) error {
 		if err != nil {
 			return err
 		}
-		if err = f.Sync(); d.IsDir() {
+		err = f.Sync()
+		if d.IsDir() {
 			err = nil // some systems cannot flush a directory
 		}
 		return errors.Join(err, f.Close())

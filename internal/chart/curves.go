@@ -5,16 +5,16 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/tidemill/tidemill/internal/evaluate"
-	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // Curves returns the charts of an evaluation. A classifier gets ROC, precision-recall and calibration curves. A
 // regression gets a chart of actual against predicted values, a histogram of errors and the coverage of its
 // intervals, and series get their forecasts over time.
-func Curves(e *history.Evaluation) []Figure {
+func Curves(e *quality.Evaluation) []Figure {
 	d := &e.Diagnostics
 	if len(d.Fit) > 0 {
 		return append(Forecasts(e.Label.Column, d.Tracks, d.TrackShare), present(fit(e), errorHistogram(e), coverage(e.Quantiles))...)
@@ -37,7 +37,7 @@ func newCurves() (roc, pr *Figure) {
 }
 
 // addCurve adds one line to both charts, and its points to their tables. cells are appended to each table row.
-func addCurve(roc, pr *Figure, c evaluate.Curve, name, class string, cells ...string) {
+func addCurve(roc, pr *Figure, c evalmetrics.Curve, name, class string, cells ...string) {
 	recall, precision := Line{Name: name, Class: class, X: []float64{0}, Y: []float64{0}}, Line{Name: name, Class: class}
 	for _, p := range c {
 		recall.X, recall.Y = append(recall.X, p.FalsePositiveRate), append(recall.Y, p.Recall)
@@ -49,7 +49,7 @@ func addCurve(roc, pr *Figure, c evaluate.Curve, name, class string, cells ...st
 	pr.Plot.Lines, pr.Key = append(pr.Plot.Lines, precision), append(pr.Key, precision)
 }
 
-func binaryCurves(e *history.Evaluation) (roc, pr *Figure) {
+func binaryCurves(e *quality.Evaluation) (roc, pr *Figure) {
 	if len(e.Curve) == 0 {
 		return nil, nil
 	}
@@ -63,7 +63,7 @@ func binaryCurves(e *history.Evaluation) (roc, pr *Figure) {
 	return roc, pr
 }
 
-func classCurves(e *history.Evaluation) (roc, pr *Figure) {
+func classCurves(e *quality.Evaluation) (roc, pr *Figure) {
 	curves := e.Diagnostics.ClassCurves
 	if len(curves) == 0 {
 		return nil, nil
@@ -85,14 +85,14 @@ func classCurves(e *history.Evaluation) (roc, pr *Figure) {
 }
 
 // TrainingCalibration returns the calibration of the model in training, or nil unless the label is binary.
-func TrainingCalibration(m *history.Model) *Figure {
+func TrainingCalibration(m *quality.Model) *Figure {
 	return calibration(m.Learned.Calibration, positiveRate(m.Label)+", by progressive validation on the newest rows.")
 }
 
-func positiveRate(l history.Label) string { return "How often " + l.Column + " was " + l.Positive }
+func positiveRate(l quality.Label) string { return "How often " + l.Column + " was " + l.Positive }
 
 // weighted converts an evaluation's calibration bins to the bin type of progressive validation.
-func weighted(bins []evaluate.Bin) (out []progress.Bin) {
+func weighted(bins []evalmetrics.Bin) (out []progress.Bin) {
 	for _, b := range bins {
 		out = append(out, progress.Bin{From: b.From, To: b.To, Rows: float64(b.Rows), Mean: b.Mean, True: b.True})
 	}
@@ -122,7 +122,7 @@ func calibration(bins []progress.Bin, caption string) *Figure {
 }
 
 // fit returns a chart of a regression's mean label against its mean prediction.
-func fit(e *history.Evaluation) *Figure {
+func fit(e *quality.Evaluation) *Figure {
 	fig := &Figure{ID: "fit", Title: "Actual by predicted " + e.Label.Column, Head: []string{"Mean prediction", "Mean actual value", "Rows"}}
 	line := Line{Name: "groups of rows", Class: served, Dotted: true}
 	low, high := math.Inf(1), math.Inf(-1)
@@ -141,7 +141,7 @@ func fit(e *history.Evaluation) *Figure {
 	return fig
 }
 
-func errorHistogram(e *history.Evaluation) *Figure {
+func errorHistogram(e *quality.Evaluation) *Figure {
 	bins := e.Diagnostics.Errors
 	if len(bins) == 0 {
 		return nil

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
-	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
+	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // Each kind of label has its own curves, and degenerate rows still give valid coordinates.
@@ -30,14 +30,14 @@ func TestCurves(t *testing.T) {
 		"one huge number":  {regression, func(float32) (float64, []float32) { return 1e30, []float32{1e30} }, "fit errors "},
 		"no error":         {regression, func(float32) (float64, []float32) { return 4, []float32{4} }, "fit errors "},
 	} {
-		s := evaluate.New(c.label)
+		s := evalmetrics.New(c.label)
 		for range 300 {
 			label, prediction := c.row(r.Float32())
 			if err := s.Add(label, 1, prediction); err != nil {
 				t.Fatal(err)
 			}
 		}
-		figures, got := Curves(&history.Evaluation{Result: s.Result(), Curve: s.Curve(), Diagnostics: s.Diagnostics()}), ""
+		figures, got := Curves(&quality.Evaluation{Result: s.Result(), Curve: s.Curve(), Diagnostics: s.Diagnostics()}), ""
 		for _, f := range figures {
 			got += f.ID + " "
 		}

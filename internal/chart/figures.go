@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // Figure is a chart with its caption and the table of its values. A Figure without Plot, Bars and Histogram is shown as a list of Rows.
@@ -39,14 +39,14 @@ const (
 )
 
 // Figures returns all charts that a model's history has data for. Times are formatted in zone.
-func Figures(m *history.Model, zone *time.Location) []Figure {
+func Figures(m *quality.Model, zone *time.Location) []Figure {
 	b := newBuilder(m, zone)
 	return present(b.loss(), TrainingCalibration(m), RecentReasons(m.Now.Alerts), b.lag(), b.freshness(), b.driftList())
 }
 
 // OverTime returns the charts of loss, lag and freshness, limited to the versions that were created at or after since. It returns nil if
 // there is no such version. The zero time selects the whole history.
-func OverTime(m *history.Model, zone *time.Location, since time.Time) []Figure {
+func OverTime(m *quality.Model, zone *time.Location, since time.Time) []Figure {
 	b := newBuilder(m, zone)
 	if !since.IsZero() {
 		first := b.versions.firstSince(since.UnixMilli())
@@ -71,7 +71,7 @@ func present(figures ...*Figure) (out []Figure) {
 
 // builder makes the charts whose X axis is the number of trained rows.
 type builder struct {
-	m          *history.Model
+	m          *quality.Model
 	zone       *time.Location
 	regression bool
 	versions   timeline
@@ -79,7 +79,7 @@ type builder struct {
 	windows    []progress.Window // windows of progressive validation that lie within the time range
 }
 
-func newBuilder(m *history.Model, zone *time.Location) *builder {
+func newBuilder(m *quality.Model, zone *time.Location) *builder {
 	b := &builder{m: m, zone: zone, regression: m.Label.Type == tidemill.Regression, windows: m.Learned.Windows}
 	b.versions, b.restarted = newTimeline(m.Versions)
 	return b

@@ -6,20 +6,20 @@ import (
 	"math"
 	"time"
 
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 )
 
 // Forecasts returns a chart of actual and forecast values for each series. A page shows one of them at a time. share is
 // the share of the labels that the intervals are meant to hold, or 0 if there are none.
-func Forecasts(label string, tracks []evaluate.Track, share float64) (figures []Figure) {
+func Forecasts(label string, tracks []evalmetrics.Track, share float64) (figures []Figure) {
 	for i := range tracks {
 		f := forecast(label, &tracks[i], share)
 		f.ID = fmt.Sprintf("forecast-%d", i)
 		if len(tracks) > 1 {
 			f.Choice = cmp.Or(tracks[i].Name, f.ID)
 		}
-		if len(tracks) == evaluate.MaxTracks {
-			f.Says += fmt.Sprintf(" Only the first %d series are drawn; evaluate the rows of another to see it.", evaluate.MaxTracks)
+		if len(tracks) == evalmetrics.MaxTracks {
+			f.Says += fmt.Sprintf(" Only the first %d series are drawn; evaluate the rows of another to see it.", evalmetrics.MaxTracks)
 		}
 		figures = append(figures, f)
 	}
@@ -28,7 +28,7 @@ func Forecasts(label string, tracks []evaluate.Track, share float64) (figures []
 
 const dayMillis = 24 * 3600 * 1000
 
-func forecast(label string, track *evaluate.Track, share float64) Figure {
+func forecast(label string, track *evalmetrics.Track, share float64) Figure {
 	f := Figure{Title: "Forecast of " + label, Says: "Each row was forecast from the labels that were at least the label delay old.", Wide: true}
 	if track.Name != "" {
 		f.Title += " for " + track.Name
@@ -67,7 +67,7 @@ func forecast(label string, track *evaluate.Track, share float64) Figure {
 
 // CoverageRows returns a row for each interval and each quantile: its name, the share of the labels that it should hold,
 // the share that it held, and an interval's mean width.
-func CoverageRows(q *evaluate.Quantiles) (rows [][]string) {
+func CoverageRows(q *evalmetrics.Quantiles) (rows [][]string) {
 	for _, in := range q.Intervals {
 		rows = append(rows, []string{percent(in.Share) + " interval", percent(in.Share), percent(in.Coverage), Number(in.Width)})
 	}
@@ -78,7 +78,7 @@ func CoverageRows(q *evaluate.Quantiles) (rows [][]string) {
 }
 
 // coverage lists how many labels the prediction intervals held. It returns nil if the model has no quantiles.
-func coverage(q *evaluate.Quantiles) *Figure {
+func coverage(q *evalmetrics.Quantiles) *Figure {
 	if q == nil {
 		return nil
 	}

@@ -96,7 +96,8 @@ func (h *Histogram) svg(width, height float64, title string) string {
 			x := centre + bar*(float64(k)-float64(len(h.Series))/2)
 			fmt.Fprintf(&b, `<rect class="bar %s" x="%.1f" y="%.1f" width="%.1f" height="%.1f" rx="1.5"/>`, s.Class, x+0.5, y(s.Y[i]), bar-1, bottom-y(s.Y[i]))
 		}
-		if label := html.EscapeString(labels[i]); !slanted {
+		label := html.EscapeString(labels[i])
+		if !slanted {
 			fmt.Fprintf(&b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, centre, bottom+lineHeight+4, label)
 		} else if (len(centres)-1-i)%labelEvery == 0 {
 			fmt.Fprintf(&b, `<text transform="translate(%.1f %.1f)rotate(-35)" text-anchor="end">%s</text>`, centre+4, bottom+12, label)

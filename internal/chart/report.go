@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/attribution"
-	"github.com/tidemill/tidemill/internal/evaluate"
-	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/progress"
+	"github.com/tidemill/tidemill/internal/quality"
 )
 
 // Report is a self-contained HTML page about a model, for readers without access to the cluster.
 type Report struct {
-	Model      *history.Model
+	Model      *quality.Model
 	Serves     string // a sentence that names the serving version
 	Zone       *time.Location
 	Evaluation *Evaluation // nil if no labelled rows were given
@@ -30,13 +30,13 @@ type Report struct {
 type Evaluation struct {
 	Of      string // name of the file or topic with the rows
 	Version int64  // number of the evaluated version; 0 for the constant baseline
-	evaluate.Result
-	LowThresholds []evaluate.Threshold
-	Curve         evaluate.Curve
-	Diagnostics   evaluate.Diagnostics
-	Choices       []evaluate.Choice
+	evalmetrics.Result
+	LowThresholds []evalmetrics.Threshold
+	Curve         evalmetrics.Curve
+	Diagnostics   evalmetrics.Diagnostics
+	Choices       []evalmetrics.Choice
 	By            string // the column by which Slices are grouped
-	Slices        []evaluate.Group
+	Slices        []evalmetrics.Group
 	Importance    *attribution.Importance
 	Remarks       []string // sentences about rows that were left out
 
@@ -88,7 +88,7 @@ func (r *Report) Figures() (rows, past []Figure) {
 	if e == nil {
 		return nil, append(slices.Clip(r.Forecasts), past...)
 	}
-	rows = Curves(&history.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
+	rows = Curves(&quality.Evaluation{Label: l, Result: e.Result, Curve: e.Curve, Diagnostics: e.Diagnostics})
 	if e.Budgets != nil {
 		past = slices.DeleteFunc(past, func(f Figure) bool { return f.ID == "reasons" })
 	}

@@ -102,7 +102,8 @@ func (c *Census) Count(p int, rows arrow.RecordBatch) {
 			c.gone[name] = map[int]int{}
 		}
 		for _, v := range has[at] {
-			if c.gone[name][p]++; v {
+			c.gone[name][p]++
+			if v {
 				c.gone[name][p] = 0
 			}
 		}

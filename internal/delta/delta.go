@@ -102,10 +102,12 @@ func Join(parts []*Delta) (*Delta, error) {
 		}
 		for i, t := range p.Tables {
 			o := &out.Tables[i]
-			if o.Dim = t.Dim; len(t.Weights) != len(t.IDs)*t.Dim {
+			o.Dim = t.Dim
+			if len(t.Weights) != len(t.IDs)*t.Dim {
 				return nil, fmt.Errorf("delta: %d weights for %d rows of dimension %d: %w", len(t.Weights), len(t.IDs), t.Dim, tidemill.ErrCorrupt)
 			}
-			if o.Gone = append(o.Gone, t.Gone...); len(o.IDs) == 0 {
+			o.Gone = append(o.Gone, t.Gone...)
+			if len(o.IDs) == 0 {
 				o.IDs, o.Weights = slices.Clip(t.IDs), slices.Clip(t.Weights)
 			} else {
 				o.IDs, o.Weights = append(o.IDs, t.IDs...), append(o.Weights, t.Weights...)

@@ -21,7 +21,8 @@ func (w world) random(r *rand.Rand, from, to int64) *Delta {
 	touched := map[uint64]bool{}
 	for range r.IntN(20) {
 		id := uint64(r.IntN(40))
-		if touched[id] = true; r.IntN(3) == 0 {
+		touched[id] = true
+		if r.IntN(3) == 0 {
 			delete(w, id)
 		} else {
 			w[id] = r.Float32()
@@ -77,7 +78,8 @@ func TestThen(t *testing.T) {
 					t.Fatalf("what changed from %v to %v does not follow %d", both.From, both.Cut, at)
 				}
 				w := maps.Clone(states[at])
-				if w.lay(both); !maps.Equal(w, states[both.Cut[0]]) {
+				w.lay(both)
+				if !maps.Equal(w, states[both.Cut[0]]) {
 					t.Fatalf("from %d to %d: %v, not %v", at, both.Cut[0], w, states[both.Cut[0]])
 				}
 			}

@@ -18,7 +18,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // A table holds test columns of numbers or texts. NaN is a missing number.
@@ -78,7 +78,8 @@ func made(n int, r *rand.Rand) *table {
 			t.numbers[2][i] = 1
 		}
 		t.numbers[3][i] = float64(r.IntN(7) * r.IntN(7))
-		if t.numbers[4][i] = r.Float64(); r.Float64() < 0.3 {
+		t.numbers[4][i] = r.Float64()
+		if r.Float64() < 0.3 {
 			t.numbers[4][i] = math.NaN()
 		}
 		t.numbers[5][i] = float64(i)
@@ -155,7 +156,8 @@ func TestLoss(t *testing.T) {
 		data := made(60_000, r)
 		losses := make([]float32, data.rows())
 		for i := range losses {
-			if losses[i] = float32(r.ExpFloat64()); i >= 40_000 {
+			losses[i] = float32(r.ExpFloat64())
+			if i >= 40_000 {
 				losses[i] *= factor
 			}
 		}
@@ -338,7 +340,8 @@ func TestRoutineChanges(t *testing.T) {
 	for _, day := range []int{4000, 9000, 30_000} {
 		data := made(10*day, r)
 		for row := range data.rows() {
-			if data.numbers[2][row] = 0; row%day > day*2/3 { // the last third of each day is the night
+			data.numbers[2][row] = 0
+			if row%day > day*2/3 { // the last third of each day is the night
 				data.numbers[0][row] += 1.5
 				data.numbers[2][row] = 1
 			}

@@ -103,7 +103,8 @@ func (m *monitor) alarm(c *change) bool {
 // recovered adds a row, and reports whether the column has returned to its state before the alarm, so that r should be
 // restored. The return must have lasted for the given number of blocks.
 func (r *reference) recovered(v value, blocks int) bool {
-	if r.tally(v); r.rows < r.block {
+	r.tally(v)
+	if r.rows < r.block {
 		return false
 	}
 	defer r.clear()
@@ -113,7 +114,8 @@ func (r *reference) recovered(v value, blocks int) bool {
 		h := &r.shares[k]
 		similar = similar && math.Abs(r.scaled(k)-h.mean) < nearDeviations*r.unit(h)
 	}
-	if r.recurs = r.ended && changed; !similar {
+	r.recurs = r.ended && changed
+	if !similar {
 		r.similar, r.debt = 0, r.debt+seasonRatio
 		return false
 	}

@@ -197,7 +197,8 @@ func (s *series) begin() {
 	clear(s.known)
 	squares, blocks := make([]float64, n), float64(s.learn)
 	for i, v := range learned {
-		if s.tally(value{missing: v.x != v.x, x: v.x, word: v.word}); (i+1)%s.block != 0 {
+		s.tally(value{missing: v.x != v.x, x: v.x, word: v.word})
+		if (i+1)%s.block != 0 {
 			continue
 		}
 		for k := range s.shares {
@@ -247,7 +248,8 @@ func (s *series) tally(v value) {
 		s.count[outside]++
 	}
 	at, exact := slices.BinarySearch(s.edges, v.x)
-	if at *= 2; exact {
+	at *= 2
+	if exact {
 		at++
 	}
 	s.count[bins+at]++

@@ -67,7 +67,8 @@ func (c *copies) add(rec arrow.RecordBatch) {
 	)
 	hashes, sums := make([]uint64, rec.NumRows()), make([]uint64, rec.NumRows())
 	for k := range c.cells {
-		if seed := tidemill.Mix(uint64(k) + 1); k >= int(rec.NumCols()) {
+		seed := tidemill.Mix(uint64(k) + 1)
+		if k >= int(rec.NumCols()) {
 			clear(hashes)
 		} else if col := rec.Column(k); !feature.Keyed(col.DataType()) || reader.Keys(hashes, seed, col) != nil {
 			for i := range hashes {
@@ -128,7 +129,8 @@ func (c *copies) idColumn(distinct, copies int) (name string) {
 			continue
 		}
 		f := c.schema.Field(k)
-		if name = f.Name; f.Type.ID() == arrow.STRING || arrow.IsInteger(f.Type.ID()) {
+		name = f.Name
+		if f.Type.ID() == arrow.STRING || arrow.IsInteger(f.Type.ID()) {
 			break
 		}
 	}

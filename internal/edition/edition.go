@@ -3,7 +3,7 @@
 //
 //	if edition.LabelDelay.In(s.Rules) {
 //
-// No other package compares edition numbers; internal/lint checks that.
+// No other package compares edition numbers; internal/dev/lint checks that.
 //
 // A released edition never changes. To change how jobs learn or what they store, add a capability to the table, with the
 // number of the edition that is not released yet.

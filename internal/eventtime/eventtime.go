@@ -27,7 +27,8 @@ func Clock(s *tidemill.Spec, schema *arrow.Schema) *feature.Clock {
 	}
 	by := *s
 	for _, name := range names {
-		if by.Time.Column = name; name != "" && feature.Extend(&by, schema).HasField(name) {
+		by.Time.Column = name
+		if name != "" && feature.Extend(&by, schema).HasField(name) {
 			return feature.NewClock(&by, schema)
 		}
 	}

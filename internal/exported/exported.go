@@ -194,7 +194,8 @@ func (f *File) unpack(ctx context.Context, rest []byte) (err error) {
 		if !ok || int64(len(data)) != b.Bytes {
 			return damaged(fmt.Sprintf("entry %.200q is missing or has the wrong size", b.Name))
 		}
-		if delete(entries, b.Name); b.Kind == snapshot.KindSchema {
+		delete(entries, b.Name)
+		if b.Kind == snapshot.KindSchema {
 			schema = bytes.Clone(data)
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/snapshot"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 const sample = "../../serving/modelfile/testdata/fraud.tidemill"
@@ -35,7 +35,8 @@ func TestDamageIsRefused(t *testing.T) {
 	data := must(os.ReadFile(sample))
 	for at := range data {
 		want, flipped := tidemill.ErrCorrupt, bytes.Clone(data)
-		if flipped[at] ^= 1; at < len(magic) {
+		flipped[at] ^= 1
+		if at < len(magic) {
 			want = tidemill.ErrInvalid
 		}
 		for _, bad := range [][]byte{flipped, data[:at]} {

@@ -119,7 +119,8 @@ func lookedUp[T any](v value, of func(*vector) *[]T, find func(T) (int, bool)) f
 		out := resize(&to.Numbers, e.n)
 		for r, x := range (*of(from))[:e.n] {
 			k, ok := find(x)
-			if out[r] = float64(k); !ok || from.null[r] != 0 {
+			out[r] = float64(k)
+			if !ok || from.null[r] != 0 {
 				out[r] = math.NaN()
 			}
 		}

@@ -52,7 +52,8 @@ func TestBlocksKeepValues(t *testing.T) {
 		whole, none := columnOf(t, e, all)
 		for i := range int64(len(rows)) {
 			one, n := columnOf(t, e, all.NewSlice(i, i+1))
-			if none -= n; !array.SliceEqual(whole, i, i+1, one, 0, 1) {
+			none -= n
+			if !array.SliceEqual(whole, i, i+1, one, 0, 1) {
 				t.Fatalf("%.20s…: row %d is %s in the batch and %s alone", text, i, whole.ValueStr(int(i)), one.ValueStr(0))
 			}
 		}

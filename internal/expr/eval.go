@@ -125,7 +125,8 @@ func (e *Evaluator) runBlock(from, to int) bool {
 		}
 	}
 	for _, s := range e.p.steps {
-		if s(e); e.text > blockText {
+		s(e)
+		if e.text > blockText {
 			return false
 		}
 	}
@@ -252,7 +253,8 @@ func (v *vector) loadInts(arr arrow.Array) bool {
 		return converting(v.ints, a.Int8Values())
 	case *array.Uint64:
 		for i, x := range a.Uint64Values() {
-			if v.ints[i] = int64(x); x > math.MaxInt64 && v.null[i] == 0 {
+			v.ints[i] = int64(x)
+			if x > math.MaxInt64 && v.null[i] == 0 {
 				v.null[i] = isInvalid
 			}
 		}
@@ -289,7 +291,8 @@ func (v *vector) loadNumbers(arr arrow.Array) bool {
 			v.null[i] |= isNull
 		}
 		if x-x != 0 {
-			if v.nums[i] = 0; v.null[i] == 0 {
+			v.nums[i] = 0
+			if v.null[i] == 0 {
 				v.null[i] = isInvalid
 			}
 		}
@@ -321,7 +324,8 @@ func (v *vector) loadTexts(arr arrow.Array) bool {
 		return false
 	}
 	for i := range v.texts {
-		if v.texts[i] = ""; v.null[i] == 0 {
+		v.texts[i] = ""
+		if v.null[i] == 0 {
 			v.texts[i] = text(i)
 		}
 	}

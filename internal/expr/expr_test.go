@@ -17,8 +17,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func matches(s, pattern string) bool {

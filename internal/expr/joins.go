@@ -85,7 +85,8 @@ func (f *files) join(s *tidemill.Spec, sample arrow.RecordBatch, file string, co
 // values. describe returns it wrapped, so that it also counts the values that match no category.
 func (f *files) describe(in *trained.Input, v value, take func(*Evaluator, *trained.Values)) func(*Evaluator, *trained.Values) {
 	at, known := len(*f.joins), slices.Concat(in.Categories, in.Encoded)
-	if *f.joins = append(*f.joins, Join{Input: in.Name, Column: v.n.Name, Categorical: len(known) > 0}); len(known) == 0 {
+	*f.joins = append(*f.joins, Join{Input: in.Name, Column: v.n.Name, Categorical: len(known) > 0})
+	if len(known) == 0 {
 		return take
 	}
 	code := codes(known, v, f.former)
@@ -97,7 +98,8 @@ func (f *files) describe(in *trained.Input, v value, take func(*Evaluator, *trai
 			if e.regs[v.reg].null[r] != 0 || v.typ == VarChar && e.regs[v.reg].texts[r] == "" {
 				continue
 			}
-			if j.Values++; math.IsNaN(k) {
+			j.Values++
+			if math.IsNaN(k) {
 				j.Unknown++
 			}
 		}

@@ -156,7 +156,8 @@ func (n *Node) write(b *printer, outer int) {
 		b.WriteString("CASE")
 		first := 0
 		if n.Op == OpCaseOf {
-			if first = 1; b.short {
+			first = 1
+			if b.short {
 				b.WriteByte(' ')
 				arg(0, 0)
 			}

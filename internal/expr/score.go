@@ -169,7 +169,8 @@ func (b *builder) score(n *Node) value {
 			fail(n.At, "train with XGBoost 3.1 or later; if the column holds the codes 0, 1, 2 … themselves, "+b.files.remedy("name the columns after the file", "add --codes"),
 				"%s was a category in training, and the file does not store its values", v.n)
 		}
-		if take[i] = b.input(in, v); b.files.joins != nil {
+		take[i] = b.input(in, v)
+		if b.files.joins != nil {
 			take[i] = b.files.describe(in, v, take[i])
 		}
 	}
@@ -200,7 +201,8 @@ func (b *builder) score(n *Node) value {
 func inputsOf(m *trained.Model) string {
 	var names []string
 	for i, in := range m.Inputs {
-		if names = append(names, in.Name); in.Name == "" {
+		names = append(names, in.Name)
+		if in.Name == "" {
 			names[i] = fmt.Sprint("number ", i+1)
 		}
 	}
@@ -333,7 +335,8 @@ func (b *builder) input(in *trained.Input, v value) func(e *Evaluator, to *train
 		return func(e *Evaluator, to *trained.Values) {
 			from := &e.regs[v.reg]
 			for r, s := range from.texts[:e.n] {
-				if resize(&to.Texts, e.n)[r] = s; from.null[r] != 0 {
+				resize(&to.Texts, e.n)[r] = s
+				if from.null[r] != 0 {
 					to.Texts[r] = ""
 				}
 			}

@@ -80,7 +80,8 @@ func likeStep(x, y, to int) step {
 		a, b, z, null := binary(e, x, y, to, textsOf, bitsOf)
 		for i := range z {
 			matches, ok := like(a[i], b[i])
-			if z[i] = bit(matches); !ok && null[i] == 0 {
+			z[i] = bit(matches)
+			if !ok && null[i] == 0 {
 				null[i] = isInvalid
 			}
 		}

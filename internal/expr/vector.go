@@ -230,7 +230,8 @@ func roundInts(x, to int, places int64) step {
 		v, z, _ := unary(e, x, to, intsOf, intsOf)
 		copy(z, v)
 		for i := range z {
-			if half := by / 2; by > 1 {
+			half := by / 2
+			if by > 1 {
 				switch {
 				case z[i] < math.MinInt64+half || z[i] > math.MaxInt64-half: // rounding would overflow, so keep the value
 				case z[i] < 0:
@@ -247,7 +248,8 @@ func negInts(x, to int) step {
 	return func(e *Evaluator) {
 		v, z, null := unary(e, x, to, intsOf, intsOf)
 		for i := range z {
-			if z[i] = -v[i]; v[i] == math.MinInt64 && null[i] == 0 {
+			z[i] = -v[i]
+			if v[i] == math.MinInt64 && null[i] == 0 {
 				null[i] = isInvalid
 			}
 		}
@@ -258,7 +260,8 @@ func absInts(x, to int) step {
 	return func(e *Evaluator) {
 		v, z, null := unary(e, x, to, intsOf, intsOf)
 		for i := range z {
-			if z[i] = max(v[i], -v[i]); v[i] == math.MinInt64 && null[i] == 0 {
+			z[i] = max(v[i], -v[i])
+			if v[i] == math.MinInt64 && null[i] == 0 {
 				null[i] = isInvalid
 			}
 		}

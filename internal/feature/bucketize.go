@@ -208,7 +208,8 @@ func (p *Plan) appendSamples(dst []byte, w *Workspace, rows arrow.RecordBatch, i
 		if !finite(v) {
 			return dst, tidemill.Invalid("column %q holds a value that is not finite", "drop the rows that Check reports first", p.columns[f.col].Name)
 		}
-		if dst = putFloat(dst, v); p.weighs {
+		dst = putFloat(dst, v)
+		if p.weighs {
 			dst = putFloat(dst, float64(weights[k]))
 		}
 	}

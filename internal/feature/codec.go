@@ -148,7 +148,8 @@ func (s *State) append(dst []byte, form byte) []byte {
 			if form == formFull {
 				dst = putUint(dst, uint64(len(q.samples)))
 				for k, v := range q.samples {
-					if dst = putFloat(dst, v); s.plan.weighs {
+					dst = putFloat(dst, v)
+					if s.plan.weighs {
 						dst = putFloat(dst, q.weights[k])
 					}
 				}
@@ -172,7 +173,8 @@ func (s *State) append(dst []byte, form byte) []byte {
 				dst = putUint(dst, uint64(v.rows))
 				dst = putUint(dst, uint64(len(v.counts)))
 				for _, id := range slices.Sorted(maps.Keys(v.counts)) {
-					if dst = putU64(dst, id); s.plan.weighs {
+					dst = putU64(dst, id)
+					if s.plan.weighs {
 						dst = putFloat(dst, v.counts[id])
 					} else {
 						dst = putUint(dst, uint64(v.counts[id]))
@@ -274,7 +276,8 @@ func (s *State) readQuantile(r *reader, form byte, i int) error {
 		}
 		n := r.count(8, p.rows-1)
 		for range n {
-			if q.samples = append(q.samples, r.float()); s.plan.weighs {
+			q.samples = append(q.samples, r.float())
+			if s.plan.weighs {
 				q.weights = append(q.weights, r.weight())
 			}
 		}

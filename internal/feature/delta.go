@@ -110,7 +110,8 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 	r := reader{b: delta}
 	s.plan.readHeader(&r, formDelta)
 	if s.plan.starts {
-		if l := r.labels(s.batch); apply {
+		l := r.labels(s.batch)
+		if apply {
 			s.labels.merge(&l)
 		}
 	}
@@ -161,7 +162,8 @@ func (s *State) readDelta(delta []byte, apply bool) error {
 				v.counts = make(map[uint64]float64)
 			}
 			for range k {
-				if id := r.u64(); learn {
+				id := r.u64()
+				if learn {
 					v.counts[id] += w
 				}
 			}

@@ -174,7 +174,8 @@ func (l *label) read(dst []float32, w *Workspace, arr arrow.Array) error {
 // as 1, so rows from before the column was added keep their weight. A row that Check would reject is an error. If the
 // engine needs event times, Labels also fills in.Times.
 func (p *Plan) Labels(in *engine.Inputs, rows arrow.RecordBatch) error {
-	if in.Times = in.Times[:0]; p.timed {
+	in.Times = in.Times[:0]
+	if p.timed {
 		in.Times = p.Times(in.Times, rows)
 	}
 	w := p.borrow()

@@ -41,7 +41,8 @@ func Texts(dst [][]byte, null []bool, arr arrow.Array) error {
 		return err
 	}
 	for i := range dst {
-		if dst[i], null[i] = nil, true; arr.IsNull(i) {
+		dst[i], null[i] = nil, true
+		if arr.IsNull(i) {
 			continue
 		}
 		if k := index(i); k < 0 || k >= t.n {

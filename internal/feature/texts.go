@@ -30,7 +30,8 @@ func hashTexts(dst []uint64, seed uint64, data []byte, offs []int32) {
 			dst[i] = h ^ h>>28
 			continue
 		}
-		if dst[i] = empty; len(text) > 0 { // an empty text gets the precomputed hash; so does a null value, whose length is 0 too
+		dst[i] = empty
+		if len(text) > 0 { // an empty text gets the precomputed hash; so does a null value, whose length is 0 too
 			dst[i] = hashText(seed, text)
 		}
 	}

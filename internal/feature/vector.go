@@ -66,7 +66,8 @@ func (c *checker) vector(path string, f *tidemill.FeatureSpec, r role, cl class)
 	default:
 		c.lengths[f.Column] = f.Length
 		t := c.schema.Field(findColumn(c.schema, f.Column, 0)).Type
-		if fixed, ok := t.(*arrow.FixedSizeListType); !numericList(t) {
+		fixed, ok := t.(*arrow.FixedSizeListType)
+		if !numericList(t) {
 			c.add(at, "leave it out", "column %q has type %s, and a vector is a list of numbers", f.Column, t)
 		} else if ok && int(fixed.Len()) != f.Length {
 			c.add(at, "leave it out", "column %q has %d numbers in each row, not %d", f.Column, fixed.Len(), f.Length)

@@ -76,7 +76,8 @@ func pastOf(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, cut tidem
 	for range cut {
 		pages := plan.Pages()
 		pages.WholeSums = m.Format == snapshot.WholeSumsFormat
-		if r.past.Pages = append(r.past.Pages, pages); m.Spec.Train.Lanes > 0 {
+		r.past.Pages = append(r.past.Pages, pages)
+		if m.Spec.Train.Lanes > 0 {
 			break
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/foreign/forest"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // plainly is the reference implementation: it traverses a tree for one row, applying each node's test directly.
@@ -38,7 +38,8 @@ func plainly(t *forest.Trees, at int32, x []float64) int32 {
 				left = v > -1 && v < float64(64*len(set)) && set[int(v)/64]>>(int(v)%64)&1 == 1
 			}
 		}
-		if at = n.Right; left {
+		at = n.Right
+		if left {
 			at = n.Left
 		}
 	}
@@ -84,7 +85,8 @@ func TestWalksAsTestsSay(t *testing.T) {
 		n, width := r.IntN(80), 4
 		x := make([]float64, n*width)
 		for i := range x {
-			if x[i] = float64(r.IntN(9) - 4); r.IntN(4) == 0 {
+			x[i] = float64(r.IntN(9) - 4)
+			if r.IntN(4) == 0 {
 				x[i] = []float64{math.NaN(), math.Inf(1), math.Inf(-1), 0.5, 70}[r.IntN(5)]
 			}
 		}
@@ -95,7 +97,8 @@ func TestWalksAsTestsSay(t *testing.T) {
 			for _, root := range trees.Roots {
 				leaf := trees.Nodes[plainly(trees, root, x[i*width:(i+1)*width])]
 				for _, w := range trees.Weights[leaf.Left:leaf.Right] {
-					if want[w.Output] += w.Value; trees.Narrow {
+					want[w.Output] += w.Value
+					if trees.Narrow {
 						want[w.Output] = float64(float32(want[w.Output]))
 					}
 				}

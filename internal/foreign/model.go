@@ -139,7 +139,8 @@ func Read(data []byte) (m *Model, err error) {
 
 // withComputer sets c as the implementation of m, and returns m.
 func (m *Model) withComputer(c computer) (*Model, error) {
-	if m.compute = c; m.former != nil && m.former.compute == nil {
+	m.compute = c
+	if m.former != nil && m.former.compute == nil {
 		_, _ = m.former.withComputer(c)
 	}
 	if t, ok := c.(*treeModel); ok {

@@ -88,7 +88,8 @@ func exactIDs(m *Model, cats value, data []byte) {
 	exact := all // UBJSON preserves integers, so only JSON needs a second decoding
 	var whole any
 	d := json.NewDecoder(bytes.NewReader(standardJSON(data)))
-	if d.UseNumber(); d.Decode(&whole) == nil {
+	d.UseNumber()
+	if d.Decode(&whole) == nil {
 		booster := dig(whole, "learner").at("gradient_booster")
 		if inner := booster.at("gbtree"); inner.v != nil {
 			booster = inner

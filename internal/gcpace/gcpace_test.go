@@ -37,7 +37,8 @@ func TestTheSettingFollowsTheHeap(t *testing.T) {
 		t.Helper()
 		setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
 		for end := time.Now().Add(time.Minute); ; runtime.GC() {
-			if metrics.Read(setting); setting[0].Value.Uint64() == want {
+			metrics.Read(setting)
+			if setting[0].Value.Uint64() == want {
 				return
 			}
 			if time.Now().After(end) {

@@ -24,7 +24,8 @@ func Follow(ctx context.Context, entries <-chan lease.Entry, member string, all 
 		case <-ctx.Done():
 			return
 		case next, ok := <-entries:
-			if e = next; !ok {
+			e = next
+			if !ok {
 				return
 			}
 		}
@@ -39,7 +40,8 @@ func Follow(ctx context.Context, entries <-chan lease.Entry, member string, all 
 			log.Error("a job record cannot be read", "key", e.Key, "err", err)
 			continue
 		}
-		if named[e.Key] = true; tidemill.JobOver(a.State) {
+		named[e.Key] = true
+		if tidemill.JobOver(a.State) {
 			delete(named, e.Key)
 		}
 		for _, c := range to {

@@ -182,7 +182,8 @@ func (j *Join) Advance(now int64) {
 	j.forget()
 	j.line.advance(j.origin, j.clock)
 	j.silent = j.line.silent()
-	if j.frequent = j.cfg.Silence <= j.cfg.Within; j.cfg.Silence == 0 {
+	j.frequent = j.cfg.Silence <= j.cfg.Within
+	if j.cfg.Silence == 0 {
 		j.frequent = j.line.frequent()
 	}
 }
@@ -325,7 +326,8 @@ func (j *Join) ahead(s *source, t int64, following []int64) bool {
 	// Times that were written without their time zone may all be hours ahead of the wall clock. So t is also compared
 	// with the times of the partition's last events, which have the same offset. These are out of date after a pause in
 	// the topic, so the tolerance is a day while few events follow.
-	if tolerance = min(tolerance, hour); len(following) < ClockRows {
+	tolerance = min(tolerance, hour)
+	if len(following) < ClockRows {
 		tolerance = day
 	}
 	return s.tail > -farthest && t > max(j.now, s.tail)+j.cfg.Slack+tolerance

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 const monday = 20_514 * day // Monday, 2026-03-02
@@ -110,7 +110,8 @@ func TestLengthOfGapThatIsDetected(t *testing.T) {
 			missed++
 		}
 	}
-	if t.Logf("%d of %d gaps were missed", missed, runs); missed > runs/100 {
+	t.Logf("%d of %d gaps were missed", missed, runs)
+	if missed > runs/100 {
 		t.Errorf("seed %d: too many", seed)
 	}
 }
@@ -161,7 +162,8 @@ func TestEventsThatAreLeftOut(t *testing.T) {
 	if got, want := j.Decide(0, times, len(times), true), []Verdict{Ahead, Write, Untimed, Ahead, Write, Write, Write, Write, Write, Write, Write}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if j.Advance(monday + end); j.Verdict(monday+5*hour+40*minute) != Write || j.Verdict(monday+5*hour) != Late {
+	j.Advance(monday + end)
+	if j.Verdict(monday+5*hour+40*minute) != Write || j.Verdict(monday+5*hour) != Late {
 		t.Error("an event may be late by one window, and no more")
 	}
 }
@@ -192,7 +194,8 @@ func TestOddLabels(t *testing.T) {
 	if s.Of(0, 0) != 1 || s.Of(1, 0) != 0 || s.Of(2, 0) != 0 {
 		t.Error("only a matching label within the window counts")
 	}
-	if s.Forget(100); s.Odd() != (Odd{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
+	s.Forget(100)
+	if s.Odd() != (Odd{Early: 1, Outside: 1, Lone: 1}) || len(s.byKey) != 0 {
 		t.Errorf("%+v, %d keys are left", s.Odd(), len(s.byKey))
 	}
 }

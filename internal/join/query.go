@@ -91,7 +91,8 @@ func (s *Set) Results(key arrow.Array, times []int64) ([]float64, error) {
 	}
 	none := (&Set{Function: s.Function}).Of(0, 0)
 	for i, t := range times {
-		if results[i] = none; key.IsValid(i) && t != NoTime {
+		results[i] = none
+		if key.IsValid(i) && t != NoTime {
 			results[i] = s.Of(keys[i], t)
 		}
 	}

@@ -53,7 +53,8 @@ func (r *Reader) Next() byte {
 
 // End returns an error if anything but white space remains.
 func (r *Reader) End() error {
-	if r.Next(); r.pos < len(r.data) {
+	r.Next()
+	if r.pos < len(r.data) {
 		return r.Fail("more text after the value")
 	}
 	return nil
@@ -298,7 +299,8 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 	}
 	if at() == '.' {
 		whole = false
-		if r.pos++; !digits() {
+		r.pos++
+		if !digits() {
 			return nil, false, r.Fail("a digit is expected")
 		}
 	}

@@ -51,7 +51,8 @@ func readInts(r *Reader, runs bool) (any, error) {
 	all := make([]int64, 0, 8)
 	err := r.Array(func(int) error {
 		x, err := r.Int()
-		if all = append(all, x); err == nil && runs {
+		all = append(all, x)
+		if err == nil && runs {
 			all = r.AppendIntRun(all, math.MinInt64, math.MaxInt64)
 		}
 		return err
@@ -63,7 +64,8 @@ func readTexts(r *Reader, runs bool) (any, error) {
 	text, ends := []byte(nil), make([]int32, 0, 8)
 	err := r.Array(func(int) (err error) {
 		text, err = r.AppendText(text)
-		if ends = append(ends, int32(len(text))); err == nil && runs {
+		ends = append(ends, int32(len(text)))
+		if err == nil && runs {
 			text, ends = r.AppendTextRun(text, ends)
 		}
 		return err

@@ -233,7 +233,8 @@ func (g *Gemm) multiplyPanels(c, a []float32, b *Panels, m int, bias []float32, 
 				end.start = bias
 			}
 			if l+kb == k {
-				if end.relu = relu; y != nil {
+				end.relu = relu
+				if y != nil {
 					end.y = y[i*n:]
 				}
 			}

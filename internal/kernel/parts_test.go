@@ -113,7 +113,8 @@ func ordered(level Level, c []float32, m, n, k int, a, b func(i, j int) float32)
 		for j := range n {
 			s := c[i*n+j]
 			for l := range k {
-				if x, y := a(i, l), b(l, j); level == Generic {
+				x, y := a(i, l), b(l, j)
+				if level == Generic {
 					s += float32(x * y)
 				} else {
 					s = fma(x, y, s)

@@ -152,7 +152,8 @@ func probeRows(rows []int32, lines []*Line, hashes []uint64) {
 
 func probeCells(weights []*float32, c *Cells, rows []int32) {
 	for i, row := range rows {
-		if weights[i] = nil; row >= 0 {
+		weights[i] = nil
+		if row >= 0 {
 			weights[i] = (*float32)(unsafe.Add(c.At(int(row)), 8))
 		}
 	}

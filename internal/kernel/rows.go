@@ -210,12 +210,14 @@ func (l Level) SumGroups(dst, src []float32, g *Groups, from, to, width int) {
 		if last {
 			i = ^i
 		}
-		if row := src[int(i)*width:][:width]; first {
+		row := src[int(i)*width:][:width]
+		if first {
 			copy(dst, row)
 		} else {
 			l.Add(dst[:width], row)
 		}
-		if first = last; last {
+		first = last
+		if last {
 			dst = dst[width:]
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/ingest"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/cli/learn"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/produce"
 	"github.com/tidemill/tidemill/internal/tableload"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {

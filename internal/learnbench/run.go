@@ -113,7 +113,8 @@ func (b *benchmark) install(ctx context.Context) (err error) {
 	for _, s := range b.Systems {
 		locks = append(locks, locksOf(s)...)
 	}
-	if slices.Sort(locks); len(locks) == 0 {
+	slices.Sort(locks)
+	if len(locks) == 0 {
 		return nil
 	}
 	if b.env, err = peerenv.SetUp(ctx, b.Venv, b.Python, filepath.Join(b.Dir, "scripts"), slices.Compact(locks), b.Say); err != nil {

@@ -491,7 +491,8 @@ func TestSessionWithChangingTTL(t *testing.T) {
 		<-a.Acquired()
 		b, _ := start(t, t.Context(), store, "b")
 		way.mode.Store(refuse)
-		if <-time.After(50 * time.Second); !a.Valid() || closed(b.Acquired()) {
+		<-time.After(50 * time.Second)
+		if !a.Valid() || closed(b.Acquired()) {
 			t.Fatal("a lease of a minute did not outlast 50 s")
 		}
 		way.mode.Store(fine)
@@ -502,7 +503,8 @@ func TestSessionWithChangingTTL(t *testing.T) {
 		lasts.Store(int64(ttl))
 		way.mode.Store(mute)
 		shortened := time.Now()
-		if <-b.Acquired(); a.Valid() || time.Since(shortened) > 2*ttl {
+		<-b.Acquired()
+		if a.Valid() || time.Since(shortened) > 2*ttl {
 			t.Errorf("the lease changed hands after %v; the former holder trusts it: %v", time.Since(shortened), a.Valid())
 		}
 		if err := <-done; !errors.Is(err, tidemill.ErrFenced) {

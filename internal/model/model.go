@@ -151,7 +151,8 @@ func Plans(spec *tidemill.Spec, schema *arrow.Schema) (*feature.Plan, *windowed.
 		if err != nil {
 			return nil, nil, err
 		}
-		if schema = m.Schema(); len(m.Made()) > 0 {
+		schema = m.Schema()
+		if len(m.Made()) > 0 {
 			memory = m
 		}
 	}
@@ -174,8 +175,11 @@ func (m *Model) chooseRules() (err error) {
 		if m.Dense, err = optimizer("optimizer.dense", spec.Optimizer.Dense); err != nil {
 			return err
 		}
-	} else if m.Dense.Rule = learner.TensorRule(0); m.Plan.Learns() {
-		return tidemill.Invalid("architecture %s scales and buckets columns by itself", "remove standardize, quantiles and learn_rows from the features", spec.Architecture.Kind)
+	} else {
+		m.Dense.Rule = learner.TensorRule(0)
+		if m.Plan.Learns() {
+			return tidemill.Invalid("architecture %s scales and buckets columns by itself", "remove standardize, quantiles and learn_rows from the features", spec.Architecture.Kind)
+		}
 	}
 	average := spec.Optimizer.Average != nil
 	rows := average && !spec.Optimizer.Average.Dense

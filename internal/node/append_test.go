@@ -33,7 +33,8 @@ func appendPort(t *testing.T, cfg Config, ip net.IP) (post func(topic string, st
 		for i := 0; i < len(header); i += 2 {
 			r.Header.Set(header[i], header[i+1])
 		}
-		if r.TLS = state; r.Header.Get("Host") != "" {
+		r.TLS = state
+		if r.Header.Get("Host") != "" {
 			r.Host = r.Header.Get("Host")
 		}
 		w := httptest.NewRecorder()

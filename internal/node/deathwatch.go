@@ -50,7 +50,8 @@ func (v *deathWatch) run(ctx context.Context) error {
 	others, caughtUp := map[string]bool{}, false
 	for e := range entries {
 		id := strings.TrimPrefix(e.Key, wire.MemberPrefix)
-		if caughtUp = caughtUp || e.Key == ""; e.Deleted {
+		caughtUp = caughtUp || e.Key == ""
+		if e.Deleted {
 			delete(others, id)
 		} else if e.Key != "" && id != v.own {
 			others[id] = true

@@ -92,7 +92,8 @@ func (n *Node) watchDevices(ctx context.Context, s *lease.Session, m tidemill.Me
 			wait = deviceRest
 		}
 		for found := false; !found; wait = min(3*wait, deviceRestMost) {
-			if retry.Sleep(ctx, wait); ctx.Err() != nil {
+			retry.Sleep(ctx, wait)
+			if ctx.Err() != nil {
 				return
 			}
 			found = model.FindGPUs()

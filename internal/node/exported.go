@@ -56,7 +56,8 @@ func serveFile(ctx context.Context, cfg Config, path string, ready func(tidemill
 	var down closers
 	defer func() { down.run() }()
 	n, err := standalone(ctx, cfg, f, &down)
-	if f.Close(); err != nil {
+	f.Close()
+	if err != nil {
 		return err
 	}
 	listening, stop := context.WithCancel(context.WithoutCancel(ctx))

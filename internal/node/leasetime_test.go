@@ -51,7 +51,8 @@ func TestLeaseTimeIsTheClusters(t *testing.T) {
 		running := agree(worker, 0, 3)
 		go func() { _ = running.followLease(t.Context()) }()
 		agree(stream, 10, 10)
-		if synctest.Wait(); running.leaseTime.own() != 10*time.Second {
+		synctest.Wait()
+		if running.leaseTime.own() != 10*time.Second {
 			t.Errorf("a running node keeps a lease of %v", running.leaseTime.own())
 		}
 		agree(stream, 0, 10)
@@ -80,7 +81,8 @@ func TestLoneLease(t *testing.T) {
 		var l leaseTime
 		expect := func(want time.Duration) {
 			t.Helper()
-			if synctest.Wait(); l.own() != want {
+			synctest.Wait()
+			if l.own() != want {
 				t.Fatalf("a lease of %v, want %v", l.own(), want)
 			}
 		}

@@ -33,7 +33,8 @@ import (
 func (n *Node) runSessions(ctx context.Context) error {
 	first := true
 	for ctx.Err() == nil {
-		if n.awaitOwnStream(ctx); ctx.Err() != nil {
+		n.awaitOwnStream(ctx)
+		if ctx.Err() != nil {
 			break
 		}
 		m := tidemill.Member{ID: n.cfg.ID + "-" + nonce(4), Addr: n.info.RPC}

@@ -19,8 +19,8 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/rpc"
-	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/serving"
 )
 
@@ -248,7 +248,8 @@ func TestWhoMayCallWhat(t *testing.T) {
 					err := call(t, conn, m)
 					want := tidemill.ErrUnavailable // the TLS handshake fails
 					if open && name == "no certificate" {
-						if want = tidemill.ErrDenied; slices.Contains(who, rpc.Anyone) {
+						want = tidemill.ErrDenied
+						if slices.Contains(who, rpc.Anyone) {
 							want = nil
 						}
 					}

@@ -41,7 +41,8 @@ func TestReachCore(t *testing.T) {
 	if step(time.Second) || step(reachedAfter-time.Second) || !step(time.Second) {
 		t.Fatal("a member counts as reached at the wrong time")
 	}
-	if step(time.Second); len(c.peers) != 0 {
+	step(time.Second)
+	if len(c.peers) != 0 {
 		t.Errorf("still watched: %v", c.peers)
 	}
 	up, wanted = false, map[string]string{"p": "10.0.0.4:7947"}
@@ -62,11 +63,13 @@ func TestCalls(t *testing.T) {
 	for id, want := range map[string][]string{"w": {"p", "t"}, "t": {"p", "w"}, "p": nil} {
 		var got []string
 		for to, addr := range calls(m(id), a) {
-			if got = append(got, to); addr != to+":1" {
+			got = append(got, to)
+			if addr != to+":1" {
 				t.Errorf("%s calls %s at %s", id, to, addr)
 			}
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("%s calls %v, want %v", id, got, want)
 		}
 	}

@@ -83,7 +83,8 @@ func (n *Node) startBroker(ctx context.Context, down *closers) (*nats.Conn, erro
 		}
 		cfg.TLS, cfg.Allow = tls, streamPermissions
 	}
-	if diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk).Give(); diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
+	diskspace.NewReserve(n.cfg.DataDir, n.cfg.MaxDisk).Give()
+	if diskspace.NewQuota(n.cfg.DataDir, n.cfg.MaxDisk).Short() {
 		switch err := n.freeSpaceAtStart(ctx, cfg); {
 		case errors.Is(err, errStillOpen):
 			return nil, err
@@ -187,7 +188,8 @@ func (n *Node) updateGossip(change func(*cluster.Member)) error {
 	defer n.gossipMu.Unlock()
 	m := n.cluster.Self()
 	was := m
-	if change(&m); reflect.DeepEqual(m, was) {
+	change(&m)
+	if reflect.DeepEqual(m, was) {
 		return nil
 	}
 	return n.cluster.Update(m)

@@ -118,7 +118,8 @@ func (n *Node) checkSoleHost(ctx context.Context) error {
 			return ctx.Err()
 		}
 		there := preferred(others, members)
-		if greeted++; !natsResponds(ctx, there.Stream) {
+		greeted++
+		if !natsResponds(ctx, there.Stream) {
 			greeted = 0
 		}
 		if greeted > 2 || time.Since(began) > forgetsWithin { // by now gossip would have dropped a dead host
@@ -237,7 +238,8 @@ func (n *Node) watchForRivalHost(ctx context.Context) error {
 			}
 			continue
 		}
-		if lost++; !natsResponds(ctx, first.Stream) {
+		lost++
+		if !natsResponds(ctx, first.Stream) {
 			lost = 0
 		}
 		if lost > 4 {
@@ -379,7 +381,8 @@ func (n *Node) switchHost(m cluster.Member, all []cluster.Member) (later bool, e
 		info := n.Info()
 		info.Stream = "nats://" + m.Stream
 		err := writeInfo(n.cfg.DataDir, info)
-		if n.setStream(info.Stream); err != nil {
+		n.setStream(info.Stream)
+		if err != nil {
 			return false, err
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
 	"github.com/tidemill/tidemill/internal/cluster"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 func TestPreferred(t *testing.T) {

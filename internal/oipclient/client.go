@@ -201,13 +201,15 @@ func (c *Client) Explain(ctx context.Context, model, version string, columns []s
 			col.Release()
 		}
 	}()
-	if last := len(outputs) - 1; detail >= OfWords {
+	if detail >= OfWords {
+		last := len(outputs) - 1
 		if e.Words, err = decodeWords(raw[last], int(rows.NumRows())); err != nil {
 			return nil, err
 		}
 		outputs = outputs[:last]
 	}
-	if last := len(outputs) - 1; detail >= OfColumns {
+	if detail >= OfColumns {
+		last := len(outputs) - 1
 		parameter := func(name string) string { return outputs[last].Parameters[name].GetStringParam() }
 		if e.Contributions, err = newContributions(parameter, raw[last], int(rows.NumRows()), e.Outputs); err != nil {
 			return nil, err
@@ -352,7 +354,8 @@ func answer(resp *servingpb.ModelInferResponse) (Answer, error) {
 func elements(l array.ListLike) (values arrow.Array, width int64, lengths string, err error) {
 	parts, each := []arrow.Array{array.NewSlice(l.ListValues(), 0, 0)}, make([]string, l.Len())
 	for i := range each {
-		if each[i] = "-1"; l.IsValid(i) {
+		each[i] = "-1"
+		if l.IsValid(i) {
 			lo, hi := l.ValueOffsets(i)
 			parts, each[i], width = append(parts, array.NewSlice(l.ListValues(), lo, hi)), strconv.FormatInt(hi-lo, 10), max(width, hi-lo)
 		}

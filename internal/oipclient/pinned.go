@@ -90,7 +90,8 @@ func (p *Pinned) Answered(version int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.Version == Unresolved {
-		if p.Version = version; version > 0 {
+		p.Version = version
+		if version > 0 {
 			p.name = strconv.FormatInt(version, 10)
 		}
 	}

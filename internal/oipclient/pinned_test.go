@@ -36,7 +36,8 @@ func (r *replica) Invoke(_ context.Context, _ string, request, reply any, _ ...g
 		if !r.holds && strings.HasPrefix(req.Version, holdPrefix) {
 			return tidemill.Invalid("version %q", "give a number", req.Version)
 		}
-		if r.renewals.Add(1); r.holds {
+		r.renewals.Add(1)
+		if r.holds {
 			reply.(*servingpb.ModelMetadataResponse).Parameters = map[string]*servingpb.InferParameter{
 				"version": {ParameterChoice: &servingpb.InferParameter_Int64Param{Int64Param: r.versions[0]}},
 			}

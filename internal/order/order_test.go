@@ -236,7 +236,8 @@ func TestRoundsAreTheBatchesOfOnePartition(t *testing.T) {
 		}
 		sum := int64(0)
 		for i := range r.Lanes {
-			if sum += r.Step(i); r.Step(i) < 1 || r.Step(i) > int64(spec.Batch) {
+			sum += r.Step(i)
+			if r.Step(i) < 1 || r.Step(i) > int64(spec.Batch) {
 				t.Fatalf("lane %d of %+v pushes %d rows", i, r, r.Step(i))
 			}
 		}

@@ -28,7 +28,8 @@ func (p Picks) First() (partition int, n int64, rest Picks) {
 	if size <= 0 || head > math.MaxInt32 {
 		return 0, 0, nil
 	}
-	if p = p[size:]; head&1 == 0 {
+	p = p[size:]
+	if head&1 == 0 {
 		return int(head >> 1), 1, p
 	}
 	count, size := binary.Uvarint(p)
@@ -180,7 +181,8 @@ func (q *Queue) Take(rows int64) Span {
 		if q.taken += k; q.taken < n {
 			break
 		}
-		if q.taken, q.picks[0] = 0, rest; len(rest) == 0 {
+		q.taken, q.picks[0] = 0, rest
+		if len(rest) == 0 {
 			q.picks[0], q.picks = nil, q.picks[1:]
 		}
 	}

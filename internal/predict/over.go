@@ -103,7 +103,8 @@ func (m *Model) fillUpdated(f *snapshot.VersionFiles, prev, stored *Model) error
 		}
 	}
 	m.rootCut = root.rootCut
-	if m.borrow(root.borrowed...); root.allocator != nil {
+	m.borrow(root.borrowed...)
+	if root.allocator != nil {
 		m.borrow(root.allocator)
 	}
 	newest := update{cut: f.Version.Cut}

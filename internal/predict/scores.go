@@ -22,7 +22,8 @@ func (s *Scorer) Scores(dst []float64, rows arrow.RecordBatch) ([]float64, error
 	spec, k := s.m.Spec(), s.m.Outputs()
 	if k > 1 || spec.Label.Type == tidemill.Regression || spec.Architecture.Kind == tidemill.Graph || engine.Loss(spec) != engine.LossLogistic {
 		values := make([]float32, s.in.N*k)
-		if s.step.Predict(values, s.derived, s.lookups, &s.params); s.step.Err() != nil {
+		s.step.Predict(values, s.derived, s.lookups, &s.params)
+		if s.step.Err() != nil {
 			return dst, s.step.Err()
 		}
 		return appendScores(dst, values, k, spec.Label.Type == tidemill.Regression), nil

@@ -44,8 +44,10 @@ func TestGather(t *testing.T) {
 		for i, id := range ids {
 			want := make([]float32, dim)
 			row := slices.Index(f.IDs, id)
-			if s := tidemill.ShardOf(id, shards); row < 0 && maxRows == n/2 {
-				if id = sparse.FallbackID(s); s == 1 {
+			s := tidemill.ShardOf(id, shards)
+			if row < 0 && maxRows == n/2 {
+				id = sparse.FallbackID(s)
+				if s == 1 {
 					row = n - 1
 				}
 			}
@@ -76,7 +78,8 @@ func TestUnsortedRows(t *testing.T) {
 	f := frozen(100, 1, 0)
 	slices.Reverse(f.IDs)
 	got := make([]float32, 100)
-	if tableOf(t, f, 1).gather(got, f.IDs); !slices.Equal(got, f.Weights) {
+	tableOf(t, f, 1).gather(got, f.IDs)
+	if !slices.Equal(got, f.Weights) {
 		t.Errorf("the rows are %v", got)
 	}
 	f.IDs[99] = f.IDs[0]
@@ -108,7 +111,8 @@ func TestRowsOverRows(t *testing.T) {
 			changed := map[uint64][]float32{sparse.FallbackID(1): {r.Float32(), 1}}
 			for range n {
 				id := tidemill.Mix(r.Uint64N(ids))
-				if changed[id] = []float32{r.Float32(), r.Float32()}; expires && r.IntN(4) == 0 {
+				changed[id] = []float32{r.Float32(), r.Float32()}
+				if expires && r.IntN(4) == 0 {
 					changed[id] = nil
 				}
 			}
@@ -133,7 +137,8 @@ func TestRowsOverRows(t *testing.T) {
 			whole := load(files(all), nil).tables[0]
 			got, want := make([]float32, dim*len(asked)), make([]float32, dim*len(asked))
 			m.tables[0].gather(got, asked)
-			if whole.gather(want, asked); !slices.Equal(got, want) || !slices.Equal(m.tables[0].full, whole.full) {
+			whole.gather(want, asked)
+			if !slices.Equal(got, want) || !slices.Equal(m.tables[0].full, whole.full) {
 				t.Fatalf("with at most %d rows, the table differs at cut %d; full shards: %v, want %v", maxRows, cut, m.tables[0].full, whole.full)
 			}
 		}

@@ -13,8 +13,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source/nats"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // These environment variables make a child process of the test produce a file until it is killed.

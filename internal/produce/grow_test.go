@@ -6,8 +6,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source/mem"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // An interrupted input that resumes after its topic has grown keeps its original partitions for every row. An input

@@ -10,9 +10,9 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/mem"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 var numberedSchema = arrow.NewSchema([]arrow.Field{

@@ -12,10 +12,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/colname"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/mem"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func infoOf(t testing.TB, s source.Stream) source.Info {
@@ -50,7 +50,8 @@ func TestRepeatedRequestAddsEachRowOnce(t *testing.T) {
 			if _, err := Append(t.Context(), broken, cfg, req); err != nil && !errors.Is(err, errLost) {
 				r.Fatal(err)
 			}
-			if cfg.Partitions = 0; rapid.Bool().Draw(r, "grow") {
+			cfg.Partitions = 0
+			if rapid.Bool().Draw(r, "grow") {
 				partitions++
 				top, err := s.Open(t.Context(), "t")
 				if err != nil || top.Grow(t.Context(), partitions) != nil {
@@ -142,7 +143,8 @@ func TestConcurrentRequests(t *testing.T) {
 	all.Wait()
 	parts := ids(t, s, "t")
 	for p := range parts {
-		if slices.Sort(parts[p]); len(parts[p]) == 0 {
+		slices.Sort(parts[p])
+		if len(parts[p]) == 0 {
 			t.Errorf("partition %d has no row", p)
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/mem"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // A value that its column's type would alter is refused, in a request and in a file, as JSON and as CSV.

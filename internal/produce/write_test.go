@@ -14,11 +14,11 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill/internal/broker"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/mem"
 	"github.com/tidemill/tidemill/internal/source/nats"
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // numberedRows returns the rows [from, to) of the test input, whose ids are their row numbers.

@@ -228,7 +228,8 @@ func (f Format) Unpack(w, src []float32) {
 	case Int8:
 		scale := src[0]
 		for i := range w {
-			if w[i] = scale; scale == scale {
+			w[i] = scale
+			if scale == scale {
 				w[i] = scale * float32(int8(math.Float32bits(src[1+i/4])>>(i%4*8)))
 			}
 		}

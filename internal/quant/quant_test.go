@@ -88,7 +88,8 @@ func TestPackedIsRounded(t *testing.T) {
 				}
 				packed, out := make([]float32, f.Words(len(r))), make([]float32, len(r))
 				f.Pack(packed, r)
-				if f.Unpack(out, packed); !slices.Equal(bits(out), bits(r)) {
+				f.Unpack(out, packed)
+				if !slices.Equal(bits(out), bits(r)) {
 					t.Fatalf("%d: %v packed and unpacked is %v", f, r, out)
 				}
 			}
@@ -132,7 +133,8 @@ func TestNaN(t *testing.T) {
 		f.Round(w, 7)
 		packed, out := make([]float32, f.Words(3)), make([]float32, 3)
 		f.Pack(packed, w)
-		if f.Unpack(out, packed); out[1] == out[1] {
+		f.Unpack(out, packed)
+		if out[1] == out[1] {
 			t.Errorf("%d: NaN became %v", f, out[1])
 		}
 	}

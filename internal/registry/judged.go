@@ -59,7 +59,8 @@ func markedVersions(ctx context.Context, b *blob.Bucket, model string, versions 
 func Served(ctx context.Context, b *blob.Bucket, model string, serves *tidemill.Champion, current *tidemill.ServedLoss) (*tidemill.ServedLoss, error) {
 	var named, champion int64
 	if serves != nil {
-		if named = serves.Version; len(serves.Constant) == 0 {
+		named = serves.Version
+		if len(serves.Constant) == 0 {
 			champion = named
 		}
 	}

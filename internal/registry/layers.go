@@ -45,7 +45,8 @@ func (f *Files) list(ctx context.Context) (present []int64, newest int64, err er
 	}
 	known := make(map[int64][]storedFile, len(f.byVersion))
 	for _, v := range versions {
-		if newest = v.Number; v.Gone {
+		newest = v.Number
+		if v.Gone {
 			continue
 		}
 		present = append(present, v.Number)

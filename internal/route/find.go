@@ -235,7 +235,8 @@ func CheckLabel(s *tidemill.Spec, pipes []wire.PipeStatus) error {
 				return tidemill.Invalid("column %q reads %q, from which pipe %s computes the label, so it holds values that no request has",
 					"compute the label in the job instead; the window then holds only earlier rows whose labels have arrived", m.Name, inputs[at], p.Name)
 			}
-			if topic = p.Topic; p.Step.Kafka != nil {
+			topic = p.Topic
+			if p.Step.Kafka != nil {
 				break
 			}
 		}

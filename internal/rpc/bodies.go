@@ -134,7 +134,8 @@ func (c *bodyConn) Read(p []byte) (int, error) {
 	}
 	c.mu.Unlock()
 	if over {
-		if c.b.abortSlow(); c.b.held.Load() > c.b.limit {
+		c.b.abortSlow()
+		if c.b.held.Load() > c.b.limit {
 			c.cut(func(*reading) bool { return true }) // refuse only the calls on the connection that exceeds the limit
 		}
 	}

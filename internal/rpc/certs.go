@@ -181,7 +181,8 @@ func (cfg CertConfig) wanted() ([]Certificate, error) {
 	case len(roles) == 0 && cfg.Name == NodeCert:
 		roles = NodeRoles()
 	case len(roles) == 0:
-		if roles = []string{cfg.Name}; checkRole(cfg.Name) != nil {
+		roles = []string{cfg.Name}
+		if checkRole(cfg.Name) != nil {
 			return nil, tidemill.Invalid("certificate %q has no role", "give one of: "+strings.Join(Roles(), ", "), cfg.Name)
 		}
 	}

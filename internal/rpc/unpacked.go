@@ -39,7 +39,8 @@ func unpacked(d protoreflect.MessageDescriptor, b []byte, depth int) (n int64) {
 		case f == nil:
 		case kind == protowire.BytesType && f.Message() != nil:
 			n += messageBytes + fieldBytes*int64(f.Message().Fields().Len())
-			if inner, _ := protowire.ConsumeBytes(value); depth < maxDepth {
+			inner, _ := protowire.ConsumeBytes(value)
+			if depth < maxDepth {
 				n += unpacked(f.Message(), inner, depth+1)
 			}
 		case !f.IsList():

@@ -20,9 +20,9 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/engine/native"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // asChild is the environment variable that makes this test binary act as a child. Its value selects the behaviour.
@@ -230,7 +230,8 @@ func TestAnswersAreThoseOfThisProcess(t *testing.T) {
 				t.Fatalf("%d rows: losses %v, %v; %v", n, e.Losses, w.Losses, s.Err())
 			}
 		}
-		if s.Step(nil, nil, nil); !errors.Is(s.Err(), tidemill.ErrInvalid) {
+		s.Step(nil, nil, nil)
+		if !errors.Is(s.Err(), tidemill.ErrInvalid) {
 			t.Errorf("a step: %v", s.Err())
 		}
 	}

@@ -159,10 +159,12 @@ func try(in io.Reader) error {
 		}
 		loss = r.Losses[0]
 		begins = begins || slices.ContainsFunc(r.Losses, func(l float32) bool { return l-l == 0 })
-		if st.Evaluate(in, look, p); st.Err() != nil {
+		st.Evaluate(in, look, p)
+		if st.Err() != nil {
 			return st.Err()
 		}
-		if st.Predict(make([]float32, b.n*m.Engine.Outputs()), in, look, p); st.Err() != nil {
+		st.Predict(make([]float32, b.n*m.Engine.Outputs()), in, look, p)
+		if st.Err() != nil {
 			return st.Err()
 		}
 	}

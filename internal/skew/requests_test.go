@@ -10,8 +10,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/lease"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // client sends requests whose rows have the column "x" with some probability.
@@ -43,7 +43,8 @@ func TestNoNoticeByChance(t *testing.T) {
 		for _, c := range []client{{1, present, false}, {50, present, false}, {50, present, true}} {
 			var counter Counter
 			for i := range 100_000 / (1 + c.rows/10) {
-				if c.send(r, &counter); i%50 == 0 && lacks(&counter, present) {
+				c.send(r, &counter)
+				if i%50 == 0 && lacks(&counter, present) {
 					t.Fatalf("%+v: a notice after %d requests", c, i)
 				}
 			}

@@ -8,7 +8,7 @@ import (
 	"gocloud.dev/blob/memblob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // largeVersion returns a version with one table that spans several files and one that is too small for the memory pool.

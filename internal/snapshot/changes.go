@@ -254,7 +254,8 @@ func eachPage(ctx context.Context, b *blob.Bucket, info Blob, t TableLayout, f f
 func (e *exporter) merged(table int) sparse.Rows {
 	dim := e.files.Tables[table].Dim
 	changes := sparse.Merge(dim, e.changes[table], sparse.Heap{})
-	if e.changes[table] = nil; e.onlyDiffering {
+	e.changes[table] = nil
+	if e.onlyDiffering {
 		changes = changes.Differing(e.old[table])
 	}
 	runs := append(e.whole[table], changes, sparse.Rows{Dim: dim, Gone: e.vanished(table)})

@@ -86,7 +86,8 @@ func (d *differ) addUpTo(end int) error {
 	t := &d.new
 	d.out.IDs = append(d.out.IDs, t.IDs[d.at:end]...)
 	d.out.Weights = append(d.out.Weights, t.Weights[d.at*t.Dim:end*t.Dim]...)
-	if d.at = end; len(d.out.IDs) > max(len(t.IDs)/deltaShare, deltaFew) {
+	d.at = end
+	if len(d.out.IDs) > max(len(t.IDs)/deltaShare, deltaFew) {
 		return errNoDelta
 	}
 	return nil

@@ -210,7 +210,8 @@ func (e *exporter) weights(table int, ids []uint64, rows []float32) (sparse.Rows
 		}
 		CatchUp(w, t.Weight(row), t.AverageOf(row), e.decay, age)
 	}
-	if format, _ := quant.Parse(t.Values); e.pack && !t.Average {
+	format, _ := quant.Parse(t.Values)
+	if e.pack && !t.Average {
 		run = run.Packed(format)
 	}
 	return run, nil

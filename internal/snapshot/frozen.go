@@ -41,7 +41,8 @@ func (v *VersionFiles) allocate(blobs []Blob) ([]int, error) {
 		rows[at] += int(info.Rows)
 	}
 	for i, n := range rows {
-		if t := &v.Tables[i]; n > 0 {
+		t := &v.Tables[i]
+		if n > 0 {
 			t.IDs, t.Weights = v.Beside.Words(n), floatsOf(v.Beside.Words((n*t.Dim + 1) / 2))[:n*t.Dim]
 		}
 	}

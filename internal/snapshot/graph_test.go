@@ -21,7 +21,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // yieldingBucket is one caller's handle on an in-memory store. It yields before each access, so that the test can

@@ -15,7 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // TestLayers writes a sequence of incremental snapshots with changed and deleted rows, from one or two servers between
@@ -108,7 +108,8 @@ func TestLayers(t *testing.T) {
 				}
 			}
 			for range rng.IntN(60) {
-				if id := rng.Uint64N(1200); rng.IntN(3) > 0 {
+				id := rng.Uint64N(1200)
+				if rng.IntN(3) > 0 {
 					put(id)
 				} else if shard := tidemill.ShardOf(id, s.v); s.rows[0][shard][id] != nil {
 					delete(s.rows[0][shard], id)

@@ -18,7 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // TestRoundTrip writes random states in a random number of parts and in random order, and reads all or some shards

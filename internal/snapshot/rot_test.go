@@ -16,10 +16,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/inspect"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // rotStore calls snapshot.RotStore and adds the registry's files: a held version with decisions, a retired version,

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // TestSums hashes files of random lengths, some concurrently. Each result must equal the standard SHA-256 of the file.
@@ -42,7 +42,8 @@ func TestSums(t *testing.T) {
 				*page = append(*page, data...)
 				f.end(page, &got[k])
 				if k%7 == 0 {
-					if all.finish(); got[k] != want[k] {
+					all.finish()
+					if got[k] != want[k] {
 						t.Errorf("file %d of %d bytes, while others are written: %s, want %s", k, n, got[k], want[k])
 					}
 				}
@@ -52,7 +53,8 @@ func TestSums(t *testing.T) {
 		if err := g.Wait(); err != nil {
 			t.Fatal(err)
 		}
-		if all.finish(); got != want {
+		all.finish()
+		if got != want {
 			t.Errorf("together %v: hashes are others than one by one", together)
 		}
 		if all.waiting != 0 || len(all.files)+len(all.ended) != 0 {

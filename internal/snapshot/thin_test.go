@@ -16,9 +16,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/quant"
 	"github.com/tidemill/tidemill/internal/sparse"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // changingJob commits snapshots of one table whose rows change, expire and come back.
@@ -73,7 +73,8 @@ func (j *changingJob) commit(t rapid.TB, wholeOneIn int) *Manifest {
 			img.Clean, _ = ShardDigest(j.last.Parts, shard)
 			for id, row := range j.committed {
 				if sparse.ShardOf(id, j.v) == shard && (j.changed[id] || j.removed[id]) {
-					if img.Clean.SubRow(tidemill.Hash("t"), id, row); j.removed[id] {
+					img.Clean.SubRow(tidemill.Hash("t"), id, row)
+					if j.removed[id] {
 						img.Removed = append(img.Removed, id)
 					}
 				}
@@ -164,7 +165,8 @@ func TestThinVersionsEqualWholeOnes(t *testing.T) {
 			v := write()
 			if rng.IntN(4) == 0 { // the trainer died before the manifest was written, and another one starts from the store
 				check(b.Delete(ctx, "models/model/version/"+Number(number)+"/manifest.json"))
-				if cache = new(Cache); prev != nil {
+				cache = new(Cache)
+				if prev != nil {
 					prev, err = cache.Read(ctx, b, "model", number-1)
 					check(err)
 				}

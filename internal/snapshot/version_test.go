@@ -18,8 +18,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/snapshot/fileblob"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // testVersion returns a small version that contains every kind of data.

@@ -139,7 +139,8 @@ func readVersion(ctx context.Context, b *blob.Bucket, m *VersionManifest, how *B
 		return nil, err
 	}
 	for i, at := range begin {
-		if info := m.Blobs[i]; at > 0 {
+		info := m.Blobs[i]
+		if at > 0 {
 			if ids := v.Tables[v.table(info.Table)].IDs; ids[at-1] >= ids[at] {
 				return nil, Corrupt(info.Name, "its ids do not follow those of the previous blob")
 			}

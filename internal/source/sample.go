@@ -31,7 +31,8 @@ func Sample(ctx context.Context, topic Topic, info Info, most int64, f func(part
 			f(at.partition, b.Rows)
 			at.First, n = b.Range.Next, n-b.Rows.NumRows()
 		}
-		if lacking += n; n == 0 && at.First < at.Next {
+		lacking += n
+		if n == 0 && at.First < at.Next {
 			rest = append(rest, at)
 		}
 		return nil

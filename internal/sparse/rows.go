@@ -51,7 +51,8 @@ func (r Rows) Packed(f quant.Format) Rows {
 	for i := range r.IDs {
 		row := values[i*words:][:words]
 		f.Pack(row, r.packed(i))
-		if f.Unpack(back, row); !sameBits(back, r.packed(i)) {
+		f.Unpack(back, row)
+		if !sameBits(back, r.packed(i)) {
 			return r
 		}
 	}
@@ -69,12 +70,14 @@ func (r Rows) Differing(t *Table) Rows {
 		ids := r.IDs[first:min(first+Batch, len(r.IDs))]
 		missing := t.Lookup(old, ids)
 		for i := range ids {
-			if r.Format.Unpack(own, r.packed(first+i)); missing>>i&1 != 0 || !sameBits(own, old[i*r.Dim:][:r.Dim]) {
+			r.Format.Unpack(own, r.packed(first+i))
+			if missing>>i&1 != 0 || !sameBits(own, old[i*r.Dim:][:r.Dim]) {
 				keep = append(keep, uint32(first+i))
 			}
 		}
 	}
-	if out.IDs, out.Values = r.IDs, r.Values; len(keep) < len(r.IDs) {
+	out.IDs, out.Values = r.IDs, r.Values
+	if len(keep) < len(r.IDs) {
 		out.IDs, out.Values = make([]uint64, 0, len(keep)), make([]float32, 0, len(keep)*r.Words())
 		for _, i := range keep {
 			out.IDs, out.Values = append(out.IDs, r.IDs[i]), append(out.Values, r.packed(int(i))...)
@@ -198,7 +201,8 @@ func (r *Rows) take(c *cursor, end int) {
 		return
 	}
 	r.IDs = append(r.IDs, c.ids[c.at:end]...)
-	if words := r.Words(); c.rows.Format == r.Format {
+	words := r.Words()
+	if c.rows.Format == r.Format {
 		r.Values = append(r.Values, c.rows.Values[c.at*words:end*words]...)
 		return
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // TestSortByID sorts several distributions of ids: uniform, small, clustered in their high bytes with a few outliers,

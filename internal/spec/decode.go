@@ -144,7 +144,8 @@ func (d *decoder) value(path string, n ast.Node, v reflect.Value) {
 	if v.Type() == typeStandardize {
 		if s, ok := scalarOf(n); ok && s.plain && !isNull(n) {
 			on := reflect.New(reflect.TypeFor[bool]()).Elem()
-			if d.scalar(path, n, on); on.Bool() {
+			d.scalar(path, n, on)
+			if on.Bool() {
 				v.Set(reflect.ValueOf(&tidemill.Standardize{}))
 			} else {
 				d.raw[path] = true

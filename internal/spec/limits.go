@@ -105,7 +105,8 @@ func (s *shape) advance(t *token.Token) {
 		if awaited || top.flow == token.MappingStartType && top.keys == 0 && s.key > 0 {
 			s.empty++
 		}
-		if top.keys, s.column = 0, 0; t.Type != token.CollectEntryType && len(s.levels) > 1 {
+		top.keys, s.column = 0, 0
+		if t.Type != token.CollectEntryType && len(s.levels) > 1 {
 			s.levels = s.levels[:len(s.levels)-1]
 		}
 	case token.SequenceEntryType:

@@ -119,7 +119,8 @@ func Parse(data []byte, file string) (*Document, error) {
 	}
 	doc := &Document{Spec: &tidemill.Spec{}, File: file, places: map[string]tidemill.Place{"": {File: file, Line: 1, Column: 1}}}
 	d := decoder{doc: doc, left: allowanceOf(len(data)), raw: map[string]bool{}}
-	if d.spec(root); d.stopped() {
+	d.spec(root)
+	if d.stopped() {
 		return nil, joined(d.errs)
 	}
 	problems := append(zeros(doc), scores(doc)...)

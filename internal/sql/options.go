@@ -45,7 +45,8 @@ func (r *reader) options(s *statement) {
 		if !r.Is(",") {
 			r.Fail(r.Peek().At, "write a comma between two options, and ) after the last", "%s follows a value", r.Peek())
 		}
-		if r.Next(); r.Is(")") {
+		r.Next()
+		if r.Is(")") {
 			r.Fail(r.Peek().At, "leave the last comma out", "nothing follows the comma")
 		}
 	}

@@ -212,7 +212,8 @@ func TestGuide(t *testing.T) {
 				continue
 			}
 			end := " AS made, fraud AS label FROM payments"
-			if name, _, _ := strings.Cut(text, "("); strings.Contains(text, "OVER l") {
+			name, _, _ := strings.Cut(text, "(")
+			if strings.Contains(text, "OVER l") {
 				end += " WINDOW l AS (PARTITION BY card ORDER BY ts)"
 			} else if _, over := expr.Aggregate(name); over {
 				end = " OVER (PARTITION BY card ORDER BY ts RANGE BETWEEN INTERVAL '1' HOUR PRECEDING AND CURRENT ROW)" + end

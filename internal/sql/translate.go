@@ -419,7 +419,8 @@ func (t *Translation) write(r *reader, root *node) {
 	most := min(spec.MaxBytes, 1<<16+24*len(t.text)) // limit the YAML's size, because every item repeats the key columns of its window
 	line := func(o origin, format string, args ...any) {
 		t.lines = append(t.lines, line{o, b.Len()})
-		if fmt.Fprintf(&b, format+"\n", args...); b.Len() > most {
+		fmt.Fprintf(&b, format+"\n", args...)
+		if b.Len() > most {
 			r.Fail(o.at, "use fewer columns, or shorter names in PARTITION BY", "the job is larger than %d KiB when its windows are written out", most>>10)
 		}
 	}
@@ -483,7 +484,8 @@ func (t *Translation) place(line, column int) tidemill.Place {
 		escaped := false // an escaped character takes two characters in the YAML
 		for i := 0; i < column-1 && len(yaml) > 0; i++ {
 			r, size := utf8.DecodeRune(yaml)
-			if yaml = yaml[size:]; i < o.column-1 {
+			yaml = yaml[size:]
+			if i < o.column-1 {
 				continue
 			}
 			if !escaped {

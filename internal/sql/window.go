@@ -82,7 +82,8 @@ func (r *reader) frame(w *window, at int) {
 	}
 	r.Next()
 	between := r.Accept("BETWEEN")
-	if t = r.Peek(); r.Is("UNBOUNDED") {
+	t = r.Peek()
+	if r.Is("UNBOUNDED") {
 		r.Fail(t.At, "write INTERVAL '7' DAY PRECEDING, or as far as it matters", "a window without a bound would keep every row forever")
 	}
 	if r.Is("CURRENT") {
@@ -92,7 +93,8 @@ func (r *reader) frame(w *window, at int) {
 		r.Fail(t.At, "write INTERVAL '1' HOUR", "a window's length must be a time interval, not %s", t)
 	}
 	w.within = r.interval()
-	if t = r.Peek(); r.Is("FOLLOWING") {
+	t = r.Peek()
+	if r.Is("FOLLOWING") {
 		r.Fail(t.At, "write PRECEDING", "a window cannot include future rows")
 	}
 	r.Expect("PRECEDING", "write "+form)
@@ -100,7 +102,8 @@ func (r *reader) frame(w *window, at int) {
 		r.Expect("AND", "write "+form)
 		r.frameEnd(w)
 	}
-	if t = r.Peek(); r.Accept("EXCLUDE", "CURRENT", "ROW") {
+	t = r.Peek()
+	if r.Accept("EXCLUDE", "CURRENT", "ROW") {
 		w.exclude = t.At
 	} else if r.Is("EXCLUDE") {
 		r.Fail(t.At, "leave it out; only the window of a history has EXCLUDE CURRENT ROW", "there is no EXCLUDE %s", strings.ToUpper(r.PeekAt(1).Text))

@@ -146,7 +146,8 @@ func (w *writer) items() (options []setting) {
 		case len(f.Cross) > 0:
 		case m != nil && !w.made[m.Name]:
 			w.add(m)
-			if own = m.Name; f.Name != m.Name {
+			own = m.Name
+			if f.Name != m.Name {
 				renamed = append(renamed, setting{[]string{"features", m.Name, "name"}, expr.QuoteText(f.Name)})
 			}
 		case f.Name == f.Column:

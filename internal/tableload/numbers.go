@@ -71,7 +71,8 @@ func (t *Table) WriteNumbered(ctx context.Context, name string, label *tidemill.
 		}
 		return nil
 	})
-	if w.Flush(); err == nil {
+	w.Flush()
+	if err == nil {
 		err = w.Error()
 	}
 	if err == nil {

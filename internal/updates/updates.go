@@ -228,7 +228,8 @@ func (t *topic) add(batch arrow.RecordBatch) error {
 		}
 		feature.FillNulls(keys, column(batch, name), 0)
 		for i, key := range keys {
-			if r := &records[i]; k < len(t.candidates) {
+			r := &records[i]
+			if k < len(t.candidates) {
 				r.ids = append(r.ids, key)
 			} else {
 				r.inputs = tidemill.Mix(r.inputs ^ key)

@@ -34,7 +34,8 @@ func (p *Plan) planWindows(from Source, to Target) {
 			names, all = p.to.Memory.Made(), true
 		}
 	}
-	if p.dropPages = all; len(names) == 0 {
+	p.dropPages = all
+	if len(names) == 0 {
 		p.add(Carried, "windowed aggregates", "")
 		return
 	}

@@ -186,7 +186,8 @@ func (w *answerScratch) keep(p *Plan, a *Asked, group, k int, x *span, from, to 
 	for i := from; i < to; i++ {
 		at := w.at[(i-from)*(own+1):][:own+1]
 		for j, b := range at {
-			if pages[j] = nil; b != absent {
+			pages[j] = nil
+			if b != absent {
 				pages[j] = all[b:]
 			}
 		}
@@ -203,7 +204,8 @@ func (w *answerScratch) keep(p *Plan, a *Asked, group, k int, x *span, from, to 
 			if of.measure != k {
 				continue
 			}
-			if a.outputs[c].valid[i] = false; at[own] != absent {
+			a.outputs[c].valid[i] = false
+			if at[own] != absent {
 				a.outputs[c].keep(i, m, m.readWindow(&g.windows[of.window], pages[:own+1], x.first, x.tile, a.times[i]), a.times[i])
 			}
 		}

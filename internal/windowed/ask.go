@@ -71,7 +71,8 @@ func (p *Plan) Ask(a *Asked, partition int, rows arrow.RecordBatch, shards int) 
 		a.own[t] = len(a.IDs[t])
 	}
 	for k := range p.groups {
-		if a.begin[k] = len(a.before); p.groups[k].readsFirst() {
+		a.begin[k] = len(a.before)
+		if p.groups[k].readsFirst() {
 			p.listLabelPages(a, k, mix)
 		} else {
 			p.listOlderPages(a, k, mix)

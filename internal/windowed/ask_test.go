@@ -11,8 +11,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -51,7 +51,8 @@ func (s *fakeServer) answer(t *testing.T, a *windowed.Asked, partition int, rows
 		for _, id := range ids {
 			row, ok := s.rows[k][id]
 			if !ok {
-				if row = make([]float32, dim); len(s.rows[k]) >= s.most {
+				row = make([]float32, dim)
+				if len(s.rows[k]) >= s.most {
 					row[dim-1] = windowed.NoRoom
 				}
 			}

@@ -271,7 +271,8 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 		} else if !g.ids {
 			r.omitted = m.records.later
 		}
-		if r.wholeSums = m.WholeSums; i > 0 && p.dedups() {
+		r.wholeSums = m.WholeSums
+		if i > 0 && p.dedups() {
 			r.copies = &m.outputs[0]
 		}
 		if g.ids && !rows.Schema().HasField(g.by[0]) {
@@ -302,7 +303,8 @@ func (p *Plan) prepare(m *batchState, rows arrow.RecordBatch) error {
 	for i := range m.outputs {
 		c := &m.outputs[i]
 		c.typ = p.schema.Field(p.base + i).Type
-		if c.valid = resize(c.valid, n); p.groups[p.columns[i].group].history != nil {
+		c.valid = resize(c.valid, n)
+		if p.groups[p.columns[i].group].history != nil {
 			c.list.reset(n)
 		} else if c.typ.ID() == arrow.INT64 {
 			c.whole = resize(c.whole, n)

@@ -81,7 +81,8 @@ func (p *Plan) addHistory(m *tidemill.MemorySpec, schema *arrow.Schema, label bo
 		h.of.column = "(" + n.String() + ")"
 	}
 	t := typeOf(x.Of, topic, schema)
-	if h.of.whole = feature.Whole(t); isText(t) {
+	h.of.whole = feature.Whole(t)
+	if isText(t) {
 		h.bytes = cmp.Or(m.MaxBytes, DefaultBytes)
 		h.width = timeWords + textWords(h.bytes)
 	}
@@ -211,7 +212,8 @@ scan:
 			if timeOf(slot) < from-start {
 				break scan
 			}
-			if found = slot[timeWords:]; h.of.keep == keepRecent {
+			found = slot[timeWords:]
+			if h.of.keep == keepRecent {
 				to.add(found, h.bytes > 0)
 			}
 			if n++; n == h.n && h.of.keep != keepFirst {

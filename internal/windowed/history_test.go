@@ -15,7 +15,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -61,7 +61,8 @@ func recent(log []payment, i, n int, from, to int64, value func(payment) string)
 func steady(r *rand.Rand, n int) []payment {
 	log, now := make([]payment, n), int64(-3*3600_000)
 	for i := range log {
-		if now += 10_000 * r.Int64N(4); r.IntN(150) == 0 {
+		now += 10_000 * r.Int64N(4)
+		if r.IntN(150) == 0 {
 			now += 3600_000
 		}
 		log[i] = payment{card: fmt.Sprint("ü", r.IntN(4)), shop: r.Int64N(1000), ms: now - 30_000*(r.Int64N(10)/9), cents: 1<<53 + int64(i), amount: float64(r.IntN(2))}

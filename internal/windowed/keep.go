@@ -107,7 +107,8 @@ func (r *raws) read(m *measure, reader *feature.Reader, col arrow.Array, times [
 		return err
 	}
 	for i, v := range numbers {
-		if r.bits[i] = math.Float64bits(v); m.whole {
+		r.bits[i] = math.Float64bits(v)
+		if m.whole {
 			r.bits[i] = uint64(int64(math.Round(v)))
 		}
 		r.null[i] = r.null[i] || v != v

@@ -10,7 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -41,13 +41,15 @@ func keeps(log []payment, i int, m *tidemill.MemorySpec) string {
 		n := number(p.ms)
 		switch measure.Kind {
 		case "min":
-			if was := 0.0; !math.IsNaN(p.amount) {
+			was := 0.0
+			if !math.IsNaN(p.amount) {
 				if _, err := fmt.Sscan(out, &was); err != nil || p.amount < was {
 					out = fmt.Sprint(p.amount)
 				}
 			}
 		case "max":
-			if was := int64(0); p.cents >= 0 {
+			was := int64(0)
+			if p.cents >= 0 {
 				if _, err := fmt.Sscan(out, &was); err != nil || p.cents > was {
 					out = cents
 				}
@@ -61,7 +63,8 @@ func keeps(log []payment, i int, m *tidemill.MemorySpec) string {
 				continue
 			}
 			if best == 0 || n >= best {
-				if out, best = cents, n; measure.Known {
+				out, best = cents, n
+				if measure.Known {
 					out = fmt.Sprint(p.amount)
 				}
 			}

@@ -146,7 +146,8 @@ func Compile(s *tidemill.Spec, schema *arrow.Schema, place func(path string) tid
 		c := &p.columns[i]
 		g := &p.groups[c.group]
 		g.columns = append(g.columns, i)
-		if g.tiles = max(g.tiles, c.tiles); g.ring > 0 || g.history != nil || g.series {
+		g.tiles = max(g.tiles, c.tiles)
+		if g.ring > 0 || g.history != nil || g.series {
 			continue
 		}
 		if c.window = found.indexOf(len(g.windows), "window %d %d %d", c.group, c.measure, c.tiles); c.window == len(g.windows) {

@@ -106,7 +106,8 @@ func (c *checker) measure(path string, m *tidemill.MemorySpec) {
 		return
 	}
 	x := measures[0]
-	if c.limits(path, m, x); x.Kind == tidemill.MeasureRecent {
+	c.limits(path, m, x)
+	if x.Kind == tidemill.MeasureRecent {
 		c.recent(path, m)
 		return
 	}

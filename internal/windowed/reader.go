@@ -66,7 +66,8 @@ func (r *reader) values(measures []measure, rows arrow.RecordBatch) ([][]float64
 			err = r.amount(out[k], col, m.whole)
 		}
 		feature.FillNulls(out[k], col, missingValue)
-		if col.Release(); err != nil {
+		col.Release()
+		if err != nil {
 			return nil, err
 		}
 	}

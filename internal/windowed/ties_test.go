@@ -10,7 +10,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
@@ -84,7 +84,8 @@ func TestUpdatesCountOnce(t *testing.T) {
 	for i := range firsts {
 		firsts[i].shop, firsts[i].amount, firsts[i].ms = int64(i), math.NaN(), int64(i)*60_000
 		log, open = append(log, firsts[i]), append(open, firsts[i])
-		if at := r.IntN(len(open)); r.IntN(5) > 0 {
+		at := r.IntN(len(open))
+		if r.IntN(5) > 0 {
 			update := open[at]
 			update.amount, update.cents = 1, r.Int64N(100)
 			log, open = append(log, update), slices.Delete(open, at, at+r.IntN(2))

@@ -239,7 +239,8 @@ func (to *output) storeList(i int, h *history, w []float32) {
 	first := int(l.rows[i])
 	w[0] = float32(int(l.rows[i+1]) - first)
 	for k := range int(w[0]) {
-		if slot := w[1+k*width:][:width]; h.bytes > 0 {
+		slot := w[1+k*width:][:width]
+		if h.bytes > 0 {
 			putText(slot, l.text[l.ends[first+k]:l.ends[first+k+1]])
 		} else {
 			putKept(slot, l.bits[first+k], false)

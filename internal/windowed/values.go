@@ -62,11 +62,15 @@ func (r *groupInput) readHistory(h *history, rows arrow.RecordBatch, times []int
 		return err
 	}
 	defer col.Release()
-	if v.long = 0; h.bytes > 0 {
+	v.long = 0
+	if h.bytes > 0 {
 		v.texts, v.null = resize(v.texts, len(times)), resize(v.null, len(times))
 		err = feature.Texts(v.texts, v.null, col)
-	} else if err = v.read(&h.of, &r.reader.Reader, col, times); col.DataType().ID() == arrow.UINT64 {
-		copy(v.bits, col.(*array.Uint64).Uint64Values())
+	} else {
+		err = v.read(&h.of, &r.reader.Reader, col, times)
+		if col.DataType().ID() == arrow.UINT64 {
+			copy(v.bits, col.(*array.Uint64).Uint64Values())
+		}
 	}
 	if err != nil {
 		return err
@@ -81,7 +85,8 @@ func (r *groupInput) readHistory(h *history, rows arrow.RecordBatch, times []int
 			v.null[i] = true
 			v.long++
 		}
-		if v.texts[i] = nil; !v.null[i] {
+		v.texts[i] = nil
+		if !v.null[i] {
 			r.text = append(r.text, text...)
 			v.texts[i] = r.text[len(r.text)-len(text):]
 		}
@@ -109,7 +114,8 @@ func (p *Plan) CheckTexts(rows arrow.RecordBatch) error {
 		}
 		texts := make([][]byte, col.Len())
 		err = feature.Texts(texts, make([]bool, len(texts)), col)
-		if col.Release(); err != nil {
+		col.Release()
+		if err != nil {
 			return err
 		}
 		for _, bad := range excluded {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // Shows agrees with package time at random instants over a hundred years. Moment inverts it, except in the repeated

@@ -82,10 +82,12 @@ func (t *interruptingTopic) Reader(ctx context.Context, partition int, offset in
 func (t *interruptingTopic) Retain(ctx context.Context, holder string, cut tidemill.Cut) error {
 	defer t.s.called()
 	err := t.Topic.Retain(ctx, holder, cut)
-	if key := holder + " on " + t.name; err == nil {
+	key := holder + " on " + t.name
+	if err == nil {
 		t.s.mu.Lock()
 		defer t.s.mu.Unlock()
-		if delete(t.s.holds, key); cut != nil {
+		delete(t.s.holds, key)
+		if cut != nil {
 			t.s.holds[key] = true
 		}
 	}

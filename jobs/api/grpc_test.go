@@ -100,7 +100,8 @@ func TestClientOfAnyNode(t *testing.T) {
 				}
 				Register(r, Server{Lead: leads, Done: note("leader")})
 			})
-			if leader := conn; strings.HasPrefix(where, "relay") {
+			leader := conn
+			if strings.HasPrefix(where, "relay") {
 				conn = serve(t, func(r grpc.ServiceRegistrar) {
 					link.Register(r, nil, tr) // a node also forwards Trainer.Command
 					Register(r, Server{Lead: func(context.Context) (*jobs.Service, grpc.ClientConnInterface, error) { return nil, leader, nil }, Own: func() *jobs.Service { return tr }, Done: note("relay")})

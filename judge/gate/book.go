@@ -350,7 +350,8 @@ func (b *Book) checkRows(e Rows) error {
 // is furthest behind. It carries out the decisions that result.
 func (b *Book) advance() {
 	for {
-		if r := &b.monitor; b.watches() {
+		r := &b.monitor
+		if b.watches() {
 			if r.seq < b.win.first {
 				r.walk = b.first()
 			}

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 var quick = tidemill.GateSpec{Margin: 0.01, Alpha: 0.01, MinExamples: 50, MaxExamples: 2000}

@@ -71,7 +71,8 @@ func TestMinExamples(t *testing.T) {
 	if outs := rows(t, l, 1499, 0.7, 0.4, 0); len(outs) != 0 {
 		t.Fatalf("after 1,499 rows: %+v", outs)
 	}
-	if rows(t, l, 1, 0.7, 0.4, 0); l.Champion().Version != 1 {
+	rows(t, l, 1, 0.7, 0.4, 0)
+	if l.Champion().Version != 1 {
 		t.Error("no version serves after 1,500 rows")
 	}
 }

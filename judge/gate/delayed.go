@@ -124,12 +124,14 @@ func (l *Line) delayed(e *Delayed) error {
 func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	s, d := &l.s, &l.s.Delayed
 	excess := marked - constant
-	if d.Leads[0] -= excess; d.Veto {
+	d.Leads[0] -= excess
+	if d.Veto {
 		excess = -excess
 	} else if live {
 		d.Debt = max(0, d.Debt+excess)
 	}
-	if d.Lost.Add(excess); d.Lost.Sum == 0 {
+	d.Lost.Add(excess)
+	if d.Lost.Sum == 0 {
 		d.Stretch, d.Record = stretch{}, max(d.Record, d.High)
 	} else {
 		d.Stretch.add(weight, marked/unit, constant/unit)
@@ -139,7 +141,8 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 		return
 	}
 	was, evidence := l.version(), l.vetoCheck()
-	if d.setVeto(!d.Veto); !d.Veto || s.ByHand {
+	d.setVeto(!d.Veto)
+	if !d.Veto || s.ByHand {
 		return // after a veto, the tests on the newest version decide when the job's versions serve again
 	}
 	withdraw := s.vetoed(s.Serves)
@@ -149,7 +152,8 @@ func (l *Line) countDelayed(marked, constant, weight, unit float64, live bool) {
 	if !withdraw {
 		return
 	}
-	if l.serve(byConstant); live {
+	l.serve(byConstant)
+	if live {
 		l.announce(was, evidence)
 	} else {
 		l.pending = &evidence

@@ -133,10 +133,12 @@ func TestVeto(t *testing.T) {
 		t.Errorf("after a restart: %+v, before: %+v", again.Served(), l.Served())
 	}
 	for _, l := range []*Line{l, again} {
-		if late(t, l, 20, 0.5); l.Champion().Version != 0 {
+		late(t, l, 20, 0.5)
+		if l.Champion().Version != 0 {
 			t.Error("the line has returned after 4 nats")
 		}
-		if late(t, l, 200, 0.5); l.Champion().Version != 2 {
+		late(t, l, 200, 0.5)
+		if l.Champion().Version != 2 {
 			t.Errorf("version %d serves", l.Champion().Version)
 		}
 	}
@@ -151,7 +153,8 @@ func TestVetoOfAnOldLine(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if late(t, l, 105, 1.2); l.Champion().Version != 0 {
+	late(t, l, 105, 1.2)
+	if l.Champion().Version != 0 {
 		t.Errorf("version %d serves", l.Champion().Version)
 	}
 }

@@ -35,7 +35,8 @@ func (b *Book) lineSample() sample {
 			continue
 		}
 		r.own = p.lossOr(r.prior, line[i].Version, at)
-		if r.champion = r.own; fresh(b.champion) {
+		r.champion = r.own
+		if fresh(b.champion) {
 			r.champion = p.lossOr(r.prior, b.champion.Version, at)
 		}
 		s.add(r, 0)

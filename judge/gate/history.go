@@ -56,7 +56,8 @@ func (l *Line) Present() Present { return l.s.Present }
 func (l *Line) holdBack(e History) {
 	s := &l.s
 	s.History = history{Rows: s.History.Rows + e.Rows, End: e.End.Clone()}
-	if s.clearLost(byNewest); s.Serves != byNewest {
+	s.clearLost(byNewest)
+	if s.Serves != byNewest {
 		return
 	}
 	l.setAnchor(s.Newest)

@@ -39,7 +39,8 @@ func TestChangedJobWaitsForItsColumn(t *testing.T) {
 		if _, err := l.Step(end); err != nil {
 			t.Fatal(err)
 		}
-		if rows(t, l, 1, 0.7, 0.1, 0.4); l.Champion().Version != 2 {
+		rows(t, l, 1, 0.7, 0.1, 0.4)
+		if l.Champion().Version != 2 {
 			t.Errorf("%s: version %d serves", name, l.Champion().Version)
 		}
 	}

@@ -23,7 +23,8 @@ func TestMarginCovers(t *testing.T) {
 		var ends []int
 		row := 0
 		return func() float64 {
-			if row++; r.IntN(500) == 0 {
+			row++
+			if r.IntN(500) == 0 {
 				ends = append(ends, row+10)
 			}
 			for len(ends) > 0 && ends[0] <= row {
@@ -56,7 +57,8 @@ func TestMarginCovers(t *testing.T) {
 		if name == "runs of 500 rows" { // this stream carries only as much information as 20 independent rows
 			least = 0.9
 		}
-		if t.Logf("%s: %.3f covered, %.2f times the least width", name, share, width); share < least || width > 1.35 {
+		t.Logf("%s: %.3f covered, %.2f times the least width", name, share, width)
+		if share < least || width > 1.35 {
 			t.Errorf("%s: the interval is too narrow or too wide", name)
 		}
 	}

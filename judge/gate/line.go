@@ -125,7 +125,8 @@ func (l *Line) Step(e Event) ([]Outcome, error) {
 		err = tidemill.Invalid("unknown event %T", "", e)
 	}
 	out := l.out
-	if l.out = nil; len(out) > 0 {
+	l.out = nil
+	if len(out) > 0 {
 		l.s.Steps++
 	}
 	for i := range out { // each decision is stored with the state after the whole step
@@ -316,11 +317,13 @@ func (l *Line) announcePending() {
 // that has learned the burst.
 func (l *Line) judgeWhole() {
 	s := &l.s
-	if l.reviewVeto(); s.ByHand || s.Serves == byNewest || s.vetoed(byNewest) || l.awaitsInputs(byNewest) || s.Judged < l.minJudged() || l.open == nil {
+	l.reviewVeto()
+	if s.ByHand || s.Serves == byNewest || s.vetoed(byNewest) || l.awaitsInputs(byNewest) || s.Judged < l.minJudged() || l.open == nil {
 		return
 	}
 	p, lead, without := s.Parts, min(s.Whole[byConstant], s.Whole[s.Serves]), false
-	if p.close(); lead < l.leastLimit && s.Serves == byConstant && p.Won > p.Lost && l.open.Loss < l.open.Baseline {
+	p.close()
+	if lead < l.leastLimit && s.Serves == byConstant && p.Won > p.Lost && l.open.Loss < l.open.Baseline {
 		lead, without = lead-p.Worst[0]-p.Worst[1], true
 	}
 	if lead >= l.leastLimit {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 func newTestLine(t *testing.T, cfg Config, s *LineState) *Line {
@@ -187,8 +187,9 @@ func TestLabelsThatStandStill(t *testing.T) {
 	}
 	l.Counted()[0]++ // the next label is a 1
 	rows(t, l, 2, 0.7, 0.4, 0.5)
-	if outs := offered(t, l, 4); l.Champion().Version != 4 || l.Watch() != "" {
-		t.Errorf("version %d serves, %q, after %+v", l.Champion().Version, l.Watch(), outs)
+	last := offered(t, l, 4)
+	if l.Champion().Version != 4 || l.Watch() != "" {
+		t.Errorf("version %d serves, %q, after %+v", l.Champion().Version, l.Watch(), last)
 	}
 }
 
@@ -280,7 +281,8 @@ func TestStuckLabelsFreezeTheChampion(t *testing.T) {
 		l := newTestLine(t, Config{}, nil)
 		offered(t, l, 1)
 		rows(t, l, 200, 0.7, 0.4, 0.5)
-		if sameLabels(t, l, 10); versionInRun {
+		sameLabels(t, l, 10)
+		if versionInRun {
 			offered(t, l, 2)
 		}
 		if got := sameLabels(t, l, 100); len(got) != 1 || got[0].Version != 1 || !got[0].Frozen {
@@ -343,15 +345,19 @@ func TestLineRestarts(t *testing.T) {
 				lost, high, record = 0, 0, 0
 			} else if lost = max(0, lost+d); lost == 0 {
 				record = high
-			} else if high = max(high, lost); lost > lostLimit+record+2*0.5+1e-3 {
-				t.Fatalf("seed %d: %g nats lost, with a record of %g", seed, lost, record)
+			} else {
+				high = max(high, lost)
+				if lost > lostLimit+record+2*0.5+1e-3 {
+					t.Fatalf("seed %d: %g nats lost, with a record of %g", seed, lost, record)
+				}
 			}
 			e := Answered{Range: tidemill.Range{First: i, Next: i + 1}, By: a.Newest().Version, Live: true, Prior: []float32{0.7}, Newest: []float32{float32(0.7 + d)}, Labels: []float32{float32(i % 2)}}
 			if a.Anchor().Version != 0 {
 				e.Kept = e.Newest
 			}
 			was := a.s.Serves
-			if step(e); a.s.Serves != was {
+			step(e)
+			if a.s.Serves != was {
 				lost, high = 0, record
 			}
 		}

@@ -43,7 +43,8 @@ func (l *Line) answered(e *Answered) error {
 		if l.watchLabel(e, i) {
 			continue
 		}
-		if l.report(e, i, weight, prior, unit); unit > 0 {
+		l.report(e, i, weight, prior, unit)
+		if unit > 0 {
 			l.s.Means.add(weight, loss[byNewest]/unit, prior)
 			if who := l.s.Serves; e.Live && (who != byKept || e.Kept != nil) {
 				l.tally.add(weight, loss[who]/unit, prior)
@@ -140,7 +141,8 @@ func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answe
 
 	if next != s.Serves && !s.ByHand {
 		was, evidence := l.version(), l.takeoverCheck(next)
-		if l.serve(next); e.Live {
+		l.serve(next)
+		if e.Live {
 			l.announce(was, evidence)
 		} else {
 			l.pending = &evidence
@@ -152,7 +154,8 @@ func (l *Line) count(loss [numPredictors]float64, weight, unit float64, e *Answe
 	if s.Kept == 0 {
 		l.setAnchor(e.By)
 	} else if compared {
-		if s.Saved.Add(loss[byKept] - loss[byNewest]); s.Saved.Owed() >= l.leastLimit {
+		s.Saved.Add(loss[byKept] - loss[byNewest])
+		if s.Saved.Owed() >= l.leastLimit {
 			l.setAnchor(e.By)
 		}
 	}
@@ -172,7 +175,8 @@ func (l *Line) account(a int, loss *[numPredictors]float64, weight, unit float64
 		excess += slack
 	}
 	lost := &s.Lost[a]
-	if lost.Add(excess); lost.Sum == 0 {
+	lost.Add(excess)
+	if lost.Sum == 0 {
 		s.Stretch[a] = stretch{}
 	} else if unit > 0 {
 		s.Stretch[a].add(weight, loss[s.Serves]/unit, loss[a]/unit)

@@ -59,7 +59,8 @@ func (l *Line) takeoverCheck(next int) tidemill.Check {
 	default:
 		verb, against := "did better than", "constant_loss"
 		if s.Serves == byKept {
-			if against = "served_loss"; !s.Outside {
+			against = "served_loss"
+			if !s.Outside {
 				verb = fmt.Sprintf("were at most %g %% worse than", 100*slackShare)
 			}
 		}

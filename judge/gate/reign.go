@@ -78,8 +78,8 @@ func (b *Book) observe() {
 	}
 	// Ignore whether a few bursts of rows dominate the result: losing to the baseline in a single burst is enough to
 	// count against the champion.
-	if lead, _ := r.watch.vsPrior.Errors(); r.watch.rows >= provisionalRows {
-		r.lead = lead
+	if r.watch.rows >= provisionalRows {
+		r.lead, _ = r.watch.vsPrior.Errors()
 	}
 	if r.lead < withdrawn && !r.byHand {
 		b.withdraw()

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // contest is a line whose newest version serves and has the rival "wide". Like the judge, it offers a copy of the rival
@@ -68,7 +68,8 @@ func (c *contest) run(n int, line, rival float64) int {
 			Range: tidemill.Range{First: at, Next: at + 1}, By: 1, Live: true, Labels: []float32{float32(y)},
 			Prior: []float32{math.Ln2}, Newest: loss(line), Rivals: map[string][]float32{"wide": loss(rival)},
 		}
-		if e.Kept = e.Newest; c.l.Anchor().Version > 1 {
+		e.Kept = e.Newest
+		if c.l.Anchor().Version > 1 {
 			e.Kept = e.Rivals["wide"]
 		}
 		c.line, c.rival = c.line+float64(e.Newest[0]), c.rival+float64(e.Rivals["wide"][0])
@@ -116,10 +117,12 @@ func TestRivalComesAndGoes(t *testing.T) {
 			t.Fatalf("%s: version %d serves, want %d: %+v", what, got, want, c.out)
 		}
 	}
-	if c.run(20_000, 0.1, 2); c.copies > 0 || len(c.l.s.Challengers) != 1 {
+	c.run(20_000, 0.1, 2)
+	if c.copies > 0 || len(c.l.s.Challengers) != 1 {
 		t.Fatalf("a worse rival: %+v", c.out)
 	}
-	if c.copy(); c.out[len(c.out)-1].Decision.Decision != tidemill.Superseded {
+	c.copy()
+	if c.out[len(c.out)-1].Decision.Decision != tidemill.Superseded {
 		t.Errorf("a copy that is not due: %+v", c.out)
 	}
 	c.run(5000, 1, 0.1) // these are far fewer rows than the rival would need to make up for its bad start

@@ -108,7 +108,8 @@ func (l *Line) Served() *tidemill.ServedLoss {
 	if m.Rows == 0 {
 		return nil
 	}
-	if out.Loss, out.Baseline, out.Rows = m.Newest, m.Constant, m.Rows; s.Serves == byConstant {
+	out.Loss, out.Baseline, out.Rows = m.Newest, m.Constant, m.Rows
+	if s.Serves == byConstant {
 		out.Of, out.Loss, out.VersionsLoss = tidemill.OfConstant, m.Constant, m.Newest
 	}
 	return out

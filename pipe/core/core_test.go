@@ -103,7 +103,8 @@ func TestOwnersAtOnce(t *testing.T) {
 				if fate == 1 && steps < 300 {
 					continue // simulate a lost response
 				}
-				if ev.Kind = Appended; errors.Is(err, tidemill.ErrConflict) {
+				ev.Kind = Appended
+				if errors.Is(err, tidemill.ErrConflict) {
 					ev = Event{Kind: Refused, Last: targets[k].keys[len(targets[k].keys)-1]}
 				}
 			}

@@ -40,7 +40,8 @@ func TestLabels(t *testing.T) {
 		t.Error("they have spoken again")
 	}
 	l.Read(at(500))
-	if l.End(); !l.Settled(at(1000)) || l.Silent() {
+	l.End()
+	if !l.Settled(at(1000)) || l.Silent() {
 		t.Error("the end settles all")
 	}
 }

@@ -2,7 +2,7 @@
 // which ranges were applied, and which requests wait.
 //
 // A Core is a step function, (state, event) → (state, effects), without I/O, clock or goroutine.
-// Package ps carries out its effects with real services, and the simulator (internal/sim) with
+// Package ps carries out its effects with real services, and the simulator (internal/dev/sim) with
 // simulated services and faults. The caller holds the rows and tensors.
 //
 //	core.go      generations, epochs, the ledger of ranges, rounds, snapshots

@@ -1,4 +1,4 @@
-"""Generates src/tidemill/_pb from the repository's .proto files, and adds the job keys of model.go that the dataclasses of
+"""Generates src/tidemill/_pb from the repository's .proto files, and adds the job keys of spec*.go that the dataclasses of
 spec.py lack. With `--check`, it only compares.
 
 The version of grpcio-tools is pinned in pyproject.toml (extra dev). Only messages are generated, because the client names the
@@ -19,7 +19,7 @@ HERE = Path(__file__).resolve().parent.parent
 SOURCES = {
     "trainer": HERE.parent / "trainer" / "trainerpb" / "trainer.proto",
     "topics": HERE.parent / "internal" / "topics" / "topicspb" / "topics.proto",
-    "history": HERE.parent / "internal" / "history" / "historypb" / "history.proto",
+    "history": HERE.parent / "internal" / "quality" / "historypb" / "history.proto",
     "inference": HERE.parent / "serving" / "servingpb" / "inference.proto",
     "status": HERE / "proto" / "status.proto",
 }
@@ -50,7 +50,7 @@ def generate(to: Path) -> None:
 
 
 SPEC = HERE / "src" / "tidemill" / "spec.py"
-MODEL = HERE.parent / "model.go"
+SPEC_SOURCES = sorted(HERE.parent.glob("spec*.go"))
 CLASSES = {  # the dataclass for each Go type
     "Spec": "JobSpec",
     "StreamSpec": "Stream",
@@ -90,7 +90,7 @@ def completed(spec: str, model: str) -> str:
         struct = re.search(rf"^type {go} struct {{\n(.*?)^}}", model, re.S | re.M)
         place = re.search(rf"^class {name}:\n.*?(?=\n\n\n|\n\n    def )", spec, re.S | re.M)
         if struct is None or place is None:
-            sys.exit(f"{go} of model.go or {name} of spec.py was not found; adapt this script")
+            sys.exit(f"{go} of spec*.go or {name} of spec.py was not found; adapt this script")
         body = place[0]
         for kind, key, what in FIELD.findall(struct[1]):
             if re.search(rf"^    {key}_?:", body, re.M) is None:
@@ -102,13 +102,13 @@ def completed(spec: str, model: str) -> str:
 
 
 def main() -> int:
-    keys = completed(SPEC.read_text(), MODEL.read_text())
+    keys = completed(SPEC.read_text(), "".join(p.read_text() for p in SPEC_SOURCES))
     if sys.argv[1:] != ["--check"]:
         generate(OUT)
         SPEC.write_text(keys)
         return 0
     if keys != SPEC.read_text():
-        print("spec.py lacks keys of model.go: run python scripts/generate.py")
+        print("spec.py lacks keys of spec*.go: run python scripts/generate.py")
         return 1
     with tempfile.TemporaryDirectory() as d:
         fresh = Path(d)

@@ -85,7 +85,7 @@ def test_problems_have_their_places() -> None:
     ],
 )
 def test_the_dataclasses_have_the_keys_of_a_spec(go: str, python: type) -> None:
-    source = (REPOSITORY / "model.go").read_text()
+    source = "".join(p.read_text() for p in REPOSITORY.glob("spec*.go"))
     body = re.search(rf"^type {go} struct {{\n(.*?)^}}", source, re.S | re.M)
     assert body is not None
     keys = set(re.findall(r'yaml:"([a-z0-9_]+)', body[1])) | ({"snapshot"} if go == "TrainSpec" else set())

@@ -9,8 +9,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/internal/feature"
-	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/source/file"
 	source "github.com/tidemill/tidemill/internal/source/rows"
 )
@@ -36,8 +36,8 @@ func (m *Model) replay(ctx context.Context, rows []Row, quantiles []string) ([][
 		return nil, err
 	}
 	defer batch.Release()
-	table := replay.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f replay.Visitor) error { return f(batch) }}
-	r := replay.Replay{Spec: m.spec, Schema: m.schema}
+	table := evaluator.Table{Name: "the input", Schema: batch.Schema(), Scan: func(_ context.Context, f evaluator.Visitor) error { return f(batch) }}
+	r := evaluator.Replay{Spec: m.spec, Schema: m.schema}
 	err = r.AllRows(ctx, table, func(with arrow.RecordBatch) error {
 		for c, f := range with.Schema().Fields() {
 			// The loop skips the columns that the caller supplied, which already have a value for every row.

@@ -38,19 +38,23 @@ func TestAwaitsTellsProgressFromStandstill(t *testing.T) {
 	before := c.Awaits()
 	a := c.Assignment()
 	report := wire.Report{Generation: a.Generation, Epoch: a.Partitions[0].Epoch, Routes: a.Routes(), Acked: 10, Next: 10}
-	if step(Event{Kind: ReportIn, Report: report}); c.Awaits() != before || before.What == "" {
+	step(Event{Kind: ReportIn, Report: report})
+	if c.Awaits() != before || before.What == "" {
 		t.Fatalf("without progress %v became %v", before, c.Awaits())
 	}
 	report.Acked, report.Next, report.Offers = 20, 20, []wire.Offer{{First: 20, Step: 10, Count: 1}}
-	if step(Event{Kind: ReportIn, Report: report}); c.Awaits() == before || c.Awaits().What != before.What {
+	step(Event{Kind: ReportIn, Report: report})
+	if c.Awaits() == before || c.Awaits().What != before.What {
 		t.Fatalf("with progress %v became %v", before, c.Awaits())
 	}
 	report.Acked, report.Next, report.Offers = 30, 30, nil
-	if step(Event{Kind: ReportIn, Report: report}); c.Awaits().What != "worker w to read the topic" {
+	step(Event{Kind: ReportIn, Report: report})
+	if c.Awaits().What != "worker w to read the topic" {
 		t.Fatalf("without word of the topic's end: %v", c.Awaits())
 	}
 	report.AtEnd, report.End = true, 30
-	if step(Event{Kind: ReportIn, Report: report}); c.Awaits().What != "" {
+	step(Event{Kind: ReportIn, Report: report})
+	if c.Awaits().What != "" {
 		t.Fatalf("at the topic's end: %v", c.Awaits())
 	}
 }

@@ -32,7 +32,8 @@ func (c *Core) position() (at int64) {
 
 // waiting returns the number of known rows that are not granted yet, and whether these are all that the stream has.
 func (c *Core) waiting() (rows int64, all bool) {
-	if all = c.lanes() == 0 || c.log.caughtUp; c.lanes() > 0 {
+	all = c.lanes() == 0 || c.log.caughtUp
+	if c.lanes() > 0 {
 		rows = c.log.queue.Rows()
 	}
 	for p := c.lanes(); p < len(c.parts); p++ {

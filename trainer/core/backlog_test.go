@@ -80,7 +80,8 @@ func TestSteadyBatchesAreNoBacklog(t *testing.T) {
 		for range 50 {
 			cuts += len(j.load(4000))
 		}
-		if j.step(Event{Kind: Due}); cuts > 25 || interval > 0 && cuts > 0 {
+		j.step(Event{Kind: Due})
+		if cuts > 25 || interval > 0 && cuts > 0 {
 			t.Errorf("interval %d has %d planned cuts", interval, cuts)
 		}
 	}

@@ -423,7 +423,8 @@ func (c *Core) recovered(ev *Event) {
 	for p := len(c.asg.Cut); p < n; p++ { // partitions that joined after the cut restart at their first offset
 		c.asg.Cut = append(c.asg.Cut, c.asg.Origin(p).First)
 	}
-	if c.asg.Lanes = r.Lanes.Clone(); len(r.Lanes) == 0 {
+	c.asg.Lanes = r.Lanes.Clone()
+	if len(r.Lanes) == 0 {
 		c.asg.Lanes = order.FirstLanes(&c.asg)
 	}
 	c.beginLog()
@@ -652,7 +653,8 @@ func (c *Core) report(r *wire.Report) {
 	if !p.joined {
 		return
 	}
-	if c.ack(p, r.Acked); r.Partition < c.lanes() {
+	c.ack(p, r.Acked)
+	if r.Partition < c.lanes() {
 		return
 	}
 	known := p.next

@@ -3,7 +3,7 @@
 //
 // A Core is a step function, (state, event) → (state, effects), without I/O, clock or goroutine.
 // Its caller turns inputs into events, calls Step and carries out the effects in order. Package
-// trainer does so with real services, and the simulator (internal/sim) with simulated services and
+// trainer does so with real services, and the simulator (internal/dev/sim) with simulated services and
 // faults. A Core's fields are private, so production runs the same state transitions as the tests.
 //
 //	core.go     events, effects, leadership and restarts from a cut

@@ -122,7 +122,8 @@ func (c *Core) grantLanesFree() bool {
 	if rows == 0 {
 		return false
 	}
-	if run.Count = min(run.Count, (c.untilCut()+rows-1)/rows); c.cfg.Staleness > 0 {
+	run.Count = min(run.Count, (c.untilCut()+rows-1)/rows)
+	if c.cfg.Staleness > 0 {
 		run.Count = min(run.Count, int64(c.cfg.Staleness)+1-c.unfinishedRounds())
 	}
 	if run.Count <= 0 {

@@ -97,13 +97,16 @@ func TestWantsOrder(t *testing.T) {
 	const round = 2 * orderedAhead
 	j := newLaneJob(tidemill.TrainSpec{Batch: round / 2, Lanes: 2}, tidemill.Cut{0, 0})
 	j.step(Event{Kind: Pause})
-	if j.add(0, orderedAhead+round-1); !j.WantsOrder() {
+	j.add(0, orderedAhead+round-1)
+	if !j.WantsOrder() {
 		t.Error("the core refuses results below its limit")
 	}
-	if j.add(1, 1); j.WantsOrder() {
+	j.add(1, 1)
+	if j.WantsOrder() {
 		t.Error("the core takes results beyond its limit")
 	}
-	if j.step(Event{Kind: Resume}); !j.WantsOrder() {
+	j.step(Event{Kind: Resume})
+	if !j.WantsOrder() {
 		t.Error("the core refuses results after it has granted a round")
 	}
 }

@@ -69,7 +69,8 @@ func spreadDense(owners []string, dense []int) {
 	load := map[string]int{}
 	var heavy []int
 	for s, id := range owners {
-		if load[id] += dense[s]; dense[s] >= worthSwap {
+		load[id] += dense[s]
+		if dense[s] >= worthSwap {
 			heavy = append(heavy, s)
 		}
 	}

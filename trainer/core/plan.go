@@ -204,7 +204,8 @@ func (c *Core) grown() bool {
 			}
 			continue
 		}
-		if o.Round = 0; c.cfg.Staleness == 0 {
+		o.Round = 0
+		if c.cfg.Staleness == 0 {
 			o.Round = c.round
 		}
 		for len(a.Origins) < n {
@@ -217,7 +218,8 @@ func (c *Core) grown() bool {
 	for len(a.Partitions) < c.count() {
 		a.Partitions = append(a.Partitions, tidemill.Owner{})
 	}
-	if c.plan.grow = nil; c.lanes() > 0 {
+	c.plan.grow = nil
+	if c.lanes() > 0 {
 		c.growLog()
 	}
 	return n > was || raised

@@ -139,7 +139,8 @@ func TestLoadMovesShards(t *testing.T) {
 	hot := c.Assignment().Shards[0].Member
 	load := make([]int64, 8)
 	for s, o := range c.Assignment().Shards {
-		if load[s] = 1; o.Member == hot {
+		load[s] = 1
+		if o.Member == hot {
 			load[s] = 10_000
 		}
 	}

@@ -222,7 +222,8 @@ func (c *Core) committed(ev *Event) {
 	// A bounded job with too many bad rows does not finish, so that they can be fixed and replayed first. A paused job
 	// does not finish by itself either: an operator must resume or finish it.
 	if spent := c.pauseIfOverBudget(ev); !spent && c.end() != "" && (!c.paused || c.ending != "") && slices.Equal(b.cut, c.granted()) {
-		if c.asg.State = c.end(); c.ending == "" && ev.NoExamples != "" {
+		c.asg.State = c.end()
+		if c.ending == "" && ev.NoExamples != "" {
 			c.asg.State, c.asg.Reason = tidemill.JobFailed, ev.NoExamples
 		}
 		c.write()
@@ -396,7 +397,8 @@ func (c *Core) trim() {
 		if !open {
 			continue
 		}
-		if keep = append(keep, run); c.hasLanes(&run) {
+		keep = append(keep, run)
+		if c.hasLanes(&run) {
 			spans++
 		}
 	}

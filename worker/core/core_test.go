@@ -166,7 +166,8 @@ func TestErrorsAtEveryStep(t *testing.T) {
 			for _, at := range []int{1, 3, 4, 5} {
 				last := step{Event{Kind: steps[at].ev.Kind, Err: fmt.Errorf("step: %w", err)}, want}
 				if want == "again" {
-					if last.want = steps[at-1].want + " again"; last.ev.Kind == Computed {
+					last.want = steps[at-1].want + " again"
+					if last.ev.Kind == Computed {
 						last.want = "torn"
 					}
 				}

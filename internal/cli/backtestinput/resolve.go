@@ -84,7 +84,8 @@ func (in *resolver) resolve(ctx context.Context, given []string, cfg *backtest.C
 		if short := filepath.Base(name); !slices.ContainsFunc(given, func(other string) bool { return other != name && filepath.Base(other) == short }) {
 			c.Name = short
 		}
-		if cfg.Contenders = append(cfg.Contenders, c); c.Stream == nil {
+		cfg.Contenders = append(cfg.Contenders, c)
+		if c.Stream == nil {
 			continue
 		}
 		if first == nil {

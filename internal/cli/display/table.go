@@ -64,11 +64,13 @@ func Grid(w io.Writer, header []string, rows [][]string) {
 
 	var notes []string // cells of the last column, if they are printed below their rows
 	if room := Width - span(widths[:n-1]) - gap; sentences && n > 1 && widths[n-1] > room {
-		if widths[n-1] = room; room < minText {
+		widths[n-1] = room
+		if room < minText {
 			for i := range cells {
 				notes = append(notes, cells[i][n-1])
 			}
-			if widths = widths[:n-1]; header != nil {
+			widths = widths[:n-1]
+			if header != nil {
 				notes[0] = ""
 			}
 		}

@@ -44,7 +44,8 @@ func (t *tableWriter) add(p int, first int64, pages *windowed.Pages, rows arrow.
 			earliest = ms
 		}
 		if ms > soon {
-			if t.out.Future++; t.future == "" {
+			t.out.Future++
+			if t.future == "" {
 				t.future = t.log.place(p, first+originalIndex(excluded, i))
 			}
 		}

@@ -41,7 +41,8 @@ func EachChunk(ctx context.Context, rows file.Rows, n int, f func(file.Chunk) er
 			return err
 		}
 		err = f(c)
-		if c.Rows.Release(); err != nil {
+		c.Rows.Release()
+		if err != nil {
 			return err
 		}
 	}

@@ -32,7 +32,8 @@ func Watch(ctx context.Context, c *connect.Cluster, name string, update func(job
 		case tidemill.JobOver(st.State):
 			return st.State != tidemill.JobFinished || !st.Judging || st.Trouble != "", nil
 		case reason != reported:
-			if reported = reason; reason != "" {
+			reported = reason
+			if reason != "" {
 				trouble(st, reason)
 			}
 		}

@@ -13,25 +13,25 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/cli/predict"
-	"github.com/tidemill/tidemill/internal/history"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/internal/progress"
-	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/jobs"
 )
 
 // Report holds the contents of a model's report.
 type Report struct {
-	Model      string             `json:"model"`
-	Serves     string             `json:"serves"`
-	History    *history.Model     `json:"history"`
-	Evaluation *replay.Evaluation `json:"evaluation,omitempty"`
-	Figures    []chart.Figure     `json:"figures"`        // data of the page's charts
-	HTML       string             `json:"html,omitempty"` // path of the written page; set by the caller
-	Page       *chart.Report      `json:"-"`
+	Model      string                `json:"model"`
+	Serves     string                `json:"serves"`
+	History    *quality.Model        `json:"history"`
+	Evaluation *evaluator.Evaluation `json:"evaluation,omitempty"`
+	Figures    []chart.Figure        `json:"figures"`        // data of the page's charts
+	HTML       string                `json:"html,omitempty"` // path of the written page; set by the caller
+	Page       *chart.Report         `json:"-"`
 }
 
 // NewReport collects the history of the model o.Model. If o.Path is set, it also evaluates the model on those rows.
-func NewReport(ctx context.Context, o predict.Options, metrics replay.Options) (*Report, error) {
+func NewReport(ctx context.Context, o predict.Options, metrics evaluator.Options) (*Report, error) {
 	model, _, err := parse.ModelOrLabel(o.Model)
 	if err != nil {
 		return nil, err
@@ -64,12 +64,12 @@ func NewReport(ctx context.Context, o predict.Options, metrics replay.Options) (
 }
 
 // modelHistory returns a model's history, and a sentence that names its champion.
-func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*history.Model, string, error) {
-	judged, err := connect.Call(ctx, c, func(ctx context.Context) (*history.Judged, error) { return c.History.Judged(ctx, model, 0, 0) })
+func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*quality.Model, string, error) {
+	judged, err := connect.Call(ctx, c, func(ctx context.Context) (*quality.Judged, error) { return c.History.Judged(ctx, model, 0, 0) })
 	if err != nil {
 		return nil, "", err
 	}
-	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
+	m := &quality.Model{Judged: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
 	var list []jobs.Status
 	if err := c.Command(ctx, "", jobs.VerbJobs, nil, &list); err != nil {
 		return nil, "", err
@@ -87,7 +87,7 @@ func modelHistory(ctx context.Context, c *connect.Cluster, model string) (*histo
 			serves = fmt.Sprintf("Version %d serves", j.Champion)
 		}
 		m.Now = jobs.Now(j)
-		m.Learned, err = connect.Call(ctx, c, func(ctx context.Context) (progress.Curve, error) { return history.AskLearned(ctx, c.History, j.Job) })
+		m.Learned, err = connect.Call(ctx, c, func(ctx context.Context) (progress.Curve, error) { return quality.AskLearned(ctx, c.History, j.Job) })
 		return m, serves, err
 	}
 	if len(m.Versions) == 0 {

@@ -8,13 +8,13 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/windowed"
 )
 
 // Evaluate measures a version on the labelled rows of the file o.Path, or of the topic with that name if there is no such file.
-func Evaluate(ctx context.Context, o Options, metrics replay.Options) (*replay.Evaluation, error) {
+func Evaluate(ctx context.Context, o Options, metrics evaluator.Options) (*evaluator.Evaluation, error) {
 	requests, q, err := newSession(ctx, &o)
 	if err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func Evaluate(ctx context.Context, o Options, metrics replay.Options) (*replay.E
 		return nil, err
 	}
 	defer disconnect()
-	e := replay.Evaluator{
+	e := evaluator.Evaluator{
 		Replay: r, Options: metrics, Version: v, Constant: q.pinned.Version == 0, Inputs: q.signature.Columns, Format: display.Value,
 		Predict: func(ctx context.Context, rows arrow.RecordBatch) ([]float32, error) {
 			ans, err := q.pinned.Predict(ctx, rows)

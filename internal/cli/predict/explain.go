@@ -203,8 +203,10 @@ func explainRow(e *oipclient.Explained, c file.Chunk, i int) *Explanation {
 		out.MemoryThrough = &at
 	}
 	out.Contributions, out.Base = contributionsOf(e, i)
-	if out.Class = className(e, i); e.Contributions != nil {
-		if out.Background = e.Contributions.Background; e.Outputs > 1 {
+	out.Class = className(e, i)
+	if e.Contributions != nil {
+		out.Background = e.Contributions.Background
+		if e.Outputs > 1 {
 			out.Classes = e.Contributions.Classes
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/clitest"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
-	"github.com/tidemill/tidemill/internal/replay"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -86,7 +86,8 @@ func TestWithANode(t *testing.T) {
 		rows := 0
 		err := Explain(t.Context(), Options{Model: "m@3", Target: target, Path: path}, func(e *Explanation) error {
 			s, p := e.Summary, fromFile[e.Row].Prediction.(float32)
-			if rows++; e.Prediction != p || len(s.Columns) != 2 || s.ScoreName != "log-odds" || math.Abs(1/(1+math.Exp(-s.Score))-float64(p)) > 1e-4 {
+			rows++
+			if e.Prediction != p || len(s.Columns) != 2 || s.ScoreName != "log-odds" || math.Abs(1/(1+math.Exp(-s.Score))-float64(p)) > 1e-4 {
 				t.Errorf("row %d with the prediction %v: %+v", e.Row, p, e)
 			}
 			return nil
@@ -97,7 +98,7 @@ func TestWithANode(t *testing.T) {
 	})
 	t.Run("evaluate", func(t *testing.T) {
 		for rows, want := range map[string]int64{path: 40, "t": 300} {
-			e, err := Evaluate(t.Context(), Options{Model: "m@3", Target: target, Path: rows}, replay.Options{All: true})
+			e, err := Evaluate(t.Context(), Options{Model: "m@3", Target: target, Path: rows}, evaluator.Options{All: true})
 			if err != nil || e.Rows != want || *e.AUC < 0.7 {
 				t.Errorf("%s: %+v, %v", rows, e, err)
 			}

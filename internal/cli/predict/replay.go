@@ -16,9 +16,9 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
+	"github.com/tidemill/tidemill/internal/evaluator"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/oipclient"
-	"github.com/tidemill/tidemill/internal/replay"
 	"github.com/tidemill/tidemill/internal/snapshot/remoteblob"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/windowed"
@@ -68,9 +68,9 @@ func resolveVersion(ctx context.Context, c *connect.Cluster, q *session) (int64,
 }
 
 // openReplay returns the pinned version, a Replay for its job, and the function that closes the Replay's connections.
-func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.Version, r replay.Replay, disconnect func(), err error) {
+func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.Version, r evaluator.Replay, disconnect func(), err error) {
 	if q.file != nil {
-		return q.file.Version, replay.Replay{Spec: &q.file.Spec, Schema: q.file.Schema, NoStream: errors.New("the model is an exported file")}, func() {}, nil
+		return q.file.Version, evaluator.Replay{Spec: &q.file.Spec, Schema: q.file.Schema, NoStream: errors.New("the model is an exported file")}, func() {}, nil
 	}
 	c, err := q.Target.Connect()
 	if err != nil {
@@ -90,8 +90,8 @@ func (q *session) openReplay(ctx context.Context, needsStream bool) (v tidemill.
 
 // newReplay returns a Replay for a version's job, and the function that closes its connections. Unless needsStream is set,
 // an unreachable stream is not an error: the Replay then works without the topic.
-func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url string, v judge.Explanation, needsStream bool) (replay.Replay, func(), error) {
-	r := replay.Replay{Spec: v.Spec, Job: v.Job}
+func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url string, v judge.Explanation, needsStream bool) (evaluator.Replay, func(), error) {
+	r := evaluator.Replay{Spec: v.Spec, Job: v.Job}
 	if !needsStream && !windowed.Needed(v.Spec) && v.Spec.Where == "" {
 		return r, func() {}, nil
 	}
@@ -117,7 +117,7 @@ func newReplay(ctx context.Context, p *connect.Target, c *connect.Cluster, url s
 
 // replayOptions returns q.opts with the job's column names added. The columns in the job's where condition get the topic's
 // types, so that a text column of digits is not read as numbers.
-func (q *session) replayOptions(ctx context.Context, r *replay.Replay) file.Options {
+func (q *session) replayOptions(ctx context.Context, r *evaluator.Replay) file.Options {
 	opts := q.opts
 	opts.Names = append(slices.Clone(opts.Names), jobfile.Columns(r.Spec)...)
 	var fields []arrow.Field
@@ -139,7 +139,7 @@ func (q *session) replayOptions(ctx context.Context, r *replay.Replay) file.Opti
 
 // openTable returns an input as a table, and the function that closes it. If the table will be read twice and the input is a pipe, it
 // is first copied to a temporary file.
-func openTable(con display.Console, name string, in io.Reader, opts file.Options, twice bool) (_ replay.Table, done func(), err error) {
+func openTable(con display.Console, name string, in io.Reader, opts file.Options, twice bool) (_ evaluator.Table, done func(), err error) {
 	var (
 		spool *os.File
 		rows  file.Rows
@@ -172,15 +172,15 @@ func openTable(con display.Console, name string, in io.Reader, opts file.Options
 			start, err = spool.Seek(0, io.SeekStart)
 		}
 		if err != nil {
-			return replay.Table{}, nil, fmt.Errorf("copy %s to a temporary file: %w", name, err)
+			return evaluator.Table{}, nil, fmt.Errorf("copy %s to a temporary file: %w", name, err)
 		}
 		in, seeker = spool, spool
 	}
 	if rows, err = input.OpenRows(con, name, in, opts); err != nil {
-		return replay.Table{}, nil, err
+		return evaluator.Table{}, nil, err
 	}
 	scanned := false
-	return replay.Table{Name: name, Schema: rows.Schema(), Scan: func(ctx context.Context, f replay.Visitor) (err error) {
+	return evaluator.Table{Name: name, Schema: rows.Schema(), Scan: func(ctx context.Context, f evaluator.Visitor) (err error) {
 		if scanned {
 			_ = rows.Close()
 			rows = nil

@@ -24,7 +24,8 @@ func AddToken(file string, rule access.Rule) (string, error) {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err == nil {
 		_, err = f.Write(append(line, '\n'))
-		if cerr := f.Close(); err == nil {
+		cerr := f.Close()
+		if err == nil {
 			err = cerr
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // bursts returns n payments, one per second. A stolen card pays ten times, once every 40 rows. The dense number is a

@@ -11,7 +11,8 @@ func (l *learned) endPartition() {
 	if l.plan.embargo() { // begin a new epoch, so that the last version uses all labels
 		l.nextEpoch()
 	}
-	if s.ended = 0; s.steps == 0 && s.seen < s.due { // too few rows to grow any trees
+	s.ended = 0
+	if s.steps == 0 && s.seen < s.due { // too few rows to grow any trees
 		return
 	}
 	if s.growth != nil {

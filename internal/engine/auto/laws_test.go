@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // forEachEdition runs f as a subtest for each edition (version) of the training rules.
@@ -203,7 +203,8 @@ func nothingToLearn(t *testing.T, rules int) {
 	for seed := range uint64(6) {
 		r, other := planted(n, seed+40), planted(n, seed+60)
 		for i := range r.labels {
-			if r.labels[i] = 0; other.labels[i] > 0 && (seed%2 == 0 || i%10 == 0) { // with odd seeds, positive labels are made rare
+			r.labels[i] = 0
+			if other.labels[i] > 0 && (seed%2 == 0 || i%10 == 0) { // with odd seeds, positive labels are made rare
 				r.labels[i] = 1
 			}
 		}

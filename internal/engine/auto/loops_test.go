@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // guarded is the number of values after a destination that a loop must leave alone.
@@ -174,7 +174,8 @@ func TestSortFloats(t *testing.T) {
 	for _, n := range []int{0, 1, 2, 300, 5000} {
 		got := slices.DeleteFunc(numbers[float32](rng, n, true), func(x float32) bool { return x != x })
 		want := slices.Sorted(slices.Values(got))
-		if sortFloats(got); !slices.Equal(got, want) {
+		sortFloats(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("%d numbers:\n got %v\nwant %v", n, got, want)
 		}
 	}

@@ -87,7 +87,8 @@ func TestOracle(t *testing.T) {
 					}
 					got := [5]float64{}
 					for part, a := range s.scores[n][:boosted] {
-						if h := &s.view.heads[0]; label == tidemill.Binary {
+						h := &s.view.heads[0]
+						if label == tidemill.Binary {
 							got[part] = sigmoid(a)
 						} else if s.view.rows > 0 {
 							got[part] = min(max(a+h.off, h.least), h.greatest)

@@ -210,7 +210,8 @@ const (
 func (p *plan) tables() []tidemill.TableSpec {
 	all := []tidemill.TableSpec{{Name: "values"}, {Name: "pairs"}, {Name: "words"}}
 	for t := range all {
-		if all[t].Dim = p.dim(t); p.embargo() {
+		all[t].Dim = p.dim(t)
+		if p.embargo() {
 			all[t].Dim = engine.DatedDim(p.dim(t))
 		}
 	}

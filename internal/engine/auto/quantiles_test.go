@@ -24,7 +24,8 @@ func TestQuantilesAreCalibrated(t *testing.T) {
 		if math.IsNaN(quantiles[0]) != (i < leastErrors) {
 			t.Fatalf("row %d has the quantiles %v", i, quantiles)
 		}
-		if large := int(prediction / 55); i >= 2000 {
+		large := int(prediction / 55)
+		if i >= 2000 {
 			rows[large]++
 			for k, q := range quantiles {
 				if prediction+miss <= q {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // A change is a kind of concept drift. Its draw function returns the label of a row with six numbers and four
@@ -83,7 +83,8 @@ func (c change) stream(seed uint64, before, after int) *rows {
 // An old job adapts to drift about as fast as a young job. The long run uses a million rows and all kinds of drift.
 func TestOldJobAdapts(t *testing.T) {
 	age, kinds := 150_000, []change{changes[0], changes[3]}
-	if testrun.Slow(t, "it trains 500,000 rows"); testrun.Long() {
+	testrun.Slow(t, "it trains 500,000 rows")
+	if testrun.Long() {
 		age, kinds = 1_000_000, changes
 	}
 	for _, c := range kinds {
@@ -95,7 +96,8 @@ func TestOldJobAdapts(t *testing.T) {
 				return g.clientLoss(t, c.stream(2, 0, 20_000))
 			}
 			young, old := lossAt(20_000), lossAt(age)
-			if t.Logf("young %.4f, old %.4f: %.3f", young, old, old/young); old > 1.03*young {
+			t.Logf("young %.4f, old %.4f: %.3f", young, old, old/young)
+			if old > 1.03*young {
 				t.Error("the old job is more than 3 % behind")
 			}
 		})
@@ -127,7 +129,8 @@ func TestRise(t *testing.T) {
 	var r rise
 	fired := func(blocks int, p float64) bool {
 		for range blocks * riseRows {
-			if r.sum += float64(coin(random, p)); r.count(1) {
+			r.sum += float64(coin(random, p))
+			if r.count(1) {
 				return true
 			}
 		}
@@ -150,7 +153,8 @@ func TestRenewalsHaveABudget(t *testing.T) {
 	for l.rows = step; l.rows <= total; l.rows += step {
 		born := l.born
 		l.schedule.seen = l.rows
-		if l.renew(); l.born != born {
+		l.renew()
+		if l.born != born {
 			renewals++
 		}
 	}

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // wide returns n rows of numbers and categories whose label depends on an interaction of three columns.
@@ -170,7 +170,8 @@ func TestTreesForOldJobs(t *testing.T) {
 		t.Error("the first predictions are others")
 	}
 	for b := 1504; b < 3904; b += inBatch {
-		if g.round(t, r, [][]int{span(b, b+inBatch)}); b < 2900 && g.learned.(*learned).Frozen() != 0 {
+		g.round(t, r, [][]int{span(b, b+inBatch)})
+		if b < 2900 && g.learned.(*learned).Frozen() != 0 {
 			t.Fatalf("trees after %d rows, fewer than were learned of before", b-1504)
 		}
 	}

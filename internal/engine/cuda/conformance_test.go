@@ -8,11 +8,11 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/engine/cuda"
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
 	"github.com/tidemill/tidemill/internal/engine/enginetest"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func compile(s *tidemill.Spec, shape engine.Shape) (engine.Model, error) {

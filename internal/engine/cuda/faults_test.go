@@ -13,13 +13,13 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/engine/cuda"
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
 	"github.com/tidemill/tidemill/internal/engine/cuda/driver"
 	"github.com/tidemill/tidemill/internal/engine/native"
 	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // spec returns the spec and shape of a model with a table, dense tensors and dense numbers.
@@ -155,7 +155,8 @@ func TestFaults(t *testing.T) {
 				t.Fatal(cuda.Driver().Err)
 			}
 			st = m.NewStepper()
-			if st.Step(b.in, b.look, b.p); st.Err() != nil {
+			st.Step(b.in, b.look, b.p)
+			if st.Err() != nil {
 				t.Errorf("after the fault: %v", st.Err())
 			}
 		})

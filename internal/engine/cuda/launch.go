@@ -407,7 +407,8 @@ func (l *launcher) backwardLayers(x *layers, all []engine.Layer, input, g matrix
 		}
 		t := epilogue{}
 		if k > 0 {
-			if t = l.masked(in); !dropping {
+			t = l.masked(in)
+			if !dropping {
 				t.layer = 0
 			}
 		}

@@ -3,7 +3,7 @@ package cuda
 import (
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 func TestMain(m *testing.M) {

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine/cuda/cudatest"
 	"github.com/tidemill/tidemill/internal/engine/cuda/kernels"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // This mutation test swaps two operands of one PTX instruction, and checks that the engine's tests then fail. With

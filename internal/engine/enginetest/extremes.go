@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // biasOf returns the values of the bias tensor of b.

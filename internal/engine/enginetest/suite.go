@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // Compile is the constructor of a driver.
@@ -177,7 +177,8 @@ func rankingCases() []testCase {
 		c.name = kind + "/binary-logistic/attention"
 		c.shape = engine.Shape{Fields: 6, Width: 1, IsCross: []bool{false, false, true, false, false, false}, Outputs: 1}
 		c.shape.Attended = []engine.Attended{{Field: 0, Target: 1, Strength: 4, Max: 3}, {Field: 3, Target: 1, Strength: 5, Max: 4}}
-		if all = append(all, c); kind == tidemill.DeepFM {
+		all = append(all, c)
+		if kind == tidemill.DeepFM {
 			classes := *c.spec
 			classes.Label = tidemill.LabelSpec{Type: tidemill.Multiclass, Classes: []string{"a", "b", "c"}}
 			classes.Architecture.Loss, classes.Architecture.Dropout = engine.LossSoftmax, 0.3

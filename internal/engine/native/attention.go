@@ -263,7 +263,8 @@ func (s *attentive) pool(ln *lane, h history) {
 	clear(dots)
 	s.level.DotRows(dots, s.embedding(p.Rows[a.Table], s.outer[a.Table].Index[h.target]), s.keys(h, nil))
 	for j, id := range ids {
-		if weights[j] = float32(gamma*dots[j]) + positions[j]; id == target {
+		weights[j] = float32(gamma*dots[j]) + positions[j]
+		if id == target {
 			weights[j] += beta
 		}
 	}

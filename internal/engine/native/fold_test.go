@@ -173,7 +173,8 @@ func TestStripsLoseNothing(t *testing.T) {
 	for range 300 {
 		got := st.Step(in, look, p)
 		for i := range want.DenseGrads {
-			if same(t, "gradient of a tensor", got.DenseGrads[i], want.DenseGrads[i]); t.Failed() {
+			same(t, "gradient of a tensor", got.DenseGrads[i], want.DenseGrads[i])
+			if t.Failed() {
 				return
 			}
 		}

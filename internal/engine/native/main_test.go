@@ -3,7 +3,7 @@ package native_test
 import (
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 func TestMain(m *testing.M) {

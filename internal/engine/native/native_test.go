@@ -10,11 +10,11 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/engine"
 	"github.com/tidemill/tidemill/internal/engine/enginetest"
 	"github.com/tidemill/tidemill/internal/engine/native"
 	"github.com/tidemill/tidemill/internal/kernel"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestConformance(t *testing.T) {

@@ -62,7 +62,8 @@ func New(t *Trees) (*Forest, error) {
 	}
 	for i := range t.Nodes {
 		n := &t.Nodes[i]
-		if f.nodes[i] = laidOut(n, int32(i)); n.Test == OneOf {
+		f.nodes[i] = laidOut(n, int32(i))
+		if n.Test == OneOf {
 			k := int(n.Split)
 			f.nodes[i].split, f.nodes[i].among, f.nodes[i].set, f.nodes[i].words = math.Inf(1), 1, sets[k], int32(len(t.Sets[k]))
 		}
@@ -183,7 +184,8 @@ func (f *Forest) add(single int32, sums []float64, at int32) {
 	span := f.spans[at]
 	for _, w := range f.weights[span[0]:span[1]] {
 		s := &sums[w.Output]
-		if *s += w.Value; f.narrow {
+		*s += w.Value
+		if f.narrow {
 			*s = float64(float32(*s))
 		}
 	}

@@ -51,7 +51,8 @@ func broadcastIndexes(shape, to []int) []int {
 		out[i] = at
 		for k := len(to) - 1; k >= 0; k-- {
 			index[k]++
-			if at += stride[k]; index[k] < to[k] {
+			at += stride[k]
+			if index[k] < to[k] {
 				break
 			}
 			at -= stride[k] * to[k]

@@ -78,7 +78,8 @@ func callOp(f op, m *machine, in []*tensor) (out []*tensor, err error) {
 		switch r := recover().(type) {
 		case nil:
 		case error:
-			if err = r; !errors.Is(r, errBudget) {
+			err = r
+			if !errors.Is(r, errBudget) {
 				err = fmt.Errorf("its inputs are invalid: %w", r)
 			}
 		default:

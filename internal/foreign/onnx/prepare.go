@@ -59,7 +59,8 @@ func makeImputer(n *node, _ int64) (op, error) {
 		}
 		out := m.floats(len(x.f))
 		for i, v := range x.f {
-			if out[i] = v; v == gap || gap != gap && v != v {
+			out[i] = v
+			if v == gap || gap != gap && v != v {
 				out[i] = by[i%len(by)]
 			}
 		}
@@ -91,7 +92,8 @@ func makeOneHot(n *node, _ int64) (op, error) {
 		out := m.floats(x.len() * width)
 		clear(out)
 		find := func(i int) (int, bool) { k, ok := names[x.s[i]]; return k, ok }
-		if at := x.number(); x.kind != texts {
+		at := x.number()
+		if x.kind != texts {
 			find = func(i int) (int, bool) { k, ok := codes[wholeOf(at(i))]; return k, ok }
 		}
 		for i := range x.len() {
@@ -150,7 +152,8 @@ func makeLabelEncoder(n *node, _ int64) (op, error) {
 			} else {
 				k, ok = numbers[v]
 			}
-			if places[i] = k; !ok {
+			places[i] = k
+			if !ok {
 				places[i] = other
 			}
 		}

@@ -161,7 +161,8 @@ func softmax(dst, x []float64, log bool) {
 		sum += dst[i]
 	}
 	for i, v := range x {
-		if dst[i] /= sum; log {
+		dst[i] /= sum
+		if log {
 			dst[i] = v - most - kernel.Log(sum)
 		}
 	}

@@ -119,7 +119,8 @@ func reshape(_ *machine, in []*tensor) (*tensor, error) {
 		}
 	}
 	if free >= 0 {
-		if to[free] = 0; n > 0 {
+		to[free] = 0
+		if n > 0 {
 			to[free] = in[0].len() / n
 		}
 	}
@@ -218,7 +219,8 @@ func makeUnsqueeze(n *node, _ int64) (op, error) {
 		}
 		shape, old := make([]int, len(fresh)), in[0].shape
 		for i := range shape {
-			if shape[i] = 1; !fresh[i] {
+			shape[i] = 1
+			if !fresh[i] {
 				shape[i], old = old[0], old[1:]
 			}
 		}
@@ -256,7 +258,8 @@ func transpose(m *machine, x *tensor, order []int64) (*tensor, error) {
 		at[i] = p
 		for k := len(by) - 1; k >= 0; k-- {
 			index[k]++
-			if p += step[k]; index[k] < shape[k] {
+			p += step[k]
+			if index[k] < shape[k] {
 				break
 			}
 			p -= step[k] * shape[k]

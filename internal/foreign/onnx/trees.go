@@ -188,7 +188,8 @@ func (e *ensemble) run(m *machine, in []*tensor) ([]*tensor, error) {
 func bothClasses(s []float64, probability bool) []float64 {
 	out := make([]float64, 2*len(s))
 	for i, v := range s {
-		if out[2*i], out[2*i+1] = -v, v; probability {
+		out[2*i], out[2*i+1] = -v, v
+		if probability {
 			out[2*i] = 1 - v
 		}
 	}

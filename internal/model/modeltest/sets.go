@@ -85,7 +85,8 @@ func Sets(n int, seed uint64) []*Set {
 		{"late and constant columns", binary, func(r *rand.Rand, i int) row {
 			z := normals(r, 4)
 			y := flip(r, 2*z[0])
-			if z[1] = 3; i > n/2 {
+			z[1] = 3
+			if i > n/2 {
 				z[1] = 3 + 1e6*r.ExpFloat64()
 			}
 			if i < n/3 {
@@ -158,7 +159,8 @@ func (s *Set) build(rows []row) {
 	defer b.Release()
 	for _, r := range rows {
 		for j, v := range r.x {
-			if f := b.Field(j).(*array.Float64Builder); math.IsNaN(v) {
+			f := b.Field(j).(*array.Float64Builder)
+			if math.IsNaN(v) {
 				f.AppendNull()
 			} else {
 				f.Append(v)
@@ -167,7 +169,8 @@ func (s *Set) build(rows []row) {
 		for j, id := range r.ids {
 			b.Field(len(r.x) + j).(*array.StringBuilder).Append(id)
 		}
-		if at := b.Field(len(fields)); words {
+		at := b.Field(len(fields))
+		if words {
 			at.(*array.StringBuilder).Append(string(rune('a' + int(r.y))))
 		} else {
 			at.(*array.Float64Builder).Append(r.y)

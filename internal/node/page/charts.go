@@ -13,8 +13,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/chart"
-	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
+	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -111,7 +111,7 @@ func (p *Page) serveCurves(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*history.Evaluation, error) {
+	e, err := p.evaluations.forModel(model).get("", evaluationTTL, func() (*quality.Evaluation, error) {
 		p.evaluating.Lock()
 		defer p.evaluating.Unlock()
 		ctx, cancel := detach(r.Context(), evaluationTimeout)
@@ -154,7 +154,7 @@ func (p *Page) serveImportance(w http.ResponseWriter, r *http.Request) {
 		writeUnavailable(w, err)
 		return
 	}
-	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*history.Matters, error) {
+	measured, err := p.importance.forModel(model).get("", importanceTTL, func() (*quality.Matters, error) {
 		ctx, cancel := detach(r.Context(), fetchTimeout)
 		defer cancel()
 		return p.cfg.History.Matters(ctx, model)
@@ -201,7 +201,7 @@ func writeFigures(w http.ResponseWriter, r *http.Request, note string, figures [
 }
 
 // history returns a model's history. The previous result is kept, so that only newer entries are fetched.
-func (p *Page) history(ctx context.Context, model string) (*history.Model, error) {
+func (p *Page) history(ctx context.Context, model string) (*quality.Model, error) {
 	if err := snapshot.CheckName("model", model); err != nil {
 		return nil, err
 	}
@@ -214,8 +214,8 @@ func (p *Page) history(ctx context.Context, model string) (*history.Model, error
 		job = &all[i]
 	}
 	c := p.histories.forModel(model)
-	return c.get("", historyTTL, func() (*history.Model, error) {
-		var known *history.Judged
+	return c.get("", historyTTL, func() (*quality.Model, error) {
+		var known *quality.Judged
 		if c.value != nil {
 			known = &c.value.Judged
 		}
@@ -225,18 +225,18 @@ func (p *Page) history(ctx context.Context, model string) (*history.Model, error
 
 // fetchHistory fetches the entries of a model's history that are newer than those in the argument known, and adds the
 // job's current state. Both job and known may be nil.
-func fetchHistory(ctx context.Context, c history.Service, model string, job *jobs.Status, known *history.Judged) (*history.Model, error) {
+func fetchHistory(ctx context.Context, c quality.Service, model string, job *jobs.Status, known *quality.Judged) (*quality.Model, error) {
 	ctx, cancel := detach(ctx, fetchTimeout)
 	defer cancel()
-	judged, err := history.Ask(ctx, c, model, known)
+	judged, err := quality.Ask(ctx, c, model, known)
 	if err != nil {
 		return nil, err
 	}
-	m := &history.Model{Judged: *judged, Now: history.Now{At: time.Now().UnixMilli()}}
+	m := &quality.Model{Judged: *judged, Now: quality.Now{At: time.Now().UnixMilli()}}
 	if job == nil {
 		return m, nil
 	}
 	m.Now = jobs.Now(job)
-	m.Learned, err = history.AskLearned(ctx, c, job.Job)
+	m.Learned, err = quality.AskLearned(ctx, c, job.Job)
 	return m, err
 }

@@ -205,7 +205,8 @@ func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
 			continue
 		}
 		m := st.model(c.Model)
-		if m.Contenders = append(m.Contenders, c); c.Serves && m.State == "" {
+		m.Contenders = append(m.Contenders, c)
+		if c.Serves && m.State == "" {
 			m.Serves, m.Version = fmt.Sprintf("version %d", c.Version), c.Version
 		}
 	}

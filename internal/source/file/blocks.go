@@ -57,7 +57,8 @@ func (s *blocks) next() (Chunk, error) {
 			return Chunk{}, io.EOF
 		}
 		b := s.running[0]
-		if <-b.done; !b.usable {
+		<-b.done
+		if !b.usable {
 			s.giveBack()
 			return Chunk{}, io.EOF
 		}
@@ -168,7 +169,8 @@ func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
 // close waits for the running blocks, and frees them.
 func (s *blocks) close() {
 	for _, b := range s.running {
-		if <-b.done; b.chunk.Rows != nil {
+		<-b.done
+		if b.chunk.Rows != nil {
 			b.chunk.Rows.Release()
 		}
 	}

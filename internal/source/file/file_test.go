@@ -225,7 +225,8 @@ func TestRemedies(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = all(rs, 1000)
-		if rs.Close(); err == nil || !strings.Contains(err.Error(), want) {
+		rs.Close()
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", value, err, want)
 		}
 	}
@@ -626,7 +627,8 @@ func FuzzRecords(f *testing.F) {
 		}
 		n, text := int64(0), ""
 		if whole, ok := new(big.Rat).SetString(string(want["a"])); ok { // if the member is null or absent, the expected number stays 0
-			if n = whole.Num().Int64(); !whole.IsInt() {
+			n = whole.Num().Int64()
+			if !whole.IsInt() {
 				t.Fatalf("%q is taken for a whole number", want["a"])
 			}
 		}

@@ -80,7 +80,8 @@ func (s *jsonScanner) element() error {
 			return err
 		}
 		column := s.column
-		if s.column++; c == '\n' {
+		s.column++
+		if c == '\n' {
 			s.l.line++
 			s.column, aside = 0, false
 		} else if c&0xC0 == 0x80 { // a UTF-8 continuation byte does not start a new character

@@ -23,16 +23,19 @@ type Layer struct {
 func Members(object []byte, f func(name, value []byte)) bool {
 	var unescaped []byte
 	p := jsonParser{b: object, text: &unescaped}
-	if p.space(); !p.take('{') {
+	p.space()
+	if !p.take('{') {
 		return false
 	}
 	p.space()
 	for more := !p.take('}'); more; {
-		if p.space(); p.i >= len(p.b) || p.b[p.i] != '"' {
+		p.space()
+		if p.i >= len(p.b) || p.b[p.i] != '"' {
 			return false
 		}
 		name, bad := p.str()
-		if p.space(); bad != nil || !p.take(':') {
+		p.space()
+		if bad != nil || !p.take(':') {
 			return false
 		}
 		p.space()

@@ -132,7 +132,8 @@ func (d *Records) SetRules(rules *RecordRules) {
 		if rules.Inferred[i] && (arrow.IsInteger(c.typ.ID()) || arrow.IsFloating(c.typ.ID())) {
 			c.parse = parserOf(c.typ, reading{mark: '.', lossless: true})
 		}
-		if parse := c.parse; rules.Unused[i] && d.cs != nil {
+		if rules.Unused[i] && d.cs != nil {
+			parse := c.parse
 			c.parse = func(b []byte, to *cell) string {
 				to.null = parse(b, to) != ""
 				return ""

@@ -121,7 +121,8 @@ func (s *Spool) open(name string, info fs.FileInfo, now settings, mem memory.All
 // next implements Rows.Next. Unless the Spool has the rows, it gets them from parse, which counts the file's good and
 // bad rows in index.
 func (s *spooling) next(limit int, parse func(limit int) (Chunk, error), index *int64) (Chunk, error) {
-	if limit = max(1, limit); s.replay != nil {
+	limit = max(1, limit)
+	if s.replay != nil {
 		return s.queue.next(int64(limit), s.mem)
 	}
 	c, err := parse(limit)

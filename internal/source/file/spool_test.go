@@ -80,7 +80,8 @@ func TestSpool(t *testing.T) {
 			if err := os.WriteFile(path, []byte(text.String()+c.more), 0o644); err != nil {
 				t.Fatal(err)
 			}
-			if t.Setenv("TMPDIR", temporary); c.noDirectory {
+			t.Setenv("TMPDIR", temporary)
+			if c.noDirectory {
 				t.Setenv("TMPDIR", filepath.Join(temporary, "absent"))
 			}
 			spool := &Spool{limit: c.limit}

@@ -42,7 +42,8 @@ func (d *Decision) totals(name string, text []byte, opts *Options) {
 	}
 	at := make([]int, len(d.names)) // column index of each field; -1 if the field is ignored
 	for i, k := 0, 0; i < len(d.names); i++ {
-		if at[i] = -1; d.names[i] != "" {
+		at[i] = -1
+		if d.names[i] != "" {
 			at[i], k = k, k+1
 		}
 	}

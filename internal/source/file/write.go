@@ -49,7 +49,8 @@ type csvWriter struct {
 func (c *csvWriter) Write(rec arrow.RecordBatch) error {
 	for i := range int(rec.NumRows()) {
 		for k, col := range rec.Columns() {
-			if c.line[k] = c.text(col, i); !arrow.IsFloating(col.DataType().ID()) { // floats are not escaped, so that -Inf stays a number
+			c.line[k] = c.text(col, i)
+			if !arrow.IsFloating(col.DataType().ID()) { // floats are not escaped, so that -Inf stays a number
 				c.line[k] = inert(c.line[k])
 			}
 		}

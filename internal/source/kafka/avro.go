@@ -335,7 +335,8 @@ func (t *avroType) describe() *shape {
 		s.kind, s.name = numberKind(t.branches()), "union of several types"
 	case t.kind == "array":
 		item := t.elem.describe()
-		if s.name = "array of " + item.name; len(t.elem.branches()) == 1 {
+		s.name = "array of " + item.name
+		if len(t.elem.branches()) == 1 {
 			s.kind = listOf(item.kind)
 		}
 		if t.elem.kind == "string" {

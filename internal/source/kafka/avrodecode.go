@@ -109,7 +109,8 @@ func (r *avroReader) value(t *avroType, c *value, within *binding, depth int) er
 	case "boolean":
 		var b []byte
 		if b, err = r.take(1); err == nil {
-			if c.i = int64(b[0]); b[0] > 1 {
+			c.i = int64(b[0])
+			if b[0] > 1 {
 				err = fmt.Errorf("%d is not a boolean", b[0])
 			}
 		}

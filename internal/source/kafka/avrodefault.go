@@ -45,7 +45,8 @@ func (e *avroEncoder) value(t *avroType, v any) bool {
 	case "union":
 		start := len(e.b)
 		for i, branch := range t.of {
-			if e.long(i); e.value(branch, v) {
+			e.long(i)
+			if e.value(branch, v) {
 				return true
 			}
 			e.b = e.b[:start]

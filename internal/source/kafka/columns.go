@@ -320,7 +320,8 @@ func (c *completion) addMetadata(ctx context.Context, of *shape) error {
 	values.readQuoted()
 	for _, name := range added {
 		column := tidemill.ColumnSpec{Name: name, Type: "text", Metadata: true, Inferred: true}
-		if s := values.member(name); name == timestampColumn {
+		s := values.member(name)
+		if name == timestampColumn {
 			column.Type = "timestamp"
 		} else if s != nil && name != keyColumn {
 			column.Type = cmp.Or(s.columnType(), column.Type)

@@ -30,7 +30,8 @@ const (
 func (r *Router) Complete(ctx context.Context, job *tidemill.Spec) (*tidemill.KafkaSpec, []string, error) {
 	k, cfg := *job.Stream.Kafka, r.cfg
 	k.Schema = slices.Clone(k.Schema)
-	if cfg.Spec = &k; cfg.format() == tidemill.KafkaArrow {
+	cfg.Spec = &k
+	if cfg.format() == tidemill.KafkaArrow {
 		return &k, nil, nil
 	}
 	if edition.RecordSchemas.In(job.Rules) {
@@ -255,7 +256,8 @@ func leftOut(leaves []leaf, columns []tidemill.ColumnSpec) (notes []string) {
 // of its newest record.
 func Detect(ctx context.Context, cfg Config, topic string) (string, error) {
 	k := *cfg.Spec
-	if cfg.Spec, k.Format, k.Compacted = &k, tidemill.KafkaJSON, true; k.Registry != "" {
+	cfg.Spec, k.Format, k.Compacted = &k, tidemill.KafkaJSON, true
+	if k.Registry != "" {
 		k.Format = tidemill.KafkaAvro // any registry format makes the stream fetch schemas from the registry
 	}
 	s, err := newStream(cfg)

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/testrun"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 )
 
 // columnList reads columns written as "name:type name:type:unit".

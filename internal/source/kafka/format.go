@@ -61,7 +61,8 @@ func newRecordFormat(spec *tidemill.KafkaSpec, address string) (*recordFormat, e
 			}
 		}
 	case tidemill.KafkaProtobuf:
-		if key = "proto"; spec.Proto != "" {
+		key = "proto"
+		if spec.Proto != "" {
 			s, m, err := parseProto(spec.Proto, spec.Message, f.current)
 			if err != nil {
 				return nil, err

@@ -10,10 +10,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/kafka"
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {

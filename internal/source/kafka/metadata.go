@@ -153,7 +153,8 @@ func (w *metadataWriter) key(r *kgo.Record) ([]byte, error) {
 // value, and any other for its own text.
 func wholeKey(key []byte) []byte {
 	var values [][]byte
-	if file.Members(key, func(_, value []byte) { values = append(values, value) }); len(values) == 1 {
+	file.Members(key, func(_, value []byte) { values = append(values, value) })
+	if len(values) == 1 {
 		key = values[0]
 	}
 	if isObject(key) || key[0] == '[' {

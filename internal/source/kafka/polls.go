@@ -305,7 +305,8 @@ func (l *poller) deliver(all []requested, resp *kmsg.FetchResponse, err error) {
 		part := a.in(resp)
 		next, known := a.from, false
 		if part != nil && part.ErrorCode == 0 {
-			if next, known = endOfBatches(part.RecordBatches, a.from); full > 1 {
+			next, known = endOfBatches(part.RecordBatches, a.from)
+			if full > 1 {
 				// copy, so that this slice does not keep the other partitions' data in memory
 				part.RecordBatches = bytes.Clone(part.RecordBatches)
 			}

@@ -171,7 +171,8 @@ func project(dst, message []byte, md protoreflect.MessageDescriptor, b *binding,
 			return nil, protowire.ParseError(n)
 		}
 		whole, fd := message[:tag+n], md.Fields().ByNumber(number)
-		if message = message[tag+n:]; fd == nil {
+		message = message[tag+n:]
+		if fd == nil {
 			continue
 		}
 		if !encodes(wire, fd) {
@@ -279,7 +280,8 @@ func (v *value) setField(fd protoreflect.FieldDescriptor, from protoreflect.Valu
 		if err := item.setProto(fd, from.List().Get(i)); err != nil {
 			return err
 		}
-		if v.add(&item); v.fault != nil {
+		v.add(&item)
+		if v.fault != nil {
 			break
 		}
 	}

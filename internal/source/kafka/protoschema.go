@@ -114,12 +114,14 @@ func compileProto(ctx context.Context, text string, imports map[string]string, c
 			file, err := protoregistry.GlobalFiles.FindFileByPath(path)
 			return protocompile.SearchResult{Desc: file}, err
 		default:
-			if unknown = cmp.Or(unknown, fmt.Errorf("the imported file %q is not known", path)); !current {
+			unknown = cmp.Or(unknown, fmt.Errorf("the imported file %q is not known", path))
+			if !current {
 				return protocompile.SearchResult{}, unknown
 			}
 			source = `syntax = "proto3";`
 		}
-		if source = mapEntryOption.ReplaceAllString(source, ""); !current {
+		source = mapEntryOption.ReplaceAllString(source, "")
+		if !current {
 			return protocompile.SearchResult{Source: strings.NewReader(source)}, nil
 		}
 		file, err := parseForDecoding(path, source)

@@ -149,7 +149,8 @@ func (g *registry) fetchSchemas(ctx context.Context, records []*kgo.Record) erro
 			continue
 		}
 		w, known := g.known[key]
-		if waited[key] = known; !known || w.notFound {
+		waited[key] = known
+		if !known || w.notFound {
 			pending = append(pending, key)
 		}
 	}

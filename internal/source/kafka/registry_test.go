@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source/kafka"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // registered holds successive schemas of one subject. They add a field, reorder two fields and reference a shared type,

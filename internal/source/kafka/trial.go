@@ -39,7 +39,8 @@ func (f *recordFormat) try(records []*kgo.Record) (tr trial, err error) {
 		if err := d.Add(r); errors.Is(err, skippedError(tidemill.Unavailable)) {
 			tr.unavailable++
 		} else if err != nil && !errors.As(err, new(skippedError)) {
-			if tr.bad++; tr.firstBad == nil {
+			tr.bad++
+			if tr.firstBad == nil {
 				tr.firstBad = fmt.Errorf("offset %d of partition %d: %w", r.Offset, r.Partition, err)
 			}
 		}
@@ -49,7 +50,8 @@ func (f *recordFormat) try(records []*kgo.Record) (tr trial, err error) {
 	defer rec.Release()
 	tr.rows = int(rec.NumRows())
 	for i, c := range rec.Columns() {
-		if tr.usable = max(tr.usable, tr.rows-c.NullN()); tr.rows > 0 && c.NullN() == tr.rows {
+		tr.usable = max(tr.usable, tr.rows-c.NullN())
+		if tr.rows > 0 && c.NullN() == tr.rows {
 			tr.empty = append(tr.empty, rec.ColumnName(i))
 		}
 	}

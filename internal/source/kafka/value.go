@@ -88,7 +88,8 @@ func (v *value) toFloat() (err error) {
 			return fmt.Errorf("number expected, found %.40q", v.b)
 		}
 	default:
-		if v.f = float64(v.i); v.i > 1<<53 || v.i < -(1<<53) {
+		v.f = float64(v.i)
+		if v.i > 1<<53 || v.i < -(1<<53) {
 			return fmt.Errorf("%d is not exact as a 64-bit float", v.i)
 		}
 	}

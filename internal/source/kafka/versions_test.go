@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/kafka"
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // versions returns the protocol versions of the brokers to test, starting with the oldest that Tidemill can write to.

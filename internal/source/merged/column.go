@@ -68,7 +68,8 @@ func Disorder(ctx context.Context, s *tidemill.Spec, topic source.Topic, info so
 // fallingTimes compares the times of distant rows in a sample of the longest partitions, and counts the pairs in which the later row is older.
 func fallingTimes(ctx context.Context, s *tidemill.Spec, column string, topic source.Topic, info source.Info) (pairs, falls int, err error) {
 	by := *s
-	if by.Time.Column = column; !feature.Extend(&by, info.Schema).HasField(column) {
+	by.Time.Column = column
+	if !feature.Extend(&by, info.Schema).HasField(column) {
 		return 0, 0, nil // spec validation reports the missing column
 	}
 	clock, longest := feature.NewClock(&by, info.Schema), make([]int, info.Partitions)

@@ -89,7 +89,8 @@ func TestLanesShareTheMergedLog(t *testing.T) {
 			for v.Left() > 0 {
 				got = append(got, timesOf(must(v.Next(0, rapid.Int64Range(1, 20).Draw(t, "most"), nil)))...)
 			}
-			if v.Close(); !slices.Equal(got, want) {
+			v.Close()
+			if !slices.Equal(got, want) {
 				t.Fatalf("share %+v has %v, want %v", r.share, got, want)
 			}
 		}

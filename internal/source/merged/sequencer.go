@@ -177,7 +177,8 @@ func (s *Sequencer) read(ctx context.Context, topic source.Topic, p int, slots, 
 			return err
 		}
 		_, a.end = r.Buffered()
-		if stamps = stamps[:0]; s.cfg.Clock != nil {
+		stamps = stamps[:0]
+		if s.cfg.Clock != nil {
 			times = s.cfg.Clock.Times(times, a.Rows)
 		}
 		if from, ok := r.(source.Stamper); ok {
@@ -204,7 +205,8 @@ func (a *arrival) describe(times []int64, stamps []source.Stamp) {
 			stamp = stamps[i]
 		}
 		if len(times) > 0 && times[i] != feature.NoTime {
-			if row.Time = times[i]; stamp.Time > 0 {
+			row.Time = times[i]
+			if stamp.Time > 0 {
 				row.Time = min(row.Time, stamp.Time/int64(time.Millisecond)+clockSlack.Milliseconds())
 			}
 		}
@@ -269,7 +271,8 @@ func (s *Sequencer) Next(ctx context.Context, most int64, until time.Time) (Orde
 			wake = earlier(wake, s.last.Add(pause))
 		}
 		if out.Rows >= most || s.merge.Done() || out.Rows > 0 && (now.Sub(s.last) >= pause || s.cfg.Cache.full()) || !until.IsZero() && !now.Before(until) {
-			if out.Arrived = earlier(s.oldest, now); out.Rows > 0 {
+			out.Arrived = earlier(s.oldest, now)
+			if out.Rows > 0 {
 				s.last, s.oldest = now, time.Time{}
 			}
 			return out, nil
@@ -327,7 +330,8 @@ func (s *Sequencer) add(a arrival) error {
 		backlog := p < len(s.cfg.Backlog) && part.next <= s.cfg.Backlog[p]
 		if backlog || part.next <= s.initialEnd[p] && (s.cfg.Bounded || now.Sub(time.Unix(0, part.Time)) > writeTimeout) {
 			s.merge.Release(p, part.next)
-			if s.oldest = earlier(s.oldest, now); h.write != nil {
+			s.oldest = earlier(s.oldest, now)
+			if h.write != nil {
 				h.write.old = true
 			}
 		} else {

@@ -163,7 +163,8 @@ func (v *View) copy(out *tidemill.Batch, q *viewed, n int64) int64 {
 		}
 	}
 	for i := lo; i < hi; i++ {
-		if v.refs = append(v.refs, rows.Ref{Batch: q.source, Row: int32(i)}); out.Offsets != nil {
+		v.refs = append(v.refs, rows.Ref{Batch: q.source, Row: int32(i)})
+		if out.Offsets != nil {
 			out.Offsets = append(out.Offsets, b.Offset(i)+shift)
 		}
 	}

@@ -18,9 +18,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/nats"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // TestCluster replicates a partition on three servers with an account, and kills one server while rows are appended and

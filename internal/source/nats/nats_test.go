@@ -12,10 +12,10 @@ import (
 
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/nats"
 	"github.com/tidemill/tidemill/internal/source/sourcetest"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 func TestMain(m *testing.M) {

@@ -203,7 +203,8 @@ func (r *reader) run(ctx context.Context) {
 		if r.nextSeq != before {
 			wait.Reset()
 		}
-		if failures++; r.nextSeq != before || time.Since(began) > pullExpiry {
+		failures++
+		if r.nextSeq != before || time.Since(began) > pullExpiry {
 			failures = 0
 		}
 		if failures == warnAfter {

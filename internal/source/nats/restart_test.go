@@ -10,8 +10,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/broker"
 	"github.com/tidemill/tidemill/internal/broker/brokertest"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source/nats"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // A server that is shutting down refuses requests with an out-of-space error. Clients that create topics meanwhile must

@@ -124,7 +124,8 @@ func (c *Cursor) Next(limit int, fetch func(pos int64) (Piece, bool), schema fun
 	if err != nil {
 		return b, false, err
 	}
-	if c.pos = pos; c.Rest() == 0 {
+	c.pos = pos
+	if c.Rest() == 0 {
 		c.drop()
 	}
 	return tidemill.Batch{

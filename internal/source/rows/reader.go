@@ -133,7 +133,8 @@ func (m *messages) Message() (*ipc.Message, error) {
 	case kindBatch:
 		err = verifyBatch(meta, body, m.maxBytes)
 	case kindDictionary:
-		if err = fmt.Errorf("a dictionary"); m.foreign {
+		err = fmt.Errorf("a dictionary")
+		if m.foreign {
 			err = verifyDictionary(meta, body, m.maxBytes)
 		}
 	default:

@@ -163,7 +163,8 @@ func (p *Policy) lossesOf(s *predict.Scorer, b tidemill.Batch, e *gate.Delayed) 
 	if v := s.Model().Version(); len(v.Baseline) == max(1, len(p.rows.Spec.Label.Classes)) {
 		baseline = predict.NewConstant(&p.rows.Spec, v.Baseline, float64(v.Examples))
 	}
-	if e.Weights = weights; len(weights) == 0 {
+	e.Weights = weights
+	if len(weights) == 0 {
 		e.Weights = nil
 	}
 	e.Prior = baseline.Losses(labels, weights, len(labels))
@@ -217,7 +218,8 @@ func (p *Policy) sampleExisting(ctx context.Context, by gate.Serving, next *gate
 	}
 	gap := float64(span)
 	if delay.Time > 0 {
-		if gap = 0; d.newest == by.Version && d.time != gate.NoTime && next.Time != gate.NoTime {
+		gap = 0
+		if d.newest == by.Version && d.time != gate.NoTime && next.Time != gate.NoTime {
 			gap = float64(next.Time) - float64(d.time)
 		}
 	}

@@ -192,7 +192,8 @@ func (p *Policy) Offer(ctx context.Context, files *snapshot.VersionFiles, isNew 
 	}
 	p.delayed.newest, p.delayed.time = e.Version, e.Time
 	// in a backlog, the new version scores all rows after its training data, although they arrived before it was ready
-	if p.hold.since = (time.Time{}); p.hold.batch != nil || p.hold.backlogEnd > 0 {
+	p.hold.since = (time.Time{})
+	if p.hold.batch != nil || p.hold.backlogEnd > 0 {
 		e.Ready = e.Cut
 	}
 	if e.Cut.Rows() >= p.hold.backlogEnd {
@@ -231,7 +232,8 @@ func (p *Policy) offerOf(ctx context.Context, files *snapshot.VersionFiles) (e g
 	case p.cfg.Running != "":
 		e.Elsewhere = v.Job != p.cfg.Running
 	}
-	if e.Examples = v.Examples; p.cfg.Gate.Delay.Time > 0 && !e.Elsewhere {
+	e.Examples = v.Examples
+	if p.cfg.Gate.Delay.Time > 0 && !e.Elsewhere {
 		e.Time, err = p.versionTime(ctx, v, e.Cut)
 	}
 	return e, err
@@ -244,7 +246,8 @@ func (p *Policy) pushHead(from tidemill.Cut) {
 	if newest == 0 || len(p.heads) > 0 && p.heads[len(p.heads)-1].version == newest {
 		return
 	}
-	if p.dropHeads(); len(p.heads) == maxHeads {
+	p.dropHeads()
+	if len(p.heads) == maxHeads {
 		p.heads = slices.Delete(p.heads, 1, 2)
 	}
 	p.heads = append(p.heads, head{newest, from, p.cutOf(newest)})
@@ -316,7 +319,8 @@ func (p *Policy) Demand(moreRows bool) rows.Demand {
 		}
 	}
 	d.Retain, d.From = d.Retain.Max(r.First), r.Pad(counted)
-	if d.Lenient = true; p.resumed { // read the recent rows again, so that the next version can be compared with its predecessor on them
+	d.Lenient = true
+	if p.resumed { // read the recent rows again, so that the next version can be compared with its predecessor on them
 		for i := range d.From {
 			d.From[i] = max(0, d.From[i]-int64(maxRecent/r.Parts))
 		}

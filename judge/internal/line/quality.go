@@ -13,7 +13,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/evaluate"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
@@ -215,7 +215,7 @@ func predictions(r *rows.Reader, s *predict.Scorer, rec arrow.RecordBatch) []flo
 func (p *Policy) figures(c contender) *wire.Quality {
 	label := p.rows.Spec.Label
 	label.Offset = 0 // the offset is already subtracted from the stored labels
-	sheet, outputs := evaluate.New(label), max(1, len(label.Classes))
+	sheet, outputs := evalmetrics.New(label), max(1, len(label.Classes))
 	for _, b := range p.recent.batches {
 		answers := b.answers[c]
 		for i := len(b.labels) - len(answers)/outputs; i < len(b.labels); i, answers = i+1, answers[outputs:] {

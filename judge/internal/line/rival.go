@@ -68,7 +68,8 @@ func (p *Policy) findChampion(ctx context.Context, rv *rival, lineage string) er
 	if err != nil {
 		return err
 	}
-	if rv.next = rec.Version; m.Version.Lineage == lineage && m.Spec.SameTask(&p.rows.Spec) {
+	rv.next = rec.Version
+	if m.Version.Lineage == lineage && m.Spec.SameTask(&p.rows.Spec) {
 		rv.from = p.rows.Pad(m.Version.Ready).Max(p.rows.CutOf(&m.Version, &m.Spec))
 	}
 	return nil

@@ -31,7 +31,8 @@ func (p *Policy) inputsOf(ctx context.Context, b, sample tidemill.Batch, live bo
 		if _, done := in.rivals[hash]; done {
 			continue
 		}
-		if in.rivals[hash] = nil; !live {
+		in.rivals[hash] = nil
+		if !live {
 			continue
 		}
 		if p.windows[hash] == nil {

@@ -106,7 +106,8 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 	}
 	answers := map[contender][]float32{}
 	scoreNewest := func(s *predict.Scorer) {
-		if e.Newest, err = p.rows.Losses(s, b.Rows); live && p.contested() {
+		e.Newest, err = p.rows.Losses(s, b.Rows)
+		if live && p.contested() {
 			answers[contender{job: p.rows.Job}] = in.predict(s)
 		}
 	}
@@ -116,7 +117,8 @@ func (p *Policy) score(in *inputs, by head, live bool) (e gate.Answered, err err
 		}
 	})
 	if e.Newest == nil && err == nil {
-		if scoreNewest(stored); p.line.Anchor().Version == by.version {
+		scoreNewest(stored)
+		if p.line.Anchor().Version == by.version {
 			e.Kept = e.Newest
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/history"
 	"github.com/tidemill/tidemill/internal/numtext"
 	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/retry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -127,7 +127,7 @@ func withServed(rule gate.Rule, evidence []tidemill.Check) []tidemill.Check {
 	served := gate.Served(rule)
 	u := numtext.LossUnit{Regression: served != nil && served.Regression}
 	return append(slices.Clip(evidence), tidemill.Check{
-		Name: history.CheckServed, Status: gate.Passed,
+		Name: quality.CheckServed, Status: gate.Passed,
 		Detail: fmt.Sprintf("since the previous decision, the %s of served predictions was %.4g over %d rows; the constant baseline had %.4g", u.Mean(), u.Of(l.Loss), l.Rows, u.Of(l.Constant)),
 		Values: map[string]float64{"version": float64(l.Version), "rows": float64(l.Rows), "loss": l.Loss, "constant_loss": l.Constant},
 	})
@@ -148,7 +148,8 @@ func (l *Log) appendChampion(ctx context.Context, rec *tidemill.Champion) error 
 	} else if err != nil {
 		return err
 	}
-	if l.Last = rec.Seq; l.Crowned != nil {
+	l.Last = rec.Seq
+	if l.Crowned != nil {
 		l.Crowned(*rec)
 	}
 	return nil

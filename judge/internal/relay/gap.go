@@ -43,7 +43,8 @@ func (r *Relay) Gap() string {
 func (r *Relay) setGap(err error) error {
 	r.mu.Lock()
 	began := err != nil && r.gap == ""
-	if r.gap = ""; err != nil {
+	r.gap = ""
+	if err != nil {
 		err = fmt.Errorf("live updates do not reach back to version %d: %w", r.base.version, err)
 		r.gap = err.Error()
 	}

@@ -129,7 +129,8 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 			r.changed.Store(true)
 			return err
 		}
-		if b.serves = serves; rec != nil {
+		b.serves = serves
+		if rec != nil {
 			if rec.Frozen && rec.Seq != b.record { // the replicas drop their live updates, so no live state may score further rows
 				r.mu.Lock()
 				r.dropStates()
@@ -146,7 +147,8 @@ func (r *Relay) refreshBase(ctx context.Context) error {
 		}
 		v := &m.Version
 		b.limit, b.classes = limit(m), len(m.Spec.Label.Classes)
-		if b.version, b.snapshot, b.lineage, b.cut, b.before = version, v.Snapshot, v.Lineage, v.Cut, b.cut; v.Outside() {
+		b.version, b.snapshot, b.lineage, b.cut, b.before = version, v.Snapshot, v.Lineage, v.Cut, b.cut
+		if v.Outside() {
 			b.lineage = ""
 		}
 	}
@@ -342,7 +344,8 @@ func (r *Relay) load(ctx context.Context) (*predict.Model, error) {
 			break
 		}
 		prev := state
-		if state, err = prev.With(p.Delta, nil); prev != stored {
+		state, err = prev.With(p.Delta, nil)
+		if prev != stored {
 			prev.Close()
 		}
 	}

@@ -40,7 +40,8 @@ func (r *Relay) SetJudging(j Judging) {
 	} else {
 		r.read = nil
 	}
-	if r.judging = j; j.Shadow != was.Shadow {
+	r.judging = j
+	if j.Shadow != was.Shadow {
 		r.changed.Store(true)
 	}
 	if j.Wanted != was.Wanted || j.Shadow != was.Shadow {

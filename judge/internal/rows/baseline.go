@@ -26,7 +26,8 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 	if r.Floor, err = r.CutWithin(ctx, v); err != nil {
 		return err
 	}
-	if r.learned = r.Floor.Clone(); m != nil {
+	r.learned = r.Floor.Clone()
+	if m != nil {
 		r.learned = r.Pad(m.Cut.OfTopic(m.StreamTopic, m.StreamTopic, m.Origins))
 	}
 	if m != nil && len(m.Metrics) > 0 {
@@ -34,7 +35,8 @@ func (r *Reader) ResetBaseline(ctx context.Context, v *snapshot.VersionFiles) er
 		r.Baseline = predict.NewConstant(&r.Spec, values, weight)
 		return nil
 	}
-	if r.Baseline = predict.NewConstant(&r.Spec, make([]float32, outputs), 0); r.plan == nil {
+	r.Baseline = predict.NewConstant(&r.Spec, make([]float32, outputs), 0)
+	if r.plan == nil {
 		return nil
 	}
 	ranges := make([]tidemill.Range, r.Parts)

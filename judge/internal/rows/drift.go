@@ -94,7 +94,8 @@ func (r *Reader) WatchInputs(b tidemill.Batch) {
 	rows := feature.Drop(b.Rows, r.plan.Excluded(b.Rows))
 	defer rows.Release()
 	columns := r.inputColumns()
-	if early, _ := d.events.state(); r.eventsTopic() != "" {
+	early, _ := d.events.state()
+	if r.eventsTopic() != "" {
 		columns = slices.DeleteFunc(columns, func(name string) bool { return slices.Contains(early, name) })
 	}
 	d.inputs.add(r, columns, "", r.Parts, rows, nil)
@@ -126,7 +127,8 @@ func (r *Reader) watchEvents(ctx context.Context, readers *sync.WaitGroup) {
 	stream.Topic = r.eventsTopic()
 	readers.Go(func() {
 		for wait := (retry.Backoff{First: time.Second, Most: 10 * time.Minute}); ctx.Err() == nil; wait.Wait(ctx) {
-			if err := r.readEvents(ctx, &stream, plan, columns); ctx.Err() == nil {
+			err := r.readEvents(ctx, &stream, plan, columns)
+			if ctx.Err() == nil {
 				r.cfg.Logger.Warn("events cannot be monitored for drift", "topic", stream.Topic, "err", err)
 			}
 		}

@@ -156,7 +156,8 @@ func (r *Reader) Batches() (<-chan tidemill.Batch, <-chan error) {
 // Take adds the job's windowed columns to a batch from Batches, and advances the read position.
 func (r *Reader) Take(b tidemill.Batch) (tidemill.Batch, error) {
 	t := r.tail
-	if t.position[b.Partition] = b.Range.Next; t.pages == nil {
+	t.position[b.Partition] = b.Range.Next
+	if t.pages == nil {
 		return b, nil
 	}
 	return r.windows.Follow(t.pages[b.Partition], b)

@@ -156,11 +156,13 @@ func (r *Reader) scanMerged(ctx context.Context, over []tidemill.Range, from tid
 		}
 		for _, b := range pieces {
 			rng := tidemill.Range{First: b.Range.First, Next: max(b.Range.First, min(b.Range.Next, to[b.Partition]))}
-			if passed += b.Range.Next - rng.Next; !rng.Empty() && err == nil {
+			passed += b.Range.Next - rng.Next
+			if !rng.Empty() && err == nil {
 				err = f(b.Slice(rng))
 			}
 		}
-		if Release(pieces); err != nil {
+		Release(pieces)
+		if err != nil {
 			return err
 		}
 	}

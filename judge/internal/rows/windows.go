@@ -92,7 +92,8 @@ func (w *Windows) applyMerged(ctx context.Context, r *Reader, m *predict.Model, 
 		return b, err
 	}
 	defer Release(pieces)
-	if b.Offsets = []int64{}; len(pieces) == 0 { // retention has dropped the rows
+	b.Offsets = []int64{}
+	if len(pieces) == 0 { // retention has dropped the rows
 		b.Rows = b.Rows.NewSlice(0, 0)
 		return b, nil
 	}

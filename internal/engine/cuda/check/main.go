@@ -170,7 +170,8 @@ func command(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
 	// TIDEMILL_TEST_LONG enables all test cases
 	cmd.Env = append(os.Environ(), cudatest.RealEnvironment+"=1", "TIDEMILL_TEST_LONG=1")
-	if sources := filepath.Join("internal", "engine", "cuda"); filepath.Base(name) != "go" {
+	sources := filepath.Join("internal", "engine", "cuda")
+	if filepath.Base(name) != "go" {
 		if _, err := os.Stat(sources); err == nil {
 			cmd.Dir = sources
 		}

@@ -117,8 +117,11 @@ func statement(opcode string, o []string, line int) (string, error) {
 	if m := memoryOpcode.FindStringSubmatch(opcode); m != nil {
 		if m[1] == "st" && len(o) == 2 {
 			return fmt.Sprintf("*%s = %s;", pointer(o[0], m[2], typ, 1, line), get(o[1], typ)), nil
-		} else if n := len(o) - 1; m[1] == "ld" {
-			return fmt.Sprintf("%s *v = %s;%s", typ, pointer(o[n], m[2], typ, n, line), setAll(o[:n], typ)), nil
+		} else {
+			n := len(o) - 1
+			if m[1] == "ld" {
+				return fmt.Sprintf("%s *v = %s;%s", typ, pointer(o[n], m[2], typ, n, line), setAll(o[:n], typ)), nil
+			}
 		}
 	}
 	expression := cmp.Or(expressions[opcode], expressions[strings.TrimSuffix(opcode, "."+typ)])

@@ -25,7 +25,8 @@ func (r *readAhead) Read() (arrow.RecordBatch, error) {
 		r.start()
 	}
 	got := <-r.next
-	if r.next = nil; got.err == nil {
+	r.next = nil
+	if got.err == nil {
 		r.start()
 	}
 	return got.rows, got.err

@@ -19,8 +19,8 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/compress"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 
+	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/source/file"
-	"github.com/tidemill/tidemill/internal/testrun"
 )
 
 // flatRows returns n rows with each type that flat.go reads, around a column that the library reads.

@@ -219,7 +219,8 @@ func (c *cells) unmerge(rows [][]string, top, width int) error {
 		if left, first = left-1, first-1; first >= len(rows) || left >= len(rows[first]) || right <= left {
 			continue
 		}
-		if right = min(right, width); first <= top {
+		right = min(right, width)
+		if first <= top {
 			right = left + 1
 		}
 		value := rows[first][left]

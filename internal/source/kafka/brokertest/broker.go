@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/tidemill/tidemill/internal/dev/proctest"
 	"github.com/tidemill/tidemill/internal/process"
-	"github.com/tidemill/tidemill/internal/proctest"
 )
 
 // Jars is the name of the environment variable that holds the directory of Kafka's jars.

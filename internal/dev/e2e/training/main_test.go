@@ -1,0 +1,15 @@
+package training
+
+import (
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/tidemill/tidemill/internal/dev/proctest"
+	"github.com/tidemill/tidemill/internal/dev/testrun"
+)
+
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	goleak.VerifyTestMain(proctest.Settled{M: m})
+}

@@ -1,0 +1,142 @@
+// Command rules shows that the default gate needs each of its rules. It builds the gate without one rule at a time, and
+// runs the case that the table names for that rule. It exits with status 1 if a case is not clearly worse.
+//
+//	go run ./internal/dev/gatebench/rules
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/dev/gatebench"
+	"github.com/tidemill/tidemill/internal/overlay"
+)
+
+func main() {
+	one := flag.String("case", "", "run only this case, and print its figures as JSON")
+	flag.Parse()
+	var err error
+	if *one != "" {
+		err = printCase(*one)
+	} else {
+		err = compareAll(os.Stdout)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+// figures are the results of a case. A lower value is better.
+type figures struct {
+	Loss     float64 // served loss divided by the baseline's; 0 for a steady stream
+	Worst    float64 // nats lost against the baseline in the worst stretch
+	Switches int     // withdrawals, rollbacks and alarms for stuck labels
+	Old      float64 // share of a steady stream's rows that the newest version did not answer
+}
+
+// worse describes a figure that is clearly worse without a rule, or returns "".
+func worse(with, without figures) string {
+	switch {
+	case without.Loss > 1.03*with.Loss:
+		return fmt.Sprintf("loss %.3f instead of %.3f", without.Loss, with.Loss)
+	case without.Old > with.Old+0.25:
+		return fmt.Sprintf("old versions answer %.0f %% of the rows instead of %.0f %%", 100*without.Old, 100*with.Old)
+	case without.Worst > 1.5*with.Worst+20:
+		return fmt.Sprintf("worst stretch %.0f nats instead of %.0f", without.Worst, with.Worst)
+	case without.Switches >= 2*with.Switches+5:
+		return fmt.Sprintf("%d switches instead of %d", without.Switches, with.Switches)
+	}
+	return ""
+}
+
+// measure runs a situation, a steady stream, or a replay that is named as stream/every/lag.
+func measure(ctx context.Context, name string) (figures, error) {
+	var spec tidemill.GateSpec
+	if stream, _, isReplay := strings.Cut(name, "/"); isReplay {
+		cases, err := gatebench.Replay(ctx, spec, "", stream)
+		for _, c := range cases {
+			if name == fmt.Sprintf("%s/%d/%d", c.Stream, c.Every, c.Lag) {
+				return figures{Loss: c.Served, Worst: c.WorstNats}, err
+			}
+		}
+	}
+	situations, err := gatebench.Situations(ctx, spec, name)
+	if err != nil {
+		return figures{}, err
+	}
+	if len(situations) > 0 {
+		r := situations[0]
+		return figures{Loss: r.Served, Worst: r.WorstNats, Switches: r.Switches + r.Stuck}, nil
+	}
+	all, err := gatebench.Steady(ctx, spec, 500_000, 7)
+	for _, r := range all {
+		if r.Stream == name {
+			return figures{Worst: r.WorstNats, Switches: r.Withdrawals + r.Rollbacks, Old: 1 - r.Newest}, err
+		}
+	}
+	return figures{}, cmp.Or(err, fmt.Errorf("there is no case %q", name))
+}
+
+func printCase(name string) error {
+	f, err := measure(context.Background(), name)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(os.Stdout).Encode(f)
+}
+
+// measureWithout runs a rule's case with a gate that lacks the rule.
+func measureWithout(root, dir string, r *rule) (f figures, err error) {
+	list, err := overlay.Write(root, dir, r.edits())
+	if err != nil {
+		return f, err
+	}
+	cmd := exec.Command("go", "run", "-overlay", list, "./internal/dev/gatebench/rules", "-case", r.needs)
+	cmd.Dir, cmd.Stderr = root, os.Stderr
+	out, err := cmd.Output()
+	if err == nil {
+		err = json.Unmarshal(out, &f)
+	}
+	return f, err
+}
+
+// compareAll prints a line for each rule.
+func compareAll(w io.Writer) error {
+	root, err := overlay.Root()
+	if err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "rules")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	var failures []error
+	for i := range rules {
+		r := &rules[i]
+		with, err := measure(context.Background(), r.needs)
+		if err != nil {
+			return fmt.Errorf("%s: %w", r.name, err)
+		}
+		without, err := measureWithout(root, dir, r)
+		if err != nil {
+			return fmt.Errorf("%s: %w", r.name, err)
+		}
+		how := worse(with, without)
+		if how == "" {
+			failures = append(failures, fmt.Errorf("%s: case %s has %+v with the rule and %+v without; delete the rule or find a case", r.name, r.needs, with, without))
+		}
+		fmt.Fprintf(w, "%-30s %-22s %s\n", r.name, r.needs, how)
+	}
+	return errors.Join(failures...)
+}

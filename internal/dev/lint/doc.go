@@ -1,0 +1,12 @@
+// Package lint enforces, as tests, the rules of this repository that neither the compiler nor a general linter checks:
+//   - allowed imports (imports_test.go)
+//   - banned calls, and statements hidden in an if, in Go code (code_test.go)
+//   - no comparisons of edition numbers (editions_test.go)
+//   - one way for tests and benchmarks to start a node (nodes_test.go)
+//   - inputs of the steps of .ci/run (ci_test.go)
+//   - valid links and complete indexes (links_test.go)
+//   - banned words (words_test.go)
+//
+// Each rule is a table entry with its reason, and a violation prints both. The tests check the files that git tracks,
+// or the whole tree outside a git checkout.
+package lint

@@ -1,0 +1,12 @@
+package sim
+
+import (
+	"testing"
+
+	"github.com/tidemill/tidemill/internal/dev/testrun"
+)
+
+func TestMain(m *testing.M) {
+	testrun.Prepare()
+	m.Run()
+}

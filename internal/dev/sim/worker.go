@@ -1,0 +1,363 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/order"
+	"github.com/tidemill/tidemill/internal/wire"
+	pscore "github.com/tidemill/tidemill/ps/core"
+	trainercore "github.com/tidemill/tidemill/trainer/core"
+	workercore "github.com/tidemill/tidemill/worker/core"
+)
+
+// workerNode is a simulated worker. It runs the real state machine (package worker/core) once for each partition that
+// it owns, and models the code that worker.Worker has around it.
+type workerNode struct {
+	w     *World
+	n     *node
+	asg   tidemill.Assignment
+	ends  []int64 // last received end offset of each log
+	loops map[int]*loop
+}
+
+type loop struct {
+	workercore.Core
+	epoch      uint64
+	generation uint64
+	routes     uint64
+	pss        []string
+	source     int   // the job's partition that the loop reads; −1 if it reads a share of the merged partitions
+	lane       *lane // the loop's share of the merged partitions; nil if it trains a single partition
+	first      int64 // first offset of the partition or lane that the loop trains
+	end        int64 // end offset in a bounded job; −1 otherwise
+
+	rows    []uint64 // the rows of the batch that is being pulled
+	pushed  []uint64 // the rows of the batch that was computed last
+	have    tidemill.Range
+	waiting []workercore.Effect // requests to parameter servers that wait until the batch's rows have been read
+	pulled  uint64
+	grad    uint64
+	pages   pages // the pages that were pulled for rows
+	written pages // the pages that the batch that was computed last pushes
+
+	joined  bool
+	welcome bool // true once the trainer has sent the loop its position
+	offers  []wire.Offer
+	upTo    int64 // offset after the last batch offered to the trainer
+	pending int64 // time at which the partial batch at the log's end was first seen; 0 if there is none
+	relinks bool  // true while a reconnection to the trainer is pending
+}
+
+func newWorkerNode(w *World, n *node) *workerNode {
+	return &workerNode{w: w, n: n, loops: map[int]*loop{}}
+}
+
+// sorted returns the loops, ordered by partition.
+func (k *workerNode) sorted() []*loop {
+	var out []*loop
+	for _, p := range sortedKeys(k.loops) {
+		out = append(out, k.loops[p])
+	}
+	return out
+}
+
+func (k *workerNode) assigned(a tidemill.Assignment) {
+	if a.Seq <= k.asg.Seq {
+		return
+	}
+	leader := k.asg.Leader.ID
+	k.asg = a
+	for p := range k.loops {
+		if p >= len(a.Partitions) || a.Partitions[p].Member != k.n.id() {
+			delete(k.loops, p)
+		}
+	}
+	if a.State != tidemill.JobRunning && a.State != tidemill.JobPaused {
+		clear(k.loops)
+		return
+	}
+	for p, o := range a.Partitions {
+		if o.Member != k.n.id() {
+			continue
+		}
+		l := k.loops[p]
+		if l == nil || l.epoch != o.Epoch || l.generation != a.Generation || l.routes != a.Routes() {
+			pss := a.PSes()
+			l = &loop{
+				Core:  *workercore.New(workercore.Config{Partition: p, Staleness: k.w.cfg.Staleness, PS: len(pss), Overlap: true}),
+				epoch: o.Epoch, generation: a.Generation, routes: a.Routes(), pss: pss, end: -1,
+			}
+			parts := order.PartsOf(&a)
+			if l.source, l.first = parts.Partition(p), firstOfPart(&a, p); l.source < 0 {
+				l.lane = &lane{number: p, parts: parts}
+			} else if end := a.Origin(l.source).End; end != 0 {
+				l.end = end
+			}
+			k.loops[p] = l
+			k.step(p, l, &workercore.Event{Kind: workercore.Begin})
+		} else if l.joined && leader != a.Leader.ID {
+			k.report(p, l, true)
+		}
+	}
+}
+
+// hasLogEnd reports whether the worker has received the end offset of the partition that a training loop reads. A loop
+// over merged partitions has no single end offset.
+func (k *workerNode) hasLogEnd(l *loop) bool {
+	return l.lane == nil && k.w.logOf(l.source) < len(k.ends)
+}
+
+// setLogEnds records the current end offsets of the logs.
+func (k *workerNode) setLogEnds(ends []int64) {
+	before := len(k.ends)
+	k.ends = ends
+	for _, p := range sortedKeys(k.loops) {
+		// Also report a partition whose end offset has just become known, even if it has no new rows: the trainer must
+		// learn that the partition has reached its end.
+		if l := k.loops[p]; l.joined && l.lane == nil && (k.offer(p, l) || k.w.logOf(l.source) >= before) {
+			k.report(p, l, false)
+		}
+	}
+}
+
+func (k *workerNode) step(p int, l *loop, ev *workercore.Event) {
+	if k.loops[p] != l {
+		return
+	}
+	for _, e := range slices.Clone(l.Step(ev)) {
+		switch e.Kind {
+		case workercore.SendFence, workercore.SendPull, workercore.SendPush:
+			d := int64(0)
+			if e.Again {
+				d = 20*ms + k.w.delay()
+			}
+			k.w.on(k.n, k.n.incarnation, d, func() { k.send(p, l, e) })
+		case workercore.Joined:
+			if !l.joined {
+				l.upTo = e.Next
+				if l.lane != nil {
+					l.lane.end = e.Next
+				}
+			}
+			l.joined = true
+			k.w.checks.acked(k.w, l, p, e.Next)
+			k.report(p, l, true)
+		case workercore.Compute:
+			l.written, l.pages = l.pages, nil
+			if l.written != nil {
+				l.written.add(k.w.earlier(l.lane, e.Batch.Range))
+				l.pulled += l.written.add(l.rows)
+			}
+			first := e.Batch.Range.First
+			if l.lane != nil {
+				l.grad = gradientOf(l.pulled, l.lane.rank(first), 0)
+			} else {
+				l.grad = gradientOf(l.pulled, first, l.source)
+			}
+			l.pulled, l.pushed = 0, l.rows
+			k.w.on(k.n, k.n.incarnation, 100+k.w.delay()/4, func() { k.step(p, l, &workercore.Event{Kind: workercore.Computed}) })
+		case workercore.Acked:
+			k.w.checks.acked(k.w, l, p, e.Next)
+			k.offer(p, l)
+			k.report(p, l, false)
+		case workercore.Torn:
+			k.w.tracef("%s finds partition %d torn", k.n.id(), p)
+			k.sendReport(p, l, wire.Report{Torn: true})
+		case workercore.Fault:
+			k.sendReport(p, l, wire.Report{Fault: e.Err.Error()})
+		case workercore.Over:
+			delete(k.loops, p)
+		}
+	}
+}
+
+// send sends one of the core's requests to a parameter server. Before a pull, it reads the batch's rows.
+func (k *workerNode) send(p int, l *loop, e workercore.Effect) {
+	if k.loops[p] != l {
+		return
+	}
+	if e.Kind == workercore.SendPull && l.have != e.Batch.Range {
+		l.waiting = append(l.waiting, e)
+		if len(l.waiting) > 1 {
+			return // a read of these rows is already in flight
+		}
+		k.read(l, e.Batch.Range, func() bool { return k.loops[p] == l }, func(rows []uint64, err error) {
+			if err != nil {
+				k.step(p, l, &workercore.Event{Kind: workercore.Pulled, PS: e.PS, Err: err})
+				return
+			}
+			l.rows, l.have = rows, e.Batch.Range
+			all := l.waiting
+			l.waiting = nil
+			for _, e := range all {
+				k.send(p, l, e)
+			}
+		})
+		return
+	}
+	hdr := pscore.Event{Generation: l.generation, Partition: p, Epoch: l.epoch, Round: e.Batch.Round, Routes: l.routes}
+	var ids []uint64
+	var kind workercore.EventKind
+	var name string
+	switch e.Kind {
+	case workercore.SendFence:
+		hdr.Kind, kind, name = pscore.Fence, workercore.Fenced, "fence"
+	case workercore.SendPull:
+		hdr.Kind, kind, name = pscore.Pull, workercore.Pulled, "pull"
+		ids, hdr.After = l.rows, e.Batch.Range.First
+	case workercore.SendPush:
+		hdr.Kind, kind, name = pscore.Push, workercore.Pushed, "push"
+		hdr.Range, hdr.Members = e.Batch.Range, slices.Clone(e.Batch.Members)
+		hdr.Floor, hdr.Examples = e.Batch.Range.First, e.Batch.Range.Next-e.Batch.Range.First
+		hdr.Payload = gradient{slices.Clone(l.pushed), l.grad, l.generation, l.written}
+	}
+	if !k.n.alive() {
+		k.step(p, l, &workercore.Event{Kind: kind, PS: e.PS, Err: fmt.Errorf("the session lease is lost: %w", tidemill.ErrFenced)})
+		return
+	}
+	k.w.call(k.n, l.pss[e.PS], name, func(n *node, answer func(any, error)) {
+		if n.ps == nil {
+			answer(nil, tidemill.ErrUnavailable)
+			return
+		}
+		n.ps.handle(hdr, ids, answer)
+	}, func(v any, err error) {
+		ev := workercore.Event{Kind: kind, PS: e.PS, Err: err}
+		switch x := v.(type) {
+		case wire.Held:
+			ev.Held = x
+		case pullReply:
+			l.pulled += x.sum
+			if l.lane != nil && k.w.cfg.hasPages() {
+				if l.pages == nil {
+					l.pages = pages{}
+				}
+				maps.Copy(l.pages, x.pages)
+			}
+		}
+		k.step(p, l, &ev)
+	})
+}
+
+// granted handles a grant, the trainer's permission to train certain batches.
+func (k *workerNode) granted(g wire.Grant) {
+	l := k.loops[g.Partition]
+	if l == nil || l.generation != g.Generation || l.epoch != g.Epoch || l.routes != g.Routes || !l.joined {
+		return
+	}
+	l.welcome = true
+	if g.Next > l.upTo {
+		l.offers, l.upTo = nil, g.Next
+	}
+	// Remove the granted batches from those that are still on offer to the trainer.
+	for len(l.offers) > 0 {
+		f := &l.offers[0]
+		n := min(f.Count, max(0, g.Next-f.First)/f.Step)
+		f.First, f.Count = f.First+n*f.Step, f.Count-n
+		if f.Count > 0 {
+			break
+		}
+		l.offers = l.offers[1:]
+	}
+	fresh := k.offer(g.Partition, l)
+	if g.Run.Count == 0 || fresh {
+		k.report(g.Partition, l, false)
+	}
+	if g.Run.Count == 0 {
+		return
+	}
+	if l.lane != nil {
+		if err := l.lane.add(&g, l.Next()); err != nil {
+			k.sendReport(g.Partition, l, wire.Report{Fault: err.Error()})
+			return
+		}
+	}
+	k.step(g.Partition, l, &workercore.Event{Kind: workercore.Granted, Run: g.Run})
+}
+
+// linger is how long a partial batch at the log's end waits for more rows.
+const linger = 50 * ms
+
+// offer adds the newly readable rows to the batches that the worker offers to train. It reports whether there is a
+// change to report to the trainer.
+func (k *workerNode) offer(p int, l *loop) (fresh bool) {
+	if !l.welcome || !k.hasLogEnd(l) {
+		return false
+	}
+	extend := func(f wire.Offer) {
+		fresh = true
+		l.offers = append(l.offers, f)
+		l.upTo = f.First + f.Step*f.Count
+	}
+	end := k.ends[k.w.logOf(l.source)]
+	bounded := l.end >= 0
+	if bounded {
+		end = min(end, l.end)
+	}
+	if n := (end - l.upTo) / k.w.cfg.Batch; n > 0 {
+		extend(wire.Offer{First: l.upTo, Step: k.w.cfg.Batch, Count: n})
+		l.pending = 0
+	}
+	rest := end - l.upTo
+	switch {
+	case rest <= 0:
+		l.pending = 0
+	case bounded && end == l.end:
+		extend(wire.Offer{First: l.upTo, Step: rest, Count: 1})
+	case l.pending == 0:
+		l.pending = k.w.now
+		fresh = true
+		k.w.on(k.n, k.n.incarnation, linger, func() {
+			if k.loops[p] == l && k.offer(p, l) {
+				k.report(p, l, false)
+			}
+		})
+	case k.w.now-l.pending >= linger:
+		extend(wire.Offer{First: l.upTo, Step: rest, Count: 1})
+		l.pending = 0
+	}
+	return fresh
+}
+
+// report sends the leading trainer a partition's position, and all batches that the worker offers to train.
+func (k *workerNode) report(p int, l *loop, joined bool) {
+	k.sendReport(p, l, wire.Report{
+		Joined: joined, Next: l.Next(), Acked: l.Next(), Offers: slices.Clone(l.offers), AtEnd: l.welcome && k.hasLogEnd(l), End: l.upTo,
+	})
+}
+
+// sendReport sends a report over the link to the leader. If the link breaks, the full state is sent again over the next
+// link.
+func (k *workerNode) sendReport(p int, l *loop, r wire.Report) {
+	r.Partition, r.Generation, r.Epoch, r.Routes = p, l.generation, l.epoch, l.routes
+	k.w.call(k.n, k.asg.Leader.ID, "report", func(n *node, answer func(any, error)) {
+		if n.trainer == nil || n.trainer.core == nil {
+			answer(nil, fmt.Errorf("this trainer is not the leader: %w", tidemill.ErrUnavailable))
+			return
+		}
+		n.trainer.step(&trainercore.Event{Kind: trainercore.ReportIn, Report: r})
+		answer(nil, nil)
+	}, func(_ any, err error) {
+		if err == nil || k.loops[p] != l {
+			return
+		}
+		last := r.Torn || r.Fault != ""
+		if !last && l.relinks {
+			return
+		}
+		l.relinks = l.relinks || !last
+		k.w.on(k.n, k.n.incarnation, 20*ms, func() {
+			switch {
+			case k.loops[p] != l:
+			case last:
+				k.sendReport(p, l, r)
+			case l.joined:
+				l.relinks = false
+				k.report(p, l, true)
+			}
+		})
+	})
+}

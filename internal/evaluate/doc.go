@@ -1,3 +1,0 @@
-// Package evaluate computes quality metrics from predictions and labels. The results equal those of
-// scikit-learn's functions on the same predictions.
-package evaluate

@@ -1,0 +1,114 @@
+package evaluator
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"github.com/tidemill/tidemill/internal/engine"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
+	"github.com/tidemill/tidemill/internal/predict"
+	"github.com/tidemill/tidemill/internal/windowed"
+)
+
+// forecasts measures the quantiles of a regression, and collects the tracks of its series.
+type forecasts struct {
+	outputs []string // names of the quantiles' outputs; nil if none are measured
+	sheet   *evalmetrics.QuantileSheet
+	// low and high are the indexes of the levels that bound the interval of the tracks; -1 if there is none.
+	low, high int
+	share     float64
+	keys      *windowed.SeriesReader // nil without series
+	tracks    evalmetrics.Tracks
+}
+
+// beginForecasts chooses the quantiles to measure.
+func (e *Evaluator) beginForecasts() (err error) {
+	f, levels := &e.forecasts, e.Quantiles
+	f.low, f.high = -1, -1
+	if levels == nil && (!engine.HasQuantiles(e.Spec) || e.Constant || e.Named == nil) {
+		return nil
+	}
+	if levels == nil {
+		levels = evalmetrics.DefaultLevels()
+	}
+	levels = slices.Sorted(slices.Values(levels))
+	if f.outputs, err = predict.QuantileOutputs(levels); err != nil {
+		return err
+	}
+	if _, err := predict.OutputType(e.Spec, f.outputs[0]); err != nil {
+		return err
+	}
+	f.sheet = evalmetrics.NewQuantileSheet(levels)
+	if above := slices.IndexFunc(levels, func(level float64) bool { return level > 0.5 }); above > 0 && levels[0] < 0.5 {
+		f.low, f.high = above-1, above
+		if levels[f.low] == 0.5 {
+			f.low--
+		}
+		f.share = levels[f.high] - levels[f.low]
+	}
+	return nil
+}
+
+// predict returns the predictions of labelled rows, and records their quantiles.
+func (e *Evaluator) predict(ctx context.Context, batch arrow.RecordBatch, labels, weights []float64) (got []float32, err error) {
+	if !e.Spec.HasLabel() {
+		return e.predictAlerts(ctx, batch, labels)
+	}
+	f := &e.forecasts
+	var columns []arrow.Array
+	if f.outputs == nil {
+		got, err = e.Predict(ctx, batch)
+	} else {
+		got, columns, err = e.Named(ctx, batch, f.outputs)
+	}
+	if err != nil || f.outputs == nil && f.keys == nil {
+		return got, err
+	}
+
+	var keys []uint64
+	var times []int64
+	if f.keys != nil {
+		if keys, times, err = f.keys.Read(batch); err != nil {
+			return nil, err
+		}
+	}
+	quantiles := make([]float64, len(columns))
+	for i, y := range labels {
+		for k, col := range columns {
+			quantiles[k] = math.NaN()
+			if numbers, ok := col.(*array.Float64); ok && col.IsValid(i) {
+				quantiles[k] = numbers.Value(i)
+			}
+		}
+		if f.sheet != nil {
+			f.sheet.Add(y, weights[i], quantiles)
+		}
+		if i < len(times) {
+			p := evalmetrics.TrackPoint{Time: times[i], Actual: y, Forecast: float64(got[i]) + e.Spec.Label.Offset, Low: math.NaN()}
+			if f.low >= 0 {
+				p.Low, p.High = quantiles[f.low], quantiles[f.high]
+			}
+			f.tracks.Add(keys[i], func() string { return f.keys.Name(batch, i) }, p)
+		}
+	}
+	return got, nil
+}
+
+// withoutStaleMarks counts the stale rows of a batch, and returns the batch without the column that marks them, so that
+// the model answers them. The caller releases the result.
+func (e *Evaluator) withoutStaleMarks(batch arrow.RecordBatch) arrow.RecordBatch {
+	for _, stale := range windowed.StaleRows(e.Spec, batch) {
+		if stale {
+			e.out.Stale++
+		}
+	}
+	return project(batch, func(name string) bool { return !e.marksStale(name) })
+}
+
+func (e *Evaluator) marksStale(column string) bool {
+	return e.Spec.Series.On() && column == windowed.BeyondColumn(e.Spec)
+}

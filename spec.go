@@ -1,0 +1,224 @@
+package tidemill
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"reflect"
+	"slices"
+	"time"
+)
+
+// Spec describes a job: a model, the stream that it learns from, and how it is trained. Package internal/spec reads it
+// from YAML, fills in defaults and validates it. The zero value of a field means its default. A model name, a topic and
+// a label column are enough: the features, the architecture and the label's type are then inferred from the data.
+type Spec struct {
+	Model  string `json:"model" yaml:"model"`
+	Engine string `json:"engine,omitempty" yaml:"engine"` // compute engine: native (default) or tensorflow
+	// Device selects where gradients are computed: cpu (default), cuda, cuda:N for one GPU of each worker's machine, or
+	// auto. With auto, workers use GPUs if they have any, unless CPUReason is set.
+	Device string     `json:"device,omitempty" yaml:"device"`
+	Stream StreamSpec `json:"stream" yaml:"stream"`
+	Label  LabelSpec  `json:"label" yaml:"label"`
+	// Anomalies takes the place of Label in a job that scores how unusual each row is.
+	Anomalies *AnomalySpec `json:"anomalies,omitempty" yaml:"anomalies"`
+	Time      TimeSpec     `json:"time,omitzero" yaml:"time"`
+	Weight    string       `json:"weight,omitempty" yaml:"weight"` // column of example weights, ≥ 0
+	// Columns are computed from the row itself or from earlier rows, and added to the topic's columns. Features read
+	// them like any other column.
+	Columns []MemorySpec `json:"columns,omitempty" yaml:"columns"`
+	// Files maps the name of each file that a column uses, as in SCORE('model.txt'), to the SHA-256 under which the
+	// object store holds it. Set at submit.
+	Files map[string]string `json:"files,omitempty" yaml:"-"`
+	// Import is set in a version that was imported from another library's model file. Imports of earlier releases lack
+	// it.
+	Import *ImportSpec `json:"import,omitempty" yaml:"-"`
+	// Series is set if the job forecasts regular series.
+	Series SeriesSpec `json:"series,omitzero" yaml:"series"`
+	// Dedup makes the job skip events that were sent more than once.
+	Dedup DedupSpec `json:"dedup,omitzero" yaml:"dedup"`
+	// Updates is set if later records of the topic update a row, for example to bring its label.
+	Updates UpdateSpec `json:"updates,omitzero" yaml:"updates"`
+	// Where is a condition on rows. The job skips rows for which it is not true. It does not restrict prediction
+	// requests.
+	Where        string        `json:"where,omitempty" yaml:"where"`
+	Features     []FeatureSpec `json:"features" yaml:"features"`
+	Architecture Architecture  `json:"architecture" yaml:"architecture"`
+	Optimizer    OptimizerSpec `json:"optimizer" yaml:"optimizer"`
+	// Tables holds the admission, expiry and storage settings of sparse tables, by table name.
+	Tables map[string]TableChoice `json:"tables,omitempty" yaml:"tables"`
+	Train  TrainSpec              `json:"train" yaml:"train"`
+	Gate   GateSpec               `json:"gate" yaml:"gate"`
+	Serve  ServeSpec              `json:"serve,omitzero" yaml:"serve"`
+	Seed   uint64                 `json:"seed,omitempty" yaml:"seed"`
+	// Shards is the number of shards, 64 by default. It is fixed when the job is created.
+	Shards int `json:"shards,omitempty" yaml:"shards"`
+	// Ignore lists columns that a job without features leaves out.
+	Ignore []string `json:"ignore,omitempty" yaml:"ignore"`
+	// Choice records how the features were inferred if the job file lists none. Set at submit.
+	Choice *Choice `json:"choice,omitempty" yaml:"-"`
+	// CPUReason explains why a job with "device: auto" stays on CPUs: its model is small. Otherwise it is empty. It is
+	// set at submit, for jobs with Rules of RulesLanes or later.
+	CPUReason string `json:"cpu_reason,omitempty" yaml:"-"`
+	// Rules is the edition of the learning rules, which fixes the training behaviour that has no job key of its own. A
+	// job file that omits it gets RulesNow. The job's record stores the number, so later editions do not change an
+	// existing job.
+	Rules int `json:"rules,omitempty" yaml:"rules"`
+}
+
+// Editions of the learning rules (Spec.Rules).
+const (
+	// RulesBare: scores start at 0, a regression learns the unscaled label, and row weights affect only gradients.
+	RulesBare = 0
+	// RulesStart: scores start at the constant baseline of the labels seen so far. Numbers and regression labels are
+	// scaled by their standard deviation and clipped. A row's weight applies wherever rows are counted, and an empty
+	// text is a missing value.
+	RulesStart = 1
+	// RulesTrees: architecture auto also grows trees from its most recent rows, and features treat precomposed and
+	// combining accents in a text as equal.
+	RulesTrees = 2
+	// RulesLanes: a job reads its topic as one log in time order. The rows of each training round are split among
+	// parallel lanes, each trained by one worker. The parameter servers take one optimizer step per round, on the
+	// summed gradient.
+	RulesLanes = 3
+
+	// RulesNow is the newest edition, and the default for new jobs. In edition 4, training reads only inputs that a
+	// request can have: windows hide the labels of rows with the same time, and count an updated row once.
+	RulesNow = 4
+)
+
+// Remembers reports whether s has a windowed aggregate, that is, a column computed from other rows.
+func (s *Spec) Remembers() bool {
+	for i := range s.Columns {
+		if s.Columns[i].Expr == "" {
+			return true
+		}
+	}
+	return s.Series.On()
+}
+
+// SameTask reports whether two specs predict the same label on the same rows with the same weights, so that their losses can be compared.
+// If classes can be added to either, one may have further classes after those of the other.
+func (s *Spec) SameTask(o *Spec) bool {
+	label := o.Label
+	label.Missing, label.Delay, label.MaxClasses = s.Label.Missing, s.Label.Delay, s.Label.MaxClasses
+	n := min(len(s.Label.Classes), len(label.Classes))
+	if s.Label.MaxClasses+o.Label.MaxClasses > 0 && slices.Equal(s.Label.Classes[:n], label.Classes[:n]) {
+		label.Classes = s.Label.Classes
+	}
+	return s.HasLabel() == o.HasLabel() && s.Stream.Topic == o.Stream.Topic && s.Stream.Kafka.sameRows(o.Stream.Kafka) && reflect.DeepEqual(s.Label, label) &&
+		s.Weight == o.Weight && s.Where == o.Where
+}
+
+// Stored returns the SHA-256 of each file in the object store that s needs.
+func (s *Spec) Stored() []string {
+	var sums []string
+	if g := s.Architecture.Graph; g != "" {
+		sums = append(sums, g)
+	}
+	for _, sum := range s.Files {
+		sums = append(sums, sum)
+	}
+	return sums
+}
+
+// Hash identifies the spec: equal specs have equal hashes.
+func (s *Spec) Hash() string {
+	b, err := json.Marshal(s)
+	if err != nil {
+		panic("tidemill: a spec always marshals: " + err.Error())
+	}
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:16])
+}
+
+// StreamSpec names the topic that a job reads and the position at which it starts.
+type StreamSpec struct {
+	Topic string `json:"topic" yaml:"topic"`
+	// From is the start position: earliest (default), latest, or an RFC 3339 time that is compared with the rows'
+	// append times. Offsets, which has one entry per partition, overrides it.
+	From    string  `json:"from,omitempty" yaml:"from"`
+	Offsets []int64 `json:"offsets,omitempty" yaml:"offsets"`
+	// Follow names a second topic, from which serving replicas update their windowed aggregates. It is for jobs whose
+	// rows reach Topic late, for example only after their labels have arrived.
+	Follow string `json:"follow,omitempty" yaml:"follow"`
+	// Pipes lists the pipes that lead from the topic Follow to Topic, in the order in which a row passes them. Replicas
+	// apply them to the rows of Follow. Set at submit.
+	Pipes []PipeStep `json:"pipes,omitempty" yaml:"-"`
+	// Kafka is set if the topic is stored in Kafka and not in the cluster's own stream.
+	Kafka *KafkaSpec `json:"kafka,omitempty" yaml:"kafka"`
+	// FromEventTime is an RFC 3339 time. Rows with an earlier event time are not trained on.
+	FromEventTime string `json:"from_event_time,omitempty" yaml:"from_event_time"`
+	// Events is set if Topic is filled by joining events with their labels. It names the topic of those events, which
+	// is monitored for drift. Set at submit.
+	Events string `json:"events,omitempty" yaml:"-"`
+}
+
+// ImportSpec holds facts about the inputs of an imported model that its file does not store.
+type ImportSpec struct {
+	// Categorical lists the columns that were pandas categories when a LightGBM model was trained.
+	Categorical []string `json:"categorical,omitempty"`
+	// Codes says that categorical columns hold the codes 0, 1, 2 … on which the model was trained.
+	Codes bool `json:"codes,omitempty"`
+	// Missing is a number that stands for a missing value.
+	Missing *float64 `json:"missing,omitempty"`
+}
+
+// DedupSpec defines repeats: rows whose id has occurred before, within a window of event time.
+type DedupSpec struct {
+	Column string        `json:"column,omitempty" yaml:"column"` // column that holds the event id; if empty, repeats are kept
+	Within time.Duration `json:"within,omitempty" yaml:"within"` // length of the window; default 1h
+}
+
+// UpdateSpec describes a topic in which several records belong to one row. Windowed aggregates count the row once, at
+// its first record. Its later records get the aggregates that the first one had.
+type UpdateSpec struct {
+	ID []string `json:"id,omitempty" yaml:"id"` // columns that identify a row; if empty, each record is a row of its own
+	// Where selects the records that windowed aggregates read, in place of Spec.Where, which selects the records to
+	// train on. If it is empty, they read all records.
+	Where string `json:"where,omitempty" yaml:"where"`
+}
+
+// Label types.
+const (
+	Binary     = "binary"
+	Regression = "regression"
+	Multiclass = "multiclass"
+)
+
+// LabelSpec describes how a column is converted to the label that the model predicts.
+type LabelSpec struct {
+	Column string `json:"column" yaml:"column"`
+	Type   string `json:"type,omitempty" yaml:"type"` // prediction task: binary (default), regression or multiclass
+	// Positive and Negative list the column values of the two classes of a binary label, as text. Numbers are compared
+	// by value. If both lists are given, any other value makes a bad row. If one is given, all other values belong to
+	// the other class. AtLeast makes all numbers ≥ AtLeast positive.
+	Positive []string `json:"positive,omitempty" yaml:"positive"`
+	Negative []string `json:"negative,omitempty" yaml:"negative"`
+	AtLeast  *float64 `json:"at_least,omitempty" yaml:"at_least"`
+	// Classes lists the classes of a multiclass label, in output order.
+	Classes []string `json:"classes,omitempty" yaml:"classes"`
+	// MaxClasses lets the running job append new label values to Classes, up to this many classes. If it is 0, a row
+	// with a new value is a bad row.
+	MaxClasses int `json:"max_classes,omitempty" yaml:"max_classes"`
+	// Missing selects how rows without a label are treated. By default they are bad rows. With MissingSkip they are
+	// skipped and counted, but are not dead letters and do not count against the budget. MissingSkip also skips rows
+	// whose label is a word such as NA or ?.
+	Missing string `json:"missing,omitempty" yaml:"missing"`
+	// Offset is subtracted from each regression label before it is narrowed to 32 bits. It preserves the precision of
+	// labels that are large and close together. The offset is added back to predictions, in 64 bits.
+	Offset float64 `json:"offset,omitempty" yaml:"offset"`
+	// Delay is how late labels arrive. Training and the gate take it into account.
+	Delay Delay `json:"delay,omitzero" yaml:"delay"`
+}
+
+// MissingSkip is the value of LabelSpec.Missing that skips rows without a label.
+const MissingSkip = "skip"
+
+// TimeSpec names the event-time column. Without such a column, an example's time is its arrival time.
+type TimeSpec struct {
+	Column        string        `json:"column,omitempty" yaml:"column"`
+	MaxOutOfOrder time.Duration `json:"max_out_of_order,omitempty" yaml:"max_out_of_order"`
+	// Zone is the time zone of times that have no UTC offset, such as Europe/Berlin; "" means UTC.
+	Zone string `json:"zone,omitempty" yaml:"zone"`
+}
