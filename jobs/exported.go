@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/follow"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/modelkind"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/source/rows"
@@ -29,7 +30,7 @@ import (
 func (svc *Service) importExported(ctx context.Context, o *Import) (out Imported, handled bool, err error) {
 	svc.uploads.Note(o.Sum)
 	data, err := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum)
-	if !exported.Known(data) {
+	if modelkind.Of(data) != modelkind.Exported {
 		return out, err != nil && !errors.Is(err, tidemill.ErrNotFound) && !errors.Is(err, tidemill.ErrInvalid), err
 	}
 	if len(o.Columns) > 0 || o.Positive != "" || len(o.Classes) > 0 || o.Scale != "" || len(o.Check) > 0 || o.Missing != nil || o.Codes || len(o.Categorical) > 0 {

@@ -12,11 +12,11 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/engine"
-	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/expr"
 	"github.com/tidemill/tidemill/internal/feature"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/modelkind"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
@@ -201,7 +201,7 @@ func (svc *Service) PreviewImport(ctx context.Context, o *Import, rowsOf string)
 	if err := snapshot.CheckName("model", o.Model); err != nil {
 		return out, err
 	}
-	if data, _ := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum); exported.Known(data) { // modelFile reports a read error
+	if data, _ := snapshot.ReadGraph(ctx, svc.cfg.Bucket, o.Sum); modelkind.Of(data) == modelkind.Exported { // modelFile reports a read error
 		return out, errExportedFacts(o)
 	}
 	s, _, err := svc.importSpec(ctx, o)

@@ -4,10 +4,14 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/apache/arrow-go/v18/arrow"
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/lease"
+	"github.com/tidemill/tidemill/internal/model"
+	"github.com/tidemill/tidemill/internal/modelkind"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/source"
 	"github.com/tidemill/tidemill/internal/sql"
@@ -68,6 +72,10 @@ func (o *Offline) Import(ctx context.Context, i *Import, base *tidemill.Spec) (v
 	if err != nil {
 		return nil, nil, err
 	}
+	if data, _ := snapshot.ReadGraph(ctx, o.svc.cfg.Bucket, i.Sum); modelkind.Of(data) == modelkind.Exported { // modelFile reports a read error
+		v, err := exportedFor(ctx, data, i, info.Schema)
+		return v, nil, withFilePlace(err, i.File)
+	}
 	if base == nil {
 		if base, notes, err = o.svc.labelIn(ctx, i, o.topic); err != nil {
 			return nil, nil, err
@@ -94,4 +102,27 @@ func (o *Offline) Import(ctx context.Context, i *Import, base *tidemill.Spec) (v
 	defer m.Close()
 	v, err = importedFiles(m)
 	return v, append(notes, c.notes...), err
+}
+
+// exportedFor returns the version in an exported file, for rows with the given schema.
+func exportedFor(ctx context.Context, data []byte, i *Import, schema *arrow.Schema) (*snapshot.VersionFiles, error) {
+	f, err := exported.Decode(ctx, data)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	v, err := snapshot.ReadVersionBeside(ctx, f.Store, f.VersionManifest, nil)
+	switch {
+	case err != nil:
+		return nil, err
+	case !v.Spec.HasLabel():
+		return nil, tidemill.Invalid("the exported model has no label, and so no loss", "measure it with tidemill evaluate")
+	case i.Label != "" && i.Label != v.Spec.Label.Column:
+		return nil, tidemill.Invalid("the exported model predicts column %s, not %s", "leave --label out", v.Spec.Label.Column, i.Label)
+	}
+	if _, err := sameColumns(&v.Spec, f.Schema, schema); err != nil {
+		return nil, err
+	}
+	v.SchemaIPC, err = model.EncodeSchema(schema)
+	return v, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
+	"github.com/tidemill/tidemill/judge/gate"
 )
 
 // History returns a model's versions, served losses and changes of champion. For incremental fetching, it omits the
@@ -169,7 +170,7 @@ func changes(records []tidemill.Champion, first bool) []quality.Change {
 			was := &records[i-1]
 			next = !constant && len(was.Constant) == 0 && c.Version >= was.Version && c.Kind == registry.ChampionGate
 		}
-		if next {
+		if next || gate.ContinuesRival(&c) {
 			continue
 		}
 		t := quality.Change{Seq: c.Seq, At: c.At.UnixMilli(), Version: c.Version, By: c.By, Why: c.Why}

@@ -1,7 +1,8 @@
 // Package worker turns the rows of a stream into gradients. It reads a batch, transforms it, and pulls the parameters
 // that the batch needs. It then predicts (before the label is used), computes the gradient and pushes it.
 //
-// A Worker runs one loop for each partition that is assigned to it. A Core (package core) decides what the loop does
+// A Worker runs one loop for each partition or lane that is assigned to it. A lane is a share of the rows of all
+// partitions, which the trainer grants in the order of event time. A Core (package core) decides what the loop does
 // and when. The Core is a step function that the simulator runs too, and effects.go carries out its effects. A batch is
 // read ahead (ahead.go), converted to inputs (batch.go, inputs.go), and cleared of unusable rows (badrows.go,
 // notfinite.go). exchange.go and sharedpull.go communicate with the parameter servers.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/chart"
 	"github.com/tidemill/tidemill/internal/cli/display"
+	"github.com/tidemill/tidemill/internal/evalmetrics"
 	"github.com/tidemill/tidemill/internal/evaluator"
 )
 
@@ -136,6 +137,17 @@ func showGroups(w io.Writer, e *evaluator.Evaluation) {
 	}
 	if e.MeanAUC != nil {
 		fmt.Fprintf(w, "mean AUC per %s: %s, weighted by rows (%s values with an AUC, %s rows)\n", e.By, display.Figure(e.MeanAUC), display.Count(e.AUCValues), display.Count(e.AUCRows))
+	}
+	if r := e.Ranking; r != nil {
+		line := func(name string, m *evalmetrics.RankMetrics) []string {
+			return []string{name, display.Figure(&m.NDCG), display.Figure(&m.NDCGAt10), display.Figure(&m.MRR)}
+		}
+		lines = [][]string{line("model", &r.RankMetrics)}
+		if r.Popular != nil {
+			lines = append(lines, line("most popular "+r.Item, r.Popular))
+		}
+		fmt.Fprintf(w, "\nOrder of the rows of each %s (%s values with two rows and a label above 0)\n", e.By, display.Count(r.Groups))
+		display.Table(w, "RANKED-BY NDCG NDCG@10 MRR", lines)
 	}
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -44,8 +45,17 @@ when the file is loaded, and explanations compare with them. --no-probes leaves 
 	return cmd
 }
 
+// otherFormats names the formats that a file's extension promises, and that export does not write.
+var otherFormats = map[string]string{
+	".onnx": "ONNX", ".pmml": "PMML", ".json": "JSON", ".pkl": "a pickle", ".joblib": "a pickle", ".pt": "a PyTorch file", ".pth": "a PyTorch file",
+	".pb": "a TensorFlow file", ".tflite": "a TensorFlow Lite file", ".h5": "a Keras file", ".keras": "a Keras file", ".safetensors": "a safetensors file",
+}
+
 func showExported(w io.Writer, e *modelctl.Exported) {
 	fmt.Fprintf(w, "%s: version %d of model %s, %s bytes\n", e.File, e.Version, e.Model, display.Count(e.Bytes))
+	if format := otherFormats[strings.ToLower(filepath.Ext(e.File))]; format != "" {
+		fmt.Fprintf(w, "despite its name, the file is not %s: it has Tidemill's own format, which only Tidemill reads\n", format)
+	}
 	if e.Probes {
 		fmt.Fprintln(w, "it contains up to 16 rows of the topic; --no-probes leaves them out")
 	}

@@ -26,9 +26,10 @@ func newFeatures(a *app) *cobra.Command {
 expressions such as ln(1 + amount), and windowed counts, sums and means per key. Rows that the job's
 where condition excludes are left out.
 
-Values are point-in-time correct: each row's aggregates cover the row itself and earlier rows of its
-partition. The output is ordered by partition, then by offset. It covers the whole topic, regardless
-of stream.from. Rows without a time are skipped and counted.
+Values are point-in-time correct: each row's aggregates cover the row itself and the rows that the
+job reads before it. The output is in the order of event time if the job has windows and
+merges its partitions, and otherwise by partition and offset. It covers the whole topic, regardless of
+stream.from. Rows without a time are skipped and counted.
 
 Without TOPIC or FILE, the job's own topic is read. A name with a file extension (.csv, .parquet) is
 taken as a file.

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/tidemill/tidemill/docs/guide"
 	"github.com/tidemill/tidemill/internal/cli/display"
 )
 
@@ -48,6 +49,10 @@ func group(cmd *cobra.Command, title string, names ...string) {
 // printHelp prints the help of any command. Within a group, flags appear in the order of their declaration.
 func printHelp(cmd *cobra.Command, _ []string) {
 	w := cmd.OutOrStdout()
+	if !cmd.Runnable() && !cmd.HasSubCommands() {
+		printReference(w, cmd.Annotations[referenceKey])
+		return
+	}
 	fmt.Fprintf(w, "%s\n\nUsage:\n", strings.TrimSpace(cmp.Or(cmd.Long, cmd.Short)))
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(w, "  %s COMMAND [flags]\n", cmd.CommandPath())
@@ -61,6 +66,9 @@ func printHelp(cmd *cobra.Command, _ []string) {
 	printFlags(w, cmd)
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(w, "\nUse \"%s COMMAND --help\" for more information about a command.\n", cmd.CommandPath())
+	}
+	if !cmd.HasParent() {
+		fmt.Fprintln(w, `"tidemill help job" describes job files, and "tidemill help sql" the SQL.`)
 	}
 	if text := cmd.Annotations[referenceKey]; text != "" && !cmd.Flags().Changed("help") {
 		fmt.Fprintln(w)
@@ -125,4 +133,9 @@ func printReference(w io.Writer, text string) {
 		}
 		display.Paragraph(w, lead, last)
 	}
+}
+
+// newSQLTopic returns the subject of "help sql". It is no command.
+func newSQLTopic() *cobra.Command {
+	return &cobra.Command{Use: "sql", Short: "The SQL of jobs and pipes", Hidden: true, Annotations: map[string]string{referenceKey: guide.SQL()}}
 }

@@ -41,7 +41,7 @@ UBJSON), it lists the input columns and the type of prediction.`,
 		Args: args(1, 1, "PATH"),
 		RunE: func(cmd *cobra.Command, given []string) error {
 			if info, err := os.Stat(given[0]); err == nil && info.Mode().IsRegular() {
-				return a.inspectFile(given[0])
+				return a.inspectFile(cmd.Context(), given[0])
 			}
 			b, err := inspectdir.Open(given[0])
 			if err != nil {

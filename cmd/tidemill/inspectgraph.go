@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -9,8 +10,9 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/input"
-	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/cli/modelctl"
 	"github.com/tidemill/tidemill/internal/graphfile"
+	"github.com/tidemill/tidemill/internal/modelkind"
 )
 
 // graphReport is the result of inspect for a graph file.
@@ -20,10 +22,13 @@ type graphReport struct {
 }
 
 // inspectFile validates a model file and prints its contents.
-func (a *app) inspectFile(name string) error {
+func (a *app) inspectFile(ctx context.Context, name string) error {
 	info, err := os.Stat(name)
 	if err != nil {
 		return input.FileError(name, err)
+	}
+	if modelkind.OfFile(name) == modelkind.Exported {
+		return a.inspectExported(ctx, name)
 	}
 	if info.Size() > graphfile.MaxBytes {
 		return &tidemill.InputError{Place: tidemill.Place{File: name}, What: fmt.Sprintf("the file has %d bytes, which is too large", info.Size()),
@@ -33,7 +38,7 @@ func (a *app) inspectFile(name string) error {
 	if err != nil {
 		return err
 	}
-	if foreign.Known(data) && !graphfile.Known(data) {
+	if modelkind.Of(data) == modelkind.Foreign {
 		return a.inspectModel(name, data)
 	}
 	f, err := graphfile.Decode(data, name)
@@ -41,6 +46,18 @@ func (a *app) inspectFile(name string) error {
 		return err
 	}
 	return a.result(graphReport{f.Hash, f.Manifest}, func(w io.Writer) { showGraph(w, f) })
+}
+
+// inspectExported verifies an exported model and describes it.
+func (a *app) inspectExported(ctx context.Context, name string) error {
+	out, err := modelctl.InspectExported(ctx, name)
+	if err != nil {
+		return err
+	}
+	return a.result(out, func(w io.Writer) {
+		fmt.Fprintln(w, "an exported Tidemill model; its files match their checksums")
+		showExported(w, out)
+	})
 }
 
 func showGraph(w io.Writer, f *graphfile.File) {

@@ -69,6 +69,7 @@ Exit codes: 0 success, 1 failure, 2 invalid input.`,
 			root.AddCommand(c)
 		}
 	}
+	root.AddCommand(newSQLTopic())
 	root.AddCommand(newTrial(a))
 	root.AddCommand(newScorer())
 	return root

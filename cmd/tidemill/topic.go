@@ -21,15 +21,15 @@ func newTopic(a *app) *cobra.Command {
 	var (
 		o          topicctl.Options
 		partitions int
-		head       int
+		head, tail int
 		kept       string
 		inKafka    kafkaFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "topic NAME",
-		Short: "Show a topic or its first rows, add partitions, or set its retention",
+		Short: "Show a topic or some of its rows, add partitions, or set its retention",
 		Long: `Show a topic's partitions, offsets and columns. --head N prints its first N rows as stored, taken
-from the partitions in turn; with --json each row is one object.
+from the partitions in turn, and --tail N its newest rows. With --json each row is one object.
 
 A topic in Kafka is found if a job of the cluster reads it. Otherwise name its brokers with --kafka,
 or a job file with --job. Its partitions and retention are changed with Kafka's own tools.
@@ -50,6 +50,7 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
   all       remove these settings`,
 		Example: `  tidemill topic clicks
   tidemill topic clicks --head 3 --json
+  tidemill topic clicks --tail 10
   tidemill topic shop.orders --kafka broker:9092 --registry http://registry:8081 --head 3
   tidemill topic clicks --partitions 8
   tidemill topic clicks --keep 7d,10GiB
@@ -61,6 +62,9 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 			}
 			if cmd.Flags().Changed("head") && (head < 1 || partitions > 0) {
 				return tidemill.Invalid("--head %d cannot be used", "give at least 1, and do not combine it with --partitions", head)
+			}
+			if cmd.Flags().Changed("tail") && (tail < 1 || partitions > 0 || head > 0) {
+				return tidemill.Invalid("--tail %d cannot be used", "give at least 1, and do not combine it with --head or --partitions", tail)
 			}
 			if cmd.Flags().Changed("keep") {
 				k, err := parse.Keep(kept)
@@ -80,7 +84,10 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 			}
 			defer t.Close()
 			if head > 0 {
-				return a.printHead(cmd.Context(), t, head)
+				return a.printRows(cmd.Context(), t.Info.Schema, t.Head, head)
+			}
+			if tail > 0 {
+				return a.printRows(cmd.Context(), t.Info.Schema, t.Tail, tail)
 			}
 			return a.result(t.Describe(), func(w io.Writer) { showTopic(w, t.Info, t.Keep) })
 		},
@@ -92,21 +99,22 @@ Use --keep to set the retention. Rows that an active job has yet to train on are
 	fl.StringVar(&o.Job, "job", "", "read the topic in Kafka as this job file, or this job of the cluster, does")
 	fl.IntVar(&partitions, "partitions", 0, "raise the number of partitions to this")
 	fl.IntVar(&head, "head", 0, "show this many of the first rows")
+	fl.IntVar(&tail, "tail", 0, "show this many of the newest rows")
 	fl.StringVar(&kept, "keep", "", "retention: an age (7d), a size (10GiB), both (7d,10GiB), room (delete old rows when space is needed), or all")
 	group(cmd, kafkaGroup, "registry", "job")
 	return cmd
 }
 
-// printHead prints the first n rows of a topic.
-func (a *app) printHead(ctx context.Context, t *topicctl.Topic, n int) error {
+// printRows prints the n rows of a topic that read yields.
+func (a *app) printRows(ctx context.Context, schema *arrow.Schema, read func(context.Context, int, func(arrow.RecordBatch, int) error) error, n int) error {
 	if a.json {
-		return t.Head(ctx, n, func(rec arrow.RecordBatch, i int) error {
+		return read(ctx, n, func(rec arrow.RecordBatch, i int) error {
 			_, err := a.out.Write(append(rows.AppendJSON(nil, rec, i), '\n'))
 			return err
 		})
 	}
 	var shown [][]string
-	err := t.Head(ctx, n, func(rec arrow.RecordBatch, i int) error {
+	err := read(ctx, n, func(rec arrow.RecordBatch, i int) error {
 		shown = append(shown, cells(rec, i))
 		return nil
 	})
@@ -114,7 +122,7 @@ func (a *app) printHead(ctx context.Context, t *topicctl.Topic, n int) error {
 		return err
 	}
 	var names []string
-	for _, f := range t.Info.Schema.Fields() {
+	for _, f := range schema.Fields() {
 		names = append(names, f.Name)
 	}
 	display.Grid(a.out, names, shown)

@@ -13,6 +13,9 @@ import (
 //go:embed job.md
 var job string
 
+//go:embed sql.md
+var sql string
+
 var (
 	links    = regexp.MustCompile(`\[([^\]]+)\]\([^)]+\)`)
 	stressed = regexp.MustCompile(`\*\*?(\pL[\pL .-]*)\*\*?`)
@@ -23,6 +26,9 @@ var (
 // markup.
 func Job() string { return text(job) }
 
+// SQL is like Job, for the page about SQL.
+func SQL() string { return text(sql) }
+
 func text(page string) string {
 	var out strings.Builder
 	w := tabwriter.NewWriter(&out, 0, 0, 2, ' ', 0)
@@ -30,7 +36,7 @@ func text(page string) string {
 		line = strings.TrimRight(line, "\n")
 		line = links.ReplaceAllString(line, "$1")
 		line = stressed.ReplaceAllString(line, "$1")
-		if rules.MatchString(line) {
+		if rules.MatchString(line) || strings.HasPrefix(line, "<!--") || strings.HasPrefix(line, "```") {
 			continue
 		}
 		plain := strings.ReplaceAll(strings.TrimLeft(line, "# "), "`", "")

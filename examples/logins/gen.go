@@ -12,7 +12,6 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"log"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -98,7 +97,8 @@ func review(all []login) {
 	for alerts := json.NewDecoder(os.Stdin); alerts.More(); {
 		var alert struct{ ID int }
 		if err := alerts.Decode(&alert); err != nil || alert.ID < 0 || alert.ID >= len(all) {
-			log.Fatalf("an alert has no id of a login: %v", err)
+			fmt.Fprintln(os.Stderr, "an alert has no id of a login:", err)
+			os.Exit(1)
 		}
 		l := all[alert.ID]
 		fmt.Printf("%d,%s,%s\n", alert.ID, l.at.Add(time.Hour).Format(time.DateTime), []string{"good", "bad"}[l.attack])

@@ -10,7 +10,8 @@ import (
 
 const (
 	// While a job trains on its backlog, the gate evaluates each version on the next backlogRows rows. A version is
-	// compared with its predecessor on compareRows rows. A running node uses the same values.
+	// compared with its predecessor on compareRows rows. A running node takes up to ten times as many
+	// for that comparison if one label is rare.
 	backlogRows, compareRows = 1000, 500
 	// aheadRows is the number of rows that a version scores at a time.
 	aheadRows = 256

@@ -136,7 +136,7 @@ func (r *Result) Tables() []chart.Table {
 		[]string{last, amount(r.shown(all.LastLabel)), r.ratio(all.LastLabel, all.Constant)},
 		[]string{baselineName, amount(r.shown(all.Constant)), r.ratio(all.Constant, all.Constant)})
 	periods := chart.Table{
-		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (± is the 95 % interval of the difference from the constant baseline)",
+		Title: strings.ToUpper(name[:1]) + name[1:] + " by period of " + r.Period + " (in brackets: the difference from the constant baseline, with its 95 % interval)",
 		Head:  []string{"from", "rows", baselineName, AgainstLastLabel},
 	}
 	for _, c := range all.Contenders {
@@ -147,7 +147,7 @@ func (r *Result) Tables() []chart.Table {
 		for _, c := range p.Contenders {
 			text := amount(r.shown(c.Loss))
 			if d := r.shownDifference(c.Loss, c.Differences[constantAt]); d.Interval != nil {
-				text += " ± " + amount(d.Interval[1]-d.Mean)
+				text += " (" + amount(d.Mean) + " ± " + amount(d.Interval[1]-d.Mean) + ")"
 			}
 			row = append(row, text)
 		}

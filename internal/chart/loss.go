@@ -110,7 +110,7 @@ func (b *builder) annotate(fig *Figure) {
 		}
 	}
 	if len(fig.Plot.Events) > 0 {
-		fig.Key = append(fig.Key, Line{Name: "rollback, fallback to the baseline, or promotion", Class: "change"})
+		fig.Key = append(fig.Key, Line{Name: "rollback, fallback to the baseline, promotion or takeover", Class: "change"})
 	}
 	b.versions.labelAxis(fig.Plot, b.zone)
 }

@@ -64,6 +64,7 @@ type Evaluation struct {
 	By     string              `json:"by,omitempty"`
 	Slices []evalmetrics.Group `json:"slices,omitempty"`
 	evalmetrics.GroupAUC
+	Ranking    *evalmetrics.Ranking    `json:"ranking,omitempty"` // set if the values of By are not binned
 	Importance *attribution.Importance `json:"importance,omitempty"`
 	Notes      []string                `json:"notes,omitempty"`
 }
@@ -114,6 +115,7 @@ type Evaluator struct {
 	computed  *expr.Maker
 	grouping  evalmetrics.Grouping
 	byTime    bool
+	items     []itemColumn
 	inputs    []string
 	sample    *attribution.Sample
 	clock     *feature.Clock // reads event times; set only if rows may be from the version's training period
@@ -257,6 +259,9 @@ func (e *Evaluator) begin(schema *arrow.Schema) (err error) {
 			return tidemill.Invalid("the rows have no column %q for --by", nearby(e.By, all), e.By)
 		}
 	}
+	if e.By != "" {
+		e.items = itemColumns(e.Spec, schema, e.By)
+	}
 	if e.Spec.Series.On() {
 		e.forecasts.keys, _ = windowed.NewSeriesReader(e.Spec, schema) // rows that bring their aggregates may lack the key
 	}
@@ -393,8 +398,12 @@ func (e *Evaluator) group(batch arrow.RecordBatch) (err error) {
 		}
 		defer column.Release()
 	}
+	e.addItems(batch)
 	id := column.DataType().ID()
 	e.byTime = id == arrow.TIMESTAMP || id == arrow.DATE32
+	if e.Bins == evalmetrics.AutoBins && !e.byTime && holdsIDs(e.Spec, e.By) {
+		e.Bins = 0
+	}
 	for i := range column.Len() {
 		text, number := e.Format(column, i), math.NaN()
 		switch {
@@ -454,6 +463,9 @@ func (e *Evaluator) finish(ctx context.Context) (_ *Evaluation, err error) {
 		var ungrouped int64
 		if out.Slices, ungrouped = e.grouping.Groups(e.sheet, e.Bins, e.bound); ungrouped > 0 {
 			e.note("column %q has more than %d values; the %d rows with later ones are in no group", e.By, evalmetrics.MaxGroups, ungrouped)
+		}
+		if out.Slices[0].From == nil {
+			out.Ranking = e.ranking()
 		}
 	}
 	if !e.Spec.HasLabel() {

@@ -172,4 +172,5 @@ var callTable = map[string]entry{
 	routeKey + "/page/matters/{model...}":  {effect: readOnly, roles: operators},
 	routeKey + "/page/curves/{model...}":   {effect: readOnly, roles: operators},
 	routeKey + "/page/drift/{model...}":    {effect: readOnly, roles: operators},
+	routeKey + "/page/settings/{model...}": {effect: readOnly, roles: operators},
 }

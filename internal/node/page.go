@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/jobrecord"
 	"github.com/tidemill/tidemill/internal/node/page"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -16,6 +17,10 @@ func (n *Node) page() *page.Page {
 		Node: page.Node{ID: n.cfg.ID, Version: n.cfg.Version, Roles: n.cfg.Roles}, Command: trainerProxy{n}, History: historyProxy{n}, Serving: n.serving,
 		Judging: func(ctx context.Context, model string) (*wire.Judging, error) {
 			return jobrecord.Judging(ctx, n.sessions, model)
+		},
+		Topics: func(ctx context.Context) ([]diskspace.Topic, error) {
+			parts, err := n.topics.Use(ctx, 0)
+			return diskspace.Topics(parts), err
 		},
 		Sees: func(r *http.Request) page.Rights {
 			if n.access != nil { // the route's guard has already checked the right to watch

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 	"time"
 
@@ -44,6 +45,9 @@ func complete(s *tidemill.Spec) {
 			}
 		}
 		feature.Defaults(f)
+	}
+	if s.Features != nil && reflect.ValueOf(s.Architecture).IsZero() {
+		s.Architecture.Kind = tidemill.Auto
 	}
 	switch {
 	case !s.HasLabel():

@@ -36,6 +36,13 @@ func write(s *tidemill.Spec, zeroDelay bool) []byte {
 	if c.Gate.Clip == gateClip {
 		c.Gate.Clip = 0 // omit gate.clip, which has no effect and would cause a note
 	}
+	if c.Gate.Prove == tidemill.ProveLine { // this rule does not read margin and max_examples
+		usual := tidemill.GateSpec{MinExamples: c.Gate.MinExamples}
+		gateDefaults(&usual)
+		if c.Gate.Margin == usual.Margin && c.Gate.MaxExamples == usual.MaxExamples {
+			c.Gate.Margin, c.Gate.MaxExamples = 0, 0
+		}
+	}
 	if c.Engine == engine.For(c.Architecture.Kind) {
 		c.Engine = "" // omit the default engine
 	}

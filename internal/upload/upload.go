@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/exported"
 	"github.com/tidemill/tidemill/internal/foreign"
 	"github.com/tidemill/tidemill/internal/graphfile"
+	"github.com/tidemill/tidemill/internal/modelkind"
 	"github.com/tidemill/tidemill/internal/registry"
 	"github.com/tidemill/tidemill/internal/snapshot"
 )
@@ -114,7 +115,7 @@ func (d *Desk) store(ctx context.Context, graph, file string, whole []byte) erro
 		return tidemill.Invalid("the data uploaded for graph %s has a different SHA-256, %x", "send the file again", graph, sum)
 	}
 	check := d.check
-	if exported.Known(whole) {
+	if modelkind.Of(whole) == modelkind.Exported {
 		check = d.checkExported
 	}
 	if err := check(ctx, whole, graph, file); err != nil {
@@ -129,7 +130,7 @@ func (d *Desk) store(ctx context.Context, graph, file string, whole []byte) erro
 
 // check validates a graph file, or a model file from another library. The latter stays loaded in this process.
 func (d *Desk) check(ctx context.Context, whole []byte, sum, file string) error {
-	if !graphfile.Known(whole) && foreign.Known(whole) {
+	if modelkind.Of(whole) == modelkind.Foreign {
 		_, err := foreign.Hold(sum, func() ([]byte, error) {
 			if d.cfg.TryModel == nil {
 				return whole, nil

@@ -135,7 +135,7 @@ func (l *Line) waitReason() string {
 		return fmt.Sprintf("no evidence yet that the newest versions are better than %s (%s)", than, l.lossSummary())
 	}
 	why := fmt.Sprintf("over the last %s rows the newest versions have gained %.1f nats on %s; they need %.1f to serve", number(rows), lead, than, limit)
-	if lead < limit {
+	if lead < limit && rows >= l.minJudged() { // fewer rows say nothing about the rate
 		why += fmt.Sprintf(", which at this rate takes about %s more rows", number(roughly(float64(rows)*(limit/lead-1))))
 	}
 	return why + " (" + l.lossSummary() + ")"

@@ -2,6 +2,7 @@ package gate
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/tidemill/tidemill"
 )
@@ -60,7 +61,7 @@ func (l *Line) copied(e *Offer, checks []tidemill.Check) {
 		return
 	}
 	// The rival already serves, so the comparison of the model's own versions with it continues without a restart.
-	why := "rival " + e.Rival + " serves, and its own gate has published this version"
+	why := "rival " + e.Rival + rivalContinues
 	l.s.Kept, l.cuts[e.Version] = e.Version, e.Cut
 	l.decide(e.Version, tidemill.Published, why, checks)
 	l.addChampionRecord(KindTakeover, e.Version, e.Version, why)
@@ -78,4 +79,12 @@ func (l *Line) RivalStanding(rival string) (serves bool, state string) {
 	default:
 		return false, l.comparisonSummary(c)
 	}
+}
+
+// rivalContinues ends the reason for a version of a rival that serves already.
+const rivalContinues = " serves, and its own gate has published this version"
+
+// ContinuesRival reports whether a champion record only moves from one version of a serving rival to its next.
+func ContinuesRival(c *tidemill.Champion) bool {
+	return c.Kind == KindTakeover && strings.HasSuffix(c.Why, rivalContinues)
 }

@@ -116,3 +116,24 @@ def test_classes_and_words(client: tidemill.Client, topic: str) -> None:
     column, word, by_class = got.words[0][0]
     assert (column, word, got.classes[np.argmax(by_class)]) == ("text", "parcel", "shipping")
     assert np.sum([c for _, _, c in got.words[0]], axis=0) == pytest.approx(got.scores[0] - got.scores[1], abs=1e-4)
+
+@pytest.mark.parametrize("label", ["liked", "stars"])
+def test_ndcg_equals_scikit_learns(client: tidemill.Client, label: str) -> None:
+    rng = np.random.default_rng(3)
+    item = rng.integers(0, 40, 6000)
+    stars = np.clip(item / 10 + rng.normal(0, 1, 6000), 0, 5).round(1)
+    labels = {"stars": stars, "liked": (stars > 3.5).astype(int)}
+    rows = pd.DataFrame({"user_id": rng.integers(0, 100, 6000), "item": [f"i{i}" for i in item], label: labels[label]})
+    model, new = client.learn(rows[:4000], label=label), rows[4000:]
+    new = new.assign(model=model.predict(new).values)
+    new["popular"] = new.groupby("item")[label].transform("sum") - new.groupby(["item", "user_id"])[label].transform("sum")
+    groups = [g for _, g in new.groupby("user_id") if len(g) > 1 and g[label].any()]
+
+    got = model.evaluate(new, by="user_id")
+    ranking = got.figures["ranking"]
+    assert len(got.figures["slices"]) == 100, "ids are not binned"
+    assert (ranking["groups"], ranking["item"], ranking["ndcg"]) == (len(groups), "item", got.ndcg)
+    for scores, own in (("model", ranking), ("popular", ranking["most_popular"])):
+        for key, k in (("ndcg", None), ("ndcg_at_10", 10)):
+            want = np.mean([metrics.ndcg_score([g[label]], [g[scores]], k=k) for g in groups])
+            assert own[key] == pytest.approx(want, abs=1e-9 if scores == "model" else 1e-3)

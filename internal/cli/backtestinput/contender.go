@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/expr"
-	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/modelkind"
 	"github.com/tidemill/tidemill/internal/snapshot"
 	"github.com/tidemill/tidemill/internal/spec"
 	"github.com/tidemill/tidemill/internal/sql"
@@ -45,7 +45,7 @@ func (in *resolver) contender(ctx context.Context, name string) (*backtest.Conte
 		if err != nil {
 			return nil, err
 		}
-		_, err = foreign.Read(data)
+		err = modelkind.CheckTrained(data)
 		if err == nil {
 			o := in.Import
 			o.File = filepath.Base(name)

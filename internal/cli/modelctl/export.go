@@ -3,6 +3,7 @@ package modelctl
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 
 	"gocloud.dev/blob"
@@ -70,13 +71,35 @@ func export(ctx context.Context, c *connect.Cluster, f *ExportOptions) (*Exporte
 	if f.NoProbes {
 		exported.DropProbes(m)
 	}
-	out := &Exported{Model: model, Version: m.Version.Number, File: f.Path}
+	out := describeExport(m, f.Path)
+	out.Bytes, err = exported.WriteFile(ctx, f.Path, store, m)
+	return out, err
+}
+
+// describeExport describes the file at path, apart from its size. m is the manifest of its version.
+func describeExport(m *snapshot.VersionManifest, path string) *Exported {
+	out := &Exported{Model: m.Version.Model, Version: m.Version.Number, File: path}
 	out.Probes = slices.ContainsFunc(m.Blobs, func(b snapshot.Blob) bool { return b.Kind == snapshot.KindProbes })
 	for _, column := range windowed.Columns(&m.Spec) {
 		if column.Expr == "" {
 			out.Windows = append(out.Windows, column.Name)
 		}
 	}
-	out.Bytes, err = exported.WriteFile(ctx, f.Path, store, m)
-	return out, err
+	return out
+}
+
+// InspectExported verifies the exported model at path, and describes it.
+func InspectExported(ctx context.Context, path string) (*Exported, error) {
+	f, err := exported.Open(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	out := describeExport(f.VersionManifest, path)
+	out.Bytes = info.Size()
+	return out, nil
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/colname"
-	"github.com/tidemill/tidemill/internal/exported"
-	"github.com/tidemill/tidemill/internal/foreign"
+	"github.com/tidemill/tidemill/internal/modelkind"
 	"github.com/tidemill/tidemill/internal/predict"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/jobs"
@@ -42,7 +41,7 @@ func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
 	if err != nil {
 		return jobs.Imported{}, err
 	}
-	if _, err := foreign.Read(data); err != nil && !exported.Known(data) { // reject an unreadable file before uploading it
+	if err := modelkind.CheckTrained(data); err != nil { // reject an unreadable file before uploading it
 		return jobs.Imported{}, fmt.Errorf("%s: %w", path, err)
 	}
 	c, err := opts.Target.Connect()

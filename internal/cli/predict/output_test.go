@@ -1,12 +1,14 @@
 package predict
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/oipclient"
 	"github.com/tidemill/tidemill/internal/source/file"
 	"github.com/tidemill/tidemill/internal/source/file/parquet"
@@ -38,14 +40,14 @@ func TestOutput(t *testing.T) {
 		{"one.arrow", oipclient.Answer{Version: 7, Outputs: 1, Predictions: []float32{.25, .5}}, ""},
 	} {
 		name := filepath.Join(dir, c.name)
-		s, err := newOutput(name, parquet.NewWriter)
+		s, err := input.CreateTable(name, parquet.NewWriter)
 		if err != nil {
 			t.Fatal(err)
 		}
 		chunk := rows()
-		err = s.add(chunk, c.ans)
+		err = errors.Join(s.Begin(chunk.Rows.Schema(), addedFields(c.ans, nil)), writeAnswer(s, chunk.Rows, c.ans))
 		chunk.Rows.Release()
-		if err := s.close(err); err != nil {
+		if err := s.Close(err); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := os.ReadFile(name); c.want != "" && (err != nil || string(got) != c.want) {
@@ -67,18 +69,18 @@ func TestOutput(t *testing.T) {
 		rs.Close()
 		f.Close()
 	}
-	s, err := newOutput(filepath.Join(dir, "broken.csv"), parquet.NewWriter)
+	s, err := input.CreateTable(filepath.Join(dir, "broken.csv"), parquet.NewWriter)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.close(io.ErrUnexpectedEOF) == nil {
+	if s.Close(io.ErrUnexpectedEOF) == nil {
 		t.Error("a table that was not finished is closed without an error")
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "broken*")); left != nil {
 		t.Errorf("%v is left", left)
 	}
 	for _, odd := range []string{"x", "x.csv.gz", "x.xlsx", "x.jsonl"} {
-		if _, err := newOutput(filepath.Join(dir, odd), parquet.NewWriter); err == nil {
+		if _, err := input.CreateTable(filepath.Join(dir, odd), parquet.NewWriter); err == nil {
 			t.Errorf("%s is written", odd)
 		}
 	}

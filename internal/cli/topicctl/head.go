@@ -1,8 +1,10 @@
 package topicctl
 
 import (
+	"cmp"
 	"context"
 	"iter"
+	"slices"
 
 	"github.com/apache/arrow-go/v18/arrow"
 
@@ -65,4 +67,74 @@ func (p *cursor) next() (arrow.RecordBatch, int, error) {
 	}
 	p.at++
 	return p.rec, p.at - 1, nil
+}
+
+// Tail is like Head for the last n rows, the newest last. It takes one row from each partition in turn, from their ends.
+func (t *Topic) Tail(ctx context.Context, n int, each func(rows arrow.RecordBatch, i int) error) error {
+	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
+	defer cancel()
+	var all []tailRow
+	defer func() {
+		for _, row := range all {
+			row.batch.Release()
+		}
+	}()
+	for p := range t.Info.Partitions {
+		last, err := t.lastRows(ctx, p, n)
+		all = append(all, last...)
+		if err != nil {
+			return err
+		}
+		// A longer partition has had its turn more recently.
+		slices.SortStableFunc(all, func(a, b tailRow) int {
+			return cmp.Or(cmp.Compare(b.fromEnd, a.fromEnd), cmp.Compare(a.offset, b.offset))
+		})
+		all = keepLast(all, n)
+	}
+	for _, row := range all {
+		if err := each(row.batch, row.index); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tailRow is one of a partition's last rows. It holds a reference to its batch.
+type tailRow struct {
+	batch          arrow.RecordBatch
+	index, fromEnd int
+	offset         int64
+}
+
+// keepLast returns the last n rows, and releases the others.
+func keepLast(rows []tailRow, n int) []tailRow {
+	surplus := max(0, len(rows)-n)
+	for _, row := range rows[:surplus] {
+		row.batch.Release()
+	}
+	return rows[surplus:]
+}
+
+// lastRows returns the last n rows of a partition. It reads ever longer ranges backwards, because an offset need not hold a row.
+func (t *Topic) lastRows(ctx context.Context, partition, n int) (last []tailRow, err error) {
+	first, next := t.Info.First[partition], t.Info.Next[partition]
+	for span := int64(n); len(last) < n && next > first; span *= 2 {
+		from := max(first, next-span)
+		var earlier []tailRow
+		for b, err := range source.Scan(ctx, t.topic, partition, tidemill.Range{First: from, Next: next}, n) {
+			if err != nil {
+				return append(earlier, last...), err
+			}
+			for i := range int(b.Rows.NumRows()) {
+				b.Rows.Retain()
+				earlier = append(earlier, tailRow{batch: b.Rows, index: i, offset: b.Offset(i)})
+			}
+			earlier = keepLast(earlier, n-len(last))
+		}
+		last, next = append(earlier, last...), from
+	}
+	for i := range last {
+		last[i].fromEnd = len(last) - i
+	}
+	return last, nil
 }

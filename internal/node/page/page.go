@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/tidemill/tidemill/internal/chart"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/quality"
 	"github.com/tidemill/tidemill/internal/rpc"
 	"github.com/tidemill/tidemill/internal/wire"
@@ -34,6 +35,8 @@ type Config struct {
 	Serving *serving.Server
 	// Judging returns the status that a model's judge has published, or nil if the model is not being judged.
 	Judging func(ctx context.Context, model string) (*wire.Judging, error)
+	// Topics returns the topics of the stream. It may be nil.
+	Topics func(ctx context.Context) ([]diskspace.Topic, error)
 	// Sees returns the parts of /page/state that the sender of a request may see.
 	Sees func(*http.Request) Rights
 }
@@ -69,6 +72,7 @@ type Page struct {
 	jobs        cache[[]jobs.Status]
 	sessions    cache[[]wire.Session]
 	contenders  cache[[]wire.Contender]
+	topics      cache[[]diskspace.Topic]
 	versions    modelCaches[[]judge.VersionStatus]
 	histories   modelCaches[*quality.Model]
 	evaluations modelCaches[*quality.Evaluation]
@@ -94,6 +98,7 @@ func (p *Page) Routes() map[string]http.HandlerFunc {
 		"/page/drift/{model...}":    p.serveDrift,
 		"/page/curves/{model...}":   p.serveCurves,
 		"/page/matters/{model...}":  p.serveImportance,
+		"/page/settings/{model...}": p.serveSettings,
 	}
 	for pattern, h := range routes {
 		routes[pattern] = readOnly(h)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/diskspace"
 	"github.com/tidemill/tidemill/internal/progress"
 	"github.com/tidemill/tidemill/internal/wire"
 	"github.com/tidemill/tidemill/jobs"
@@ -25,6 +26,8 @@ type State struct {
 	Wrong   []Trouble `json:"wrong"`
 	Models  []Model   `json:"models"`
 	Members []Member  `json:"members"`
+	// Topics lists the topics of the stream, without those in Kafka.
+	Topics []diskspace.Topic `json:"topics,omitempty"`
 }
 
 // Model describes a model and its job, or a pipe. Fields are zero if the model has no job, or if this node does not serve it.
@@ -163,6 +166,7 @@ func (p *Page) state(ctx context.Context, rights Rights, wantsForm func(model st
 	}
 	if rights.Jobs {
 		p.addContenders(ctx, st, rights)
+		p.addTopics(ctx, st, rights)
 	}
 	s := p.cfg.Serving
 	if s == nil || !rights.Predictions {
@@ -210,6 +214,23 @@ func (p *Page) addContenders(ctx context.Context, st *State, rights Rights) {
 			m.Serves, m.Version = fmt.Sprintf("version %d", c.Version), c.Version
 		}
 	}
+}
+
+// topicsTTL is how long the list of topics is cached. Reading it costs a request for each partition.
+const topicsTTL = 10 * time.Second
+
+// addTopics adds the topics that rights allow, by name. It adds none if the stream does not answer.
+func (p *Page) addTopics(ctx context.Context, st *State, rights Rights) {
+	if p.cfg.Topics == nil {
+		return
+	}
+	all, _ := p.topics.get("", topicsTTL, func() ([]diskspace.Topic, error) {
+		ctx, cancel := detach(ctx, time.Second)
+		defer cancel()
+		return p.cfg.Topics(ctx)
+	})
+	st.Topics = slices.DeleteFunc(slices.Clone(all), func(t diskspace.Topic) bool { return rights.hides(t.Topic) })
+	slices.SortFunc(st.Topics, func(a, b diskspace.Topic) int { return cmp.Compare(a.Topic, b.Topic) })
 }
 
 // addServing adds the data of this node's prediction server: traffic, freshness and, if withForm is set, the prediction form.

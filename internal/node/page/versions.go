@@ -2,6 +2,7 @@ package page
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
@@ -85,4 +86,21 @@ func versionOf(v *judge.VersionStatus) Version {
 		out.Evidence = []tidemill.Check{}
 	}
 	return out
+}
+
+// serveSettings responds with the file of a model's job, as tidemill job --yaml prints it.
+func (p *Page) serveSettings(w http.ResponseWriter, r *http.Request) {
+	job := r.PathValue("model")
+	if err := snapshot.CheckName("job", job); err != nil {
+		writeUnavailable(w, err)
+		return
+	}
+	ctx, cancel := detach(r.Context(), fetchTimeout)
+	defer cancel()
+	text, err := p.cfg.Command.Command(ctx, job, jobs.VerbSpec, nil)
+	if err != nil {
+		writeUnavailable(w, err)
+		return
+	}
+	writeJSON(w, json.RawMessage(text))
 }

@@ -57,6 +57,10 @@ class Evaluation:
     """With `by`: the mean of the AUCs within each group of equal values, weighted by the groups' row counts."""
     coverage: dict[float, float] = field(default_factory=dict, kw_only=True)
     """For a model with quantiles: the share of the labels in the prediction intervals of 0.8 and 0.95."""
+    ndcg: float | None = field(default=None, kw_only=True)
+    """With `by`: the mean NDCG within each group. `figures["ranking"]` also has the metrics of the most popular items."""
+    mrr: float | None = field(default=None, kw_only=True)
+    """With `by`: the mean reciprocal rank of each group's first row with a label above 0."""
 
 
 @dataclass(frozen=True)
@@ -103,6 +107,7 @@ def evaluate(
         chosen={c["metric"]: threshold(c["threshold"]) if c["threshold"] else None for c in o.get("chosen_thresholds", ())},
         notes=tuple(o.get("notes", ())),
         coverage=coverage_of(o),
+        **{k: o.get("ranking", {}).get(k) for k in ("ndcg", "mrr")},
     )
 
 

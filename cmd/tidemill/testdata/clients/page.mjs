@@ -45,7 +45,7 @@ await chartsLoaded(page);
 await page.waitForSelector(".try");
 await tabTo("Versions and decisions");
 await page.keyboard.press("Enter");
-await page.waitForSelector(".decisions li.serving");
+await page.waitForSelector(".decisions tr.serving");
 await tabTo("Try a prediction");
 await page.keyboard.press("Enter");
 await page.keyboard.press("Tab");
@@ -57,7 +57,7 @@ await page.waitForResponse(/page\/state/);
 const kept = await page.evaluate(() => document.activeElement.value);
 await page.keyboard.press("Enter");
 await page.waitForSelector(".result p");
-print({ keyboard: { first, kept, result: await page.innerText(".result"), version: await page.innerText(".decisions li.serving h3") } });
+print({ keyboard: { first, kept, result: await page.innerText(".result"), version: await page.innerText(".decisions tr.serving") } });
 print({
   reader: {
     headings: await page.getByRole("heading").allInnerTexts(),
@@ -86,7 +86,7 @@ await phone.getByRole("link", { name: model, exact: true }).click();
 await chartsLoaded(phone);
 await phone.waitForSelector(".try");
 await phone.locator("details").evaluateAll((all) => all.forEach((details) => (details.open = true)));
-await phone.waitForSelector(".decisions li");
+await phone.waitForSelector(".decisions tbody tr");
 await screenshot(phone, "phone");
 print({ phone: { wide: Math.max(overviewWidth, await scrollWidth(phone)) } });
 print({ problems });

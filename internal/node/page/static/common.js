@@ -115,7 +115,8 @@ function freshness(m) {
 
 function formatServing(m) {
   if (m.baseline) return "Baseline";
-  return m.version ? `Version ${m.version}` : "None";
+  const rival = m.contenders?.find((c) => c.serves && c.kind === "rival");
+  return m.version ? `Version ${m.version}${rival ? `, by rival ${rival.name}` : ""}` : "None";
 }
 
 function stateName(m) {

@@ -13,7 +13,7 @@ function createModelPage(name, overviewURL, render) {
       render();
     });
   }
-  for (const details of page.querySelectorAll(".importance, .decisions")) details.addEventListener("toggle", render);
+  for (const details of page.querySelectorAll(".importance, .decisions, .settings")) details.addEventListener("toggle", render);
   page.querySelector("form").addEventListener("submit", predict);
   return page;
 }
@@ -56,6 +56,16 @@ function showModelPage(page, m, state) {
   else measure(part(".curves .panel"), "curves");
   if (part(".importance").open) measure(part(".importance .panel"), "matters");
   if (part(".decisions").open) loadVersions(part(".decisions"), path("versions"), revision);
+  part(".settings").hidden = !m.job_state;
+  if (part(".settings").open) loadSettings(part(".settings"), path("settings"), revision);
+}
+
+// loadSettings shows the job's file, unless it is already up to date with revision.
+async function loadSettings(details, path, revision) {
+  if (details.revision === revision) return;
+  details.revision = revision;
+  const text = await getJSON(path).catch((err) => `The settings cannot be loaded: ${err.message}`);
+  setText(details.querySelector("pre"), text);
 }
 
 function showTiles(tiles, m) {
@@ -110,15 +120,15 @@ function showContenders(details, contenders) {
   });
 }
 
-// loadVersions fills the list of versions, unless it is already up to date with revision.
+// loadVersions fills the table of versions, unless it is already up to date with revision.
 async function loadVersions(details, path, revision) {
   if (details.revision === revision || details.pending) return;
   details.pending = true;
   try {
     const versions = await getJSON(path);
     setText(details.querySelector(".note"), versions.length ? "" : "There are no versions yet. The first is created from the first snapshot.");
-    const create = () => element("li", {}, element("h3"), element("p"), element("details", {}, element("summary"), element("ul", { class: "checks" })));
-    syncChildren(details.querySelector("ol"), versions, (v) => v.version, create, showVersion);
+    const repeats = (v, i) => i > 0 && v.reason === versions[i - 1].reason;
+    syncRows(details.querySelector("table"), versions.map((v, i) => ({ ...v, repeats: repeats(v, i) })), (v) => v.version, showVersion);
     details.revision = revision;
   } catch (err) {
     setText(details.querySelector(".note"), `The versions cannot be loaded: ${err.message}`);
@@ -127,13 +137,16 @@ async function loadVersions(details, path, revision) {
   }
 }
 
-function showVersion(li, v) {
-  const [heading, reason, evidence] = li.children;
-  li.classList.toggle("serving", Boolean(v.serves));
-  heading.replaceChildren(`Version ${v.version}: ${v.decision}${v.serves ? ", serving" : ""} `, element("span", {}, `${plural(v.examples, "row")}, created ${formatTime(v.made)}`));
-  setText(reason, capitalize(v.reason));
-  evidence.hidden = !v.evidence.length;
-  setText(evidence.firstChild, `Evidence for version ${v.version}`);
+// showVersion fills a row of the table of versions. The reason opens to the evidence.
+function showVersion([number, decision, rows, created, reason], v) {
+  number.parentElement.classList.toggle("serving", Boolean(v.serves));
+  setText(number, String(v.version));
+  setText(decision, v.decision + (v.serves ? ", serving" : ""));
+  setText(rows, whole(v.examples));
+  setText(created, formatTime(v.made));
+  const evidence = child(reason, "details");
+  setText(child(evidence, "summary"), v.repeats ? "The same" : capitalize(v.reason));
+  child(evidence, "ul").className = "checks";
   syncChildren(evidence.lastChild, v.evidence, (check) => check.name, () => element("li"), (item, check) => {
     item.className = check.status;
     setText(item, `${check.name.replaceAll("_", " ")}, ${check.status}${check.detail ? ": " + check.detail : ""}`);

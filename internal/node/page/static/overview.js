@@ -57,7 +57,17 @@ function showOverview(state) {
   $("limits").hidden = !state.limits;
   setText($("limits"), state.limits ? `Only the models that this node serves are listed: ${state.limits}.` : "");
   showPipes(state.models.filter((m) => m.pipe), alertsOf);
+  showTopics(state.topics ?? [], state.models);
   showNodes(state.members);
+}
+
+function showTopics(topics, jobs) {
+  $("topics").hidden = topics.length === 0;
+  const names = (test) => jobs.filter(test).map((m) => m.name).join(", ") || "–";
+  syncRows($("topics").querySelector("table"), topics, (t) => t.topic, (cells, t) => {
+    const [writers, readers] = [names((m) => m.pipe?.into === t.topic), names((m) => m.topic === t.topic)];
+    [t.topic, writers, readers, whole(t.partitions), whole(t.rows), `${short(t.bytes / 2 ** 20)} MiB`].forEach((s, i) => setText(cells[i], s));
+  });
 }
 
 function showModelRow([name, state, serving, loss, baseline, against, age, requests, alerts], row) {
